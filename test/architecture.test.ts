@@ -80,7 +80,7 @@ const examples: ReadonlyArray<Example> = [
         "src/library/swim/B.ts": `import "./C.ts"`,
         "src/library/swim/C.ts": ""
       },
-      { "src/library/os/A.ts": `new URL("./AMain.ts", import.meta.url)`, "src/library/os/AMain.ts": `import "./A.ts"` }
+      { "src/os/A.ts": `new URL("./AMain.ts", import.meta.url)`, "src/os/AMain.ts": `import "./A.ts"` }
     ]
   },
   {
@@ -120,7 +120,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/library/wire/Packet.ts": `import * as Stream from "effect/Stream"` },
       { "src/library/wire/Packet.ts": `import * as Crypto from "node:crypto"` },
       { "src/library/cluster/Role.ts": `/** PURE. Roles. */\nimport * as Queue from "effect/Queue"` },
-      { "src/library/cluster/state/Role.ts": `import * as Queue from "effect/Queue"` },
+      { "src/library/cluster/election/Role.ts": `import * as Queue from "effect/Queue"` },
       {
         "src/library/cluster/Role.ts": `/** PURE. */\nimport "./Store.ts"`,
         "src/library/cluster/Store.ts": "/** Disk. */"
@@ -188,7 +188,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/node/Node.ts": "using file = open()" },
       { "src/node/Node.ts": "export const read = async () => { await using file = await open() }" }
     ],
-    good: [{ "src/node/Node.ts": "const using = open()", "test/e2e/Up.test.ts": "using file = open()" }]
+    good: [{ "src/node/Node.ts": "const using = open()", "test/system/e2e/Up.test.ts": "using file = open()" }]
   },
   {
     rule: Architecture.deadFiles,
@@ -250,7 +250,7 @@ const examples: ReadonlyArray<Example> = [
       ),
     good: [
       { "test/library/swim/Swim.test.ts": `it("sends", () => run({ timeout: 1000 }, 60_000))` },
-      { "test/e2e/Cluster.test.ts": `const sentAt = performance.now()` }
+      { "test/system/e2e/Cluster.test.ts": `const sentAt = performance.now()` }
     ]
   },
   {

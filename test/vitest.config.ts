@@ -2,7 +2,7 @@
  *
  * - `extended` (`*.extended.test.ts`) has the slow matrices and soaks, which only `npm run test:extended` runs.
  * - `smoke` deploys and calls apps on real nodes. `npm test` runs it along with `unit`.
- * - `clusters` (`test/e2e`) starts real nodes, and `shared` (`*.shared.test.ts`) starts one cluster for all its files.
+ * - `clusters` (`test/system/e2e`) starts real nodes, and `shared` (`*.shared.test.ts`) starts one cluster for all its files.
  * - `browser` opens the dashboard in Chromium.
  * - `guide` follows the going-live guide, and `hosting` has the other tests with systemd, containers and proxies.
  * - `trials` tests full upgrades on those platforms with `npm run test:release`.
@@ -20,16 +20,16 @@ const root = Path.resolve(import.meta.dirname, "..")
 /** Catches hung tests only. Wall time is too unreliable on a busy machine to enforce speed. */
 const hangs = 1_200_000
 
-const smoke = ["test/e2e/Deploy.test.ts"]
+const smoke = ["test/system/e2e/Deploy.test.ts"]
 const extended = ["test/**/*.extended.test.ts"]
-const shared = ["test/e2e/*.shared.test.ts"]
-const guide = ["test/hosting/GoingLive.test.ts"]
-const clusters = ["test/e2e/**/*.test.ts"]
-const browser = ["test/browser/**/*.test.ts"]
-const hosting = ["test/hosting/**/*.test.ts"]
-const packages = ["test/packages/**/*.test.ts"]
-const apps = ["test/apps/*.test.ts"]
-const trials = ["test/hosting/releases/*.trial.ts"]
+const shared = ["test/system/e2e/*.shared.test.ts"]
+const guide = ["test/system/hosting/GoingLive.test.ts"]
+const clusters = ["test/system/e2e/**/*.test.ts"]
+const browser = ["test/system/browser/**/*.test.ts"]
+const hosting = ["test/system/hosting/**/*.test.ts"]
+const packages = ["test/system/packages/**/*.test.ts"]
+const apps = ["test/system/apps/*.test.ts"]
+const trials = ["test/system/hosting/releases/*.trial.ts"]
 const io = ["test/**/*.io.test.ts"]
 const long = ["test/**/*.long.test.ts"]
 
@@ -78,7 +78,11 @@ export default defineConfig({
       project("shared", 5, { include: shared, fileParallelism: false }),
       project("clusters", 6, { include: clusters, exclude: [...smoke, ...shared], fileParallelism: false }),
       project("guide", 7, { include: guide }),
-      project("packages", 8, { include: packages, fileParallelism: false, globalSetup: "test/packages/Corpus.ts" }),
+      project("packages", 8, {
+        include: packages,
+        fileParallelism: false,
+        globalSetup: "test/system/packages/Corpus.ts"
+      }),
       project("hosting", 9, { include: hosting, exclude: guide, fileParallelism: false }),
       project("apps", 10, { include: apps, fileParallelism: false }),
       project("extended", 11, { include: extended, fileParallelism: false, maxConcurrency: 2 }),

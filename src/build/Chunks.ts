@@ -24,11 +24,11 @@ export const gateway: Uses = { gateway: ["runtime/gateway/ThreadServer.ts"] }
 /** The parts of the library that programs use without running a node. None may pull in the rest of a node. */
 export const parts: Uses = {
   functions: ["platform/functions/Functions.ts"],
-  adminApi: ["platform/admin/AdminApi.ts"],
+  adminApi: ["platform/api/AdminApi.ts"],
   membership: ["library/membership/Membership.ts"],
-  member: ["node/NodeMember.ts"],
+  member: ["library/member/NodeMember.ts"],
   services: [
-    "node/NodeMember.ts",
+    "library/member/NodeMember.ts",
     "library/cluster/Leader.ts",
     "library/peers/PeerRpc.ts",
     "library/events/Query.ts",

@@ -27,7 +27,7 @@ export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
 /** The code that a deploy compiles into a project with routes. */
 export const router = ["src/platform/bundler/router/RouterMain.ts"]
-export const jobs = ["src/node/jobs/DatabaseMain.ts"]
+export const jobs = ["src/platform/jobs/database/DatabaseMain.ts"]
 
 /** The dashboard, built into a single file. */
 export const page = "src/platform/dashboard/DashboardMain.ts"

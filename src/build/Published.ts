@@ -1,7 +1,7 @@
 /** The layout of the published package, and its package.json, which omits development fields. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as PackageFile from "../library/os/PackageFile.ts"
+import * as PackageFile from "../os/PackageFile.ts"
 import * as Entries from "./Entries.ts"
 
 export interface Manifest {
@@ -46,7 +46,7 @@ const kept = [
 
 /** `src/library/swim/Swim.ts` becomes `swim/Swim`. */
 export const outputName = (file: string): string =>
-  PackageFile.withoutGroup(Path.posix.relative("src", file)).replace(/(\.d)?\.[jt]s$/, "")
+  PackageFile.builtPath(Path.posix.relative("src", file)).replace(/(\.d)?\.[jt]s$/, "")
 
 /** Translates a relative specifier in the source `file` for use in `folder`, a directory of the built package. */
 export const specifier = (file: string, path: string, folder = Path.posix.dirname(outputName(file))): string => {

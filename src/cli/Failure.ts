@@ -1,6 +1,6 @@
 /** The errors that commands fail with. `Program` prints them and sets the exit code. PURE. */
 import * as Schema from "effect/Schema"
-import type { SettingsError } from "../platform/config/SettingsError.ts"
+import type { SettingsError } from "../library/settings/SettingsError.ts"
 
 /** Invalid usage, such as an unknown flag or a malformed address. Nothing has changed, and retrying will not help.
  * Exits with 2. */

@@ -11,7 +11,7 @@ import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import { homedir, hostname } from "node:os"
 import manifest from "../../package.json" with { type: "json" }
-import * as SystemError from "../library/os/SystemError.ts"
+import * as SystemError from "../os/SystemError.ts"
 import * as LaunchInfo from "../platform/upgrade/drivers/LaunchInfo.ts"
 import { CommandError, exitCode, render, toJson, UsageError } from "./Failure.ts"
 import type { RunOptions } from "./parser/Cli.ts"

@@ -9,9 +9,9 @@ import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../library/cluster/ClusterManager.ts"
-import * as MasterFailures from "../library/cluster/MasterFailures.ts"
+import * as MasterFailures from "../library/cluster/election/MasterFailures.ts"
 import * as PeerClient from "../library/cluster/PeerClient.ts"
-import { ClockRpc } from "../platform/admin/doctor/ClockRpc.ts"
+import { ClockRpc } from "../platform/health/doctor/ClockRpc.ts"
 import { JobStore } from "../platform/jobs/store/JobStore.ts"
 
 const maxMembers = 16

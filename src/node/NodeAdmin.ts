@@ -6,18 +6,20 @@ import type * as Scope from "effect/Scope"
 import process from "node:process"
 import type { ClusterManager } from "../library/cluster/ClusterManager.ts"
 import { Keys } from "../library/cluster/keys/Keys.ts"
+import * as NodeCipher from "../library/member/NodeCipher.ts"
 import { Membership } from "../library/membership/Membership.ts"
 import type { Peers } from "../library/peers/Peers.ts"
 import * as Admin from "../platform/admin/Admin.ts"
-import { AdminHandler } from "../platform/admin/AdminHandler.ts"
-import * as Doctor from "../platform/admin/doctor/Doctor.ts"
-import type { SelfCheck } from "../platform/admin/doctor/SelfCheck.ts"
 import * as DomainUrls from "../platform/admin/DomainUrls.ts"
+import { AdminHandler } from "../platform/api/AdminHandler.ts"
 import * as TypeScript from "../platform/bundler/TypeScript.ts"
 import type { Catalog } from "../platform/catalog/Catalog.ts"
 import * as CertificateBackup from "../platform/certificates/CertificateBackup.ts"
 import type * as Certificates from "../platform/certificates/Certificates.ts"
 import { AdminDomain } from "../platform/domains/AdminDomain.ts"
+import * as Doctor from "../platform/health/doctor/Doctor.ts"
+import type { SelfCheck } from "../platform/health/doctor/SelfCheck.ts"
+import * as NodeDoctor from "../platform/health/NodeDoctor.ts"
 import { Jobs } from "../platform/jobs/Jobs.ts"
 import { JobStore } from "../platform/jobs/store/JobStore.ts"
 import { Placer } from "../platform/placement/Placer.ts"
@@ -27,8 +29,6 @@ import type * as Secrets from "../platform/secrets/Secrets.ts"
 import { Logs } from "../platform/telemetry/logs/Logs.ts"
 import { Stats } from "../platform/telemetry/stats/CallStats.ts"
 import { Examiner } from "../platform/upgrade/UpgradeGate.ts"
-import * as NodeCipher from "./NodeCipher.ts"
-import * as NodeDoctor from "./NodeDoctor.ts"
 
 export interface Options
   extends Required<Pick<Admin.Options, "granted" | "leave" | "reigns" | "rollouts" | "upgrades">>
@@ -54,7 +54,7 @@ export type Services =
   | Secrets.Dependencies
   | SelfCheck
 
-const loadOffsite = Effect.promise(() => import("./offsite/OffsiteRunner.ts"))
+const loadOffsite = Effect.promise(() => import("../platform/backup/offsite/OffsiteRunner.ts"))
 
 export const make = Effect.fnUntraced(function*(
   { https = {}, listeners = () => ({}), requiresToken, ...options }: Options

@@ -20,8 +20,8 @@ import { longestCallMs } from "../platform/functions/Manifest.ts"
 import { JobStore } from "../platform/jobs/store/JobStore.ts"
 import { Placer } from "../platform/placement/Placer.ts"
 import * as Volumes from "../platform/volumes/Volumes.ts"
-import { LinkServer } from "./LinkServer.ts"
-import * as SavedMembers from "./SavedMembers.ts"
+import { LinkServer } from "./gateway/LinkServer.ts"
+import * as SavedMembers from "./storage/SavedMembers.ts"
 
 /** Added to the time for which each step can have good reason to wait. */
 const graceMs = 60_000

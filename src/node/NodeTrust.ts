@@ -20,7 +20,7 @@ import type { Address } from "../library/swim/Member.ts"
 import { CatalogNode } from "../platform/catalog/CatalogNode.ts"
 import * as CatalogPeers from "../platform/catalog/CatalogPeers.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
-import * as SavedMembers from "./SavedMembers.ts"
+import * as SavedMembers from "./storage/SavedMembers.ts"
 
 /** An outgoing connection that was refused because of its key. */
 export interface Refusal {

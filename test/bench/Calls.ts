@@ -2,7 +2,7 @@
  * handler. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
-import { LocalCluster, type Node, shoal, waitUntil } from "../e2e/LocalCluster.ts"
+import { LocalCluster, type Node, shoal, waitUntil } from "../system/e2e/LocalCluster.ts"
 import { bundled } from "../tools/Command.ts"
 import { load, type Result } from "./Load.ts"
 import { median, type Row, row } from "./Row.ts"
@@ -31,7 +31,7 @@ export const run = async (progress: (line: string) => void): Promise<ReadonlyArr
   const bare = await startBare()
   const cluster = await LocalCluster.start(3, { entry: await bundled() })
   try {
-    const file = Path.resolve(import.meta.dirname, "../e2e/functions/hello.ts")
+    const file = Path.resolve(import.meta.dirname, "../system/e2e/functions/hello.ts")
     const deployed = await shoal(["deploy", file, "--server", cluster.node("n1").http])
     if (deployed.code !== 0) throw new Error(deployed.stderr)
     await cluster.node("n2").call("/function/hello")

@@ -4,7 +4,7 @@
  * The write is sent right after the signal, and the control is the same deploy without a failover. The load targets
  * functions that are not warm on the master, so no call may fail or cause a cold start. */
 import { setTimeout as sleep } from "node:timers/promises"
-import { ended, LocalCluster, type Node, waitUntil } from "../e2e/LocalCluster.ts"
+import { ended, LocalCluster, type Node, waitUntil } from "../system/e2e/LocalCluster.ts"
 import * as Builds from "./Builds.ts"
 import { type Row, row } from "./Row.ts"
 import { takenAway } from "./TakenAway.ts"

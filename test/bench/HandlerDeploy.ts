@@ -5,7 +5,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
+import { LocalCluster, shoal } from "../system/e2e/LocalCluster.ts"
 import * as Builds from "./Builds.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
 import { median, type Row, row } from "./Row.ts"

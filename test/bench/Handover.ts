@@ -1,7 +1,7 @@
 /** Measures how long handovers delay sequential deploys in a five-node cluster. The control runs without handovers.
  *
  * A write is attributed to any handover that it overlaps. No write may be rejected. */
-import { LocalCluster, type Node } from "../e2e/LocalCluster.ts"
+import { LocalCluster, type Node } from "../system/e2e/LocalCluster.ts"
 import { bundled } from "../tools/Command.ts"
 import { type Row, row } from "./Row.ts"
 

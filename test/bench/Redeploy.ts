@@ -6,8 +6,8 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
 import * as Path from "node:path"
-import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
 import * as Project from "../platform/bundler/Project.ts"
+import { LocalCluster, shoal } from "../system/e2e/LocalCluster.ts"
 import { type Row, row } from "./Row.ts"
 
 const script = (bytes: number): string => randomBytes(bytes / 2).toString("hex").replace(/.{100}/g, "// $&\n")

@@ -7,7 +7,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Created } from "../../src/platform/tokens/TokenSchemas.ts"
-import { LocalCluster, type Node, shoal } from "../e2e/LocalCluster.ts"
+import { LocalCluster, type Node, shoal } from "../system/e2e/LocalCluster.ts"
 import * as Builds from "./Builds.ts"
 import { median, type Row, row } from "./Row.ts"
 

@@ -5,7 +5,7 @@
  * cluster when idle. */
 import * as Os from "node:os"
 import { setTimeout as sleep } from "node:timers/promises"
-import { LocalCluster, type Node } from "../e2e/LocalCluster.ts"
+import { LocalCluster, type Node } from "../system/e2e/LocalCluster.ts"
 import { bundled } from "../tools/Command.ts"
 import { load } from "./Load.ts"
 import { type Row, row } from "./Row.ts"

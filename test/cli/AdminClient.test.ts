@@ -3,7 +3,7 @@ import { assert, describe, expectTypeOf, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as AdminClient from "../../src/cli/client/AdminClient.ts"
-import * as AdminRequest from "../../src/platform/admin/AdminRequest.ts"
+import * as AdminRequest from "../../src/platform/api/AdminRequest.ts"
 import * as Dashboard from "../../src/platform/dashboard/Client.ts"
 
 const server = new URL("http://node.invalid")

@@ -3,7 +3,7 @@ import * as AdminDomain from "../../src/cli/client/AdminDomain.ts"
 import * as Client from "../../src/cli/client/Client.ts"
 import * as OldNodes from "../../src/cli/client/OldNodes.ts"
 import * as EntryFallback from "../../src/cli/deploy/EntryFallback.ts"
-import * as AdminError from "../../src/platform/admin/AdminError.ts"
+import * as AdminError from "../../src/platform/api/AdminError.ts"
 import { FeatureUnavailable } from "../../src/platform/catalog/FeatureGate.ts"
 import * as CallError from "../../src/runtime/gateway/dispatch/CallError.ts"
 

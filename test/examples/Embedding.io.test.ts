@@ -3,7 +3,7 @@ import { describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import * as EmbeddingPage from "../install/EmbeddingPage.ts"
+import * as EmbeddingPage from "../system/install/EmbeddingPage.ts"
 import * as Installed from "../tools/Installed.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")

@@ -1,9 +1,9 @@
 /** The programs of docs/library/tutorial.md are those in `examples`. Their commands are run by `Embedding.io.test.ts`, and in a project with the
- * installed package by `test/install`. */
+ * installed package by `test/system/install`. */
 import { assert, describe, it } from "@effect/vitest"
 import { readdirSync, readFileSync } from "node:fs"
 import * as Path from "node:path"
-import * as EmbeddingPage from "../install/EmbeddingPage.ts"
+import * as EmbeddingPage from "../system/install/EmbeddingPage.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const { commands, programs } = EmbeddingPage.read(Path.join(root, "docs/library/tutorial.md"))

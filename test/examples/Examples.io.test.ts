@@ -1,4 +1,4 @@
-/** Checks each numbered example against the output in its header. `test/e2e/Dev.test.ts` covers the upgrade example. */
+/** Checks each numbered example against the output in its header. `test/system/e2e/Dev.test.ts` covers the upgrade example. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Example from "./Example.ts"
 

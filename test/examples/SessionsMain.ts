@@ -8,7 +8,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Hosts from "../library/tiers/Hosts.ts"
+import * as Hosts from "../simulation/replicated/Hosts.ts"
 import * as Installed from "../tools/Installed.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 

@@ -1,11 +1,11 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Schemas from "../../src/platform/admin/Schemas.ts"
-import * as Checks from "../lifecycle/Checks.ts"
-import { Client } from "../lifecycle/Client.ts"
-import { initialVersion } from "../lifecycle/Driver.ts"
-import * as Faults from "../lifecycle/Faults.ts"
-import * as SimDriver from "../lifecycle/SimDriver.ts"
-import { Workload } from "../lifecycle/Workload.ts"
+import type * as Schemas from "../../src/platform/api/Schemas.ts"
+import * as Checks from "../simulation/lifecycle/Checks.ts"
+import { Client } from "../simulation/lifecycle/Client.ts"
+import { initialVersion } from "../simulation/lifecycle/Driver.ts"
+import * as Faults from "../simulation/lifecycle/Faults.ts"
+import * as SimDriver from "../simulation/lifecycle/SimDriver.ts"
+import { Workload } from "../simulation/lifecycle/Workload.ts"
 
 const machines = [1, 2, 3]
 

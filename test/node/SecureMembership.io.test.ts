@@ -6,13 +6,13 @@ import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
+import * as NodeCipher from "../../src/library/member/NodeCipher.ts"
+import * as NodeTransport from "../../src/library/member/NodeTransport.ts"
 import * as ClusterKey from "../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../src/library/membership/Keyring.ts"
 import * as Membership from "../../src/library/membership/Membership.ts"
 import { formatAddress, Transport } from "../../src/library/membership/Transport.ts"
-import * as Tcp from "../../src/library/os/Tcp.ts"
-import * as NodeCipher from "../../src/node/NodeCipher.ts"
-import * as NodeTransport from "../../src/node/NodeTransport.ts"
+import * as Tcp from "../../src/os/Tcp.ts"
 
 const secret = (fill: number) => Result.getOrThrow(ClusterKey.make(new Uint8Array(32).fill(fill)))
 

@@ -5,10 +5,11 @@
 import * as Path from "node:path"
 import { isEntry } from "../../src/build/Entries.ts"
 import { isNode, type Node, parse } from "../../src/build/Source.ts"
-import { withoutGroup } from "../../src/library/os/PackageFile.ts"
 
 export type Files = ReadonlyMap<string, string>
 export type Rule = (files: Files) => ReadonlyArray<string>
+
+const withoutGroup = (path: string): string => path.replace(/^(?:library|platform|runtime)\//, "")
 
 const group = (name: string, members: string): ReadonlyArray<string> =>
   members.split(" ").map((folder) => `${name}/${folder}`)
@@ -276,7 +277,7 @@ export const wholeTests: Rule = eachNode((file) => file.startsWith("test/"), (no
 /** Tests must wait for events, and measure speed in virtual time, CPU time or polls (`Waiting.ts`). Only tests of
  * real clusters may read the clock. */
 export const patientTests: Rule = eachNode(
-  (file) => file.endsWith(".test.ts") && !file.startsWith("test/e2e/"),
+  (file) => file.endsWith(".test.ts") && !file.startsWith("test/system/e2e/"),
   (node) => {
     if (node.type !== "CallExpression" || !Array.isArray(node["arguments"])) return undefined
     const callee = node["callee"]

@@ -2,20 +2,20 @@
 
 /** All but the seed sweeps of the control plane and of leader election, which cost more than the rest together. */
 export const long: ReadonlyArray<string> = [
-  "fuzz/Fuzz",
+  "simulation/fuzz/Fuzz",
   "library/cluster/leader/Voters",
-  "library/cluster/state/HandoverDriver",
-  "library/cluster/state/HandoverState",
-  "library/tiers/Contract",
+  "library/cluster/handover/HandoverDriver",
+  "library/cluster/handover/HandoverState",
+  "simulation/replicated/Contract",
   "node/MasterFailover",
   "platform/catalog/CatalogFaults",
   "platform/jobs/store/EmbeddedStore",
   "platform/rollout/RolloutController",
   "platform/upgrade/Releases",
-  "sim/fleet/Costs",
-  "sim/Scenarios",
-  "sim/warm/Moves",
-  "sim/warm/Rotation",
+  "simulation/fleet/Costs",
+  "simulation/Scenarios",
+  "simulation/warm/Moves",
+  "simulation/warm/Rotation",
   "testing/simulator/Invariants",
   "testing/simulator/Scene"
 ].map((name) => `test/${name}.long.test.ts`)
@@ -27,8 +27,8 @@ export const clusters: ReadonlyArray<string> = [
   "Groups",
   // Failover
   "Cluster",
-  "Frozen",
-  "Silent",
+  "PausedMaster",
+  "PausedNode",
   // Stored data
   "Disk",
   "JobDurability",
@@ -37,4 +37,4 @@ export const clusters: ReadonlyArray<string> = [
   "Volumes",
   // Projects written for earlier releases
   "EarlierProjects"
-].map((name) => `test/e2e/${name}.test.ts`)
+].map((name) => `test/system/e2e/${name}.test.ts`)

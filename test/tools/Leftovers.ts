@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Directory from "../../src/library/os/Directory.ts"
+import * as Directory from "../../src/os/Directory.ts"
 
 export interface Process {
   readonly pid: number

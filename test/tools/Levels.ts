@@ -87,7 +87,7 @@ const regular: ReadonlyArray<Stage> = [
     lanes: 2,
     suites: [
       gate(vitest("long"), ...Gate.long),
-      gate(node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts"), "--seeds=3")
+      gate(node("lifecycle", "--max-semi-space-size=64", "test/simulation/lifecycle/main.ts"), "--seeds=3")
     ]
   },
   {
@@ -97,7 +97,7 @@ const regular: ReadonlyArray<Stage> = [
       asRoot(gate(vitest("io"))),
       grouped("handlers-grouped", vitest("io", ...handlerSuites, "-t", "^(?!.*(process|command) runtime)")),
       vitest("browser"),
-      gate(node("install", "test/install/main.ts"), "--gate"),
+      gate(node("install", "test/system/install/main.ts"), "--gate"),
       gate(compatFirst("api")),
       compatFirst("cli"),
       gate(compatFirst("data")),
@@ -139,8 +139,8 @@ const extended: Stage = {
     asRoot(vitest("hosting")),
     vitest("packages"),
     vitest("apps"),
-    node("install-extended", "test/install/main.ts", "--extended"),
-    asRoot(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
+    node("install-extended", "test/system/install/main.ts", "--extended"),
+    asRoot(node("lifecycle-real", "test/simulation/lifecycle/main.ts", "--real")),
     compatFirst("old-node"),
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),
@@ -155,11 +155,11 @@ const sweeps: Stage = {
   name: "sweeps",
   lanes: 1,
   suites: [
-    asRoot(slow(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all"))),
+    asRoot(slow(node("lifecycle-mutants", "test/simulation/lifecycle/main.ts", "--mutant=all"))),
     // Every node stores every function, so one process cannot have both the most nodes and the most functions.
-    slow(node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100")),
-    node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000"),
-    node("warm-set", "test/sim/warm/ChangesMain.ts")
+    slow(node("fleet-nodes", ...largeHeap, "test/simulation/fleet/LargeMain.ts", "1000", "100")),
+    node("fleet-functions", ...largeHeap, "test/simulation/fleet/LargeMain.ts", "100", "10000"),
+    node("warm-set", "test/simulation/warm/ChangesMain.ts")
   ]
 }
 

@@ -6,7 +6,7 @@ import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import process from "node:process"
 import { setImmediate as nextTurn } from "node:timers/promises"
-import type * as Clock from "../../src/library/os/Clock.ts"
+import type * as Clock from "../../src/os/Clock.ts"
 
 /** The gateway uses zero to mean "never", which no real clock reads. */
 const startMs = 1000

@@ -29,7 +29,7 @@ const start = async (folder: string, then: string): Promise<Started> => {
 import { spawn } from "node:child_process"
 import { renameSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { LocalCluster, shoal } from ${urlOf("test/e2e/LocalCluster.ts")}
+import { LocalCluster, shoal } from ${urlOf("test/system/e2e/LocalCluster.ts")}
 it("starts a node", async () => {
   const cluster = await LocalCluster.start(1)
   const node = cluster.node("n1")

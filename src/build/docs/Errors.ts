@@ -1,5 +1,5 @@
 /** Builds the error reference. Every reason that a call can fail with needs a description here. */
-import { reasons } from "../../platform/admin/ErrorReasons.ts"
+import { reasons } from "../../platform/api/ErrorReasons.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
 
 type Rows = ReadonlyArray<ReadonlyArray<string>>

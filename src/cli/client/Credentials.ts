@@ -6,7 +6,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"
-import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
+import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import type { CommandError } from "../Failure.ts"
 
 export interface Supplied {

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
 import { Session } from "../Session.ts"
 import * as AdminClient from "./AdminClient.ts"
 import * as Client from "./Client.ts"

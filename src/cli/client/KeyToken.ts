@@ -1,8 +1,8 @@
 /** Cryptographic operations on cluster keys for client commands. Loaded only when a command uses a key. */
 import * as Effect from "effect/Effect"
+import * as NodeCipher from "../../library/member/NodeCipher.ts"
 import { Cipher } from "../../library/membership/Cipher.ts"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
-import * as NodeCipher from "../../node/NodeCipher.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 
 type Env = Readonly<Record<string, string | undefined>>

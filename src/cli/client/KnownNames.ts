@@ -1,7 +1,7 @@
 /** Adds the list of deployed functions to a "not found" error. If the lookup fails, the error is left unchanged. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
 import { CommandError } from "../Failure.ts"
 import * as AdminClient from "./AdminClient.ts"
 import { pick } from "./Responses.ts"

@@ -2,7 +2,7 @@
  * and are never printed. */
 import * as Effect from "effect/Effect"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import { type Change, Format, isUrl, Status } from "../../platform/admin/alerts/AlertSchemas.ts"
+import { type Change, Format, isUrl, Status } from "../../platform/api/AlertSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as OldNodes from "../client/OldNodes.ts"
 import * as PlainHttp from "../client/PlainHttp.ts"

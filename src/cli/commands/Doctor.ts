@@ -1,8 +1,8 @@
 /** `shoal doctor`: prints the cluster's diagnostics with suggested fixes. Exits with 1 if a check fails or no node
  * responds. */
 import * as Effect from "effect/Effect"
-import { formatList, pluralize } from "../../platform/admin/doctor/Findings.ts"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
+import { formatList, pluralize } from "../../platform/health/doctor/Findings.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Connection from "../client/Connection.ts"
 import * as Contexts from "../client/Contexts.ts"

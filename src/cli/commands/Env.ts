@@ -1,7 +1,7 @@
 /** `shoal env`: lists and changes the variables and secret bindings of a function's live version. */
 import * as Effect from "effect/Effect"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import * as TaskSchemas from "../../platform/admin/TaskSchemas.ts"
+import * as TaskSchemas from "../../platform/api/TaskSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as OldNodes from "../client/OldNodes.ts"
 import { UsageError } from "../Failure.ts"

@@ -1,6 +1,6 @@
 /** `shoal handover --to NODE`: transfers the master role. Any node can accept the request. */
 import * as Effect from "effect/Effect"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
 import { pick } from "../client/Responses.ts"
 import { UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"

@@ -1,7 +1,7 @@
 /** `shoal machine remove` and `shoal machine list`. Removal never deletes a node's data: it is only moved aside, and
  * only after the remaining members have confirmed that they do not need it. */
 import * as Effect from "effect/Effect"
-import * as NodeCipher from "../../node/NodeCipher.ts"
+import * as NodeCipher from "../../library/member/NodeCipher.ts"
 import { machineOf } from "../../platform/functions/protocol/Volume.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"

@@ -1,6 +1,6 @@
 /** `shoal machine set` and `unset`: change settings on every machine. */
 import * as Effect from "effect/Effect"
-import * as NodeCipher from "../../node/NodeCipher.ts"
+import * as NodeCipher from "../../library/member/NodeCipher.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import { type Key, settings } from "../../platform/config/SettingTable.ts"
 import { perMachine } from "../../platform/config/SharedSettings.ts"

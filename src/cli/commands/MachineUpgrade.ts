@@ -3,9 +3,9 @@
  * Only root can write to the release source, so no token can choose the code that nodes run. Until the upgrade is
  * finalized, the service keeps naming the previous release, because a rollback returns to it. */
 import * as Effect from "effect/Effect"
-import * as NodeCipher from "../../node/NodeCipher.ts"
-import * as Schemas from "../../platform/admin/Schemas.ts"
-import * as UpgradeText from "../../platform/admin/UpgradeText.ts"
+import * as NodeCipher from "../../library/member/NodeCipher.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
+import * as UpgradeText from "../../platform/api/UpgradeText.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError } from "../Failure.ts"
 import * as Archives from "../machine/Archives.ts"

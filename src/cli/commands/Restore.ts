@@ -7,15 +7,9 @@ import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { Input, Route } from "../../platform/admin/AdminRequest.ts"
-import type * as Archive from "../../platform/admin/backup/Archive.ts"
-import {
-  problemsOf,
-  type Restore,
-  Restored,
-  type SavedFunction,
-  warningsOf
-} from "../../platform/admin/backup/BackupSchemas.ts"
+import type { Input, Route } from "../../platform/api/AdminRequest.ts"
+import { problemsOf, type Restore, Restored, type SavedFunction, warningsOf } from "../../platform/api/BackupSchemas.ts"
+import type * as Archive from "../../platform/backup/Archive.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as RolloutState from "../../platform/rollout/RolloutState.ts"

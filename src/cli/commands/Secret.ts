@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import type { Route } from "../../platform/admin/AdminRequest.ts"
+import type { Route } from "../../platform/api/AdminRequest.ts"
 import { isName, nameRule } from "../../platform/functions/options/Secrets.ts"
 import { Changed, Listed, Rotation, type SetSecret } from "../../platform/secrets/SecretSchemas.ts"
 import { minMaskedLength } from "../../platform/secrets/SecretValue.ts"

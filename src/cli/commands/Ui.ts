@@ -3,7 +3,7 @@
 import * as Effect from "effect/Effect"
 import { spawn } from "node:child_process"
 import { platform } from "node:os"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
 import * as TokenText from "../../platform/tokens/TokenText.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"

@@ -2,7 +2,7 @@
  * may use it only for development. A function that already runs its script never falls back, because the script may
  * wrap the entry file in a login check, for example. */
 import * as Effect from "effect/Effect"
-import * as TaskSchemas from "../../platform/admin/TaskSchemas.ts"
+import * as TaskSchemas from "../../platform/api/TaskSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError } from "../Failure.ts"
 import type { Session } from "../Session.ts"

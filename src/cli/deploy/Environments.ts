@@ -1,6 +1,6 @@
 /** Applies one of the `environments` in `function.json` to the file's other fields. */
 import * as Schema from "effect/Schema"
-import * as SettingChanges from "../../platform/admin/SettingChanges.ts"
+import * as SettingChanges from "../../platform/deploy/SettingChanges.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type * as FunctionJson from "../options/FunctionJson.ts"
 

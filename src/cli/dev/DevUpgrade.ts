@@ -4,7 +4,7 @@
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
 import { CommandError } from "../Failure.ts"

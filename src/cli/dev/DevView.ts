@@ -1,6 +1,6 @@
 /** Derives `shoal dev` events by comparing cluster snapshots, and formats the events and the status table. PURE. */
-import type * as Schemas from "../../platform/admin/Schemas.ts"
-import * as UpgradeText from "../../platform/admin/UpgradeText.ts"
+import type * as Schemas from "../../platform/api/Schemas.ts"
+import * as UpgradeText from "../../platform/api/UpgradeText.ts"
 import * as LogEvent from "../../platform/telemetry/logs/Event.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import * as Report from "../output/Report.ts"

@@ -4,7 +4,7 @@ import * as Formatter from "effect/Formatter"
 import * as SemVer from "effect/SemVer"
 import * as fs from "node:fs/promises"
 import * as path from "node:path"
-import * as SystemError from "../../library/os/SystemError.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import { CommandError } from "../Failure.ts"
 
 const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>

@@ -2,7 +2,7 @@
  * variable is safer. */
 import * as Effect from "effect/Effect"
 import type * as ClusterKey from "../../library/membership/ClusterKey.ts"
-import * as KeySettings from "../../platform/config/KeySettings.ts"
+import * as KeySettings from "../../library/settings/KeySettings.ts"
 import { type CommandError, fromSettings, type UsageError } from "../Failure.ts"
 import type { FlagText } from "../parser/Cli.ts"
 
@@ -35,4 +35,4 @@ export const read = (
 export const readText = (path: string, from: string): Effect.Effect<string, UsageError | CommandError> =>
   Effect.mapError(KeySettings.readText(path, from), fromSettings)
 
-export { inspect } from "../../platform/config/KeySettings.ts"
+export { inspect } from "../../library/settings/KeySettings.ts"

@@ -1,8 +1,8 @@
 /** Finds out over SSH why machines are out of service, or would be after a reboot, for `shoal doctor`. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as MachineCheck from "../../platform/admin/doctor/MachineCheck.ts"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
+import * as MachineCheck from "../../platform/health/doctor/MachineCheck.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import type * as Contexts from "../client/Contexts.ts"
 import { pick } from "../client/Responses.ts"

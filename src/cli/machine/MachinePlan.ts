@@ -2,7 +2,7 @@
 import * as Equal from "effect/Equal"
 import * as Result from "effect/Result"
 import * as Struct from "effect/Struct"
-import * as Endpoint from "../../platform/config/Endpoint.ts"
+import * as Endpoint from "../../library/settings/Endpoint.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import { perMachine } from "../../platform/config/SharedSettings.ts"
 import { CommandError, usage, type UsageError } from "../Failure.ts"

@@ -2,7 +2,7 @@
  * text, so each one may use only its parameters and JavaScript's globals. */
 /* oxlint-disable effecttsgo/global-timers, effecttsgo/new-promise */
 import type Process from "node:process"
-import type { Endpoint } from "../../platform/config/Endpoint.ts"
+import type { Endpoint } from "../../library/settings/Endpoint.ts"
 import { quote } from "../../platform/functions/Scripts.ts"
 import { configFile } from "../service/SystemdUnits.ts"
 

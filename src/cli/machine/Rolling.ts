@@ -4,7 +4,7 @@
  * A machine that does not start restores itself, even if the connection has dropped (see `Scripts.install`). */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import { explainAbsence } from "../../platform/admin/doctor/MachineCheck.ts"
+import { explainAbsence } from "../../platform/health/doctor/MachineCheck.ts"
 import type * as Contexts from "../client/Contexts.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Table from "../output/Table.ts"

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Schema from "effect/Schema"
-import { Machine } from "../../platform/admin/MachineSchemas.ts"
+import { Machine } from "../../platform/api/MachineSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
 import { Credentials } from "../client/Credentials.ts"

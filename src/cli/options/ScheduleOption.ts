@@ -2,7 +2,7 @@
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type * as Schemas from "../../platform/admin/Schemas.ts"
+import type * as Schemas from "../../platform/api/Schemas.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import { CommandError, UsageError } from "../Failure.ts"

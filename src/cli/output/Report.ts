@@ -2,7 +2,7 @@
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schemas from "../../platform/api/Schemas.ts"
 import { pick } from "../client/Responses.ts"
 import * as Table from "./Table.ts"
 

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import { fstatSync } from "node:fs"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import type { Progress } from "../../platform/admin/TaskSchemas.ts"
+import type { Progress } from "../../platform/api/TaskSchemas.ts"
 import * as OldNodes from "../client/OldNodes.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 

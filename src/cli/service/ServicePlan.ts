@@ -1,7 +1,7 @@
 /** Validates the settings of `shoal service install` and turns them into a configuration file and units. PURE. */
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
-import * as Endpoint from "../../platform/config/Endpoint.ts"
+import * as Endpoint from "../../library/settings/Endpoint.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import { settings } from "../../platform/config/SettingTable.ts"
 import * as SystemdUnits from "./SystemdUnits.ts"

@@ -1,5 +1,5 @@
 /** Generates the systemd units that run a node. `examples/systemd` contains the same units. PURE. */
-import * as Endpoint from "../../platform/config/Endpoint.ts"
+import * as Endpoint from "../../library/settings/Endpoint.ts"
 import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 
 export const service = "shoal.service"

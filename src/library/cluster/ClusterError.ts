@@ -1,6 +1,6 @@
 /** Control plane errors that are sent between nodes or returned to callers. */
 import * as Schema from "effect/Schema"
-import * as Reign from "./state/Reign.ts"
+import * as Reign from "./election/Reign.ts"
 
 const masterOf = (reign: typeof Reign.Wire.Type | undefined): string =>
   reign === undefined ? "no master is known" : `the last known master is ${reign.id} (epoch ${reign.epoch})`

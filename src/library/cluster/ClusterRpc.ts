@@ -8,9 +8,9 @@ import * as Schema from "effect/Schema"
 import * as LookupFrames from "../peers/LookupFrames.ts"
 import { MemberIdSchema } from "../swim/Member.ts"
 import { Busy, HandoverRefused, Malformed, NotMaster, PartUnavailable } from "./ClusterError.ts"
-import * as Columns from "./state/Columns.ts"
-import { Message as HandoverMessage } from "./state/HandoverMessage.ts"
-import * as Reign from "./state/Reign.ts"
+import * as Reign from "./election/Reign.ts"
+import { Message as HandoverMessage } from "./handover/HandoverMessage.ts"
+import * as Columns from "./routing/Columns.ts"
 import * as StateRpc from "./StateRpc.ts"
 
 // Schema checks halve the codec's speed, so the receiver validates ranges instead.

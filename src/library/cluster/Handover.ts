@@ -1,131 +1,233 @@
-/** Transfers the master role on request or at shutdown. `HandoverState` implements the protocol. Invariants: H1. */
-import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
+/** Hands the master role, and the application's state, to a successor. Builds on `Roles.layer` or `Node.layer`. */
+import type * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
-import * as Result from "effect/Result"
-import { monotonicTime } from "../membership/Alarm.ts"
-import type { BootId, MemberId } from "../swim/Member.ts"
+import type * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
+import { defaults, type Loss, type Settings } from "../replicated/Holder.ts"
+import type { NoCopy } from "../replicated/Reader.ts"
+import * as Maps from "../replicated/SharedMap.ts"
+import * as Values from "../replicated/SharedValue.ts"
 import { ClusterActor } from "./ClusterActor.ts"
-import { type Busy, HandoverRefused, NotMaster } from "./ClusterError.ts"
-import * as Metrics from "./Metrics.ts"
-import * as HandoverDriver from "./state/HandoverDriver.ts"
-import type { Reign } from "./state/Reign.ts"
-import type { Node, Topology } from "./state/Topology.ts"
+import type { NoMaster, NotMaster } from "./ClusterError.ts"
+import type { ClusterManager } from "./ClusterManager.ts"
+import { current, Handover } from "./handover/HandoverService.ts"
 
-export { Busy, HandoverRefused, NotMaster } from "./ClusterError.ts"
+export type { Loss } from "../replicated/Holder.ts"
+export { NoCopy } from "../replicated/Reader.ts"
+export { type Change, InvalidEntry, type MapEvent, type WriteOptions } from "../replicated/SharedMap.ts"
+export {
+  Busy,
+  current,
+  type HandedOver,
+  Handover,
+  HandoverRefused,
+  NotMaster,
+  replace
+} from "./handover/HandoverService.ts"
 
-/** A completed handover: the new reign, and how long writes were paused in milliseconds. */
-export interface HandedOver {
-  readonly reign: Reign
-  readonly closedMs: number
+/** A value that the master owns. `get`, `update` and `modify` wait during a handover and while a new master looks for
+ * the newest copy. They fail with `NotMaster` on any other member. Treat the value as immutable. */
+export interface State<A> {
+  readonly get: Effect.Effect<A, NotMaster>
+  readonly update: (f: (value: A) => A) => Effect.Effect<void, NotMaster>
+  /** Atomically replaces the value and returns a result. */
+  readonly modify: <B>(f: (value: A) => readonly [result: B, value: A]) => Effect.Effect<B, NotMaster>
+  /** This member's own copy. On a replica, it may be stale. It is `None` on a worker, and until a replica has received
+   * its first copy. */
+  readonly copy: Effect.Effect<Option.Option<A>>
 }
 
-/** Controls how this node gives up the master role. */
-export class Handover extends Context.Service<Handover, {
-  /** Transfers the master role to the member `to`. If the handover is rejected, nothing changes, and the error's
-   * `detail` tells the requester why. */
-  readonly transfer: (to: MemberId) => Effect.Effect<HandedOver, HandoverRefused | NotMaster | Busy>
-  /** Runs on every node at shutdown. A master transfers its role to the highest-ranked node that accepts it. If that
-   * takes more than 2 seconds (15 with `Roles.layer`), the effect is interrupted and the remaining nodes elect a master. */
-  readonly retire: Effect.Effect<void>
-}>()("shoal/cluster/Handover") {}
+/** A `State` that every member can read and watch. */
+export interface ReplicatedState<A> extends State<A> {
+  /** Reads this member's copy. A worker reads its cache, which its replica fills. The value is at most `maxStaleness`
+   * old, and never older than one that this member has read before. */
+  readonly read: Effect.Effect<A, NoCopy>
+  /** Emits the current value, then each value that is replicated. A slow consumer receives only the latest. */
+  readonly changes: Stream.Stream<A>
+  /** Emits the losses that this member detects, starting with the last 16. */
+  readonly losses: Stream.Stream<Loss>
+}
 
-type Actor = ClusterActor["Service"]
-type Replace = (own: Handover["Service"]) => Handover["Service"]
+/** A map that the master owns and every member can use. Only the keys that change are replicated. Treat the values as
+ * immutable. */
+export interface ReplicatedMap<A> {
+  /** Reads this member's copy. A worker reads its cache, and then its replica. The result includes this member's own
+   * writes, is at most `maxStaleness` old, and is never older than one that this member has read before. */
+  readonly get: (key: string) => Effect.Effect<Option.Option<A>, NoCopy>
+  /** Sends a write to the master, and retries for five seconds. After `NoMaster`, the write may have taken effect. */
+  readonly set: (key: string, value: A) => Effect.Effect<void, Maps.InvalidEntry | NoMaster>
+  readonly remove: (key: string) => Effect.Effect<void, Maps.InvalidEntry | NoMaster>
+  /** Atomically replaces or removes a value and returns a result. It keeps the entry's lifetime, and works only on the
+   * master. */
+  readonly modify: <B>(
+    key: string,
+    f: (value: Option.Option<A>) => readonly [result: B, value: Option.Option<A>]
+  ) => Effect.Effect<B, Maps.InvalidEntry | NotMaster>
+  /** Every entry, if this member holds a full copy. It may be stale, and leaves out the values that this member
+   * cannot decode. */
+  readonly copy: Effect.Effect<Option.Option<ReadonlyMap<string, A>>>
+  /** Emits later changes as they reach this member. Changes to one key may be combined. It emits `Reset` when this
+   * member first loads the map, if the member or the consumer falls too far behind, and in place of a value that this
+   * member cannot decode. */
+  readonly changes: Stream.Stream<Maps.Change<A>>
+  /** Emits the losses that this member detects, starting with the last 16. */
+  readonly losses: Stream.Stream<Loss>
+}
 
-const Replacement: Context.Reference<Replace> = Context.Reference<Replace>("shoal/cluster/Replacement", {
-  defaultValue: () => (own) => own
-})
+/** Tells whether a member can take traffic. */
+export interface Readiness {
+  /** Whether this member can serve reads, and has loaded its copy if it is meant to hold one. */
+  readonly isReady: Effect.Effect<boolean>
+  /** Waits until `isReady` is true. */
+  readonly ready: Effect.Effect<void>
+}
 
-/** Customizes handovers. Provide this layer to `Roles.layer` or `Node.layer`. `own` is the default implementation.
- *
- * ```ts
- * const notify = Handover.replace((own) => ({ ...own, retire: Effect.andThen(tellBalancer, own.retire) }))
- * const node = Node.layer({ name: "n1" }).pipe(Layer.provide(notify))
- * ``` */
-export const replace = (make: (own: Handover["Service"]) => Handover["Service"]): Layer.Layer<never> =>
-  Layer.succeed(Replacement, make)
+/** Everything that `layerState` provides. */
+export interface SharedState<A> extends ReplicatedState<A>, Readiness {}
 
-const transfer = Effect.fn("Handover.transfer")(function*(actor: Actor, to: MemberId) {
-  const began = yield* Clock.currentTimeMillis
-  const answer = yield* actor.ask({ _tag: "HandoverAsked", to })
-  if (answer._tag === "NotMaster") return yield* new NotMaster({ reign: answer.reign })
-  if (answer._tag !== "HandoverEnded") {
-    return yield* Effect.die(new Error(`unexpected response to a handover request: ${answer._tag}`))
+/** Everything that `layerMap` provides. */
+export interface SharedMap<A> extends ReplicatedMap<A>, Readiness {
+  /** Like `ReplicatedMap`'s. Without `ttl`, the entry never expires. */
+  readonly set: (
+    key: string,
+    value: A,
+    options?: Maps.WriteOptions
+  ) => Effect.Effect<void, Maps.InvalidEntry | NoMaster>
+  /** Atomically replaces or removes a value from any member, and returns the new one. `f` runs again whenever another write
+   * got there first, so it must have no side effects. Without `ttl`, the entry keeps its lifetime. The update is applied
+   * at most once, and after `NoMaster` it may have been. If it changes nothing, it is a read from the master. */
+  readonly update: (
+    key: string,
+    f: (value: Option.Option<A>) => Option.Option<A>,
+    options?: Maps.WriteOptions
+  ) => Effect.Effect<Option.Option<A>, Maps.InvalidEntry | NoMaster>
+  /** Emits `Reset`, every entry and `Synced`, and then each change. The member holds a full copy while the stream runs. The
+   * stream fails whenever a read would. */
+  readonly entries: Stream.Stream<Maps.MapEvent<A>, NoCopy>
+}
+
+/** The options that `layerMap` and `layerState` share. */
+export interface ReplicationOptions {
+  /** How long a member keeps serving reads after it last knew that it was current, not counting `replicateEvery`. Beyond
+   * that, reads fail with `NoCopy`. At least 1 second, and `Duration.infinity` serves old data indefinitely. Default: 5
+   * seconds. */
+  readonly maxStaleness?: Duration.Input | undefined
+  /** How many members, including itself, a master must reach in order to accept writes or to start empty. Set it to a
+   * majority, and the smaller side of a partition rejects writes within two seconds. This is not consensus. Default: no
+   * minimum. */
+  readonly minMembers?: number | undefined
+  /** Runs for each loss, for up to 10 seconds. Unlike a consumer of `losses`, it also sees a loss during shutdown. */
+  readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
+}
+
+/** Options for `layerMap`. */
+export interface MapOptions<A, I> extends ReplicationOptions {
+  /** Encodes each value, synchronously. A key and its JSON may be up to 1 MiB, and the whole map up to 256 MiB. */
+  readonly schema: Schema.Codec<A, I>
+  /** The minimum time between batches of changes. A crash can lose the changes since the last batch. Default: 100 ms. */
+  readonly replicateEvery?: Duration.Input | undefined
+}
+
+/** Options for `layerState`. */
+export interface StateOptions<A, I> extends ReplicationOptions {
+  /** Encodes the value for other members. The encoded value may be up to 15 MiB of JSON. A successor that cannot decode
+   * it refuses the handover. */
+  readonly schema: Schema.Codec<A, I>
+  /** The value that a master starts with if no reachable member has a copy. */
+  readonly initial: NoInfer<A>
+  /** The minimum time between copies of the value. A crash loses the changes since the last copy. Default: 1
+   * second. */
+  readonly replicateEvery?: Duration.Input | undefined
+}
+
+/** The cluster manager's layers also provide its actor, which their public types omit. */
+const withActor = <A, R>(effect: Effect.Effect<A, never, R>): Effect.Effect<A, never, Exclude<R, ClusterActor>> =>
+  Effect.flatMap(
+    Effect.serviceOption(ClusterActor),
+    Option.match({
+      onNone: () =>
+        Effect.die(new Error("Handover needs a running cluster manager; provide Roles.layer or Node.layer")),
+      onSome: (actor) => Effect.provideService(effect, ClusterActor, actor)
+    })
+  )
+
+type Services = ClusterActor | ClusterManager | Scope.Scope
+
+const minStaleness = 1000
+
+const settingsOf = Effect.fnUntraced(function*(
+  { maxStaleness = defaults.maxStaleness, minMembers, onLoss }: ReplicationOptions,
+  interval: Duration.Input
+): Effect.fn.Return<Settings> {
+  if (minMembers !== undefined && !(Number.isInteger(minMembers) && minMembers >= 1)) {
+    return yield* Effect.die(new Error(`minMembers must be a whole number of at least 1, but is ${minMembers}`))
   }
-  const outcome = answer.refused?.reason ?? "done"
-  const took = (yield* Clock.currentTimeMillis) - began
-  yield* Metric.update(Metric.withAttributes(Metrics.handovers, { outcome }), took)
-  if (answer.closedMs > 0) yield* Metric.update(Metrics.closed, answer.closedMs)
-  if (answer.reign !== undefined) return { reign: answer.reign, closedMs: answer.closedMs }
-  return yield* new HandoverRefused(answer.refused ?? { reason: "aborted", detail: "the handover was aborted" })
+  if (!(Duration.toMillis(maxStaleness) >= minStaleness)) {
+    return yield* Effect.die(new Error("maxStaleness must be at least 1 second; for an exact answer, use `update`"))
+  }
+  return {
+    interval: Duration.toMillis(interval),
+    maxStaleness: Duration.toMillis(maxStaleness),
+    minMembers,
+    onLoss: onLoss &&
+      ((loss) =>
+        Effect.catchDefect(
+          Effect.suspend(() => onLoss(loss)),
+          (defect) => Effect.logError("the onLoss callback failed", defect)
+        ))
+  }
 })
 
-const retryInterval = "100 millis"
-/** How long a master that holds state waits for a successor to appear, in milliseconds. A member that has just
- * restarted may not have been found yet. */
-const appearanceTime = 3000
+/** Provides the `Handover` service, which transfers the master role on request.
+ *
+ * @example Layer.provideMerge(Handover.layer, Roles.layer) */
+export const layer: Layer.Layer<Handover, never, ClusterManager> = Layer.effect(Handover, withActor(current))
 
-/** Lists the members that may succeed this one, in rank order. If this member holds state, those that have loaded it come
- * first, and then those that have since started on another release, because the others are likely to stop next. */
-const candidatesOf = (actor: Actor, { active, nodes }: Topology, holdsState: boolean): ReadonlyArray<Node> => {
-  const candidates = active.filter((node) => node.eligible && node.id !== actor.self.id)
-  const own = nodes.get(actor.self.id)
-  if (!holdsState || own === undefined) return candidates
-  const loaded = (node: Node) => [...actor.parts.values()].filter(({ state }) => state?.isPrepared(node)).length
-  const isNew = ({ meta, startedAt }: Node) => Number(meta?.release !== own.meta?.release && startedAt > own.startedAt)
-  return candidates.sort((a, b) => loaded(b) - loaded(a) || isNew(b) - isNew(a))
-}
+/** Provides a `State` as the service `key`. A successor becomes master only after it has decoded the final value, so a
+ * handover loses no update. If it rejects the value or dies first, the old master keeps its role and its state.
+ *
+ * A member can provide up to 15 states and maps. During a partition, each side has its own master, and only one side's
+ * updates survive. The value is copied whole, so use `layerMap` for more than about 100 KiB. Declare the service as a
+ * `SharedState` to read it on every member.
+ *
+ * @example
+ * class Visits extends Context.Service<Visits, Handover.State<number>>()("Visits") {}
+ * const visits = Handover.layerState(Visits, { schema: Schema.Int, initial: 0 }) */
+export const layerState = <Id, A, I>(
+  key: Context.Key<Id, State<A>>,
+  options: StateOptions<A, I>
+): Layer.Layer<Id, never, ClusterManager> =>
+  Layer.effect(
+    key,
+    withActor(
+      Effect.flatMap(
+        settingsOf(options, options.replicateEvery ?? "1 second"),
+        (settings): Effect.Effect<SharedState<A>, never, Services> =>
+          Values.make(key.key, options.schema, options.initial, settings)
+      )
+    )
+  )
 
-/** Tries each successor once. A master that holds an application's state, which would be lost with it, keeps trying until
- * it is interrupted. */
-const retire = (actor: Actor): Effect.Effect<void> =>
-  Effect.gen(function*() {
-    const began = yield* monotonicTime
-    /** The last refusal from each process. */
-    const refusals = new Map<BootId, string>()
-    const leavers = new Set<BootId>()
-    while (true) {
-      const holdsState = [...actor.parts.values()].some(({ state }) => state?.needsSuccessor())
-      const { isSuccessor, role, topology } = yield* actor.read(({ role, succession, topology }) => ({
-        role,
-        topology,
-        isSuccessor: HandoverDriver.isFollowing(succession)
-      }))
-      // A handover to this member that is already under way can still make it master.
-      if (role !== "master" && !isSuccessor) return
-      const candidates = role === "master" ? candidatesOf(actor, topology, holdsState) : []
-      const open = candidates.filter(({ bootId }) => !leavers.has(bootId))
-      for (const { bootId, id, member } of open) {
-        if (member.status !== "alive") continue
-        const result = yield* Effect.result(transfer(actor, id))
-        if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
-        if (actor.peek(({ succession }) => succession.leaver?.bootId === bootId)) leavers.add(bootId)
-        const { message: reason } = result.failure
-        if (refusals.get(bootId) === reason) continue
-        refusals.set(bootId, reason)
-        yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), { to: id, reason })
-      }
-      const mayAppear = topology.nodes.size > 1 && (yield* monotonicTime) < began + appearanceTime
-      if (role === "master" && !(holdsState && (open.length > 0 || mayAppear))) return
-      yield* Effect.sleep(retryInterval)
-    }
-  }).pipe(Effect.ignore)
-
-const make: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.gen(function*() {
-  const actor = yield* ClusterActor
-  return (yield* Replacement)({ transfer: (to) => transfer(actor, to), retire: retire(actor) })
-})
-
-/** The default implementation, including any override from `replace`. */
-export const layerActor: Layer.Layer<Handover, never, ClusterActor> = Layer.effect(Handover, make)
-
-/** Returns the service from the context, or creates one if it is missing.
- * @internal */
-export const current: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.flatMap(
-  Effect.serviceOption(Handover),
-  Option.match({ onNone: () => make, onSome: Effect.succeed })
-)
+/** Provides a `SharedMap` as the service `key`. The map starts empty, and a handover loses no update. After a partition,
+ * the two sides merge by key. A value that a member cannot decode fails only the reads of its key.
+ *
+ * @example
+ * class Prices extends Context.Service<Prices, Handover.SharedMap<number>>()("Prices") {}
+ * const prices = Handover.layerMap(Prices, { schema: Schema.Int }) */
+export const layerMap = <Id, A, I>(
+  key: Context.Key<Id, ReplicatedMap<A>>,
+  options: MapOptions<A, I>
+): Layer.Layer<Id, never, ClusterManager> =>
+  Layer.effect(
+    key,
+    withActor(
+      Effect.flatMap(
+        settingsOf(options, options.replicateEvery ?? defaults.interval),
+        (settings): Effect.Effect<SharedMap<A>, never, Services> => Maps.make(key.key, options.schema, settings)
+      )
+    )
+  )

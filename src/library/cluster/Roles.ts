@@ -1,59 +1,125 @@
-/** Reports cluster roles, ignoring unrelated membership changes. Tests can provide this service to control
- * `Leader.layerNode`. */
+/** Sorts the members of a cluster into tiers: a master, about sqrt(N) replicas, and workers.
+ *
+ * `layer` runs the same cluster manager as a function node, without a gateway, executor or catalog. Members that run it
+ * form their own tiers, even if they share a cluster with function nodes. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Stream from "effect/Stream"
-import type { MemberId, Run } from "../swim/Member.ts"
+import * as Option from "effect/Option"
+import * as References from "effect/References"
+import type { InvalidAddress } from "../membership/Discovery.ts"
+import * as LibraryLog from "../membership/LibraryLog.ts"
+import { Membership } from "../membership/Membership.ts"
+import type { Transport, TransportError } from "../membership/Transport.ts"
+import * as PeerMeta from "../peers/PeerMeta.ts"
+import * as PeerNetwork from "../peers/PeerNetwork.ts"
+import * as StateHost from "../replicated/StateHost.ts"
+import * as StatePart from "../replicated/StatePart.ts"
 import { ClusterActor } from "./ClusterActor.ts"
-import * as ClusterView from "./state/ClusterView.ts"
-import * as Reign from "./state/Reign.ts"
-import * as Rendezvous from "./state/Rendezvous.ts"
+import * as ClusterManager from "./ClusterManager.ts"
+import { ClusterRpc } from "./ClusterRpc.ts"
+import * as ClusterServer from "./ClusterServer.ts"
+import * as ControlServer from "./ControlServer.ts"
+import { Roles } from "./election/RolesService.ts"
+import { Handover } from "./handover/HandoverService.ts"
+import * as Shared from "./leader/Shared.ts"
+import * as FeatureLevel from "./state/FeatureLevel.ts"
+import * as NodeMeta from "./state/NodeMeta.ts"
+import * as Store from "./Store.ts"
 
-/** The roles in a cluster as one node sees them. */
-export interface ClusterRoles {
-  /** The local node. */
-  readonly self: Run
-  readonly role: ClusterView.Role
-  /** The current reign, if known. The epoch increases with each new master. `kind` is `granted` if the reign began with
-   * a handover. */
-  readonly reign: Reign.Reign | undefined
-  /** The master's ID. Undefined unless the master is alive or suspect. */
-  readonly master: MemberId | undefined
-  /** The replicas in rank order. */
-  readonly replicas: ReadonlyArray<MemberId>
-  /** On a worker, the replica that it reads from. Workers are spread over the replicas by hashing. */
-  readonly replica?: MemberId | undefined
+export { type ClusterRoles, Roles } from "./election/RolesService.ts"
+
+/** Options for `layerWith`. `bind` and `advertise` configure the RPC listener, which is shared with `PeerRpc`. */
+export interface Options extends PeerNetwork.Options {
+  /** Whether this member may become master. Default: true. */
+  readonly eligible?: boolean | undefined
+  /** Members elect a master only with those in the same group, so that several services can share a cluster. A member
+   * belongs to one group. The name is 1 to 58 bytes long. Default: the group without a name. */
+  readonly group?: string | undefined
 }
 
-/** The roles in the cluster, as this node sees them. */
-export class Roles extends Context.Service<Roles, {
-  readonly current: Effect.Effect<ClusterRoles>
-  /** Emits the current roles, then each change. A slow consumer receives only the latest value. */
-  readonly changes: Stream.Stream<ClusterRoles>
-}>()("shoal/cluster/Roles") {}
+/** The services that `layer` provides. */
+export type Services = Roles | ClusterManager.ClusterManager | PeerNetwork.PeerNetwork
 
-const rolesOf = (view: ClusterView.ClusterView): ClusterRoles => ({
-  self: { id: view.self, bootId: view.bootId },
-  role: view.role,
-  reign: view.reign,
-  master: ClusterView.master(view)?.id,
-  replicas: view.replicas,
-  ...(view.role === "worker" && view.replicas.length > 0
-    ? { replica: Rendezvous.pick(view.self, view.replicas.map((id) => ({ id })))?.id }
-    : {})
+/** The errors of `layer`: the listener cannot be opened, the member's metadata has no room for its address, or the
+ * `Store` cannot be read. */
+export type LayerError = PeerNetwork.NotAnnounced | TransportError | InvalidAddress | Store.StoreError
+
+/** A master that is shutting down gets this long to hand over its state. It exceeds the timeouts of one attempt. */
+const retireMs = 15_000
+
+/** Reads a tier member's metadata. It lacks the fields of `NodeMeta`, so function nodes never elect such a member. */
+const readMeta = (group: string | undefined) => (bytes: Uint8Array): NodeMeta.NodeMeta | undefined => {
+  const { release, rolesGroup, rpc, tags = {}, ...meta } = PeerMeta.read(bytes)
+  const eligible = rolesGroup?.name === group ? (rolesGroup ?? meta).eligible : undefined
+  return rpc === undefined || eligible === undefined || NodeMeta.decode(bytes) !== undefined
+    ? undefined
+    : {
+      http: "",
+      data: "",
+      release: typeof release === "string" ? release : "",
+      rpc,
+      eligible,
+      tags,
+      level: FeatureLevel.v2.level
+    }
+}
+
+const itemKeyOf = (group: string | undefined): string => group === undefined ? "roles" : `roles/${group}`
+const maxItemKeyBytes = 64
+
+const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener }: Options) {
+  const tiers = { itemKey: itemKeyOf(group), readMeta: readMeta(group), retireMs }
+  if (group === "" || new TextEncoder().encode(tiers.itemKey).length > maxItemKeyBytes) {
+    return yield* Effect.die(new Error(`cannot join the group "${group}": its name must be 1 to 58 bytes long`))
+  }
+  const { updateMetadata } = yield* Membership
+  const store = Option.getOrElse(yield* Effect.serviceOption(Store.Store), () => Store.makeMemory(new Map()))
+  const level = (yield* LibraryLog.Level) ?? (yield* References.MinimumLogLevel)
+  // The listener runs the application's RPC handlers, so only the manager gets Shoal's log level.
+  const manager = ClusterManager.layer({ joining: true, tiers }).pipe(
+    Layer.provide(Layer.succeed(References.MinimumLogLevel, level))
+  )
+  const context = yield* Layer.build(Layer.fresh(
+    ControlServer.layer(ClusterRpc, ClusterServer.layer).pipe(
+      Layer.provideMerge(manager),
+      Layer.provideMerge(PeerNetwork.layerWithListener({ tags: {}, ...listener })),
+      Layer.provide(Layer.succeed(Store.Store, store))
+    )
+  ))
+  const { retire } = Context.get(context, ClusterManager.ClusterManager)
+  yield* Effect.provideContext(StateHost.install(Effect.succeed(StatePart.adopt)), context)
+  const announce = (eligible: boolean | undefined) =>
+    updateMetadata((meta) => {
+      const rolesGroup = group === undefined || eligible === undefined ? undefined : { name: group, eligible }
+      return PeerMeta.write(meta, group === undefined ? { eligible } : { rolesGroup }) ?? meta
+    })
+  yield* Effect.acquireRelease(
+    Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
+    () => Effect.andThen(LibraryLog.at(level, retire), Effect.orDie(announce(undefined)))
+  )
+  return Context.pick(ClusterActor, Handover, Roles, ClusterManager.ClusterManager, PeerNetwork.PeerNetwork)(context)
 })
 
-const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>
-  a.role === b.role && a.master === b.master && a.replicas.join("\n") === b.replicas.join("\n") &&
-  (a.reign === b.reign || b.reign !== undefined && Reign.equals(a.reign, b.reign))
+/** Like `layer`, with options. If a member builds this layer more than once, the first options apply. */
+export const layerWith = (options: Options): Layer.Layer<Services, LayerError, Membership | Transport> =>
+  Layer.effectContext(Effect.gen(function*() {
+    const context = yield* Effect.context<never>()
+    const hasManager = Option.isSome(Context.getOption(context, ClusterActor))
+    const services = hasManager
+      ? context as Context.Context<Services | ClusterActor>
+      : yield* Shared.part("roles", start(options))
+    const { group } = options
+    if (group === undefined || Context.get(services, ClusterActor).tiers.itemKey === itemKeyOf(group)) return services
+    return yield* Effect.die(
+      new Error(`cannot join the group "${group}": this member already elects a master; run one member for each group`)
+    )
+  }))
 
-/** Derives roles from the cluster manager. */
-export const layerActor: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
-  Roles,
-  Effect.map(ClusterActor, ({ view, views }) =>
-    Roles.of({
-      current: Effect.map(view, rolesOf),
-      changes: Stream.changesWith(Stream.map(views, rolesOf), equals)
-    }))
-)
+/** Elects the oldest member as master and assigns the other roles. If the master fails, a replica takes over. Closing
+ * the layer hands the master role to a successor first. On a function node, this provides the node's own roles.
+ *
+ * Epochs are kept in the `Store` in the context, or in memory if there is none.
+ *
+ * @example Layer.provide(Roles.layer, NodeMember.layer({ name: "a" })) */
+export const layer: Layer.Layer<Services, LayerError, Membership | Transport> = layerWith({})

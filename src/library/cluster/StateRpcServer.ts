@@ -7,7 +7,7 @@ import { Caller } from "../peers/PeerServer.ts"
 import * as Member from "../swim/Member.ts"
 import type { ClusterActor } from "./ClusterActor.ts"
 import { PartUnavailable } from "./ClusterError.ts"
-import * as HandoverParts from "./HandoverParts.ts"
+import * as HandoverParts from "./handover/HandoverParts.ts"
 import type * as StateRpc from "./StateRpc.ts"
 
 export const handlers = (actor: ClusterActor["Service"]) => {

@@ -3,7 +3,7 @@
  * A batch consists of one event type and all the members that it applies to. If the same event occurs again for a
  * member, only the latest occurrence is kept. Each member's events stay in order, so the last event that a handler sees
  * reflects the member's current state. Invariants: M5 (the oldest event is dropped when the backlog is full). */
-import * as Bounded from "../os/Bounded.ts"
+import * as Bounded from "../../os/Bounded.ts"
 import type { Member, MemberId } from "../swim/Member.ts"
 import type * as Events from "./Events.ts"
 

@@ -10,11 +10,11 @@ import * as Stream from "effect/Stream"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import process from "node:process"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Membership } from "../membership/Membership.ts"
 import { formatAddress } from "../membership/Transport.ts"
-import * as DataDirectory from "../os/DataDirectory.ts"
-import * as SystemError from "../os/SystemError.ts"
 import type { Member } from "../swim/Member.ts"
 
 /** The members file cannot be written. If this happens at startup, the member does not join the cluster. Fix the path

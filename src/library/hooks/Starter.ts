@@ -7,7 +7,7 @@ import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
-import * as Channel from "../os/Channel.ts"
+import * as Channel from "../../os/Channel.ts"
 import type { Input } from "./Handler.ts"
 import type { RunFailure } from "./Process.ts"
 

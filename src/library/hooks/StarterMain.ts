@@ -1,7 +1,7 @@
 /** The helper process that runs handler commands for `Starter`. It ignores shutdown signals. When the node
  * disconnects, the helper kills any running commands and exits. */
 import process from "node:process"
-import * as Channel from "../os/Channel.ts"
+import * as Channel from "../../os/Channel.ts"
 import * as Process from "./Process.ts"
 import type { StarterApi } from "./Starter.ts"
 

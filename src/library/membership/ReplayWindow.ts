@@ -3,7 +3,7 @@
  * Only authenticated packets are recorded, so an attacker cannot fill the table without a key. A packet whose counter
  * is 992 or more below the sender's highest counter falls outside the window, and is treated as a replay.
  * Invariants: M5 (an LRU table holds at most `maxSenders` windows of 128 bytes). */
-import * as Bounded from "../os/Bounded.ts"
+import * as Bounded from "../../os/Bounded.ts"
 
 /** The length of the nonce prefix that identifies the sending process. */
 export const senderBytes = 8

@@ -4,8 +4,8 @@ import * as Schema from "effect/Schema"
 import * as NodeMetadata from "../../library/cluster/NodeMetadata.ts"
 import type { Membership, TooLarge } from "../../library/membership/Membership.ts"
 import { formatAddress } from "../../library/membership/Transport.ts"
-import * as SystemError from "../../library/os/SystemError.ts"
 import type { Address } from "../../library/swim/Member.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import type * as Gateway from "../../runtime/gateway/Gateway.ts"
 
 /** The inherited socket is unusable. The node keeps serving on its own address, and retrying will not help. */

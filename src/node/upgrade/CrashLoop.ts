@@ -9,8 +9,8 @@ import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import * as DataDirectory from "../../library/os/DataDirectory.ts"
-import * as DirectoryLock from "../../library/os/DirectoryLock.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as DirectoryLock from "../../os/DirectoryLock.ts"
 import * as ActiveRelease from "../../platform/upgrade/drivers/ActiveRelease.ts"
 
 /** This limit must be below five, because by default systemd stops restarting a service after five starts. */

@@ -3,9 +3,16 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { Keys } from "../../library/cluster/keys/Keys.ts"
+import * as AdminError from "../api/AdminError.ts"
+import { AdminHandler } from "../api/AdminHandler.ts"
+import * as AdminRouter from "../api/AdminRouter.ts"
+import type * as Schemas from "../api/Schemas.ts"
+import * as OffsiteRoutes from "../backup/OffsiteRoutes.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
 import * as CertificateMetrics from "../certificates/CertificateMetrics.ts"
 import type { Certificates } from "../certificates/Certificates.ts"
+import * as AlertRoutes from "../health/alerts/AlertRoutes.ts"
+import * as Machines from "../health/Machines.ts"
 import * as JobMetrics from "../jobs/JobMetrics.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
@@ -15,11 +22,6 @@ import type { Logs } from "../telemetry/logs/Logs.ts"
 import type { Tokens } from "../tokens/Tokens.ts"
 import type { Examiner } from "../upgrade/UpgradeGate.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
-import * as AdminError from "./AdminError.ts"
-import { AdminHandler } from "./AdminHandler.ts"
-import * as AdminRouter from "./AdminRouter.ts"
-import * as AlertRoutes from "./alerts/AlertRoutes.ts"
-import * as OffsiteRoutes from "./backup/OffsiteRoutes.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
@@ -29,10 +31,8 @@ import * as JobRoutes from "./JobRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
 import { load as loadSchedules } from "./LazySchedules.ts"
 import * as LogRoute from "./LogRoute.ts"
-import * as Machines from "./Machines.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
 import * as ReignRecorder from "./ReignRecorder.ts"
-import type * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
 import * as TokenRoutes from "./TokenRoutes.ts"
 import * as UpgradeRoutes from "./UpgradeRoutes.ts"
@@ -56,7 +56,7 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly reigns?: ReignRecorder.Record
 }
 
-const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
+const loadBackup = Effect.promise(() => import("../backup/BackupRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
   Layer.effect(AdminHandler)(Effect.gen(function*() {

@@ -2,14 +2,14 @@
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
+import * as Pagination from "../api/Pagination.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
 import type { Certificates } from "../certificates/Certificates.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
-import * as AdminResponse from "./AdminResponse.ts"
-import type { Handlers } from "./AdminRouter.ts"
-import * as Pagination from "./Pagination.ts"
 
 export const make = (certificates: Certificates): Handlers<Catalog | ClusterManager> => ({
   "certificates.list": Effect.fnUntraced(function*({ grant, query }) {

@@ -4,10 +4,10 @@ import * as Effect from "effect/Effect"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../library/cluster/state/ClusterView.ts"
 import * as Member from "../../library/swim/Member.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
-import type { Handlers } from "./AdminRouter.ts"
+import * as Machines from "../health/Machines.ts"
 import * as Listings from "./Listings.ts"
-import * as Machines from "./Machines.ts"
 import type * as ReignRecorder from "./ReignRecorder.ts"
 
 export const make = (reigns: ReignRecorder.Record, hasUpgrades: boolean): Handlers<Catalog | ClusterManager> => ({

@@ -9,13 +9,13 @@ import * as Feed from "../../library/events/Feed.ts"
 import type { Change, Membership } from "../../library/membership/Membership.ts"
 import { formatAddress } from "../../library/membership/Transport.ts"
 import * as PeerMeta from "../../library/peers/PeerMeta.ts"
-import * as AdminError from "./AdminError.ts"
-import { badRequest } from "./AdminError.ts"
-import * as AdminResponse from "./AdminResponse.ts"
-import type { Handlers } from "./AdminRouter.ts"
-import type * as Schemas from "./GossipSchemas.ts"
+import * as AdminError from "../api/AdminError.ts"
+import { badRequest } from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
+import type * as Schemas from "../api/GossipSchemas.ts"
 
-export { maxBodyBytes } from "./GossipSchemas.ts"
+export { maxBodyBytes } from "../api/GossipSchemas.ts"
 
 type Member = Membership["Service"]
 

@@ -1,7 +1,7 @@
 /** The admin routes for rotating cluster keys. */
 import * as Effect from "effect/Effect"
 import type { Keys, Step } from "../../library/cluster/keys/Keys.ts"
-import type { Handlers } from "./AdminRouter.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
 
 export const make = (keys: Keys["Service"]): Handlers => {
   const apply = (step: Step) =>

@@ -8,14 +8,14 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { badRequest, notFound } from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { RouteRequest } from "../api/AdminRouter.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Line from "../telemetry/logs/Line.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import * as Since from "../telemetry/logs/Since.ts"
-import { badRequest, notFound } from "./AdminError.ts"
-import * as AdminResponse from "./AdminResponse.ts"
-import type { RouteRequest } from "./AdminRouter.ts"
 
 type Request = RouteRequest<"cluster.logs">
 

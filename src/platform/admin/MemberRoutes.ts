@@ -6,12 +6,12 @@ import type { Membership } from "../../library/membership/Membership.ts"
 import { formatAddress } from "../../library/membership/Transport.ts"
 import * as PeerMeta from "../../library/peers/PeerMeta.ts"
 import * as Member from "../../library/swim/Member.ts"
-import { badRequest, type Failure } from "./AdminError.ts"
-import * as AdminResponse from "./AdminResponse.ts"
-import type { Handlers } from "./AdminRouter.ts"
+import { badRequest, type Failure } from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
+import * as Pagination from "../api/Pagination.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as MemberFilter from "./MemberFilter.ts"
-import * as Pagination from "./Pagination.ts"
-import type * as Schemas from "./Schemas.ts"
 
 export interface Options {
   readonly view: Effect.Effect<Pick<ClusterView.ClusterView, "self" | "members">>

@@ -1,9 +1,9 @@
 /** Tracks recent changes of master, and their causes, by comparing a node's successive cluster views. PURE.
  *
  * Invariants: M5 (at most `maxReigns` entries are kept). */
+import * as Reign from "../../library/cluster/election/Reign.ts"
 import type * as ClusterView from "../../library/cluster/state/ClusterView.ts"
-import * as Reign from "../../library/cluster/state/Reign.ts"
-import type * as Schemas from "./Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 
 export const maxReigns = 20
 

@@ -1,10 +1,10 @@
 /** The admin routes for access tokens. */
 import * as Effect from "effect/Effect"
+import { badRequest } from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import type { Tokens } from "../tokens/Tokens.ts"
-import { badRequest } from "./AdminError.ts"
-import * as AdminResponse from "./AdminResponse.ts"
-import type { Handlers } from "./AdminRouter.ts"
 
 const parseDomain = (text: string) => Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)
 

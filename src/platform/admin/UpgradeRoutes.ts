@@ -1,13 +1,13 @@
 /** The admin routes for inspecting and controlling cluster upgrades. */
 import * as Effect from "effect/Effect"
+import * as AdminError from "../api/AdminError.ts"
+import { badRequest } from "../api/AdminError.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
+import { iso, toStepwise } from "../api/RolloutView.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import type * as Upgrade from "../upgrade/Upgrade.ts"
 import type { Status, Upgrades } from "../upgrade/Upgrades.ts"
-import * as AdminError from "./AdminError.ts"
-import { badRequest } from "./AdminError.ts"
-import type { Handlers } from "./AdminRouter.ts"
-import { iso, toStepwise } from "./RolloutView.ts"
-import type * as Schemas from "./Schemas.ts"
 
 const toUpgrade = (
   { final, launches, leaving, release, settledAt, size, steps }: Upgrade.Upgrade,

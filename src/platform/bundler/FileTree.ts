@@ -5,7 +5,7 @@
  * error. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as SystemError from "../../library/os/SystemError.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import { displayPath, fileError } from "./Diagnostic.ts"
 import * as Packages from "./Packages.ts"

@@ -1,7 +1,7 @@
 /** Checks paths against `.gitignore` files. It does not need Git, or even a repository. */
 import { existsSync } from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../library/os/TextFile.ts"
+import * as TextFile from "../../os/TextFile.ts"
 
 interface Rule {
   readonly matches: (path: string) => boolean

@@ -1,8 +1,8 @@
 /** Locates installed packages and projects, reads their manifests and detects native code. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as NativeTarget from "../../library/os/NativeTarget.ts"
-import * as TextFile from "../../library/os/TextFile.ts"
+import * as NativeTarget from "../../os/NativeTarget.ts"
+import * as TextFile from "../../os/TextFile.ts"
 
 type Versions = Readonly<Record<string, string>>
 

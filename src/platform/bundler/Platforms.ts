@@ -2,7 +2,7 @@
  * them. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../library/os/TextFile.ts"
+import * as TextFile from "../../os/TextFile.ts"
 
 export const ids = ["cloudflare", "serverless", "sam", "openfaas", "netlify", "vercel", "google"] as const
 export type Id = typeof ids[number]

@@ -4,7 +4,7 @@
  * reference is not evidence, because browsers load chunks, workers and search indexes by computed names. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../library/os/TextFile.ts"
+import * as TextFile from "../../os/TextFile.ts"
 import type { Options } from "./Bundled.ts"
 import { listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"

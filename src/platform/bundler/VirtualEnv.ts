@@ -4,7 +4,7 @@
  * uses relative paths instead, and links itself to a compatible interpreter when it first runs. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as NativeTarget from "../../library/os/NativeTarget.ts"
+import * as NativeTarget from "../../os/NativeTarget.ts"
 import { warningPrefix } from "../functions/Lifecycle.ts"
 import { quote } from "../functions/Scripts.ts"
 import * as FileTree from "./FileTree.ts"

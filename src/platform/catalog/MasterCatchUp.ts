@@ -8,9 +8,9 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
-import type { AnnounceOutcome } from "../../library/cluster/HandoverParts.ts"
+import * as Reign from "../../library/cluster/election/Reign.ts"
+import type { AnnounceOutcome } from "../../library/cluster/handover/HandoverParts.ts"
 import * as Paced from "../../library/cluster/Paced.ts"
-import * as Reign from "../../library/cluster/state/Reign.ts"
 import type { Run } from "../../library/swim/Member.ts"
 
 /** How long to wait for all peers. After this timeout, the master proceeds as soon as enough peers have responded to

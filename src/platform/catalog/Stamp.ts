@@ -6,8 +6,8 @@
  * Both kinds of stamp have the same format, so older nodes store and forward timed stamps intact. `EpochOrder`
  * makes old and new nodes agree on the order. */
 import * as Schema from "effect/Schema"
+import * as Reign from "../../library/cluster/election/Reign.ts"
 import { origin, tick, tickOf } from "../../library/cluster/state/HybridClock.ts"
-import * as Reign from "../../library/cluster/state/Reign.ts"
 
 /** Identifies a catalog write and its place in the order of writes. */
 export const Stamp = Schema.Struct({

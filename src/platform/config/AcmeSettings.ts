@@ -1,7 +1,7 @@
 /** Parses the settings for automatic certificates. PURE. */
 import * as Result from "effect/Result"
-import * as Endpoint from "./Endpoint.ts"
-import { keyAdvice, type Parser } from "./Setting.ts"
+import * as Endpoint from "../../library/settings/Endpoint.ts"
+import { keyAdvice, type Parser } from "../../library/settings/Setting.ts"
 
 export const defaultDirectory = "https://acme-v02.api.letsencrypt.org/directory"
 

@@ -4,8 +4,8 @@ import * as Result from "effect/Result"
 import { randomBytes } from "node:crypto"
 import * as Path from "node:path"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
-import * as DataDirectory from "../../library/os/DataDirectory.ts"
-import * as TextFile from "../../library/os/TextFile.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as TextFile from "../../os/TextFile.ts"
 
 const fileIn = (dataDir: string): string => Path.join(dataDir, "dev-secrets.key")
 

@@ -1,8 +1,8 @@
 /** Parses and validates the settings that run functions in sandboxes. PURE. */
 import * as Result from "effect/Result"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import type { Parser } from "../../library/settings/Setting.ts"
 import type { NodeConfig, PathGrant } from "./NodeConfig.ts"
-import type { Parser } from "./Setting.ts"
 
 /** Parses `FUNCTION=PATH`, optionally followed by `:ro` or `:rw`. Commas separate grants in SHOAL_GRANT. */
 export const grant: Parser<PathGrant> = (text) => {

@@ -12,9 +12,9 @@ import type { IncomingHttpHeaders } from "node:http"
 import type { Socket } from "node:net"
 import * as Path from "node:path"
 import { isLoopback } from "../../library/membership/Loopback.ts"
-import * as DataDirectory from "../../library/os/DataDirectory.ts"
-import * as SystemError from "../../library/os/SystemError.ts"
-import * as TextFile from "../../library/os/TextFile.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as TextFile from "../../os/TextFile.ts"
 
 export interface LocalToken {
   /** The absolute path of the token file. */

@@ -1,10 +1,10 @@
 /** Parses the settings of the internet-facing listeners and the proxies in front of them. PURE. */
 import * as Result from "effect/Result"
+import { type Endpoint, isNetwork } from "../../library/settings/Endpoint.ts"
+import * as MemberSettings from "../../library/settings/MemberSettings.ts"
+import { keyAdvice, type Parser } from "../../library/settings/Setting.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
-import { type Endpoint, isNetwork } from "./Endpoint.ts"
-import * as MemberSettings from "./MemberSettings.ts"
 import type { NodeConfig } from "./NodeConfig.ts"
-import { keyAdvice, type Parser } from "./Setting.ts"
 
 /** Parses `:PORT` or `PORT`. The empty host stands for all interfaces, over both IPv4 and IPv6. */
 export const parseBarePort = (text: string): Endpoint | undefined => {

@@ -2,14 +2,14 @@
  * environment of a replacement node are all derived from this table. To add a setting, add a row here and an optional
  * field to `NodeConfig`. PURE. */
 import * as Record from "effect/Record"
+import * as HandlerSettings from "../../library/settings/HandlerSettings.ts"
+import * as MemberSettings from "../../library/settings/MemberSettings.ts"
+import { choice, duration, each, oneOf, path, type Row } from "../../library/settings/Setting.ts"
 import * as AcmeSettings from "./AcmeSettings.ts"
-import * as HandlerSettings from "./HandlerSettings.ts"
 import * as IsolationSettings from "./IsolationSettings.ts"
-import * as MemberSettings from "./MemberSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
 import * as QueueSetting from "./QueueSetting.ts"
-import { choice, duration, each, oneOf, path, type Row } from "./Setting.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
 export const logLevels = ["trace", "debug", "info", "warn", "error", "none"] as const

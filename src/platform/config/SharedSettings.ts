@@ -1,8 +1,8 @@
 /** Separates the settings that should be the same on every machine from those that describe one machine. PURE. */
 import * as Record from "effect/Record"
 import * as Redacted from "effect/Redacted"
+import type { Row } from "../../library/settings/Setting.ts"
 import type { NodeConfig } from "./NodeConfig.ts"
-import type { Row } from "./Setting.ts"
 import { type Key, rows, settings } from "./SettingTable.ts"
 
 /** The flags whose values identify one machine. */

@@ -1,9 +1,9 @@
 /** Parses the upgrade settings: the release source, version policy and canary plan. Does not contact the source.
  * PURE. */
 import * as Result from "effect/Result"
+import { duration, matching, type Parser } from "../../library/settings/Setting.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import type { Releases } from "./NodeConfig.ts"
-import { duration, matching, type Parser } from "./Setting.ts"
 import * as ShareText from "./ShareText.ts"
 
 /** Returns undefined for `none`, which disables upgrades. */

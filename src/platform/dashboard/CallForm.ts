@@ -1,6 +1,6 @@
 /** A form that calls a function and streams the response as plain text. The admin API proxies the call, so the
  * browser never contacts the function directly. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import * as Polling from "./Polling.ts"

@@ -1,5 +1,5 @@
 /** Shows the findings of `shoal doctor`, with their remedies. Its probes take seconds, so it is polled separately. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Child, type Element, h } from "./Dom.ts"
 import { changed, type Cluster, state } from "./State.ts"

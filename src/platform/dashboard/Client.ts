@@ -1,7 +1,7 @@
 /** The dashboard's admin API client. The token stays in memory and is sent only to the node that served the page.
  * Requests omit cookies and the referrer, and never follow redirects. */
-import * as AdminRequest from "../admin/AdminRequest.ts"
-import type * as Endpoints from "../admin/Endpoints.ts"
+import * as AdminRequest from "../api/AdminRequest.ts"
+import type * as Endpoints from "../api/Endpoints.ts"
 
 /** A failed request. `status` is 0 if the node did not respond. */
 export class RequestError extends Error {

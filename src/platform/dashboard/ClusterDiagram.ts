@@ -1,5 +1,5 @@
 /** Draws the cluster as a shoal of fish led by the master. Screen readers get the same information from `Nodes`. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as DiagramLayout from "./DiagramLayout.ts"
 import { type Element, h } from "./Dom.ts"
 

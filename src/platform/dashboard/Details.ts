@@ -1,7 +1,7 @@
 /** Loads the parts of an app's overview that have routes of their own. An unresponsive node can delay them, so the
  * regular poll does not wait for them. */
-import type * as Endpoints from "../admin/Endpoints.ts"
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Endpoints from "../api/Endpoints.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
 import { changed, type Details, state } from "./State.ts"
 

@@ -1,6 +1,6 @@
 /** Positions the fish in the cluster diagram: the master first, then replicas, then workers. Failed nodes sink to
  * the bottom. PURE. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 
 type Member = Pick<Schemas.Member, "id" | "role" | "status">
 

@@ -1,5 +1,5 @@
 /** The detail panel for the selected function, with Call, Log, Versions and Load tabs. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"

@@ -1,5 +1,5 @@
 /** The function list, showing call rates, latencies and warm instances. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h } from "./Dom.ts"
 import * as FunctionPanel from "./FunctionPanel.ts"

@@ -1,7 +1,7 @@
 /** Fetches schedules and jobs. They are polled separately from the rest of the page, so that a slow or failed job store
  * affects only their panel. */
-import type * as JobSchemas from "../admin/JobSchemas.ts"
-import type * as ScheduleSchemas from "../admin/ScheduleSchemas.ts"
+import type * as JobSchemas from "../api/JobSchemas.ts"
+import type * as ScheduleSchemas from "../api/ScheduleSchemas.ts"
 import * as Client from "./Client.ts"
 import { changed } from "./State.ts"
 

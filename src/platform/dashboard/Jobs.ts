@@ -1,7 +1,7 @@
 /** The panel for schedules, job counts and recent jobs. It is hidden until the cluster has a schedule or a job. */
-import type { Route } from "../admin/AdminRequest.ts"
-import type { Job, Queue } from "../admin/JobSchemas.ts"
-import type { Schedule } from "../admin/ScheduleSchemas.ts"
+import type { Route } from "../api/AdminRequest.ts"
+import type { Job, Queue } from "../api/JobSchemas.ts"
+import type { Schedule } from "../api/ScheduleSchemas.ts"
 import * as Client from "./Client.ts"
 import { type Child, type Element, h } from "./Dom.ts"
 import { maxRows, refresh, state } from "./JobPolling.ts"

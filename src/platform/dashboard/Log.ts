@@ -1,7 +1,7 @@
 /** Streams a function's logs while the page is visible, and catches up when it becomes visible again.
  *
  * Invariants: M5 (at most `maxLines` lines are kept). */
-import type * as Endpoints from "../admin/Endpoints.ts"
+import type * as Endpoints from "../api/Endpoints.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import { changed } from "./State.ts"

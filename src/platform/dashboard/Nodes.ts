@@ -1,5 +1,5 @@
 /** The node table and the history of master changes. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import * as Polling from "./Polling.ts"

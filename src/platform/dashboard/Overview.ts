@@ -1,8 +1,8 @@
 /** The summary above an app's tabs: how it runs, its processes, domains and volumes, and its latest failures. */
-import type * as Endpoints from "../admin/Endpoints.ts"
-import type * as Schemas from "../admin/Schemas.ts"
-import type { Progress } from "../admin/TaskSchemas.ts"
-import type { Volume } from "../admin/VolumeSchemas.ts"
+import type * as Endpoints from "../api/Endpoints.ts"
+import type * as Schemas from "../api/Schemas.ts"
+import type { Progress } from "../api/TaskSchemas.ts"
+import type { Volume } from "../api/VolumeSchemas.ts"
 import * as Client from "./Client.ts"
 import { type Child, type Element, h } from "./Dom.ts"
 import * as Polling from "./Polling.ts"

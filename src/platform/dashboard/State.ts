@@ -1,9 +1,9 @@
 /** The dashboard's shared state. Call `changed` after modifying it; changes are batched into one render per frame.
  *
  * Invariants: M5 (all lists are bounded, so the page can stay open indefinitely). */
-import type * as Endpoints from "../admin/Endpoints.ts"
-import type * as Schemas from "../admin/Schemas.ts"
-import type { Volume } from "../admin/VolumeSchemas.ts"
+import type * as Endpoints from "../api/Endpoints.ts"
+import type * as Schemas from "../api/Schemas.ts"
+import type { Volume } from "../api/VolumeSchemas.ts"
 import type * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
 import type { Checkup } from "./Text.ts"
 

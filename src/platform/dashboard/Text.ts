@@ -1,5 +1,5 @@
 /** Text formatting for the dashboard. PURE. */
-import type * as Schemas from "../admin/Schemas.ts"
+import type * as Schemas from "../api/Schemas.ts"
 
 const formatList = (names: ReadonlyArray<string>): string =>
   names.length < 3 ? names.join(" and ") : `${names.slice(0, 2).join(", ")} and ${names.length - 2} more`

@@ -1,7 +1,7 @@
 /** The upgrade panel: nodes by version, canary traffic, step history and controls. The text comes from `UpgradeText`,
  * which the CLI also uses. */
-import type * as Schemas from "../admin/Schemas.ts"
-import * as UpgradeText from "../admin/UpgradeText.ts"
+import type * as Schemas from "../api/Schemas.ts"
+import * as UpgradeText from "../api/UpgradeText.ts"
 import * as Client from "./Client.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
 import { type Child, type Element, h } from "./Dom.ts"

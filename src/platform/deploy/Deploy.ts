@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { NoMaster } from "../../library/cluster/ClusterError.ts"
-import * as SystemError from "../../library/os/SystemError.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import * as Bundler from "../bundler/Bundler.ts"
 import { Catalog, type Deployment, Invalid, type NotDurable } from "../catalog/Catalog.ts"
 import * as Manifest from "../functions/Manifest.ts"

@@ -1,5 +1,5 @@
 /** The methods that a node's gateway and its control plane offer each other. Admin bodies may contain secrets. */
-import type { Channel, Notification, Request } from "../../library/os/Channel.ts"
+import type { Channel, Notification, Request } from "../../os/Channel.ts"
 import type { CallHistogram } from "./protocol/CallHistogram.ts"
 import type * as Executor from "./protocol/Executor.ts"
 import type * as JobLink from "./protocol/JobLink.ts"

@@ -1,6 +1,6 @@
 /** Decides how long a process that has just started is watched, by a deploy and by a restart. An app may listen first,
  * and only then find that it cannot reach its database. */
-import * as DevMode from "../../library/os/DevMode.ts"
+import * as DevMode from "../../os/DevMode.ts"
 import * as Lifecycle from "./Lifecycle.ts"
 import type { Options } from "./options/Options.ts"
 

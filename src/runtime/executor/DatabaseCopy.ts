@@ -7,7 +7,7 @@ import * as Fs from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Url from "node:url"
-import * as SystemError from "../../library/os/SystemError.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 
 export interface Source {

@@ -5,7 +5,7 @@
  * JSON. */
 import process from "node:process"
 import { createInterface } from "node:readline"
-import * as SystemError from "../../library/os/SystemError.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import type * as Volume from "../../platform/functions/protocol/Volume.ts"
 import type { Input, Output } from "./ScanMessages.ts"
 import { Scanner } from "./Scanner.ts"

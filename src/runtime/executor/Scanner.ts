@@ -5,7 +5,7 @@
  * database and its journals count as one file, except in the passes that read files as they are. */
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
-import * as SystemError from "../../library/os/SystemError.ts"
+import * as SystemError from "../../os/SystemError.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as Scan from "./Scan.ts"
 import { toPath } from "./ScanNames.ts"

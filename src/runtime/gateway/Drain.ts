@@ -5,7 +5,7 @@
  * for in-flight calls to finish or time out.
  *
  * Invariants: F3 (no accepted call is lost). */
-import * as Clock from "../../library/os/Clock.ts"
+import * as Clock from "../../os/Clock.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"

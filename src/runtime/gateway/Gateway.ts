@@ -5,10 +5,10 @@
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
 import type * as Net from "node:net"
 import { LogThrottle } from "../../library/membership/LogThrottle.ts"
-import type * as Channel from "../../library/os/Channel.ts"
-import * as Clock from "../../library/os/Clock.ts"
-import * as Tcp from "../../library/os/Tcp.ts"
 import * as Hello from "../../library/peers/Hello.ts"
+import type * as Channel from "../../os/Channel.ts"
+import * as Clock from "../../os/Clock.ts"
+import * as Tcp from "../../os/Tcp.ts"
 import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../platform/functions/protocol/Link.ts"

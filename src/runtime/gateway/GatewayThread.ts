@@ -6,8 +6,8 @@
  * Invariants: F2 (gateway load never blocks the event loop that runs gossip). */
 import type { Worker } from "node:worker_threads"
 import type { Ring } from "../../library/membership/Keyring.ts"
-import { Channel } from "../../library/os/Channel.ts"
-import type * as Tcp from "../../library/os/Tcp.ts"
+import { Channel } from "../../os/Channel.ts"
+import type * as Tcp from "../../os/Tcp.ts"
 import type { GatewayLink } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type { Isolation } from "../../platform/functions/protocol/Isolation.ts"

@@ -1,7 +1,7 @@
 /** Spawns the gateway thread. Imports are kept minimal so that a node can spawn the thread before it loads anything
  * else. */
 import { SHARE_ENV, Worker } from "node:worker_threads"
-import * as PackageFile from "../../library/os/PackageFile.ts"
+import * as PackageFile from "../../os/PackageFile.ts"
 
 const main = () => new URL("./GatewayMain.ts", import.meta.url)
 

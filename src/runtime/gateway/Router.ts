@@ -2,7 +2,7 @@
  * read until its route is known.
  *
  * Invariants: F1. */
-import * as Clock from "../../library/os/Clock.ts"
+import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
 import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"

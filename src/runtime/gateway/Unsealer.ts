@@ -2,7 +2,7 @@
  *
  * Values arrive encrypted through the `ValueFeed`, and keys arrive through the `KeyringMirror`, so `Link` messages
  * never contain plaintext. */
-import * as AesGcm from "../../library/os/AesGcm.ts"
+import * as AesGcm from "../../os/AesGcm.ts"
 import * as KeyChain from "../../platform/secrets/KeyChain.ts"
 import type { KeyringMirror } from "./KeyringMirror.ts"
 import type { ValueFeed } from "./ValueFeed.ts"

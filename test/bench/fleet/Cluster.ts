@@ -2,7 +2,7 @@
 import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import manifest from "../../../package.json" with { type: "json" }
-import * as UpgradePackage from "../../e2e/UpgradePackage.ts"
+import * as UpgradePackage from "../../system/e2e/UpgradePackage.ts"
 import * as Fleet from "./Fleet.ts"
 
 const betweenRestartsMs = 5000

@@ -3,10 +3,10 @@ import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
-import * as Corpus from "../../packages/Corpus.ts"
+import * as Corpus from "../../system/packages/Corpus.ts"
 import * as Fleet from "./Fleet.ts"
 
-/** Bundles a handler with Effect and the packages that it imports from `test/packages`. */
+/** Bundles a handler with Effect and the packages that it imports from `test/system/packages`. */
 export const bundle = async (file: string): Promise<string> => {
   const project = Path.join(Fleet.scratch, "project")
   const entry = Path.join(project, Path.basename(file))

@@ -4,7 +4,7 @@ import * as Fs from "node:fs"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
-import * as KernelFiles from "../../../src/library/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/KernelFiles.ts"
 import { quantile, sum, summarize } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 

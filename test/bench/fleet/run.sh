@@ -1,11 +1,11 @@
 #!/bin/bash
 # Runs one scenario. See README.md.
 if [[ "${1:-}" =~ ^(changes|density|realistic|hogs)$ ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
-. "$(dirname "$0")/../../conditions/namespaces.sh"
+. "$(dirname "$0")/../conditions/namespaces.sh"
 
 # A handler's packages and workerd must be installed before the network is cut off.
 if [[ "$*" == starts*file=* || "$*" == *handler=hono* || "${1:-}" == realistic ]]; then
-  "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../packages/Corpus.ts" || exit 2
+  "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../../system/packages/Corpus.ts" || exit 2
 fi
 if [[ "${1:-}" == spread ]]; then
   "$node" "$(dirname "$0")/WorkerdMain.ts" || exit 2
@@ -13,7 +13,7 @@ fi
 
 # The next release is made from the checkout's package, even if CLI names another.
 if [[ "${1:-}" == changes || "${1:-}" == realistic ]]; then
-  SHOAL_TEST_INSTALLATION=$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().prefix))' "$rig/../tools/Installed.ts") || exit 2
+  SHOAL_TEST_INSTALLATION=$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().prefix))' "$rig/../../tools/Installed.ts") || exit 2
   export SHOAL_TEST_INSTALLATION
 fi
 

@@ -8,8 +8,8 @@ import process from "node:process"
 import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
-import type * as JobSchemas from "../../../src/platform/admin/JobSchemas.ts"
-import { LocalCluster, request } from "../../e2e/LocalCluster.ts"
+import type * as JobSchemas from "../../../src/platform/api/JobSchemas.ts"
+import { LocalCluster, request } from "../../system/e2e/LocalCluster.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const run = promisify(execFile)

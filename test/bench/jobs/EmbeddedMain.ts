@@ -8,7 +8,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { createInterface } from "node:readline"
 import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
-import * as JobDatabase from "../../../src/node/jobs/JobDatabase.ts"
+import * as JobDatabase from "../../../src/platform/jobs/database/JobDatabase.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
 import * as JobPeers from "../../../src/platform/jobs/store/JobPeers.ts"
 

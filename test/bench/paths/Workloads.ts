@@ -3,8 +3,8 @@ import { execFile } from "node:child_process"
 import * as Http from "node:http"
 import type { Duplex } from "node:stream"
 import { promisify } from "node:util"
-import { request } from "../../e2e/LocalCluster.ts"
-import type { Ports } from "../../e2e/TwoNodes.ts"
+import { request } from "../../system/e2e/LocalCluster.ts"
+import type { Ports } from "../../system/e2e/TwoNodes.ts"
 
 export interface Target extends Ports {
   readonly host: string

@@ -1,5 +1,5 @@
 /** Measures how evenly deploys spread over real nodes. */
-import { LocalCluster } from "../../e2e/LocalCluster.ts"
+import { LocalCluster } from "../../system/e2e/LocalCluster.ts"
 
 /** Deploys 40 functions through one of four nodes, and returns how many each node serves. */
 export const spread = async (): Promise<ReadonlyArray<number>> => {

@@ -1,7 +1,7 @@
 /** Compares the throughput of two servers with `wrk`. They take turns, so background noise affects both equally. */
 import { execFile } from "node:child_process"
 import { promisify } from "node:util"
-import { LocalCluster } from "../../e2e/LocalCluster.ts"
+import { LocalCluster } from "../../system/e2e/LocalCluster.ts"
 import { median, type Row, row } from "../Row.ts"
 
 export interface Settings {

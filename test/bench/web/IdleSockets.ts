@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process"
 import { writeFile } from "node:fs/promises"
 import * as Path from "node:path"
-import { shoal } from "../../e2e/LocalCluster.ts"
+import { shoal } from "../../system/e2e/LocalCluster.ts"
 import { row } from "../Row.ts"
 import { type Benchmark, startCluster } from "./Comparison.ts"
 

@@ -1,5 +1,5 @@
 /** Compares function calls on a node with 1,000 domains and on a node with one. */
-import type { LocalCluster } from "../../e2e/LocalCluster.ts"
+import type { LocalCluster } from "../../system/e2e/LocalCluster.ts"
 import { type Benchmark, compare, type Side, startCluster } from "./Comparison.ts"
 
 const bundle = btoa(`export default () => new Response("hello")`)

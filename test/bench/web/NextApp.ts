@@ -2,9 +2,9 @@
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Ports from "../../../src/runtime/executor/process/Ports.ts"
-import * as PlainNode from "../../apps/PlainNode.ts"
-import * as Projects from "../../apps/Projects.ts"
-import { type Node, request, shoal, waitUntil } from "../../e2e/LocalCluster.ts"
+import * as PlainNode from "../../system/apps/PlainNode.ts"
+import * as Projects from "../../system/apps/Projects.ts"
+import { type Node, request, shoal, waitUntil } from "../../system/e2e/LocalCluster.ts"
 import { median, type Row, row } from "../Row.ts"
 import { type Benchmark, compare, startCluster } from "./Comparison.ts"
 

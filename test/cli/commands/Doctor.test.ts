@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Doctor from "../../../src/cli/commands/Doctor.ts"
-import type { Facts, Peer } from "../../../src/platform/admin/doctor/Facts.ts"
-import * as Findings from "../../../src/platform/admin/doctor/Findings.ts"
+import type { Facts, Peer } from "../../../src/platform/health/doctor/Facts.ts"
+import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 
 const peer = (id: string, ahead: number): Peer => ({
   id,

@@ -1,8 +1,8 @@
 /** A `ControlSim` node: its state machine, disk and simulated gossip view. */
+import * as Reign from "../../../src/library/cluster/election/Reign.ts"
+import * as RoutingTable from "../../../src/library/cluster/routing/RoutingTable.ts"
 import type * as ClusterMessage from "../../../src/library/cluster/state/ClusterMessage.ts"
 import type * as ClusterState from "../../../src/library/cluster/state/ClusterState.ts"
-import * as Reign from "../../../src/library/cluster/state/Reign.ts"
-import * as RoutingTable from "../../../src/library/cluster/state/RoutingTable.ts"
 import type * as Member from "../../../src/library/swim/Member.ts"
 
 type Input = ClusterMessage.Input

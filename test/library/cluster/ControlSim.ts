@@ -1,10 +1,10 @@
 /** A discrete-event simulation of the pure control plane. Checks R1 and R2 at every step and R5 on demand. */
+import { draw } from "../../../src/library/cluster/election/ElectionState.ts"
+import * as Reign from "../../../src/library/cluster/election/Reign.ts"
+import * as RoutingTable from "../../../src/library/cluster/routing/RoutingTable.ts"
 import type * as ClusterMessage from "../../../src/library/cluster/state/ClusterMessage.ts"
 import * as ClusterState from "../../../src/library/cluster/state/ClusterState.ts"
-import { draw } from "../../../src/library/cluster/state/ElectionState.ts"
 import * as NodeMeta from "../../../src/library/cluster/state/NodeMeta.ts"
-import * as Reign from "../../../src/library/cluster/state/Reign.ts"
-import * as RoutingTable from "../../../src/library/cluster/state/RoutingTable.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 import { controlReign, type Disk, fingerprint, judge, type SimNode, type SimOptions } from "./ControlNode.ts"
 

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Logger } from "effect"
 import * as Problems from "../../../src/library/cluster/Problems.ts"
-import * as ProblemCheck from "../../../src/platform/admin/doctor/ProblemCheck.ts"
+import * as ProblemCheck from "../../../src/platform/health/doctor/ProblemCheck.ts"
 
 const full = { check: "disk", message: "the disk is full", remedy: "Free up space." }
 

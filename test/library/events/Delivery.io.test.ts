@@ -12,9 +12,9 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as UserEvent from "../../../src/library/events/UserEvent.ts"
+import * as NodeMember from "../../../src/library/member/NodeMember.ts"
 import { Membership } from "../../../src/library/membership/Membership.ts"
 import { formatAddress } from "../../../src/library/membership/Transport.ts"
-import * as NodeMember from "../../../src/node/NodeMember.ts"
 import * as TestCluster from "../../../src/testing/TestCluster.ts"
 
 const Note = UserEvent.define({ name: "note", payload: Schema.String })

@@ -3,9 +3,9 @@ import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import { inspect } from "node:util"
+import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
 import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../../src/library/membership/Keyring.ts"
-import * as NodeCipher from "../../../src/node/NodeCipher.ts"
 
 const secret = (fill: number, bytes = 32) => Result.getOrThrow(ClusterKey.make(new Uint8Array(bytes).fill(fill)))
 

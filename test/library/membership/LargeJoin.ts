@@ -1,9 +1,9 @@
 /** Measures the state exchange of a member that joins a large cluster. */
 import * as Layer from "effect/Layer"
+import { compression } from "../../../src/library/member/NodeTransport.ts"
 import { datagramOnly, Transport } from "../../../src/library/membership/Transport.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
-import { compression } from "../../../src/node/NodeTransport.ts"
 import { Cluster } from "./Cluster.ts"
 
 /** Members with random names, boot IDs, start times and addresses, which compress no better than real ones. */

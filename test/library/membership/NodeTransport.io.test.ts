@@ -8,10 +8,10 @@ import * as Schedule from "effect/Schedule"
 import type * as Socket from "effect/socket/Socket"
 import * as Stream from "effect/Stream"
 import * as Net from "node:net"
+import * as NodeTransport from "../../../src/library/member/NodeTransport.ts"
 import type * as Config from "../../../src/library/membership/Config.ts"
 import * as Membership from "../../../src/library/membership/Membership.ts"
 import * as Transport from "../../../src/library/membership/Transport.ts"
-import * as NodeTransport from "../../../src/node/NodeTransport.ts"
 import { hangTimeoutMs } from "../../tools/Waiting.ts"
 
 const member = Effect.fnUntraced(function*(

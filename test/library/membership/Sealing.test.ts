@@ -1,13 +1,13 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
 import { Cipher } from "../../../src/library/membership/Cipher.ts"
 import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../../src/library/membership/Keyring.ts"
 import * as Sealing from "../../../src/library/membership/Sealing.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as Envelope from "../../../src/library/wire/Envelope.ts"
-import * as NodeCipher from "../../../src/node/NodeCipher.ts"
 import * as Messages from "../wire/Messages.ts"
 
 const label = Envelope.label("shoal")

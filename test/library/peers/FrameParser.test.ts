@@ -4,7 +4,7 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as FrameParser from "../../../src/library/peers/FrameParser.ts"
 import * as LookupFrames from "../../../src/library/peers/LookupFrames.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
-import * as Mutation from "../../fuzz/Mutation.ts"
+import * as Mutation from "../../simulation/fuzz/Mutation.ts"
 import * as CompactLookup from "./CompactLookup.ts"
 
 const parser = Effect.map(RpcSerialization.RpcSerialization, (serialization) => serialization.makeUnsafe()).pipe(

@@ -1,10 +1,10 @@
 import { assert, describe, it } from "@effect/vitest"
+import { compression } from "../../../src/library/member/NodeTransport.ts"
 import type { Message } from "../../../src/library/swim/Message.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as Codec from "../../../src/library/wire/Codec.ts"
 import * as Compression from "../../../src/library/wire/Compression.ts"
 import * as StreamFrame from "../../../src/library/wire/StreamFrame.ts"
-import { compression } from "../../../src/node/NodeTransport.ts"
 import { fleet } from "../membership/LargeJoin.ts"
 
 const framing = StreamFrame.make(Codec.binary, compression)

@@ -5,9 +5,9 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import * as DirectoryLock from "../../../src/library/os/DirectoryLock.ts"
 import * as CrashLoop from "../../../src/node/upgrade/CrashLoop.ts"
 import * as LocalState from "../../../src/node/upgrade/LocalState.ts"
+import * as DirectoryLock from "../../../src/os/DirectoryLock.ts"
 import * as ActiveRelease from "../../../src/platform/upgrade/drivers/ActiveRelease.ts"
 
 const put = (file: string, text = ""): string => {

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Schemas from "../../../src/platform/admin/Schemas.ts"
+import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import { started } from "./AdminWorld.ts"
 
 const base64 = (code: string): string => Buffer.from(code).toString("base64")

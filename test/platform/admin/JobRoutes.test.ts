@@ -1,10 +1,10 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import * as AdminRouter from "../../../src/platform/admin/AdminRouter.ts"
-import * as JobCheck from "../../../src/platform/admin/doctor/JobCheck.ts"
 import * as JobRoutes from "../../../src/platform/admin/JobRoutes.ts"
+import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
+import * as JobCheck from "../../../src/platform/health/doctor/JobCheck.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 

@@ -10,8 +10,8 @@ import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 import type { Placer } from "../../../src/platform/placement/Placer.ts"
 import type { Secrets } from "../../../src/platform/secrets/Secrets.ts"
+import { routes } from "../api/RouteScopes.ts"
 import { started } from "./AdminWorld.ts"
-import { routes } from "./RouteScopes.ts"
 
 const grant: Grant = {
   id: "1",

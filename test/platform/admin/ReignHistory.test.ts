@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
+import type { Reign } from "../../../src/library/cluster/election/Reign.ts"
 import type { ClusterView, MemberView } from "../../../src/library/cluster/state/ClusterView.ts"
-import type { Reign } from "../../../src/library/cluster/state/Reign.ts"
 import type { Incarnation, MemberId } from "../../../src/library/swim/Member.ts"
 import * as ReignHistory from "../../../src/platform/admin/ReignHistory.ts"
 

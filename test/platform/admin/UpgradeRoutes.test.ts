@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as AdminRouter from "../../../src/platform/admin/AdminRouter.ts"
 import * as AdminReleases from "../../../src/platform/admin/UpgradeRoutes.ts"
+import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 import { started } from "./AdminWorld.ts"
 import * as MemoryUpgrades from "./MemoryUpgrades.ts"
 

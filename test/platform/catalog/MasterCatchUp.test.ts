@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import type { AnnounceOutcome } from "../../../src/library/cluster/HandoverParts.ts"
-import type { Reign } from "../../../src/library/cluster/state/Reign.ts"
+import type { Reign } from "../../../src/library/cluster/election/Reign.ts"
+import type { AnnounceOutcome } from "../../../src/library/cluster/handover/HandoverParts.ts"
 import type { MemberId } from "../../../src/library/swim/Member.ts"
 import * as MasterCatchUp from "../../../src/platform/catalog/MasterCatchUp.ts"
 

@@ -1,10 +1,10 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as CertificateCheck from "../../../src/platform/admin/doctor/CertificateCheck.ts"
 import * as AcmeError from "../../../src/platform/certificates/acme/AcmeError.ts"
 import type { Certificate } from "../../../src/platform/certificates/CertificateRecord.ts"
 import * as CertificateStatus from "../../../src/platform/certificates/CertificateStatus.ts"
 import type * as OrderRecord from "../../../src/platform/certificates/OrderRecord.ts"
 import * as Renewal from "../../../src/platform/certificates/Renewal.ts"
+import * as CertificateCheck from "../../../src/platform/health/doctor/CertificateCheck.ts"
 
 const hour = 3_600_000
 const day = 24 * hour

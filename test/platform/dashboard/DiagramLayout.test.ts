@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Schemas from "../../../src/platform/admin/Schemas.ts"
+import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import * as DiagramLayout from "../../../src/platform/dashboard/DiagramLayout.ts"
 
 type Member = Pick<Schemas.Member, "id" | "role" | "status">

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Schemas from "../../../src/platform/admin/Schemas.ts"
+import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import * as Text from "../../../src/platform/dashboard/Text.ts"
 
 const members = (...status: ReadonlyArray<Schemas.Member["status"]>) =>

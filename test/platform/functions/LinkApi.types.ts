@@ -1,5 +1,5 @@
 /** Type tests for the messages between threads. `tsc` checks this file, and nothing runs it. */
-import type * as Channel from "../../../src/library/os/Channel.ts"
+import type * as Channel from "../../../src/os/Channel.ts"
 import type { ControlLink, GatewayApi, GatewayLink } from "../../../src/platform/functions/LinkApi.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 

@@ -1,6 +1,6 @@
 /** A gateway thread that crashes when it receives its first member list. */
 import { parentPort } from "node:worker_threads"
-import type { Message } from "../../../src/library/os/Channel.ts"
+import type { Message } from "../../../src/os/Channel.ts"
 import { serve } from "../../../src/runtime/gateway/ThreadServer.ts"
 
 if (parentPort !== null) {

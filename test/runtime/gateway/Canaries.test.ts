@@ -1,6 +1,6 @@
 /** Traffic splitting during an upgrade. `n1` and `n2` run the baseline release. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Clock from "../../../src/library/os/Clock.ts"
+import * as Clock from "../../../src/os/Clock.ts"
 import * as CallHistogram from "../../../src/platform/functions/protocol/CallHistogram.ts"
 import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"

@@ -1,6 +1,6 @@
 /** In-memory fakes for the control plane and the executor. Fake instances use the real `Mux`. */
-import * as Channel from "../../../src/library/os/Channel.ts"
-import * as Clock from "../../../src/library/os/Clock.ts"
+import * as Channel from "../../../src/os/Channel.ts"
+import * as Clock from "../../../src/os/Clock.ts"
 import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../../src/platform/functions/LinkApi.ts"
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"

@@ -2,8 +2,8 @@
  * can have a delay, a rate limit and outages. */
 import * as Net from "node:net"
 import { Duplex } from "node:stream"
-import type * as Clock from "../../../src/library/os/Clock.ts"
-import type { Tcp } from "../../../src/library/os/Tcp.ts"
+import type * as Clock from "../../../src/os/Clock.ts"
+import type { Tcp } from "../../../src/os/Tcp.ts"
 import type * as Listeners from "../../../src/runtime/gateway/http/Listeners.ts"
 
 /** The host of all clients. Its connections have no delay and never fail. */

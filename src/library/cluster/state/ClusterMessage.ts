@@ -4,9 +4,9 @@
  * identified by a `Run`, which includes its boot ID. This distinguishes a restarted member from its previous
  * process. */
 import type { Member, MemberId, Run } from "../../swim/Member.ts"
-import type { Message, Need } from "./HandoverMessage.ts"
-import type { Reign } from "./Reign.ts"
-import type { Collected, Entry } from "./RoutingTable.ts"
+import type { Reign } from "../election/Reign.ts"
+import type { Message, Need } from "../handover/HandoverMessage.ts"
+import type { Collected, Entry } from "../routing/RoutingTable.ts"
 
 /** A response to a claim to the master role. `hearing` means that the responder still considers the current master
  * alive. `refused` means that the claim's epoch is too low or that another candidate has priority. */

@@ -1,7 +1,7 @@
 /** A snapshot of the cluster as seen by one node. It is plain data, so it can be posted to the gateway thread. PURE. */
 import { type Address, type BootId, type Incarnation, isActive, type MemberId, type Status } from "../../swim/Member.ts"
+import type { Reign } from "../election/Reign.ts"
 import type { NodeMeta } from "./NodeMeta.ts"
-import type { Reign } from "./Reign.ts"
 
 export type { NodeMeta } from "./NodeMeta.ts"
 

@@ -1,7 +1,7 @@
 /** A hybrid logical clock. Its sequence numbers follow the wall clock, but always exceed the highest one that the writer
  * has seen. A write is therefore ordered after every write that its writer knew about, regardless of clock skew, and
  * concurrent writes are ordered by time. PURE. */
-import * as Reign from "./Reign.ts"
+import * as Reign from "../election/Reign.ts"
 
 /** The sequence number that represents Unix time 0. It is far higher than any counter-based sequence number. */
 export const origin = 2 ** 40

@@ -5,9 +5,9 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Https from "node:https"
 import * as Tls from "node:tls"
-import * as HttpRequest from "../../../library/os/HttpRequest.ts"
-import { NodeHttp } from "../../../library/os/NodeHttp.ts"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as HttpRequest from "../../../os/HttpRequest.ts"
+import { NodeHttp } from "../../../os/NodeHttp.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import * as AcmeError from "./AcmeError.ts"
 
 export interface Settings {

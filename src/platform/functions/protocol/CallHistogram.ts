@@ -2,7 +2,7 @@
  * 25% higher than the previous one. PURE.
  *
  * Invariants: M5 (at most `maxFunctions` are tracked, and the least recently called is evicted). */
-import * as Bounded from "../../../library/os/Bounded.ts"
+import * as Bounded from "../../../os/Bounded.ts"
 const minMs = 0.1
 const log2Growth = Math.log2(1.25)
 const bucketCount = 80

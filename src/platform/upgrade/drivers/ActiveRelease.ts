@@ -6,7 +6,7 @@ import * as SemVer from "effect/SemVer"
 import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import * as DataDirectory from "../../../library/os/DataDirectory.ts"
+import * as DataDirectory from "../../../os/DataDirectory.ts"
 import * as Policy from "../sources/Policy.ts"
 
 export const ActiveRelease = Schema.Struct({

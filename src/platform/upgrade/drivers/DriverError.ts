@@ -1,7 +1,7 @@
 /** Converts file system and process errors to `InfrastructureError`. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import { InfrastructureError } from "../Infrastructure.ts"
 
 export const refuse = (message: string) => new InfrastructureError({ reason: "refused", message })

@@ -13,7 +13,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { pipeline } from "node:stream"
 import * as Zlib from "node:zlib"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import { SourceError } from "../ReleaseSource.ts"
 
 /** A typical release is about 1 MB packed and 4 MB unpacked. */

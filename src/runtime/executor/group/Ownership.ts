@@ -2,7 +2,7 @@
 import * as AsyncHooks from "node:async_hooks"
 import type * as Http from "node:http"
 import process from "node:process"
-import { NodeHttp } from "../../../library/os/NodeHttp.ts"
+import { NodeHttp } from "../../../os/NodeHttp.ts"
 import * as FetchClasses from "../guest/FetchClasses.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Member from "./Member.ts"

@@ -4,7 +4,7 @@
 import { Session } from "node:inspector/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as KernelFiles from "../../../library/os/KernelFiles.ts"
+import * as KernelFiles from "../../../os/KernelFiles.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as MessagePipe from "../guest/MessagePipe.ts"
 import { Fence } from "./Fence.ts"

@@ -1,6 +1,6 @@
 /** The state of one call inside a worker thread. Invariants: F1 (the stream is closed by `end` or `fail`, whichever
  * is called first). */
-import { young } from "../../../library/os/Closures.ts"
+import { young } from "../../../os/Closures.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as HttpText from "../adapters/HttpText.ts"

@@ -6,7 +6,7 @@
 import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"
-import * as Memory from "../../../library/os/Memory.ts"
+import * as Memory from "../../../os/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"

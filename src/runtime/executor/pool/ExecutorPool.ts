@@ -4,8 +4,8 @@
  * A start waits for memory (`MemoryBudget`), then for a turn on the CPU (`StartQueue`), and then gets a worker from
  * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`. Invariants: F1, F2, M5. */
 import * as Os from "node:os"
-import * as Clock from "../../../library/os/Clock.ts"
-import * as Memory from "../../../library/os/Memory.ts"
+import * as Clock from "../../../os/Clock.ts"
+import * as Memory from "../../../os/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"

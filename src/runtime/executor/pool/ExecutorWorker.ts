@@ -1,6 +1,6 @@
 /** The node's connection to one worker, which is a thread or a process of an `ExecutorHost`. Invariants: F1, F2. */
 import type * as Net from "node:net"
-import * as BufferPool from "../../../library/os/BufferPool.ts"
+import * as BufferPool from "../../../os/BufferPool.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"

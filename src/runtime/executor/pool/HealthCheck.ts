@@ -1,5 +1,5 @@
 /** Calls an instance's health path, first to admit the instance and then to watch it. Invariants: F2. */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 

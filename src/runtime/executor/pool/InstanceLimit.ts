@@ -2,9 +2,9 @@
  * `MemoryBudget` accounts for memory.
  *
  * Tasks are measured, because an instance may be one thread or many processes, and other programs share the limits. */
-import type * as Clock from "../../../library/os/Clock.ts"
-import * as OpenFiles from "../../../library/os/OpenFiles.ts"
-import * as TaskLimits from "../../../library/os/TaskLimits.ts"
+import type * as Clock from "../../../os/Clock.ts"
+import * as OpenFiles from "../../../os/OpenFiles.ts"
+import * as TaskLimits from "../../../os/TaskLimits.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 
 export interface System {

@@ -3,9 +3,9 @@
  * Free memory is measured, so the node itself and other programs are accounted for. An instance that is starting claims
  * the part of its size that it does not use yet. A version's size is the most that its latest instance used while
  * starting. Invariants: F2, M5 (the table of sizes and every wait are bounded). */
-import * as Bounded from "../../../library/os/Bounded.ts"
-import type * as Clock from "../../../library/os/Clock.ts"
-import type * as Memory from "../../../library/os/Memory.ts"
+import * as Bounded from "../../../os/Bounded.ts"
+import type * as Clock from "../../../os/Clock.ts"
+import type * as Memory from "../../../os/Memory.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import { demandOf, type Request } from "./StartQueue.ts"
 

@@ -1,6 +1,6 @@
 /** Remembers the versions that may have crashed their host, so that they get a dedicated one. Invariants: F2, M5. */
-import * as Bounded from "../../../library/os/Bounded.ts"
-import type * as Clock from "../../../library/os/Clock.ts"
+import * as Bounded from "../../../os/Bounded.ts"
+import type * as Clock from "../../../os/Clock.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 
 const MaxSuspects = 256

@@ -6,8 +6,8 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
-import * as Directory from "../../../library/os/Directory.ts"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as Directory from "../../../os/Directory.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 
 /** The directory could not be created, so nothing was started. Retry after fixing TMPDIR. */
 export class SocketDirectoryError extends Error {}

@@ -2,7 +2,7 @@
  *
  * A start holds a slot only while it needs the CPU. Elapsed time cannot show that: on a busy machine every start is slow,
  * and admitting more of them would make it busier. Invariants: F2, M5 (the queue is bounded). */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type { Activity } from "../process/ProcessGroup.ts"
 import { closedError, startError } from "./StartFailure.ts"

@@ -2,9 +2,9 @@
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
-import * as KernelFiles from "../../../library/os/KernelFiles.ts"
-import * as ProcessStat from "../../../library/os/ProcessStat.ts"
-import * as Signal from "../../../library/os/Signal.ts"
+import * as KernelFiles from "../../../os/KernelFiles.ts"
+import * as ProcessStat from "../../../os/ProcessStat.ts"
+import * as Signal from "../../../os/Signal.ts"
 import * as ProcessTree from "./ProcessTree.ts"
 
 const hasProc = process.platform === "linux"

@@ -3,9 +3,9 @@
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
 import { type ChildProcess, spawn } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Memory from "../../../library/os/Memory.ts"
-import * as Pipes from "../../../library/os/Pipes.ts"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as Memory from "../../../os/Memory.ts"
+import * as Pipes from "../../../os/Pipes.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import * as Control from "../channel/Control.ts"
 import * as Autogroup from "../host/Autogroup.ts"
 import * as MemoryWatch from "../host/MemoryWatch.ts"

@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as DataDirectory from "../../../library/os/DataDirectory.ts"
+import * as DataDirectory from "../../../os/DataDirectory.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as AppDirectory from "./AppDirectory.ts"
 

@@ -5,8 +5,8 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import * as ProcessStat from "../../../library/os/ProcessStat.ts"
-import * as Signal from "../../../library/os/Signal.ts"
+import * as ProcessStat from "../../../os/ProcessStat.ts"
+import * as Signal from "../../../os/Signal.ts"
 
 const hasProc = process.platform === "linux"
 

@@ -6,7 +6,7 @@
  * apps, in a directory that the node clears at startup. Invariants: M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Directory from "../../../library/os/Directory.ts"
+import * as Directory from "../../../os/Directory.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import * as WorkCopy from "./WorkCopy.ts"
 

@@ -2,7 +2,7 @@
 import * as Fs from "node:fs"
 import type * as Net from "node:net"
 import * as Path from "node:path"
-import * as Directory from "../../../library/os/Directory.ts"
+import * as Directory from "../../../os/Directory.ts"
 import type { SocketDirectory } from "../pool/SocketDirectory.ts"
 
 /** Linux's `O_PATH`, which opens a file only to refer to it. Node.js has no constant for it. */

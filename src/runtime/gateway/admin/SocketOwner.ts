@@ -7,7 +7,7 @@
 import * as Fs from "node:fs"
 import { endianness } from "node:os"
 import { setImmediate as yieldToLoop } from "node:timers/promises"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 
 export interface Connection {
   readonly localAddress: string | undefined

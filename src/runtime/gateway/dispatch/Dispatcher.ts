@@ -3,7 +3,7 @@
  * call.
  *
  * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, each with a deadline). */
-import type * as Clock from "../../../library/os/Clock.ts"
+import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import { Admission } from "../http/Admission.ts"
 import type { Spool } from "../http/Spool.ts"

@@ -6,8 +6,8 @@
  * Invariants: M5 (the histories, the waiting starts and their waits are bounded). */
 import process from "node:process"
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
-import * as Bounded from "../../../library/os/Bounded.ts"
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Bounded from "../../../os/Bounded.ts"
+import * as Clock from "../../../os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

@@ -2,7 +2,7 @@
  *
  * `InstancePool` extends this class instead of holding an instance of it, so that the call path reads one object. */
 import { availableParallelism } from "node:os"
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

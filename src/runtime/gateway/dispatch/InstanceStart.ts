@@ -1,6 +1,6 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
-import * as Clock from "../../../library/os/Clock.ts"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as Clock from "../../../os/Clock.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import type { Route } from "../../../platform/domains/DomainRecord.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

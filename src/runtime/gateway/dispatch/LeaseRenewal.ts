@@ -4,7 +4,7 @@
  * first. Another node may then start one of the others too, which is harmless.
  *
  * Invariants: M5 (at most `maxRenewals` per interval). */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type { RoomRequest } from "./InstanceStart.ts"
 

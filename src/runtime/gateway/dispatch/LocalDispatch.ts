@@ -1,7 +1,7 @@
 /** Runs calls on local instances. It also fetches bundles on behalf of each `InstancePool`. */
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
-import type * as Clock from "../../../library/os/Clock.ts"
-import { young } from "../../../library/os/Closures.ts"
+import type * as Clock from "../../../os/Clock.ts"
+import { young } from "../../../os/Closures.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

@@ -4,7 +4,7 @@
  * `freshMs` stays in use while it is being refreshed.
  *
  * Invariants: M5 (at most `capacity` versions with `maxNodes` nodes each). */
-import * as Bounded from "../../../library/os/Bounded.ts"
+import * as Bounded from "../../../os/Bounded.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 export const maxNodes = 64

@@ -5,8 +5,8 @@
  *
  * Invariants: F2, M5 (concurrent checks of workers are limited so that hanging functions cannot starve cold starts, and
  * each check keeps at most `maxLines` log lines). */
-import type * as Channel from "../../../library/os/Channel.ts"
-import * as Clock from "../../../library/os/Clock.ts"
+import type * as Channel from "../../../os/Channel.ts"
+import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { GatewayApi } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"

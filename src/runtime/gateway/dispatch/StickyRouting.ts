@@ -5,8 +5,8 @@
  * agree on that node without coordination, and adding a node does not move the instance.
  *
  * Invariants: F1 (a waiting call keeps its deadline), M5 (queues and buckets are bounded). */
-import type * as Clock from "../../../library/os/Clock.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
+import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"

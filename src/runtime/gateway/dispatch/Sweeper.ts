@@ -1,5 +1,5 @@
 /** Schedules the sweeps that check deadlines and connections: frequently under load, and rarely when idle. */
-import type * as Clock from "../../../library/os/Clock.ts"
+import type * as Clock from "../../../os/Clock.ts"
 
 /** The sweep interval is multiplied by this factor when idle. */
 export const idleFactor = 50

@@ -3,7 +3,7 @@
  * Unless the user asked for several instances, one stops before the next starts, even during a deploy, because many
  * apps keep their data in memory or lock their files. Calls wait in the meantime; see `Cutover`.
  * Invariants: V1. */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"

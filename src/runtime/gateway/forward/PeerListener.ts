@@ -3,8 +3,8 @@
  * Invariants: M5 (at most `maxConnections`), F1. */
 import type * as Net from "node:net"
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
-import type { Tcp } from "../../../library/os/Tcp.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"
+import type { Tcp } from "../../../os/Tcp.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"

@@ -7,10 +7,10 @@
  * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1. */
 import * as HostPort from "../../../library/membership/HostPort.ts"
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
-import type * as Clock from "../../../library/os/Clock.ts"
-import type { Tcp } from "../../../library/os/Tcp.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"
 import type { Address } from "../../../library/swim/Member.ts"
+import type * as Clock from "../../../os/Clock.ts"
+import type { Tcp } from "../../../os/Tcp.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"

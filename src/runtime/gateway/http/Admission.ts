@@ -5,7 +5,7 @@
  * many clients repeat a refused call at once, which would leave no time for the calls that can be served.
  *
  * Invariants: M5 (at most `maxWaiting` calls and as many refusals wait). */
-import type { Clock } from "../../../library/os/Clock.ts"
+import type { Clock } from "../../../os/Clock.ts"
 
 const callsPerTurn = 48
 /** The limit after a turn that accepted a connection, because more are probably waiting. */

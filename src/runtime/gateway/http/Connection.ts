@@ -5,7 +5,7 @@
  *
  * Invariants: F1, M5 (every open connection has either a response in progress or a timeout). */
 import type * as Net from "node:net"
-import { NodeHttp } from "../../../library/os/NodeHttp.ts"
+import { NodeHttp } from "../../../os/NodeHttp.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
 import type { ClientConnection, Exchange, Ingress, ResponseSink } from "./Exchange.ts"

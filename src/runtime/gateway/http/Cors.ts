@@ -3,7 +3,7 @@
  * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed only
  * if the function itself has allowed them for that origin in an earlier response. Functions handle their own preflight
  * requests. */
-import * as Bounded from "../../../library/os/Bounded.ts"
+import * as Bounded from "../../../os/Bounded.ts"
 
 /** The (function, origin) pairs for which credentials are allowed, in LRU order. */
 export type Grants = Set<string>

@@ -2,7 +2,7 @@
  *
  * During an upgrade, both processes share one accept queue, so no connections are lost in the handover. */
 import * as Net from "node:net"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import * as HttpServer from "./HttpServer.ts"
 
 /** A listener failed to open, usually because of its port, address or permissions. Nothing is left open, so fix the

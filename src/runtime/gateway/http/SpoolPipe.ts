@@ -5,9 +5,9 @@
  *
  * Invariants: M5 (at most `Spool.memoryPerBody` plus what the sender has in flight, and `capacity` bytes on disk). */
 import type { FileHandle } from "node:fs/promises"
-import type { Lease, Release } from "../../../library/os/BufferLease.ts"
-import * as BufferPool from "../../../library/os/BufferPool.ts"
-import * as SystemError from "../../../library/os/SystemError.ts"
+import type { Lease, Release } from "../../../os/BufferLease.ts"
+import * as BufferPool from "../../../os/BufferPool.ts"
+import * as SystemError from "../../../os/SystemError.ts"
 import type { Spool } from "./Spool.ts"
 
 export interface Ends {

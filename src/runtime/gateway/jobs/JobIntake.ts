@@ -5,7 +5,7 @@
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
-import * as DurationText from "../../../library/os/DurationText.ts"
+import * as DurationText from "../../../os/DurationText.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"

@@ -2,7 +2,7 @@
  * headers, only the host is recorded, and its query string never is.
  *
  * Invariants: M5 (each batch has a limit for each status class). */
-import type { Clock } from "../../../library/os/Clock.ts"
+import type { Clock } from "../../../os/Clock.ts"
 import type * as Line from "../../../platform/telemetry/logs/Line.ts"
 import type * as Exchange from "../http/Exchange.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"

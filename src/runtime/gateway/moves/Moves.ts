@@ -2,7 +2,7 @@
  * The control plane's `Mover` decides what moves where, and the target's `Warmer` decides when it starts.
  *
  * Invariants: F3 (an old instance finishes its calls), M5 (every wait is bounded). */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"

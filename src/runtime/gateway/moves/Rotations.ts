@@ -5,7 +5,7 @@
  * unfinished until it has started with the new value, because only that shows that the old one can be revoked.
  *
  * Invariants: F3, M5 (one entry per version in the catalog, and a limited number of retries). */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Warm from "../../../platform/functions/protocol/Warm.ts"

@@ -4,7 +4,7 @@
  * request is carried out even if the node that sent it has exited in the meantime.
  *
  * Invariants: M5 (the queue, the concurrent starts and every wait are bounded). */
-import type * as Clock from "../../../library/os/Clock.ts"
+import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Warm from "../../../platform/functions/protocol/Warm.ts"

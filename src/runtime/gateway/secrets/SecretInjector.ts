@@ -1,5 +1,5 @@
 /** Passes the current values of a version's secrets to each new instance, and replaces instances when a value changes. */
-import * as Clock from "../../../library/os/Clock.ts"
+import * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Unsealer } from "../Unsealer.ts"

@@ -3,7 +3,7 @@
  *
  * Invariants: M5 (the number of tasks is bounded, and each pipe has at most one unacknowledged chunk). */
 import { setTimeout as sleep } from "node:timers/promises"
-import type * as Channel from "../../../library/os/Channel.ts"
+import type * as Channel from "../../../os/Channel.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import type { GatewayApi } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"

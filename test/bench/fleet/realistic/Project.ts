@@ -3,7 +3,7 @@ import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
 import { promisify } from "node:util"
-import * as Corpus from "../../../packages/Corpus.ts"
+import * as Corpus from "../../../system/packages/Corpus.ts"
 import * as Fleet from "../Fleet.ts"
 
 export const secret = "API_KEY"

@@ -6,8 +6,8 @@ import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import * as NodeKeyring from "../../../../src/library/cluster/keys/NodeKeyring.ts"
 import * as Store from "../../../../src/library/cluster/Store.ts"
+import * as NodeCipher from "../../../../src/library/member/NodeCipher.ts"
 import * as ClusterKey from "../../../../src/library/membership/ClusterKey.ts"
-import * as NodeCipher from "../../../../src/node/NodeCipher.ts"
 
 const secret = (fill: number) => Result.getOrThrow(ClusterKey.make(new Uint8Array(32).fill(fill)))
 

@@ -6,7 +6,7 @@ import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as Leader from "../../../../src/library/cluster/Leader.ts"
-import * as Roles from "../../../../src/library/tiers/Roles.ts"
+import * as Roles from "../../../../src/library/cluster/Roles.ts"
 import * as TestCluster from "../../../../src/testing/TestCluster.ts"
 
 type Work = (name: string) => Layer.Layer<never, never, Leader.Leader>

@@ -1,11 +1,11 @@
 /** The whole control plane as pure state machines under faults: R1 and R2 are checked at every step, agreement and R5
  * after the faults end, and each checker is proven by a mutant that it catches. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Reign from "../../../../src/library/cluster/election/Reign.ts"
 import * as PeerCalls from "../../../../src/library/cluster/PeerCalls.ts"
+import * as RoutingTable from "../../../../src/library/cluster/routing/RoutingTable.ts"
 import type { Output } from "../../../../src/library/cluster/state/ClusterMessage.ts"
 import * as ClusterState from "../../../../src/library/cluster/state/ClusterState.ts"
-import * as Reign from "../../../../src/library/cluster/state/Reign.ts"
-import * as RoutingTable from "../../../../src/library/cluster/state/RoutingTable.ts"
 import type { SimOptions } from "../ControlNode.ts"
 import { ControlSim } from "../ControlSim.ts"
 

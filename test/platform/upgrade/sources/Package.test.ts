@@ -5,7 +5,7 @@ import * as Stream from "effect/Stream"
 import * as Zlib from "node:zlib"
 import * as Prng from "../../../../src/library/swim/Prng.ts"
 import * as Package from "../../../../src/platform/upgrade/sources/Package.ts"
-import * as Mutation from "../../../fuzz/Mutation.ts"
+import * as Mutation from "../../../simulation/fuzz/Mutation.ts"
 import * as Packed from "./Packed.ts"
 
 describe("a release archive", () => {

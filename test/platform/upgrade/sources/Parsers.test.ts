@@ -9,7 +9,7 @@ import * as Policy from "../../../../src/platform/upgrade/sources/Policy.ts"
 import * as RegistryHeaders from "../../../../src/platform/upgrade/sources/RegistryHeaders.ts"
 import * as ReleaseList from "../../../../src/platform/upgrade/sources/ReleaseList.ts"
 import * as Signature from "../../../../src/platform/upgrade/sources/Signature.ts"
-import { fuzz } from "../../../fuzz/Fuzz.ts"
+import { fuzz } from "../../../simulation/fuzz/Fuzz.ts"
 
 const jsonOf = (text: string): unknown => {
   try {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as Clock from "../../../../src/library/os/Clock.ts"
+import * as Clock from "../../../../src/os/Clock.ts"
 import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"

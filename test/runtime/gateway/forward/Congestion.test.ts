@@ -1,6 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as FeatureLevel from "../../../../src/library/cluster/state/FeatureLevel.ts"
-import * as Clock from "../../../../src/library/os/Clock.ts"
+import * as Clock from "../../../../src/os/Clock.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

@@ -4,7 +4,7 @@
  * again in another one. Invariants: F1, F2. */
 import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Bounded from "../../../../library/os/Bounded.ts"
+import * as Bounded from "../../../../os/Bounded.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"
 import type * as Control from "../../channel/Control.ts"

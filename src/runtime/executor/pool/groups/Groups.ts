@@ -3,8 +3,8 @@
  * A group has one process for each set of process variables, and more while that one is busy or full. A member does not
  * wait in the `StartQueue`, because its process loads one member at a time. Invariants: F2, M5. */
 import { availableParallelism } from "node:os"
-import * as Bounded from "../../../../library/os/Bounded.ts"
-import * as Clock from "../../../../library/os/Clock.ts"
+import * as Bounded from "../../../../os/Bounded.ts"
+import * as Clock from "../../../../os/Clock.ts"
 import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"

@@ -1,0 +1,277 @@
+/** Connects `HandoverState` to the control plane: validates the target, tracks loading and draining, and queues
+ * paused writes. PURE.
+ *
+ * Invariants: H1 (no write starts or is acknowledged while it is queued). */
+import type { MemberId, Run } from "../../swim/Member.ts"
+import * as Election from "../election/Election.ts"
+import * as ElectionState from "../election/ElectionState.ts"
+import * as Reign from "../election/Reign.ts"
+import * as Topology from "../election/Topology.ts"
+import type * as Replica from "../routing/Replica.ts"
+import { type Input, type Output, type Refused, reply } from "../state/ClusterMessage.ts"
+import type * as HandoverEvent from "./HandoverEvent.ts"
+import type { Need } from "./HandoverMessage.ts"
+import * as HandoverMessage from "./HandoverMessage.ts"
+import * as HandoverState from "./HandoverState.ts"
+
+type Of<Tag extends Input["_tag"]> = Extract<Input, { readonly _tag: Tag }>
+/** A request that is queued while writes are paused. */
+export type Held = Of<"WriteAsked" | "RegisterReceived">
+
+export interface HandoverDriver {
+  hand: HandoverState.Handover
+  /** The request that started the handover. It receives its response when the attempt ends. */
+  asked: { readonly attempt: number; readonly ask: number } | undefined
+  /** Set on the target while it loads the master's state. `parts` becomes true once everything except the routing
+   * table has loaded. */
+  loading: { readonly attempt: number; readonly sealed: boolean; readonly need: Need; parts: boolean } | undefined
+  /** Set on the master while it waits for in-flight writes. `marks` is set once those writes have finished. */
+  closing: { readonly attempt: number; marks: Need["marks"] | undefined } | undefined
+  /** When the last in-flight write finished. Even without a handover, new writes would have had to wait until then, so
+   * the pause in writes is measured from this time. */
+  closedAt: number | undefined
+  closedFor: number
+  readonly held: Array<Held>
+  /** Set during shutdown, so that this node rejects incoming handovers. */
+  retiring: boolean
+  /** The last target that refused a handover because it is shutting down. */
+  leaver: Run | undefined
+}
+
+/** The maximum number of queued requests. Further requests fail with `NotMaster`. */
+const maxHeld = 10_000
+
+export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
+  hand: former === undefined ? HandoverState.make(self) : HandoverState.restore(former.hand),
+  asked: undefined,
+  loading: undefined,
+  closing: undefined,
+  closedAt: undefined,
+  closedFor: 0,
+  held: [],
+  retiring: former?.retiring ?? false,
+  leaver: undefined
+})
+
+/** The subset of `ClusterState` that this module uses. */
+export interface Parts {
+  readonly succession: HandoverDriver
+  readonly topology: Topology.Topology
+  readonly election: ElectionState.ElectionState
+  readonly replica: Replica.Replica
+}
+
+export const isOpen = (self: HandoverDriver): boolean => HandoverState.isOpen(self.hand)
+
+/** Whether this node is replicating the routing table as a handover target. */
+export const isFollowing = (self: HandoverDriver): boolean => HandoverState.isFollowing(self.hand)
+
+/** Queues a request until the handover completes or is aborted. Returns false if the queue is full. */
+export const hold = (self: HandoverDriver, input: Held): boolean =>
+  self.held.length < maxHeld && self.held.push(input) > 0
+
+/** Takes the queued requests once writes are no longer paused. */
+export const release = (self: HandoverDriver): ReadonlyArray<Held> => isOpen(self) ? self.held.splice(0) : []
+
+/** Returns the target's process, or the reason it cannot take over. */
+const validateTarget = ({ election, topology }: Parts, id: MemberId): Run | Refused => {
+  const node = topology.nodes.get(id)
+  if (id === election.self.id) return { reason: "already-master", detail: `${id} is already the master` }
+  if (node === undefined) return { reason: "not-a-member", detail: `${id} is not a member of this cluster` }
+  const { bootId, eligible, member, meta } = node
+  if (member.status !== "alive") {
+    return { reason: "not-alive", detail: `${id} is ${member.status}; only a live member can take over` }
+  }
+  if (meta === undefined) return { reason: "not-eligible", detail: `${id} is a membership-only node` }
+  if (!eligible) return { reason: "not-eligible", detail: `${id} is not eligible to become master` }
+  return { id, bootId }
+}
+
+const isRefused = (found: Run | Refused): found is Refused => "reason" in found
+
+export const apply = (
+  parts: Parts,
+  input: Of<"HandoverAsked" | "HandoverReceived" | "HandoverLost" | "PartsClosed" | "PartsLoaded" | "Retiring">,
+  out: Array<Output>
+): void => {
+  const { election, succession } = parts
+  const { now } = input
+  switch (input._tag) {
+    case "HandoverAsked": {
+      if (!ElectionState.isMaster(election)) {
+        return reply(out, input.ask, { _tag: "NotMaster", reign: election.reign })
+      }
+      const target = validateTarget(parts, input.to)
+      const refused = isRefused(target) ? target : succession.asked === undefined ? undefined : busy
+      if (refused !== undefined || isRefused(target)) {
+        return reply(out, input.ask, { _tag: "HandoverEnded", reign: undefined, closedMs: 0, refused })
+      }
+      succession.asked = { attempt: succession.hand.attempts + 1, ask: input.ask }
+      const need = { sequence: parts.replica.sequence, marks: {} }
+      return feed(parts, { _tag: "Start", target, need }, now, out)
+    }
+    case "HandoverReceived":
+      return receive(parts, input, out)
+    case "HandoverLost":
+      return feed(parts, { _tag: "Gone", run: input.run }, now, out)
+    case "PartsClosed":
+      if (succession.closing?.attempt === input.attempt) succession.closing.marks = input.marks
+      return
+    case "PartsLoaded": {
+      const { loading } = succession
+      if (loading?.attempt !== input.attempt || loading.sealed !== input.sealed) return
+      if (input.failure === undefined) loading.parts = true
+      else feed(parts, { _tag: "LoadFailed", attempt: input.attempt, reason: input.failure }, now, out)
+      return
+    }
+    case "Retiring":
+      succession.retiring = true
+      election.retiring = true
+      return
+  }
+}
+
+const busy: Refused = { reason: "busy", detail: "another handover is in progress" }
+
+const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
+  if (!HandoverMessage.isValid(message)) {
+    return void out.push({ _tag: "Rejected", reason: "malformed handover" })
+  }
+  if (HandoverMessage.isFromLeaver(message)) parts.succession.leaver = from
+  // A master that passes its role straight on may not have announced its reign yet.
+  if (message._tag === "Prepare") Election.hear(parts.election, parts.topology, message.reign, from, now, out)
+  const refuses = message._tag === "Prepare" && parts.succession.retiring && !isFollowing(parts.succession)
+  if (!refuses) return feed(parts, { _tag: "Received", from, message }, now, out)
+  const { attempt, reign } = message
+  out.push({
+    _tag: "SendHandover",
+    to: from,
+    message: { _tag: "Abort", reign, attempt, reason: HandoverMessage.leavingReason, isLeaving: true }
+  })
+}
+
+/** Cancels the handover. Called when this node's view may be stale, because its process was paused or it voted for
+ * another candidate. */
+export const cancel = (parts: Parts, reason: string, now: number, out: Array<Output>): void => {
+  const { _tag } = parts.succession.hand.phase
+  if (_tag !== "Idle") feed(parts, { _tag: "Cancel", reason }, now, out)
+}
+
+const settleEvent: HandoverEvent.Event = { _tag: "Settle" }
+
+/** Advances the handover after each input. */
+export const settle = (parts: Parts, now: number, out: Array<Output>): void => {
+  const { succession, topology } = parts
+  if (succession.hand.phase._tag === "Idle") return
+  feed(parts, settleEvent, now, out)
+  const { phase } = succession.hand
+  const other = phase._tag === "Following" ? phase.from : "target" in phase ? phase.target : undefined
+  if (other !== undefined && !Topology.isActive(topology, other)) feed(parts, { _tag: "Gone", run: other }, now, out)
+  checkLoaded(parts, now, out)
+  checkDrained(parts, now, out)
+}
+
+const checkLoaded = (parts: Parts, now: number, out: Array<Output>): void => {
+  const { replica, succession } = parts
+  const { loading } = succession
+  if (loading === undefined || !loading.parts || replica.applied === undefined) return
+  if (!isFollowing(succession) || !Reign.equals(replica.reign, parts.election.reign)) return
+  if (replica.applied < loading.need.sequence) return
+  succession.loading = undefined
+  feed(parts, { _tag: "Loaded", attempt: loading.attempt, sealed: loading.sealed }, now, out)
+}
+
+const checkDrained = (parts: Parts, now: number, out: Array<Output>): void => {
+  const { replica, succession } = parts
+  const { closing } = succession
+  if (closing?.marks === undefined || replica.buffer.size > 0 || replica.erased.length > 0) return
+  succession.closing = undefined
+  succession.closedAt = now
+  const need = { sequence: replica.sequence, marks: closing.marks }
+  feed(parts, { _tag: "Drained", attempt: closing.attempt, need }, now, out)
+}
+
+export const nextWake = (self: HandoverDriver): number => HandoverState.nextWake(self.hand)
+
+const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<Output>): void => {
+  const { election, succession, topology } = parts
+  const outputs: Array<HandoverEvent.Output> = []
+  const context: HandoverEvent.Context = {
+    now,
+    reign: election.reign,
+    startOf: (run) => Topology.activeRun(topology, run)?.startedAt
+  }
+  const before = succession.hand.phase._tag
+  succession.hand = HandoverState.step(succession.hand, event, context, outputs)
+  election.granted = HandoverState.hasGranted(succession.hand)
+  election.following = isFollowing(succession)
+  if (!isFollowing(succession)) succession.loading = undefined
+  const after = succession.hand.phase._tag
+  if (before !== after) {
+    const { phase } = succession.hand
+    const attempt = "attempt" in phase ? phase.attempt : succession.hand.attempts
+    out.push({ _tag: "Log", message: "handover phase changed", fields: { phase: after, former: before, attempt } })
+  }
+  for (const output of outputs) execute(parts, output, now, out)
+}
+
+const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: Array<Output>): void => {
+  const { election, replica, succession, topology } = parts
+  switch (output._tag) {
+    case "Send":
+      return void out.push({ _tag: "SendHandover", to: output.to, message: output.message })
+    case "Load": {
+      const { attempt, from, need, sealed } = output
+      succession.loading = { attempt, sealed, need, parts: false }
+      return void out.push({ _tag: "LoadParts", from, attempt, sealed, marks: need.marks })
+    }
+    case "Reserve": {
+      const epoch = 1 + Math.max(election.floor, election.pending?.epoch ?? 0, election.supported?.epoch ?? 0)
+      Election.observeEpoch(election, epoch)
+      return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, whenIdle: true })
+    }
+    case "Close":
+      succession.closing = { attempt: output.attempt, marks: undefined }
+      if (replica.buffer.size > 0 || replica.erased.length > 0) replica.flushAt = now
+      return void out.push({ _tag: "CloseParts", attempt: output.attempt })
+    case "Open":
+      succession.closing = undefined
+      succession.closedFor = now - (succession.closedAt ?? now)
+      succession.closedAt = undefined
+      return
+    case "Obey":
+      Election.grant(election, topology, output.reign, now, out)
+      return feed(parts, settleEvent, now, out)
+    case "Reclaim":
+      Election.observeEpoch(election, output.above)
+      election.renewing = true
+      return
+    case "Ended": {
+      const { attempt, outcome } = output
+      const done = outcome._tag === "Done" ? "done" : `aborted: ${outcome.reason}`
+      out.push({
+        _tag: "Log",
+        message: "handover ended",
+        fields: { attempt, outcome: done, closedMs: Math.round(succession.closedFor) }
+      })
+      if (succession.asked?.attempt !== attempt) return
+      const { ask } = succession.asked
+      succession.asked = undefined
+      return reply(out, ask, {
+        _tag: "HandoverEnded",
+        reign: outcome._tag === "Done" ? outcome.reign : undefined,
+        closedMs: succession.closedFor,
+        refused: outcome._tag === "Done" ? undefined : { reason: "aborted", detail: outcome.reason }
+      })
+    }
+  }
+}
+
+/** Continues even if the successor's epoch could not be saved, because a master whose disk has failed must be able to
+ * give up its role. At worst, it claims the same epoch after a restart, as both sides of a partition can. */
+export const persisted = (parts: Parts, input: Of<"Persisted">, out: Array<Output>): void => {
+  const { phase } = parts.succession.hand
+  if (phase._tag !== "Preparing" || !phase.reserving) return
+  const { epoch, now } = input
+  feed(parts, { _tag: "Reserved", attempt: phase.attempt, epoch }, now, out)
+}

@@ -1,0 +1,292 @@
+/** The master's side of a state, once it has recovered: it accepts writes, expires entries and merges the copies that
+ * other members offer. Invariants: H1, S1, S3. */
+import * as Effect from "effect/Effect"
+import { NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
+import * as ElectionState from "../cluster/election/ElectionState.ts"
+import * as HandoverDriver from "../cluster/handover/HandoverDriver.ts"
+import * as Version from "../cluster/state/Version.ts"
+import type { Outcome, Sender, Write } from "../cluster/StateRpc.ts"
+import type { BootId, Run } from "../swim/Member.ts"
+import { Delays } from "./Delays.ts"
+import * as Duty from "./Duty.ts"
+import * as Entries from "./Entries.ts"
+import type { Holder } from "./Holder.ts"
+import * as Inquiry from "./Inquiry.ts"
+import * as Merge from "./Merge.ts"
+import * as Outlook from "./Outlook.ts"
+import { type Recovery, reportConflicts } from "./Recovery.ts"
+import * as Survey from "./Survey.ts"
+import { Turns } from "./Turns.ts"
+import { maxMapSize, type Writer } from "./Writer.ts"
+
+/** With `minMembers`, a master accepts writes for this many milliseconds after it last asked enough members. */
+const leaseTime = 1500
+const renewInterval = "300 millis"
+/** How long a write waits for a master whose recovery is blocked, in milliseconds. */
+const maxBlocked = 4000
+/** How many entries one tick checks for expiry. */
+const sweepSize = 5000
+
+export class Master {
+  /** The members whose copies have writes that this one lacks. */
+  private readonly offers = new Map<BootId, Run>()
+  private readonly turns = new Turns()
+  private readonly delays = new Delays()
+  private lease = { since: -Infinity, members: 1 }
+  private readonly holder: Holder
+  private readonly writer: Writer
+  private readonly recovery: Recovery
+
+  constructor(holder: Holder, writer: Writer, recovery: Recovery) {
+    this.holder = holder
+    this.writer = writer
+    this.recovery = recovery
+  }
+
+  /** Whether this member is master and has not left. It reads the election itself, which the duty may not have seen yet. */
+  get hasRole(): boolean {
+    const { actor, state } = this.holder
+    return state.retired === undefined && actor.peek(({ election }) => ElectionState.isMaster(election))
+  }
+
+  get isServing(): boolean {
+    const { holder } = this
+    const { duty } = holder.state
+    return duty._tag === "Serving" && duty.reign === holder.actor.peek(({ election }) => election.reign) &&
+      Duty.isServing(holder.state, holder.now())
+  }
+
+  private get hasLease(): boolean {
+    return (this.holder.settings.minMembers ?? 1) <= 1 || this.holder.now() - this.lease.since < leaseTime
+  }
+
+  private get isOpen(): boolean {
+    return this.holder.actor.peek(({ succession }) => HandoverDriver.isOpen(succession))
+  }
+
+  /** Why this master cannot accept writes, other than a pause that will end by itself. */
+  get obstacle(): string | undefined {
+    if (!this.isServing) return this.holder.state.duty._tag === "Recovering" ? this.recovery.obstacle : undefined
+    if (this.hasLease) return undefined
+    const { actor, settings } = this.holder
+    return `needs ${settings.minMembers} members, and its master ${actor.self.id} can reach ${this.lease.members}`
+  }
+
+  /** Waits for a recovery in progress. */
+  readonly settled: Effect.Effect<void> = Effect.suspend(() =>
+    this.holder.until(() => !this.hasRole || this.isServing || this.obstacle !== undefined)
+  )
+
+  /** Calls `run` in the same synchronous step that finds writes allowed. */
+  whenOpen<B, E>(run: () => Effect.Effect<B, E>, since?: number): Effect.Effect<B, E | NotMaster | PartUnavailable> {
+    const { holder } = this
+    return Effect.suspend((): Effect.Effect<B, E | NotMaster | PartUnavailable> => {
+      const isReady = () => this.isServing && this.hasLease
+      if (isReady()) {
+        if (this.isOpen) return run()
+        const resumed = Effect.catch(holder.actor.ask({ _tag: "WriteAsked" }), () => Effect.sleep("10 millis"))
+        return Effect.andThen(resumed, this.whenOpen(run))
+      }
+      if (!this.hasRole) return Effect.fail(this.notMaster())
+      const began = since ?? holder.now()
+      const obstacle = () =>
+        holder.now() - began > (this.isServing ? leaseTime : maxBlocked) ? this.obstacle : undefined
+      const problem = obstacle()
+      if (problem !== undefined) return Effect.fail(holder.fail(problem, true))
+      const changed = holder.until(() => isReady() || !this.hasRole || obstacle() !== undefined)
+      return Effect.andThen(changed, this.whenOpen(run, began))
+    })
+  }
+
+  notMaster(): NotMaster {
+    return new NotMaster({ reign: this.holder.actor.peek(({ election }) => election.reign) })
+  }
+
+  /** Applies another member's writes. If they were held up, their sender may have given up and written the same keys
+   * through another master since. So it must first confirm its master, which also gives its interrupt time to arrive. */
+  receive(from: Run, writes: ReadonlyArray<Write>, sender: Sender | undefined): ReturnType<Master["writeAll"]> {
+    const { holder } = this
+    const apply = this.writeAll(from, () => writes, sender?.after ?? 0)
+    if (sender === undefined || !this.hasRole || !this.delays.isLate(from.bootId, sender.sentAt, holder.now())) {
+      return apply
+    }
+    return Effect.flatMap(Inquiry.ask(holder, from), (reply) => {
+      if (reply._tag === "Answer") this.delays.calibrate(from.bootId, reply.sentAt, holder.now())
+      return Survey.supportersOf([reply], holder.actor.self).length > 0
+        ? apply
+        : Effect.fail(holder.fail(`got a write from ${from.id}, which did not confirm its master`, true))
+    })
+  }
+
+  /** Applies a member's writes in one step, and stamps them later than `after`. */
+  writeAll(
+    from: Run,
+    writes: () => ReadonlyArray<Write>,
+    after: number
+  ): Effect.Effect<ReadonlyArray<Outcome>, NotMaster | PartUnavailable> {
+    return this.whenOpen(() => {
+      const conflicts: Array<string> = []
+      this.writer.observe(after)
+      const outcomes = writes().map((write) => this.write(from, write, conflicts))
+      return Effect.as(reportConflicts(this.holder, conflicts, conflicts.length), outcomes)
+    })
+  }
+
+  /** Call it only from `whenOpen`. */
+  write(from: Run, { expected, key, restores, text, ttl }: Write, conflicts: Array<string> = []): Outcome {
+    const { holder, writer } = this
+    const [now, current] = [holder.now(), writer.get(key)]
+    const known = Entries.textAt(current, now)
+    if (expected !== undefined && !this.turns.take(key, from.bootId, expected === known, now)) {
+      return { _tag: "Changed", text: known }
+    }
+    if (expected === text && ttl === undefined) {
+      // Nothing changes, so this is a read. Its sender waits for the current position before it trusts its own copy again.
+      return { _tag: "Written", ...writer.position, ttl: current && Entries.ttlAt(current, now) }
+    }
+    const added = text === null ? 0 : Entries.sizeOf({ key, text }) - Entries.liveSizeOf(current)
+    if (added > 0 && writer.size + added > maxMapSize) {
+      return { _tag: "Rejected", detail: holder.describe("would be larger than 256 MiB; remove some keys") }
+    }
+    const expiresAt = ttl !== undefined
+      ? now + ttl
+      : expected !== undefined && known !== null
+      ? current?.expiresAt
+      : undefined
+    if (restores === undefined) {
+      const entry = writer.write(key, text, expiresAt)
+      return { _tag: "Written", writer: entry.writer, sequence: entry.sequence, ttl: Entries.ttlAt(entry, now) }
+    }
+    const { held = Version.initial } = holder.table
+    const isLost = !Version.covers(held, restores) && (current === undefined || Merge.isLater(restores, current))
+    if (!isLost) return { _tag: "Written", ...writer.stamp() }
+    const isConcurrent = current !== undefined && current.writer !== restores.writer &&
+      current.sequence > Version.sequenceOf(held, restores.writer)
+    if (isConcurrent && known !== text) conflicts.push(key)
+    return { _tag: "Written", ...writer.put(Entries.make(key, text, restores, expiresAt)) }
+  }
+
+  /** Takes in a follower's copy. Returns whether the follower may then replace it with this master's. */
+  offer(from: Run, version: Version.Version): Effect.Effect<boolean> {
+    const { holder } = this
+    return Effect.gen({ self: this }, function*() {
+      const isKnown = () => Version.contains(holder.table.held, version)
+      yield* this.settled
+      if (!isKnown()) yield* this.writer.flush
+      if (!this.isServing || isKnown()) return this.isServing
+      if (holder.isMap) {
+        this.offers.set(from.bootId, from)
+        holder.notify()
+        yield* holder.until(() => !this.offers.has(from.bootId) || isKnown() || !this.isServing)
+      } else if (Version.yieldsTo(holder.table.held, version, true)) holder.dispatch({ _tag: "BetterCopyOffered" })
+      else yield* this.recovery.supersede(version)
+      return this.isServing && isKnown()
+    })
+  }
+
+  /** The work of a master that is serving. */
+  readonly serve: Effect.Effect<void> = Effect.suspend(() =>
+    Effect.all([this.tick(), this.mergeOffers(), this.renewLease(), this.introduce()], {
+      concurrency: "unbounded",
+      discard: true
+    })
+  )
+
+  private confirm(): void {
+    const { holder } = this
+    const confirmedAt = (holder.settings.minMembers ?? 1) <= 1 ? holder.now() : this.lease.since
+    const { version } = holder.table
+    if (this.isServing && version !== undefined) holder.table.apply({ version, confirmedAt, entries: [] })
+    holder.notify()
+  }
+
+  /** Shows that the process has not been paused, and removes expired entries. Reads ignore them in the meantime. */
+  private tick(): Effect.Effect<never> {
+    const { holder, writer } = this
+    let scan: Iterator<Entries.Entry, void> | undefined
+    const sweep = (entries: Entries.Entries, now: number) => {
+      for (let left = sweepSize; left > 0; left--) {
+        const { done, value } = (scan ??= entries.live()).next()
+        if (done) scan = undefined
+        if (done) return
+        if (Entries.textAt(value, now) === null && writer.get(value.key) === value) {
+          writer.put(Entries.absent(value.key))
+        }
+      }
+    }
+    return Effect.forever(Effect.suspend(() => {
+      holder.dispatch({ _tag: "Tick", isFresh: true, isLoading: false })
+      this.confirm()
+      const { entries } = holder.table
+      if (entries?.expiring && this.isServing && this.hasLease && this.isOpen) sweep(entries, holder.now())
+      return Effect.sleep(Duty.tickInterval)
+    }))
+  }
+
+  private mergeOffers(): Effect.Effect<never> {
+    const { holder, offers } = this
+    return Effect.forever(Effect.gen({ self: this }, function*() {
+      yield* holder.until(() => offers.size > 0)
+      for (const [bootId, member] of offers) {
+        for (const copy of Survey.copiesOf([yield* Inquiry.ask(holder, member)])) {
+          // The member offers its copy again for as long as the master lacks it, and reports that it is out of date.
+          yield* Effect.ignore(this.recovery.take(copy, true), { log: "Debug" })
+        }
+        offers.delete(bootId)
+        holder.notify()
+      }
+    }))
+  }
+
+  /** Asks the members that last responded, and everyone if those are too few. */
+  private renewLease(): Effect.Effect<never> {
+    const { holder } = this
+    let supporters: ReadonlyArray<Run> = []
+    this.lease = { since: -Infinity, members: 1 }
+    return Effect.forever(Effect.gen({ self: this }, function*() {
+      yield* holder.until(() => (holder.settings.minMembers ?? 1) > 1)
+      const [since, needed] = [holder.now(), (holder.settings.minMembers ?? 1) - 1]
+      const asked = supporters.length >= needed
+        ? supporters
+        : holder.actor.peek((cluster) => Outlook.others(cluster, new Set()))
+      const found: Array<Run> = []
+      const poll = (member: Run) =>
+        Effect.map(Inquiry.ask(holder, member), (reply) => {
+          found.push(...Survey.supportersOf([reply], holder.actor.self))
+          if (found.length === needed) this.lease = { since, members: needed + 1 }
+          if (found.length === needed) this.confirm()
+        })
+      yield* Effect.raceFirst(
+        Effect.forEach(asked, poll, { concurrency: 64, discard: true }),
+        holder.until(() => found.length >= needed)
+      )
+      const isWorthRetrying = found.length < needed && asked === supporters
+      supporters = found.slice(0, needed)
+      if (isWorthRetrying) return
+      this.lease = { ...this.lease, members: found.length + 1 }
+      yield* Effect.sleep(renewInterval)
+    }))
+  }
+
+  /** Asks each member about the state once, so that it holds the state even if its release does not use it. */
+  private introduce(): Effect.Effect<never> {
+    const { holder } = this
+    let known = new Set<BootId>()
+    let revision = -1
+    const topology = () => holder.actor.peek(({ topology }) => topology)
+    return Effect.forever(Effect.gen(function*() {
+      yield* holder.until(() => topology().revision !== revision)
+      revision = topology().revision
+      const members = holder.actor.peek((cluster) => Outlook.others(cluster, new Set()))
+      const [met, strangers] = [true, false].map((is) => members.filter(({ bootId }) => known.has(bootId) === is))
+      // Only the other members know whether a state that this one does not use is still wanted.
+      if (holder.isAbandoned) yield* Inquiry.askAll(holder, met ?? [])
+      if (holder.isAbandoned && known.size > 0) return
+      const replies = yield* Inquiry.askAll(holder, strangers ?? [])
+      known = new Set(
+        [...met ?? [], ...replies.filter(Survey.hasResponded).map(({ member }) => member)].map(({ bootId }) => bootId)
+      )
+      if (known.size < members.length) yield* Effect.map(Effect.sleep("5 seconds"), () => revision = -1)
+    }))
+  }
+}

@@ -1,0 +1,58 @@
+/** Reads what a state needs to know from the cluster manager's state. PURE. */
+import * as Topology from "../cluster/election/Topology.ts"
+import * as HandoverDriver from "../cluster/handover/HandoverDriver.ts"
+import type { ClusterState } from "../cluster/state/ClusterState.ts"
+import * as Rendezvous from "../cluster/state/Rendezvous.ts"
+import type { BootId, Run } from "../swim/Member.ts"
+import type { View } from "./Duty.ts"
+
+/** How many replicas a member tries, starting with its own. */
+const maxReplicas = 3
+
+/** Whether `node` started after `other`, on another release. */
+const supersedes = (node: Topology.Node, other: Topology.Node): boolean =>
+  node.meta?.release !== other.meta?.release && node.startedAt > other.startedAt
+
+/** Whether a member would be master or a replica if only its release were running, and an older one holds those roles. */
+const isStandby = (topology: Topology.Topology, self: Run): boolean => {
+  const own = topology.nodes.get(self.id)
+  const keepers = Topology.keepers(topology)
+  if (own === undefined || !keepers.some((keeper) => supersedes(own, keeper))) return false
+  return topology.active.filter(({ meta }) => meta?.release === own.meta?.release).indexOf(own) < keepers.length
+}
+
+export const viewOf = ({ election, role, self, succession, topology }: ClusterState): View => ({
+  self,
+  reign: election.reign,
+  tenure: election.masterSince,
+  rival: election.rival,
+  followsMaster: role === "replica" || HandoverDriver.isFollowing(succession),
+  isStandby: isStandby(topology, self),
+  replicas: Rendezvous.order(self.id, topology.assignment.replicas.filter(({ id }) => id !== self.id), maxReplicas)
+})
+
+/** The other members that a master asks about their copies. Those in `also` count even if they have left or failed. */
+export const others = ({ self, topology }: ClusterState, also: ReadonlySet<BootId | undefined>): ReadonlyArray<Run> => {
+  const trusted = new Set(topology.trusted)
+  return [...topology.nodes.values()].filter((node) =>
+    node.id !== self.id && (trusted.has(node) || also.has(node.bootId))
+  )
+}
+
+/** The members that could take over a stopping member's copy, best first: eligible ones, on a newer release, by rank. */
+export const heirs = ({ self, topology }: ClusterState): ReadonlyArray<Topology.Node> => {
+  const own = topology.nodes.get(self.id)
+  const score = (node: Topology.Node) => 2 * Number(node.eligible) + Number(own !== undefined && supersedes(node, own))
+  return topology.trusted.filter(({ id }) => id !== self.id).sort((a, b) => score(b) - score(a))
+}
+
+/** Updates the set of members that may hold a copy. A member stays in it when it fails, and until it leaves, restarts or
+ * is forgotten. A master adds none, because its replicas have only what it gave them. */
+export const keepers = ({ role, self, topology }: ClusterState, known: ReadonlyArray<Run>): ReadonlyArray<Run> => {
+  const current = role === "master" || topology.assignment.master === undefined ? [] : Topology.keepers(topology)
+  const byBoot = new Map([...known, ...current].map(({ bootId, id }) => [bootId, { bootId, id }]))
+  return [...byBoot.values()].filter(({ bootId, id }) => {
+    const node = topology.nodes.get(id)
+    return id !== self.id && node?.bootId === bootId && node.meta !== undefined && node.member.status !== "left"
+  })
+}

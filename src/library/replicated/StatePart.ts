@@ -1,0 +1,273 @@
+/** Connects a state to the cluster manager: it runs the work that this member's `Duty` calls for, serves the state's
+ * RPCs, and takes part in handovers. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as FiberHandle from "effect/FiberHandle"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as PubSub from "effect/PubSub"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import { ClusterActor } from "../cluster/ClusterActor.ts"
+import type { PartUnavailable } from "../cluster/ClusterError.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { Part } from "../cluster/handover/HandoverParts.ts"
+import * as Version from "../cluster/state/Version.ts"
+import type { Handlers } from "../cluster/StateRpc.ts"
+import * as LibraryLog from "../membership/LibraryLog.ts"
+import { Membership } from "../membership/Membership.ts"
+import { Departure } from "./Departure.ts"
+import type * as Duty from "./Duty.ts"
+import * as Entries from "./Entries.ts"
+import * as Feed from "./Feed.ts"
+import { Follower } from "./Follower.ts"
+import { Holder, type Loss, wholeKey } from "./Holder.ts"
+import { Master } from "./Master.ts"
+import * as Metrics from "./Metrics.ts"
+import { Recovery } from "./Recovery.ts"
+import { Writer } from "./Writer.ts"
+
+/** A handover message carries at most 16 marks, and one belongs to a node's catalog. */
+const maxProvided = 15
+const maxHeld = 64
+const maxNameLength = 200
+const maxLosses = 16
+/** No member can reach this mark, so a handover that needs it fails. */
+const unreachableMark = "invalid:1"
+/** A table that was confirmed this recently counts as current, in milliseconds. */
+const freshTime = 2500
+const encoder = new TextEncoder()
+
+export interface StatePart {
+  readonly holder: Holder
+  readonly writer: Writer
+  readonly recovery: Recovery
+  readonly master: Master
+  readonly follower: Follower
+}
+
+const workOf = ({ follower, master, recovery }: StatePart, duty: Duty.Duty): Effect.Effect<void> => {
+  switch (duty._tag) {
+    case "Idle":
+      return Effect.void
+    case "Recovering":
+      return recovery.run(duty)
+    case "Serving":
+      return master.serve
+    case "Following":
+      return follower.follow
+    case "Caching":
+      return follower.cache
+  }
+}
+
+/** Advances the duty, updates the metrics and reports a table that is out of date. */
+const tick = ({ follower, holder, master }: StatePart): Effect.Effect<never> => {
+  const { table } = holder
+  const labeled = (gauge: Metric.Gauge<number>) => Metric.withAttributes(gauge, { state: holder.label })
+  const [entries, size, lag] = [labeled(Metrics.entries), labeled(Metrics.size), labeled(Metrics.lag)]
+  let idleAt = holder.now()
+  return Effect.forever(Effect.gen(function*() {
+    const now = holder.now()
+    holder.dispatch({
+      _tag: "Tick",
+      isFresh: now - table.confirmedAt < freshTime,
+      isLoading: holder.transfers.loading > 0
+    })
+    if (holder.state.duty._tag === "Idle") idleAt = now
+    const lagged = now - Math.max(table.confirmedAt, idleAt)
+    yield* Metric.update(entries, table.entries?.count ?? 0)
+    yield* Metric.update(size, table.entries?.size ?? 0)
+    yield* Metric.update(lag, Math.round(lagged))
+    const isStale = lagged > 4 * freshTime && holder.transfers.loading === 0 && holder.state.duty._tag !== "Recovering"
+    yield* holder.track(
+      "stale",
+      !isStale ? undefined : {
+        problem: `is out of date on this member: ${
+          (master.hasRole ? master.obstacle : follower.failure) ?? "no master confirms it"
+        }`,
+        remedy:
+          "Check the network between this member, the master and the replicas. Reads here fail after `maxStaleness`."
+      }
+    )
+    if (table.confirmedAt - (holder.behindSince ?? Infinity) > 0) {
+      holder.writeOff()
+      yield* holder.lose("failover", "lacks updates that this member has read")
+    }
+    yield* Effect.sleep("1 second")
+  }))
+}
+
+const run = Effect.fnUntraced(function*(part: StatePart, left: Effect.Effect<void>) {
+  const { holder, recovery, writer } = part
+  const work = yield* FiberHandle.make()
+  const observe = Effect.sync(() => {
+    recovery.observe()
+    holder.dispatch()
+  })
+  yield* Effect.addFinalizer(() => holder.track("stale"))
+  yield* Effect.forkScoped(Stream.runForEach(holder.actor.views, () => observe))
+  yield* Effect.forkScoped(writer.publish)
+  yield* Effect.forkScoped(tick(part))
+  yield* Effect.forkScoped(Effect.map(left, () => holder.dispatch({ _tag: "Retired" })))
+  while (true) {
+    const duty = yield* Queue.take(holder.resources.duties)
+    yield* FiberHandle.clear(work)
+    // Another member's copy must never replace writes that are still pending.
+    yield* writer.flush
+    yield* FiberHandle.run(
+      work,
+      Effect.tapDefect(workOf(part, duty), (defect) => Effect.logError("state replication failed", defect))
+    )
+  }
+}, Effect.scoped)
+
+const statusOf = ({ holder, master, writer }: StatePart): Handlers["status"] =>
+  Effect.fnUntraced(function*(from, { offers, usage }) {
+    holder.hear(usage)
+    const isLeaving = holder.actor.peek(({ succession }) => succession.retiring) || holder.state.retired !== undefined
+    if (offers !== undefined && !isLeaving) {
+      if (master.hasRole) yield* Effect.timeoutOption(master.offer(from, offers), "100 millis")
+      else holder.dispatch({ _tag: "Recruited", by: from })
+    }
+    const { duty, view: { reign } } = holder.state
+    if (!holder.isMap || duty._tag !== "Serving" || duty.isSealed || !master.isServing) yield* writer.flush
+    return {
+      version: holder.table.held ?? null,
+      isMaster: master.hasRole,
+      isServing: master.isServing,
+      problem: holder.draft?.problem() ?? null,
+      detail: {
+        usage: holder.usage,
+        isLeaving,
+        progress: holder.transfers.received,
+        reign: reign === undefined ? null : { epoch: reign.epoch, bootId: reign.bootId },
+        time: yield* Clock.currentTimeMillis,
+        sentAt: holder.now()
+      }
+    }
+  })
+
+const handlersOf = (part: StatePart): Handlers => {
+  const { holder, master } = part
+  return {
+    status: statusOf(part),
+    follow: (from, request) => {
+      const began = holder.now()
+      const send = (isSource: () => boolean) => Feed.send(holder, request, isSource, began)
+      if (request.purpose !== "replica") return send(() => request.purpose === "recovery" || !master.hasRole)
+      return Stream.unwrap(Effect.map(master.offer(from, request.version ?? Version.initial), (is) => send(() => is)))
+    },
+    get: (key) =>
+      Effect.suspend(() => {
+        const [{ held }, entry, now] = [holder.table, holder.table.get(key), holder.now()]
+        return held === undefined || master.hasRole ? Effect.fail(Feed.refusal(holder)) : Effect.succeed({
+          mark: Version.mark(held),
+          text: Entries.textAt(entry, now),
+          ttl: entry && Entries.ttlAt(entry, now)
+        })
+      }),
+    write: (from, writes, sender) => {
+      holder.hear(sender?.usage)
+      return holder.isMap ? master.receive(from, writes, sender) : Effect.fail(holder.fail("is not a map"))
+    }
+  }
+}
+
+/** Serves a 0.4.0 member, which replaces its copy with any response other than null. */
+const readWhole = Effect.fnUntraced(function*({ holder, master, writer }: StatePart, known: string): Effect.fn.Return<
+  { readonly mark: string; readonly bytes: Uint8Array } | null,
+  PartUnavailable
+> {
+  const { actor, table } = holder
+  if (holder.isMap) return null
+  const isAccepted = !master.hasRole || (yield* master.offer(actor.self, Version.fromMark(known, table.held)))
+  yield* writer.flush
+  const problem = holder.draft?.problem()
+  if (problem) return yield* holder.fail(problem)
+  const text = table.entries?.get(wholeKey)?.text
+  const { mark = "" } = table
+  return !isAccepted || typeof text !== "string" || known === mark ? null : { mark, bytes: encoder.encode(text) }
+})
+
+const toPart = (part: StatePart, level: typeof LibraryLog.Level.Service): Part => {
+  const { follower, holder, master, writer } = part
+  const departure = new Departure(holder, writer, master)
+  const isWanted = () => holder.isProvided || !holder.isAbandoned
+  const mark = Effect.sync(() => isWanted() ? Version.mark(holder.table.held ?? Version.initial) : "")
+  return {
+    name: holder.name,
+    mark,
+    close: Effect.suspend(() =>
+      Effect.flatMap(writer.flush, () => {
+        holder.dispatch({ _tag: "Sealed", isSealed: true })
+        return holder.draft?.problem() ? Effect.succeed(unreachableMark) : mark
+      })
+    ),
+    calm: Effect.void,
+    heard: () => Effect.void,
+    read: (known) => readWhole(part, known),
+    load: ({ from, mark }) => follower.load(from, mark),
+    state: {
+      ...handlersOf(part),
+      run: (left) => LibraryLog.at(level, run(part, left)),
+      needsSuccessor: () => master.hasRole && (Version.isWritten(holder.table.held) || writer.hasUnpublished),
+      prepare: LibraryLog.at(level, departure.prepare),
+      isPrepared: (member) => departure.isPrepared(member),
+      retire: departure.retire
+    }
+  }
+}
+
+/** The states that each member holds, by name. */
+const members = new WeakMap<ClusterActor["Service"], Map<string, StatePart>>()
+
+const statesOf = (actor: ClusterActor["Service"]): Map<string, StatePart> => {
+  const states = members.get(actor) ?? new Map<string, StatePart>()
+  members.set(actor, states)
+  return states
+}
+
+/** Returns the state, and registers it if it is new to this member. */
+const hold = Effect.fnUntraced(function*(name: string, isAdopted: boolean) {
+  const [actor, clock, manager] = [yield* ClusterActor, yield* Clock.Clock, yield* ClusterManager]
+  const losses = yield* PubSub.sliding<Loss>({ capacity: maxLosses, replay: maxLosses })
+  const duties = yield* Queue.sliding<Duty.Duty>(1)
+  const membership = Option.getOrUndefined(yield* Effect.serviceOption(Membership))
+  const level = yield* LibraryLog.Level
+  const known = statesOf(actor).get(name)
+  if (known !== undefined) return known
+  const holder = new Holder(name, { actor, clock, losses, duties }, isAdopted)
+  const writer = new Writer(holder)
+  const recovery = new Recovery(holder, writer, () => membership?.isStranded?.() === true)
+  const part: StatePart = {
+    holder,
+    writer,
+    recovery,
+    master: new Master(holder, writer, recovery),
+    follower: new Follower(holder)
+  }
+  statesOf(actor).set(name, part)
+  // The part outlives its layer, because the master role is handed over when the cluster manager's layer closes.
+  yield* manager.takesPart(toPart(part, level))
+  return part
+}, Effect.uninterruptible)
+
+/** Starts to hold a state that another member has named, unless this member holds too many. */
+export const adopt = (name: string): Effect.Effect<void, never, ClusterActor | ClusterManager> =>
+  ClusterActor.use((actor) =>
+    statesOf(actor).size >= maxHeld || name.length > maxNameLength ? Effect.void : Effect.asVoid(hold(name, true))
+  )
+
+/** Returns a state for this member's application. The caller then calls its holder's `provide`. */
+export const open = Effect.fnUntraced(function*(name: string, label: string) {
+  const actor = yield* ClusterActor
+  const provided = [...statesOf(actor).values()].filter(({ holder }) => holder.isProvided)
+  const isTaken = statesOf(actor).get(name)?.holder.isProvided ?? actor.parts.has(name)
+  if (!isTaken && provided.length < maxProvided && name.length <= maxNameLength) return yield* hold(name, false)
+  return yield* Effect.die(
+    new Error(
+      `cannot provide the state "${label}": a member can have ${maxProvided} states, each provided once under its own short key`
+    )
+  )
+})

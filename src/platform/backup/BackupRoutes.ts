@@ -1,0 +1,156 @@
+/** The admin routes for backup and restore, loaded on first use.
+ *
+ * A backup is streamed in a single response. A restore sends each blob and each function in a separate request, to
+ * stay within the gateway's body size limit. */
+import * as Clock from "effect/Clock"
+import * as DateTime from "effect/DateTime"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Stream from "effect/Stream"
+import * as DomainRoutes from "../admin/DomainRoutes.ts"
+import * as TaskRoutes from "../admin/TaskRoutes.ts"
+import { unavailable } from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { RouteRequest } from "../api/AdminRouter.ts"
+import { problemsOf, type Restore, type Restored, type SavedFunction, warningsOf } from "../api/BackupSchemas.ts"
+import { Catalog, NoCopy } from "../catalog/Catalog.ts"
+import * as CatalogMetrics from "../catalog/CatalogMetrics.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as Snapshot from "../catalog/Snapshot.ts"
+import * as GroupDeploy from "../deploy/GroupDeploy.ts"
+import * as Domains from "../domains/Domains.ts"
+import * as Lifecycle from "../functions/Lifecycle.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import * as Maintenance from "../placement/Maintenance.ts"
+import { RolloutRefused } from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import type { SealedBackup } from "../secrets/SealedBackup.ts"
+import type { PassphraseKey } from "../secrets/SecretSchemas.ts"
+import * as Tokens from "../tokens/Tokens.ts"
+import * as Archive from "./Archive.ts"
+import * as VolumeBackup from "./VolumeBackup.ts"
+
+type Query = RouteRequest<"functions.backup">["query"]
+
+interface Options {
+  readonly allowMissing: boolean
+  /** How long the snapshots of the volumes may take. */
+  readonly withinMs: number
+  readonly sealed?: SealedBackup | undefined
+  readonly passphrase?: PassphraseKey | undefined
+}
+
+/** Prepares the archive. Without `allowMissing`, it fails if a volume's snapshot does, and the stream fails if a blob
+ * cannot be found on any node. `problems` is complete once the stream has ended. */
+export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, sealed, withinMs }: Options) {
+  const catalog = yield* Catalog
+  const { hasJoined } = yield* catalog.backup.catchUp
+  if (!hasJoined && (yield* catalog.count) === 0) {
+    return yield* unavailable("this node has not joined its cluster yet, so the backup would be empty")
+  }
+  const volumes = yield* VolumeBackup.saveAll(withinMs)
+  const problems = [...problemsOf(volumes.map(([saved]) => saved))]
+  if (problems.length > 0 && !allowMissing) {
+    return yield* unavailable(`${problems.join("; ")}. Add ?allowMissing=true to use older snapshots`)
+  }
+  const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
+  const maintenance = new Map(yield* catalog.values(Maintenance.kind))
+  const owned = yield* Domains.byFunction
+  // Skip functions whose aliases all point to erased versions, because such functions cannot be restored.
+  const records = (yield* catalog.list).filter((record) => Object.keys(CatalogState.targets(record)).length > 0)
+  const functions = yield* Effect.forEach(records, (record) =>
+    Effect.sync((): SavedFunction => {
+      const rollout = rollouts.get(record.name)
+      const domains = owned.get(record.name)
+      const stopped = maintenance.get(record.name)?.message
+      return {
+        ...(typeof stopped === "string" && { stopped }),
+        function: Snapshot.fromRecord(record),
+        ...(domains && { domains }),
+        ...(rollout === undefined ? {} : { rollout })
+      }
+    }))
+  const secrets = sealed && (yield* sealed.save(passphrase))
+  const load = Effect.fnUntraced(function*(digest: string) {
+    const bytes = yield* catalog.backup.read(digest)
+    if (Option.isSome(bytes)) return bytes
+    problems.push(`no reachable node has the bundle or asset ${digest.slice(0, 12)}`)
+    yield* Effect.annotateLogs(
+      Effect.logWarning("backup is incomplete: a bundle or asset is missing from all reachable nodes"),
+      { digest }
+    )
+    return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has the bundle or asset ${digest}` })
+  })
+  yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
+  const body = Archive.write({
+    createdAt: yield* DateTime.now,
+    functions,
+    secrets,
+    volumes,
+    tokens: yield* Tokens.records,
+    load
+  })
+  return { body, problems, warnings: warningsOf(volumes.map(([saved]) => saved)) }
+})
+
+export const recordSuccess = Effect.flatMap(
+  Clock.currentTimeMillis,
+  (now) => Metric.update(CatalogMetrics.lastBackup, now / 1000)
+)
+
+export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedBackup, passphrase?: PassphraseKey) {
+  // The margin leaves time to respond before the request times out.
+  const [allowMissing, withinMs] = [query.get("allowMissing") === "true", Lifecycle.maxRequestMs - 60_000]
+  const { body, problems } = yield* prepare({ allowMissing, withinMs, sealed, passphrase })
+  return AdminResponse.bytes(
+    "application/x-tar",
+    body.pipe(
+      // Convert to a plain Uint8Array, whose `slice` makes a copy. `Buffer.slice` returns a view, and posting a view to
+      // the gateway thread would clone the whole blob.
+      Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
+      Stream.onEnd(Effect.suspend(() => problems.length === 0 ? recordSuccess : Effect.void)),
+      Stream.orDie
+    )
+  )
+})
+
+const noCalls = { calls: 0, errors: 0 }
+
+/** Restores a rollout record, marking it as ended. An unfinished rollout is not resumed, because its canary may have
+ * failed after the backup was taken. */
+const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, saved: RolloutState.RolloutState) {
+  const { verdict: _, ...undecided } = saved
+  const ended = RolloutState.isOver(saved)
+    ? saved
+    : RolloutState.end(undecided, yield* Clock.currentTimeMillis, { former: noCalls, next: noCalls })
+  yield* (yield* Catalog).update(RolloutRecord.kind, name, (existing) => Result.succeed(existing ?? ended))
+})
+
+export const restore = Effect.fnUntraced(function*(request: Restore) {
+  const catalog = yield* Catalog
+  const { domains = [], dryRun = false, function: snapshot, overwrite = false, rollout, stopped } = request
+  const { name } = snapshot
+  const { missing, outcome: expected } = yield* catalog.backup.preview({ snapshot, overwrite })
+  const existing = yield* catalog.value(RolloutRecord.kind, name)
+  if (expected === "overwritten" && Option.isSome(existing) && !RolloutState.isOver(existing.value)) {
+    const detail = `${name} has a rollout in progress: run \`shoal rollout ${name} abort\` first`
+    return yield* new RolloutRefused({ reason: "running", detail })
+  }
+  const exposed = yield* GroupDeploy.warnings(undefined, snapshot.versions)
+  const finish = Effect.fnUntraced(function*(restored: Restored) {
+    const warnings = restored.outcome === "conflict"
+      ? []
+      : [...yield* DomainRoutes.restore(name, domains, dryRun), ...exposed]
+    return warnings.length === 0 ? restored : { ...restored, warnings }
+  })
+  if (dryRun) return yield* finish({ name, outcome: expected, missing })
+  // This comes first, so that the app is never online. A function that exists keeps its own state.
+  if (stopped !== undefined && expected === "restored") yield* TaskRoutes.setStopped(name, stopped)
+  const outcome = yield* catalog.backup.restore({ snapshot, overwrite })
+  if (outcome !== "conflict" && rollout !== undefined && Option.isNone(existing)) yield* restoreRollout(name, rollout)
+  yield* catalog.follow(name)
+  return yield* finish({ name, outcome, missing: [] })
+})

@@ -1,0 +1,72 @@
+/** Takes a new snapshot of each volume for a backup, and falls back to the last one if that fails. */
+import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import * as Snapshots from "../volumes/Snapshots.ts"
+import * as VolumeCopies from "../volumes/VolumeCopies.ts"
+import * as VolumePeers from "../volumes/VolumePeers.ts"
+import type { VolumeRecord } from "../volumes/VolumeRecord.ts"
+import { failed } from "../volumes/VolumeRpc.ts"
+import * as Volumes from "../volumes/Volumes.ts"
+
+/** Each snapshot starts a process on the volume's node. */
+const concurrency = 2
+
+interface Pace {
+  readonly turns: Semaphore.Semaphore
+  readonly withinMs: number
+}
+
+const takeSnapshot = Effect.fnUntraced(function*(name: Manifest.FunctionName, record: VolumeRecord) {
+  const owner = VolumePeers.ownerOf(yield* (yield* ClusterManager).view, record)
+  if (owner === undefined) return yield* failed(`its node, ${record.node}, is not running`)
+  // 0.5.0 could not decode a new reason, and any other existing one would push out the user's manual snapshots.
+  yield* (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "hourly" })
+  yield* (yield* Catalog).refresh
+  const taken = (yield* VolumePeers.find(name))?.snapshots[0]
+  if (taken !== undefined && taken.at !== record.snapshots[0]?.at) return taken
+  return yield* failed("the record of its new snapshot has not reached this node")
+})
+
+const save = Effect.fnUntraced(
+  function*({ turns, withinMs }: Pace, name: Manifest.FunctionName, record: VolumeRecord) {
+    const [{ paths, settings }, { read }] = [record, (yield* Volumes.get).blobs]
+    const saved = { name, paths, ...settings && { settings } }
+    const { problem, snapshot } = yield* turns.withPermits(1)(takeSnapshot(name, record)).pipe(
+      Effect.tap(({ index }) => read(index)),
+      Effect.timeoutOrElse({ duration: withinMs, orElse: () => Effect.fail(failed("its snapshot timed out")) }),
+      Effect.tapError(({ message: cause }) =>
+        Effect.annotateLogs(Effect.logWarning("backup lacks a volume's current data"), { function: name, cause })
+      ),
+      Effect.matchEffect({
+        onSuccess: (snapshot) =>
+          Effect.succeed({
+            snapshot,
+            problem: snapshot.omitted === undefined ? null : `${snapshot.omitted} of its paths cannot be read`
+          }),
+        onFailure: ({ message: problem }) =>
+          Effect.map(VolumeCopies.newestAvailable(record), (snapshot) => ({ snapshot, problem }))
+      })
+    )
+    if (snapshot === undefined || (problem !== null && !(yield* Effect.isSuccess(read(snapshot.index))))) {
+      return [{ ...saved, snapshot: null, problem }, Stream.empty] as const
+    }
+    const blobs = Stream.mapEffect(
+      Stream.suspend(() => Snapshots.blobsOf(read, snapshot.index, new Set())),
+      (digest) => Effect.map(read(digest), (bytes) => ({ digest, bytes })),
+      { concurrency: 4 }
+    )
+    return [{ ...saved, snapshot, problem }, Stream.orDie(blobs)] as const
+  }
+)
+
+/** Lists each volume with the blobs of its snapshot. All volumes start together, so that they share one deadline. */
+export const saveAll = Effect.fnUntraced(function*(withinMs: number) {
+  const [turns, volumes] = [yield* Semaphore.make(concurrency), yield* VolumePeers.all]
+  return yield* Effect.forEach(volumes, ([name, record]) => save({ turns, withinMs }, name, record), {
+    concurrency: "unbounded"
+  })
+})

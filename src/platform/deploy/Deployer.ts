@@ -1,0 +1,169 @@
+/** The steps of a deploy, for the admin API and for programs that embed a node. The live version changes only in the
+ * last step, but a failed deploy can leave a new volume and the effects of its release command. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as DomainRoutes from "../admin/DomainRoutes.ts"
+import * as LazySchedules from "../admin/LazySchedules.ts"
+import * as RolloutRoutes from "../admin/RolloutRoutes.ts"
+import * as SecretRoutes from "../admin/SecretRoutes.ts"
+import * as TaskRoutes from "../admin/TaskRoutes.ts"
+import * as AdminError from "../api/AdminError.ts"
+import * as Permissions from "../api/Permissions.ts"
+import type * as Schemas from "../api/Schemas.ts"
+import { Catalog, type Deployment, type Staged, type Stamp } from "../catalog/Catalog.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as ProcessVariables from "../functions/ProcessVariables.ts"
+import type { Grant } from "../functions/protocol/Grant.ts"
+import type * as StartupCheck from "../functions/StartupCheck.ts"
+import type { Placer } from "../placement/Placer.ts"
+import type { RolloutController } from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import type { Secrets } from "../secrets/Secrets.ts"
+import * as DeployEnvironment from "./DeployEnvironment.ts"
+import * as GroupDeploy from "./GroupDeploy.ts"
+import * as StartupError from "./StartupError.ts"
+import * as UpdateRequest from "./UpdateRequest.ts"
+import * as VolumeDeploy from "./VolumeDeploy.ts"
+
+/** Every service must be named. Passing `undefined` skips the steps that need it. */
+export interface Services {
+  readonly rollouts: RolloutController["Service"] | undefined
+  readonly placer: Placer["Service"] | undefined
+  readonly secrets: Secrets["Service"] | undefined
+  /** The functions that have a `--grant` on this node. */
+  readonly granted: ReadonlyArray<string>
+}
+
+export interface Request
+  extends Deployment, Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "keepEnv" | "node" | "rollout">
+{
+  readonly grant?: Grant | undefined
+  /** Set for an update, which must not replace any version but the one that it is based on. */
+  readonly over?: Stamp
+  /** Set for a program that embeds a node. It may deploy before it sets a secret or starts a backend, so such problems
+   * fail the deploy only if they would replace a version with one that does not start. */
+  readonly isEmbedded?: boolean
+}
+
+export interface Result extends Pick<Schemas.Deployed, "domains" | "rollout" | "schedules" | "started"> {
+  readonly manifest: Manifest.Manifest
+  readonly warnings: ReadonlyArray<string>
+}
+
+export interface Deployer {
+  /** Checks the version with `starter`. Without one, it runs none of the version's code. */
+  readonly deploy: (
+    request: Request,
+    starter: StartupCheck.Starter | undefined
+  ) => Effect.Effect<Result, AdminError.Failure | StartupCheck.NotStarted, Catalog | ClusterManager>
+}
+
+/** Validates the requested rollout. Returns undefined if no rollout was requested or the function has no live
+ * version to use as the baseline. */
+const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Request, { rollouts }: Services) {
+  if (rollout === undefined) return undefined
+  if (rollouts === undefined || alias !== undefined) {
+    return yield* AdminError.badRequest("a rollout cannot be combined with an alias")
+  }
+  const plan = yield* RolloutRoutes.makePlan(rollout)
+  const from = yield* rollouts.check(name)
+  return from === undefined ? undefined : ({ name, version }: Manifest.Manifest) =>
+    version === from
+      ? Effect.succeed({ rollout: null })
+      : Effect.map(
+        rollouts.begin({ name, to: version, plan }),
+        (seen) => ({ rollout: RolloutRoutes.toRollout(name, seen) })
+      )
+})
+
+/** Whether publishing would replace another version. */
+const replacesAnother = Effect.fnUntraced(function*({ manifest: { name, version } }: Staged, alias: string) {
+  const catalog = yield* Catalog
+  yield* catalog.refresh
+  return Option.exists(yield* Effect.option(catalog.resolve(name, alias)), (current) => current.version !== version)
+})
+
+const deploy = Effect.fn("Deployer.deploy")(function*(
+  services: Services,
+  requested: Request,
+  starter: StartupCheck.Starter | undefined
+) {
+  const { granted, placer, secrets } = services
+  const { grant, isEmbedded = false, name, over } = requested
+  const warnings: Array<string> = []
+  const tolerate = <A, E extends AdminError.Failure, R>(check: Effect.Effect<A, E, R>) =>
+    Effect.catchIf(
+      check,
+      () => isEmbedded,
+      (failure) => Effect.sync(() => void warnings.push(AdminError.from(failure).detail))
+    )
+
+  // Validate the request.
+  yield* Permissions.require(grant, "functions", [name])
+  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
+  yield* GroupDeploy.validate(withVariables, granted)
+  const request = yield* VolumeDeploy.resolve(withVariables)
+  yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
+  yield* GroupDeploy.authorize(grant, request)
+  if (secrets !== undefined) yield* tolerate(SecretRoutes.checkDeploy(secrets, request))
+  yield* TaskRoutes.validate(request)
+  const nextRuns = yield* tolerate(LazySchedules.prepare(request.options))
+  const beginRollout = yield* prepareRollout(request, services)
+  const domains = yield* DomainRoutes.prepare(name, request.domains, grant)
+  const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
+  const env = isEmbedded ? request.env : domains.environment(request.env)
+  const staged = yield* (yield* Catalog).stage({ ...request, env, alias })
+
+  const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {
+    // The group may have gained a member during the startup check.
+    yield* GroupDeploy.authorize(grant, request)
+    warnings.push(...yield* GroupDeploy.warnings(grant, [request]))
+    const lost = over === undefined ? yield* DeployEnvironment.lost(request, staged.manifest) : []
+    const manifest = yield* over === undefined ? staged.publish : UpdateRequest.publish(staged.manifest, over)
+    const result = {
+      manifest,
+      ...started && request.options?.web !== false && { started },
+      ...beginRollout && (yield* beginRollout(manifest)),
+      ...nextRuns?.(yield* Clock.currentTimeMillis),
+      ...yield* domains.commit
+    }
+    warnings.unshift(...ProcessVariables.warnings(manifest.env), ...(placer ? yield* placer.warnings(manifest) : []))
+    warnings.push(...overridden, ...lost, ...staged.warnings ?? [], ...domains.warnings)
+    if (request.node !== undefined && request.node !== result.started?.node) {
+      warnings.push(
+        `node ${request.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`
+      )
+    }
+    return { ...result, warnings } satisfies Result
+  }, Effect.uninterruptible)
+
+  // Prepare the volume, run the release command, check that the version starts and keeps running, and then publish it.
+  const goesLive = alias === Manifest.live
+  warnings.push(...yield* VolumeDeploy.prepare(placer, staged.manifest, { isLive: goesLive, node: request.node }))
+  if (starter === undefined) return yield* publish(undefined)
+  if (placer !== undefined) yield* TaskRoutes.release(placer, staged.manifest)
+  const { self } = yield* (yield* ClusterManager).view
+  const start = placer?.spread(starter, { node: request.node, goesLive }) ?? starter
+  return yield* Effect.gen(function*() {
+    const { node = self, tookMs, warnings: notes = [] } = yield* start(staged.manifest, { domains: domains.all })
+    if (placer && (goesLive || beginRollout)) yield* TaskRoutes.checkProcesses(placer, staged.manifest)
+    warnings.push(...notes)
+    return yield* publish({ node, tookMs })
+  }).pipe(
+    Effect.scoped,
+    Effect.catchTag(
+      "NotStarted",
+      Effect.fnUntraced(function*(failure) {
+        if (!isEmbedded || (yield* replacesAnother(staged, alias))) return yield* failure
+        warnings.push(StartupError.describe(failure))
+        return yield* publish(undefined)
+      })
+    )
+  )
+}, Effect.scoped)
+
+export const make = (services: Services): Deployer => ({
+  deploy: (request, starter) => deploy(services, request, starter)
+})

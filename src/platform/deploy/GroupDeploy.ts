@@ -1,0 +1,103 @@
+/** The checks for requests that put code or variables into a group. `GroupTrust` has the rules for tokens. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as AdminError from "../api/AdminError.ts"
+import * as Permissions from "../api/Permissions.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as Sharing from "../functions/options/Sharing.ts"
+import type { Grant } from "../functions/protocol/Grant.ts"
+import { formatList } from "../health/doctor/Findings.ts"
+import * as GroupTrust from "../tokens/GroupTrust.ts"
+import * as Tokens from "../tokens/Tokens.ts"
+
+const groups = Catalog.use((catalog) => Effect.map(catalog.list, GroupTrust.byGroup))
+
+/** Rejects a version that cannot share an instance. `granted` lists the functions that have a `--grant` on this node. */
+export const validate = (
+  { name, options }: GroupTrust.Version,
+  granted: ReadonlyArray<string>
+): Effect.Effect<void, AdminError.AdminError> => {
+  const group = options?.group
+  if (group === undefined) return Effect.void
+  const reject = (obstacle: string, alternative?: string) =>
+    Effect.fail(AdminError.of("unshareable", Sharing.explain({ name, group, obstacle, alternative })))
+  const obstacle = Sharing.findObstacle(options)
+  if (obstacle !== undefined) return reject(obstacle)
+  return granted.includes(name)
+    ? reject("it has a --grant, whose path the other members must not see", "Remove the grant from the nodes")
+    : Effect.void
+}
+
+/** The message names neither the members nor their secrets, because the token may not see them. */
+const forbidden = (grant: Grant, action: string, group: string): AdminError.AdminError =>
+  Permissions.forbidden(
+    grant,
+    `may not ${action} the group ${group}, because it lacks access to a member or to a member's secret. ` +
+      "Use a token that covers the whole group, or another group. A former member counts until its versions in the " +
+      "group are erased"
+  )
+
+/** Fails unless the token may run the version in its group. Reads the local catalog, so refresh it first. */
+export const authorize = Effect.fnUntraced(function*(grant: Grant | undefined, { options }: GroupTrust.Version) {
+  const group = options?.group
+  if (group === undefined || !GroupTrust.isLimited(grant)) return
+  if (GroupTrust.covers(grant, (yield* groups).get(group) ?? GroupTrust.none)) return
+  return yield* forbidden(grant, "deploy into", group)
+})
+
+/** Fails unless the token covers every group in which a version uses the secret. */
+export const authorizeSecret = Effect.fnUntraced(function*(grant: Grant | undefined, secret: string) {
+  if (!GroupTrust.isLimited(grant)) return
+  yield* (yield* Catalog).refresh
+  for (const members of (yield* groups).values()) {
+    if (!members.secrets.has(secret) || GroupTrust.covers(grant, members)) continue
+    return yield* Permissions.forbidden(
+      grant,
+      `may use ${secret} but not change it, because a member of a group uses it: use a token that covers the whole group`
+    )
+  }
+})
+
+/** Checks a rollback or a promotion, which sends calls to a stored version. */
+export const checkStored = Effect.fnUntraced(function*(grant: Grant | undefined, version: GroupTrust.Version) {
+  if (version.options?.group === undefined) return
+  yield* authorize(grant, version)
+  // An older node may have joined since the version was deployed.
+  yield* FeatureCheck.ensure(FeatureLevel.v5, `using "group"`)
+})
+
+/** Whether the function is already in the version's group with the version's secrets, as in most deploys. */
+const addsNothing = Effect.fnUntraced(function*(version: GroupTrust.Version) {
+  const group = version.options?.group
+  if (group === undefined) return true
+  const own = GroupTrust.byGroup(Option.toArray(yield* (yield* Catalog).describe(version.name))).get(group)
+  return own !== undefined && GroupTrust.membersOf([version]).secrets.isSubsetOf(own.secrets)
+})
+
+/** Warns about the limited tokens whose code can reach more once these versions are stored. The text does not depend on
+ * the function, so that a client that moves many can show it once. */
+export const warnings = Effect.fnUntraced(
+  function*(grant: Grant | undefined, versions: ReadonlyArray<GroupTrust.Version>) {
+    if ((yield* Effect.forEach(versions, addsNothing)).every(Boolean)) return []
+    const tokens = GroupTrust.limitedAmong(yield* Tokens.list)
+    if (tokens.length === 0) return []
+    const existing = yield* groups
+    return [...Map.groupBy(versions, ({ options }) => options?.group)].flatMap(([group, own]) => {
+      if (group === undefined) return []
+      const [before, added] = [existing.get(group) ?? GroupTrust.none, GroupTrust.membersOf(own)]
+      const names = tokens.filter((token) => GroupTrust.gains(token, before, added)).map(({ name }) => name).sort()
+      if (names.length === 0) return []
+      // A token that is limited to functions cannot learn the names of other tokens from `shoal doctor` either.
+      const who = grant?.functions !== undefined
+        ? "another token"
+        : `the token${names.length === 1 ? "" : "s"} ${formatList(names)}`
+      return [
+        `${who} may deploy only part of the group ${group}, but code that is already deployed can now read every ` +
+        "member's secrets. Such a token can no longer deploy into the group. If you do not trust its code, use " +
+        "separate groups and rotate those secrets"
+      ]
+    })
+  }
+)

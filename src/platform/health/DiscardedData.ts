@@ -1,0 +1,36 @@
+/** Warns that an app has data outside its volume, until a volume holds it, the app is removed, or a day passes. */
+import * as Effect from "effect/Effect"
+import * as FiberMap from "effect/FiberMap"
+import * as Schedule from "effect/Schedule"
+import * as Problems from "../../library/cluster/Problems.ts"
+import type { ControlApi } from "../functions/LinkApi.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
+import * as UnsavedData from "../functions/UnsavedData.ts"
+
+export type Recorder = (discarded: ControlApi["discarded"]["input"]) => Effect.Effect<unknown>
+
+/** `findLive` returns undefined for a function that has been removed. */
+export const make = (findLive: (name: string) => Effect.Effect<Manifest.Manifest | undefined>) =>
+  Effect.map(FiberMap.make<string>(), (watchers): Recorder => ({ isLost, name, ...data }) => {
+    const [key, { paths }] = [`discarded ${name}`, data]
+    const isLinked = UnsavedData.isUnlinked(data)
+    const isKept = (live: Manifest.Manifest): boolean =>
+      !isLinked && paths.every((path) => Volume.toStored(live.options?.volumes ?? [], path) !== undefined)
+    // A running instance without a live version belongs to a first deploy.
+    const isFixed = Effect.map(findLive(name), (live) => live === undefined ? isLost : isKept(live))
+    const report = Problems.report(key, {
+      check: "volumes",
+      message: `${name} wrote to ${paths.join(", ")}, and the data ${
+        isLost ? "was lost when its instance stopped" : "will be lost when its instance stops"
+      }`,
+      remedy: UnsavedData.advise(data, name),
+      isWarning: true,
+      logAs: ["an app writes data outside a volume"]
+    })
+    const watch = Effect.repeat(isFixed, { until: (fixed) => fixed, schedule: Schedule.spaced("5 seconds") }).pipe(
+      Effect.timeoutOption("1 day"),
+      Effect.andThen(Problems.resolve(key))
+    )
+    return Effect.andThen(Effect.annotateLogs(report, { function: name }), FiberMap.run(watchers, key, watch))
+  })

@@ -1,0 +1,51 @@
+/** Formats notifications for chat services. An error message may contain anything, so the text can neither mention
+ * anyone nor carry markup. PURE. */
+import type { Format } from "../../api/AlertSchemas.ts"
+import type { Incident } from "./Incidents.ts"
+
+/** Discord accepts 2,000 characters. */
+const maxLength = 1800
+const maxLine = 350
+
+const count = (number: number, one: string, many: string): ReadonlyArray<string> =>
+  number === 0 ? [] : [`${number} ${number === 1 ? one : many}`]
+
+/** A zero-width space defuses a mention. Addresses such as `admin@host` are left intact. */
+const clean = (text: string): string =>
+  text.slice(0, maxLine).toWellFormed().replace(/[\p{Cc}\p{Cf}\s]+/gu, " ").replaceAll("`", "'")
+    .replace(/(?<![a-z\d])@|@(?=everyone|here|channel|all)/gi, "@\u200b")
+
+export const describe = (node: string, incidents: ReadonlyArray<Incident>): string => {
+  const { failed = [], recovered = [] } = Object.groupBy(incidents, ({ phase }) => phase)
+  const counts = [...count(failed.length, "failure", "failures"), ...count(recovered.length, "recovery", "recoveries")]
+  const groups = [...Map.groupBy([...failed, ...recovered], ({ check, phase }) => `${phase} ${check}`).values()]
+  // Each check gets a line before any gets a second one.
+  const ordered = groups.flatMap((group) => group.map((each, rank) => ({ ...each, rank }))).sort((a, b) =>
+    a.rank - b.rank
+  )
+  let text = `Shoal (${clean(node)}): ${counts.join(", ")}`
+  for (const [at, { check, phase, remedy, text: cause }] of ordered.entries()) {
+    const lines = phase === "failed"
+      ? `\nFAILED ${clean(`${check}: ${cause}`)}${text.includes(clean(remedy)) ? "" : `\n  ${clean(remedy)}`}`
+      : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}`
+    if (text.length + lines.length > maxLength) return `${text}\nand ${ordered.length - at} more; run 'shoal doctor'`
+    text += lines
+  }
+  return text
+}
+
+export const test = (node: string): string =>
+  `Shoal (${clean(node)}): this is a test. Failures and recoveries will appear here.`
+
+/** ntfy shows the body as it is. Slack reads `text` and Discord `content`, and each ignores the other's fields. */
+export const encode = (format: Format, text: string): { readonly contentType: string; readonly body: string } =>
+  format === "text" ? { contentType: "text/plain; charset=utf-8", body: text } : {
+    contentType: "application/json",
+    body: JSON.stringify({
+      text: text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;"),
+      mrkdwn: false,
+      unfurl_links: false,
+      content: `\`\`\`\n${text}\n\`\`\``,
+      allowed_mentions: { parse: [] }
+    })
+  }

@@ -1,0 +1,23 @@
+/** The catalog's records of alerts: the operator's URLs, and the failures that have been announced. PURE.
+ *
+ * The latest write wins. Older nodes replicate these values without reading them. */
+import * as Schema from "effect/Schema"
+import { Format } from "../../api/AlertSchemas.ts"
+import * as Kind from "../../catalog/Kind.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import { Announced } from "./Incidents.ts"
+
+export const name = Manifest.FunctionName.make("cluster")
+
+/** Both URLs are encrypted. */
+const Settings = Schema.Struct({
+  webhook: Schema.NullOr(Schema.String),
+  format: Format,
+  heartbeat: Schema.NullOr(Schema.String)
+})
+export type Settings = typeof Settings.Type
+
+export const off: Settings = { webhook: null, format: "json", heartbeat: null }
+
+export const settings = Kind.make({ name: "alerts", schema: Settings })
+export const announced = Kind.make({ name: "incidents", schema: Schema.Array(Announced) })

@@ -1,0 +1,70 @@
+/** The admin routes that configure and test alerts. They never return a URL. */
+import * as Effect from "effect/Effect"
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
+import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
+import * as AdminError from "../../api/AdminError.ts"
+import type { Handlers } from "../../api/AdminRouter.ts"
+import type * as AlertSchemas from "../../api/AlertSchemas.ts"
+import { Catalog } from "../../catalog/Catalog.ts"
+import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
+import { Sealing } from "../../secrets/Sealing.ts"
+import * as AlertMessage from "./AlertMessage.ts"
+import * as AlertRecord from "./AlertRecord.ts"
+import * as Notifier from "./Notifier.ts"
+
+const status = Effect.gen(function*() {
+  yield* (yield* Catalog).refresh
+  const { format, heartbeat, webhook } = yield* Notifier.readSettings
+  const open = (yield* Notifier.readAnnounced).map(({ check, text }) => ({ check, text }))
+  return { webhook: webhook === null ? null : format, hasHeartbeat: heartbeat !== null, open }
+})
+
+const change = Effect.fnUntraced(function*({ format, heartbeat, webhook }: AlertSchemas.Change) {
+  if (webhook || heartbeat) yield* FeatureCheck.ensure(FeatureLevel.v4, "sending alerts")
+  const sealing = yield* Sealing
+  const seal = (url: string | null) => url === null ? Effect.succeed(null) : sealing.seal(Redacted.make(url))
+  const changed = {
+    ...webhook !== undefined && { webhook: yield* seal(webhook) },
+    ...webhook && { format: new URL(webhook).hostname.includes("ntfy") ? "text" as const : "json" as const },
+    ...format && { format },
+    ...heartbeat !== undefined && { heartbeat: yield* seal(heartbeat) }
+  }
+  yield* (yield* Catalog).update(
+    AlertRecord.settings,
+    AlertRecord.name,
+    (current = AlertRecord.off) => Result.succeed({ ...current, ...changed })
+  )
+  return yield* status
+})
+
+const test = Effect.gen(function*() {
+  const [found, { self }] = [yield* status, yield* (yield* ClusterManager).view]
+  const { format, heartbeat, webhook } = yield* Notifier.readSettings
+  if (webhook === null && heartbeat === null) {
+    return yield* AdminError.badRequest("alerts are off; see `shoal alerts --help`")
+  }
+  const send = (what: string, ...request: Parameters<typeof Notifier.send>) =>
+    Effect.mapError(
+      Notifier.send(...request),
+      ({ message }) => AdminError.badRequest(`${self} cannot use the ${what}: ${message}`)
+    )
+  if (webhook !== null) yield* send("webhook", webhook, AlertMessage.encode(format, AlertMessage.test(self)))
+  if (heartbeat !== null) yield* send("heartbeat URL", heartbeat)
+  return found
+})
+
+export const make = (sealing: Sealing["Service"] | undefined): Handlers<Catalog | ClusterManager> => {
+  const provide = <A, E, R>(
+    handle: Effect.Effect<A, E, R>
+  ): Effect.Effect<A, E | AdminError.AdminError, Exclude<R, Sealing>> =>
+    sealing === undefined
+      ? Effect.fail(AdminError.badRequest("this node cannot send alerts"))
+      : Effect.provideService(handle, Sealing, sealing)
+  return {
+    "alerts.status": () => status,
+    "alerts.change": ({ payload }) => provide(change(payload)),
+    "alerts.test": () => provide(test)
+  }
+}

@@ -1,0 +1,131 @@
+/** Sends the master's notifications and heartbeats. The URLs are secrets, so no error or log line contains them.
+ *
+ * A notification is recorded in the catalog once it has been delivered, so a new master neither repeats nor forgets it.
+ * If the master fails in between, it is sent twice. Invariants: M5 (one request to each URL at a time, and no queue). */
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import * as Problems from "../../../library/cluster/Problems.ts"
+import { monotonicTime } from "../../../library/membership/Alarm.ts"
+import * as HttpRequest from "../../../os/HttpRequest.ts"
+import * as SystemError from "../../../os/SystemError.ts"
+import { Catalog } from "../../catalog/Catalog.ts"
+import { Sealing } from "../../secrets/Sealing.ts"
+import * as AlertMessage from "./AlertMessage.ts"
+import * as AlertRecord from "./AlertRecord.ts"
+import * as Incidents from "./Incidents.ts"
+
+const check = "alerts"
+const heartbeatMs = 60_000
+/** Failures that become due within this time share a notification. */
+const gatherMs = 5000
+/** The least time between notifications. */
+const pauseMs = 15_000
+const maxBackoffMs = 300_000
+/** A longer gap between evaluations means that this node stalled, which says nothing about a failure's duration. */
+const maxStepMs = 30_000
+
+export const notifications = Metric.counter("shoal_alerts_sent_total", {
+  description: "Notifications that this node has delivered to the webhook",
+  incremental: true
+})
+
+/** The request failed, and may have been processed. */
+export class NotDelivered extends Schema.TaggedError<NotDelivered>()("NotDelivered", { message: Schema.String }) {}
+
+export const readSettings = Catalog.use(({ value }) =>
+  Effect.map(value(AlertRecord.settings, AlertRecord.name), Option.getOrElse(() => AlertRecord.off))
+)
+
+export const readAnnounced = Catalog.use(({ value }) =>
+  Effect.map(
+    value(AlertRecord.announced, AlertRecord.name),
+    Option.getOrElse((): ReadonlyArray<Incidents.Announced> => [])
+  )
+)
+
+/** Posts `message` to an encrypted URL, or else sends a GET request. */
+export const send = Effect.fnUntraced(function*(sealed: string, message?: ReturnType<typeof AlertMessage.encode>) {
+  const failed = (message: string) => new NotDelivered({ message })
+  const url = yield* Effect.mapError((yield* Sealing).open(sealed), () => failed("its URL cannot be decrypted"))
+  const headers = { "user-agent": "shoal", ...message && { "content-type": message.contentType } }
+  const request = {
+    url: Redacted.value(url),
+    method: message ? "POST" : "GET",
+    headers,
+    body: message?.body,
+    agent: false
+  }
+  const status = yield* HttpRequest.open(request).pipe(
+    Effect.map((response) => response.destroy().statusCode ?? 0),
+    Effect.mapError(({ cause }) => failed(`the request failed (${SystemError.codeOf(cause) ?? "no error code"})`)),
+    Effect.timeoutOrElse({ duration: "10 seconds", orElse: () => failed("it did not respond within 10 seconds") })
+  )
+  if (status < 200 || status >= 300) return yield* failed(`it responded with status ${status}`)
+})
+
+const track = (what: string, command: string) =>
+  Problems.track<NotDelivered>(what, ({ message }) => ({
+    check,
+    message: `cannot use the ${what}: ${message}`,
+    remedy: `Check it with \`shoal alerts test\`, or replace it with \`shoal alerts ${command}\`.`
+  }))
+
+const beat = Effect.gen(function*() {
+  const { heartbeat } = yield* readSettings
+  const isSent = yield* Effect.isSuccess(
+    track("heartbeat URL", "heartbeat")(heartbeat === null ? Effect.void : send(heartbeat))
+  )
+  yield* Effect.sleep(isSent ? heartbeatMs : pauseMs)
+})
+
+/** Runs until the scope closes. */
+export const make = Effect.gen(function*() {
+  const [catalog, { self }] = [yield* Catalog, yield* (yield* ClusterManager).view]
+  const [isDue, hasEvaluated] = [yield* Latch.make(), yield* Latch.make()]
+  let state = Incidents.restore(yield* readAnnounced)
+  let [observedAt, failures] = [yield* monotonicTime, 0]
+
+  const deliver = Effect.gen(function*() {
+    const [{ format, webhook }, due] = [yield* readSettings, Incidents.due(state)]
+    if (webhook !== null && due.length > 0) {
+      yield* send(webhook, AlertMessage.encode(format, AlertMessage.describe(self, due)))
+      state = Incidents.acknowledge(state, due)
+      yield* Metric.update(notifications, 1)
+    }
+  })
+  const hasUnsaved = Effect.map(readAnnounced, (stored) => {
+    const keysOf = (list: ReadonlyArray<Incidents.Announced>) => list.map(({ key }) => key).sort().join()
+    return keysOf(stored) !== keysOf(Incidents.toStored(state))
+  })
+  const save = catalog.update(AlertRecord.announced, AlertRecord.name, () => Result.succeed(Incidents.toStored(state)))
+
+  yield* Effect.addFinalizer(() => Effect.forEach(["webhook", "heartbeat URL"], Problems.resolve))
+  // A heartbeat vouches for the evaluation too.
+  yield* Effect.forkScoped(Effect.forever(Effect.all([hasEvaluated.await, hasEvaluated.close, beat])))
+  yield* Effect.forkScoped(Effect.forever(Effect.gen(function*() {
+    yield* Effect.all([isDue.await, Effect.sleep(gatherMs), isDue.close])
+    failures = (yield* Effect.isSuccess(track("webhook", "webhook")(deliver))) ? 0 : failures + 1
+    // The next evaluation repeats a write that failed.
+    if (yield* hasUnsaved) yield* Effect.ignore(save, { log: "Debug" })
+    yield* Effect.sleep(Math.min(maxBackoffMs, pauseMs * 2 ** Math.max(0, failures - 1)))
+  })))
+
+  const observe = Effect.fnUntraced(function*(observation: Incidents.Observation) {
+    const [now, { webhook }] = [yield* monotonicTime, yield* readSettings]
+    const failed = observation.failures.filter((each) => each.check !== check)
+    const elapsedMs = Math.min(maxStepMs, now - observedAt)
+    state = webhook === null ? new Map() : Incidents.observe(state, { ...observation, failures: failed }, elapsedMs)
+    observedAt = now
+    yield* hasEvaluated.open
+    if (Incidents.due(state).length > 0 || failures > 0 || (yield* hasUnsaved)) yield* isDue.open
+    return Incidents.isImminent(state)
+  }, Effect.provideService(Catalog, catalog))
+  /** `observe` takes an evaluation's failures, and returns whether a notification is about to become due. */
+  return { observe }
+})

@@ -1,0 +1,37 @@
+/** Warns about nodes on which one compromised function could take over the cluster. PURE. */
+import type * as Schemas from "../../api/Schemas.ts"
+import type { Listed } from "../../tokens/TokenSchemas.ts"
+import type { Exposure } from "./Facts.ts"
+import { formatList } from "./Findings.ts"
+
+const check = "isolation"
+
+interface Node {
+  readonly id: string
+  /** Undefined if the node did not respond. */
+  readonly exposure?: Exposure | undefined
+}
+
+/** Isolation is optional, so the finding is at most a warning. There is none if nothing calls for isolation. */
+export const examine = (
+  nodes: ReadonlyArray<Node>,
+  tokens: ReadonlyArray<Pick<Listed, "scope" | "status">>
+): ReadonlyArray<Schemas.Finding> => {
+  const namesOf = (isIsolated: boolean): string =>
+    formatList(nodes.filter(({ exposure }) => exposure?.isIsolated === isIsolated).map(({ id }) => id))
+  const [isolated, open] = [namesOf(true), namesOf(false)]
+  if (open === "") return [{ check, isWell: true, text: `functions are isolated on ${isolated}`, remedy: null }]
+  const risk = isolated !== ""
+    ? `any function can run there, so isolation on ${isolated} does not protect the cluster`
+    : nodes.some(({ exposure }) => exposure?.isPublic === true)
+    ? "a bug in one public app could expose the cluster key"
+    : tokens.some(({ scope, status }) => scope === "deploy" && status === "active")
+    ? "code that is deployed with a limited token can gain full access"
+    : undefined
+  return risk === undefined ? [] : [{
+    check,
+    isWell: true,
+    text: `functions are not isolated on ${open}: ${risk}`,
+    remedy: "Install bubblewrap, and start every node with --isolation required (Linux only)."
+  }]
+}

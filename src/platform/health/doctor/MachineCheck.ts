@@ -1,0 +1,124 @@
+/** Reports machines that should be running but are not, and settings that differ between nodes. PURE. */
+import type * as Schemas from "../../api/Schemas.ts"
+import type { Facts, Report } from "./Facts.ts"
+import { formatList } from "./Findings.ts"
+
+export const check = "machines"
+
+const hostOf = (address: string): string => address.replace(/:\d+$/, "")
+const isNumeric = (address: string): boolean => /^(?!0\.)[\d.]+$/.test(hostOf(address))
+
+/** Describes a machine that is out of service. */
+export const down = (name: string, state: string, destination = "USER@HOST"): Schemas.Finding => ({
+  check,
+  isWell: false,
+  text: `${name} should be running, but ${state}`,
+  remedy: `Fix the cause, and start it with \`shoal machine add ${destination}\`. ` +
+    `If it is gone for good, run \`shoal machine remove ${name} --force\`.`
+})
+
+/** Says why a machine is not in service, or returns undefined if it is. */
+export const explainAbsence = (
+  name: string,
+  members: ReadonlyArray<Pick<Facts["members"][number], "id" | "status">>
+): string | undefined => {
+  const { status = "left" } = members.find(({ id }) => id === name) ?? {}
+  return status === "dead" ? "does not respond" : status === "left" ? "its node has stopped" : undefined
+}
+
+/** Returns no finding if no node was set up with `shoal machine add`. */
+export const running = (names: ReadonlyArray<string>, members: Facts["members"]): ReadonlyArray<Schemas.Finding> => {
+  const findings = names.flatMap((name) => {
+    const state = explainAbsence(name, members)
+    return state === undefined ? [] : [down(name, state)]
+  })
+  return findings.length > 0 || names.length === 0
+    ? findings
+    : [{ check, isWell: true, text: `${formatList(names)} ${names.length === 1 ? "is" : "are"} running`, remedy: null }]
+}
+
+/** Reports each running member that is not at the address at which its machine was added. */
+export const addresses = (
+  machines: ReadonlyArray<{ readonly name: string; readonly address: string }>,
+  members: ReadonlyArray<{ readonly id: string; readonly address: string }>
+): ReadonlyArray<Schemas.Finding> =>
+  machines.flatMap(({ address, name }) =>
+    // A replacement process may have another port, and a host name is known only by the address that it resolved to.
+    members.filter((each) => each.id === name && isNumeric(address) && hostOf(each.address) !== hostOf(address)).map((
+      member
+    ) => ({
+      check,
+      isWell: false,
+      text: `${name} is running at ${member.address}, but its machine was added at ${address}`,
+      remedy: "If that is a copy of the machine, switch it off, because its volumes are out of date. If the machine " +
+        "has moved, run `shoal machine add USER@HOST` again."
+    }))
+  )
+
+/** If one of these differs, the outcome of a request, job or upgrade depends on the node that handles it. Only their
+ * values are shown, because other settings may be private. */
+export const essential = new Set(["grant", "admin-domain", "acme-email", "acme-directory", "queue", "releases"])
+
+/** A difference is a failure only between `machines`. Nodes that were set up by hand may differ on purpose. */
+export const settings = (
+  nodes: ReadonlyArray<Pick<Report, "id" | "settings">>,
+  machines: ReadonlyArray<string>
+): ReadonlyArray<Schemas.Finding> => {
+  const flags = new Set(nodes.flatMap(({ settings = {} }) => Object.keys(settings)))
+  const findings = [...flags].flatMap((flag) => {
+    const groups = [
+      ...Map.groupBy(nodes.filter(({ settings }) => settings?.[flag] !== undefined), ({ settings }) => settings?.[flag])
+    ]
+    const isManaged = groups.filter(([, group]) => group.some(({ id }) => machines.includes(id))).length > 1
+    const isEssential = essential.has(flag)
+    if (groups.length < 2 || !(isManaged || isEssential)) return []
+    const values = groups.slice(0, 4).map(([value = "", group], at) => {
+      const shown = value === ""
+        ? "not set"
+        : isEssential
+        ? value.slice(0, 200)
+        : `${at === 0 ? "one" : "another"} value`
+      return `${shown} on ${formatList(group.map(({ id }) => id))}`
+    })
+    return [{
+      check: "settings",
+      isWell: !(isManaged && isEssential),
+      text: `--${flag} differs: ${values.join("; ")}`,
+      remedy: isManaged
+        ? `Run \`shoal machine set --${flag} VALUE\` or \`shoal machine unset ${flag}\`.`
+        : `Restart the nodes with the same --${flag}.`
+    }]
+  })
+  const compared = nodes.filter(({ id, settings }) => settings !== undefined && machines.includes(id)).length
+  return findings.length > 0 || compared < 2
+    ? findings
+    : [{ check: "settings", isWell: true, text: `the same on ${compared} machines`, remedy: null }]
+}
+
+/** Warns if a cluster of machines has no alerts or no backups. */
+export const precautions = (
+  { hasBackups, hasWebhook }: { readonly hasBackups: boolean; readonly hasWebhook: boolean }
+): ReadonlyArray<Schemas.Finding> => [
+  ...hasBackups ? [] : [{
+    check: "backups",
+    isWell: true,
+    text: "the cluster takes no backups by itself",
+    remedy: "Schedule them with `shoal offsite enable`."
+  }],
+  hasWebhook
+    ? { check: "alerts", isWell: true, text: "failures are sent to a webhook", remedy: null }
+    : { check: "alerts", isWell: true, text: "failures are not sent anywhere", remedy: "Run `shoal alerts webhook`." }
+]
+
+/** Lists the Node.js versions of the machines, which the system's updates do not cover. */
+export const runtimes = (
+  nodes: ReadonlyArray<Pick<Report, "id" | "nodeVersion">>,
+  machines: ReadonlyArray<string>
+): ReadonlyArray<Schemas.Finding> => {
+  const known = nodes.filter(({ id, nodeVersion }) => nodeVersion !== undefined && machines.includes(id))
+  const groups = Array.from(
+    Map.groupBy(known, ({ nodeVersion }) => nodeVersion),
+    ([version, group]) => `${version} on ${formatList(group.map(({ id }) => id).sort())}`
+  )
+  return groups.length === 0 ? [] : [{ check: "Node.js", isWell: true, text: groups.join("; "), remedy: null }]
+}

@@ -1,0 +1,53 @@
+/** Reports volumes whose node is down, or whose snapshots have stopped. Each node reports the problems of its own volumes. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import { iso } from "../../api/RolloutView.ts"
+import type * as Schemas from "../../api/Schemas.ts"
+import * as VolumeCopies from "../../volumes/VolumeCopies.ts"
+import * as VolumePeers from "../../volumes/VolumePeers.ts"
+import * as VolumeSettings from "../../volumes/VolumeSettings.ts"
+
+const check = "volumes"
+/** A snapshot is overdue this long after two intervals have passed. */
+const graceMs = 30 * 60_000
+
+export const examine = Effect.gen(function*() {
+  const [view, volumes] = [yield* (yield* ClusterManager).view, yield* VolumePeers.all]
+  const down = volumes.filter(([, record]) => VolumePeers.ownerOf(view, record) === undefined)
+  const findings = yield* Effect.forEach(
+    down,
+    ([name, record]) =>
+      Effect.map(VolumeCopies.newestAvailable(record), (last): Schemas.Finding => ({
+        check,
+        isWell: false,
+        text: `the volume of ${name} is on ${record.node}, which is not running`,
+        remedy: last === undefined
+          ? "Start that node. No running node has a snapshot of the volume."
+          : `Start that node. If it is gone for good, \`shoal volume restore ${name}\` returns to ${iso(last.at)}.`
+      })),
+    { concurrency: 8 }
+  )
+  const now = yield* Clock.currentTimeMillis
+  const overdue = volumes.flatMap(([name, record]): ReadonlyArray<Schemas.Finding> => {
+    const { startedAt = now } = view.members.find(({ id }) => id === VolumePeers.ownerOf(view, record)) ?? {}
+    const at = record.snapshots[0]?.at ?? now
+    const isDue = now - Math.max(at, startedAt) > 2 * VolumeSettings.of(record).intervalMs + graceMs
+    // Its node warns about a volume that is too large for snapshots.
+    return !isDue || record.oversize !== undefined ? [] : [{
+      check,
+      isWell: false,
+      text: `the volume of ${name} has had no snapshot since ${iso(at)}`,
+      remedy: `Run \`shoal volume snapshot ${name}\` to see why.`
+    }]
+  })
+  if (findings.length + overdue.length > 0 || volumes.length === 0) return [...findings, ...overdue]
+  return VolumePeers.nodesOf(view).length > 1
+    ? [{ check, isWell: true, text: `${volumes.length} on running nodes`, remedy: null }]
+    : [{
+      check,
+      isWell: true,
+      text: "the snapshots are on the same machine as the volumes",
+      remedy: "Add a machine, or schedule backups with `shoal offsite enable`."
+    }]
+})

@@ -1,0 +1,52 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as ServiceManager from "../../src/os/ServiceManager.ts"
+
+describe("ServiceManager.sockets", () => {
+  const inherit = (names: string) =>
+    ServiceManager.sockets({ LISTEN_FDS: "2", LISTEN_PID: "5", LISTEN_FDNAMES: names }, 5)
+
+  it("picks the socket named http, or says how to get a single one", () => {
+    assert.deepStrictEqual(inherit("other:http"), {
+      _tag: "Found",
+      sockets: { http: 4, public: undefined, publicTls: undefined }
+    })
+    assert.include(JSON.stringify(inherit("a.socket:b.socket")), "FileDescriptorName=http")
+    for (const names of ["http:http", "shoal.socket:shoal.socket"]) {
+      assert.include(JSON.stringify(inherit(names)), "single ListenStream=")
+    }
+  })
+
+  it("assigns the public sockets by name, if their listeners are configured", () => {
+    const env = (names: string) => ({
+      LISTEN_FDS: `${names.split(":").length}`,
+      LISTEN_PID: "5",
+      LISTEN_FDNAMES: names
+    })
+    const both = { public: {}, publicTls: {} }
+    const found = (http?: number, plain?: number, publicTls?: number): ServiceManager.Activation => ({
+      _tag: "Found",
+      sockets: { http, public: plain, publicTls }
+    })
+    assert.deepStrictEqual(ServiceManager.sockets(env("public-tls:shoal.socket:public"), 5, both), found(4, 5, 3))
+    assert.deepStrictEqual(ServiceManager.sockets(env("public"), 5, both), found(undefined, 3))
+    assert.deepStrictEqual(ServiceManager.sockets(env("public"), 5), found(3))
+    assert.strictEqual(ServiceManager.sockets(env("http:public:public"), 5, both)._tag, "Unclear")
+  })
+})
+
+describe("ServiceManager.isWatching", () => {
+  const own = { pid: 500, ppid: 400, isTerminal: false }
+
+  it("detects systemd, containers and terminals", () => {
+    for (const one of [{ pid: 1 }, { ppid: 1 }, { isTerminal: true }]) {
+      assert.isTrue(ServiceManager.isSupervised({}, { ...own, ...one }))
+    }
+    for (const env of [{ NOTIFY_SOCKET: "/run/notify" }, { SYSTEMD_EXEC_PID: "500" }]) {
+      assert.isTrue(ServiceManager.isSupervised(env, own))
+    }
+  })
+
+  it("does not mistake a script's child process for a systemd service", () => {
+    assert.isFalse(ServiceManager.isSupervised({ SYSTEMD_EXEC_PID: "400", INVOCATION_ID: "a" }, own))
+  })
+})

@@ -1,0 +1,86 @@
+/** The access that each admin route should require, written independently of `Permissions`. Routes come from
+ * `AdminApi`, and any route that is not listed here must require the `admin` scope. */
+import * as HttpApi from "effect/http-api/HttpApi"
+import { Api } from "../../../src/platform/api/AdminApi.ts"
+import type { Scope } from "../../../src/platform/functions/protocol/Grant.ts"
+
+/** Whether a token that is limited to some functions gets past the router: for any request, only if the URL names its
+ * own function or secret, or never. */
+type Limited = "always" | "own" | "never"
+
+const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
+  "GET /system/openapi.json": ["read", "always"],
+  "GET /system/identity": ["read", "always"],
+  "GET /system/members": ["read", "always"],
+  "GET /system/status": ["read", "always"],
+  "GET /system/release": ["read", "always"],
+  "GET /system/doctor": ["read", "never"],
+  "GET /system/logs": ["read", "never"],
+  "GET /system/changes": ["read", "never"],
+  "GET /system/events": ["read", "never"],
+  "GET /system/tags": ["read", "never"],
+  "GET /system/functions": ["read", "always"],
+  "GET /system/functions/:name": ["read", "own"],
+  "GET /system/function/:name": ["read", "own"],
+  "GET /system/functions/:name/rollout": ["read", "own"],
+  "GET /system/functions/:name/start": ["read", "own"],
+  "GET /system/functions/:name/env": ["deploy", "own"],
+  "GET /system/domains": ["read", "always"],
+  "GET /system/certificates": ["read", "always"],
+  "GET /system/schedules": ["read", "always"],
+  "POST /system/schedules/:name/run": ["deploy", "own"],
+  "GET /system/secrets": ["read", "always"],
+  "GET /system/secrets/:name/rotation": ["read", "own"],
+  "GET /system/queues": ["read", "always"],
+  "GET /system/jobs": ["read", "never"],
+  "GET /system/jobs/:id": ["deploy", "always"],
+  "POST /system/jobs/:id/retry": ["deploy", "always"],
+  "POST /system/jobs/:id/cancel": ["deploy", "always"],
+  "POST /system/functions": ["deploy", "always"],
+  "PUT /system/functions": ["deploy", "always"],
+  "DELETE /system/functions": ["deploy", "always"],
+  "POST /system/functions/:name/update": ["deploy", "own"],
+  "POST /system/functions/:name/restart": ["deploy", "own"],
+  "POST /system/functions/:name/run": ["deploy", "own"],
+  "POST /system/functions/:name/input": ["deploy", "own"],
+  "POST /system/functions/:name/stop": ["deploy", "own"],
+  "POST /system/functions/:name/start": ["deploy", "own"],
+  "POST /system/functions/:name/rollback": ["deploy", "own"],
+  "POST /system/functions/:name/rollout": ["deploy", "own"],
+  "DELETE /system/functions/:name/versions/:version": ["deploy", "own"],
+  "GET /system/alerts": ["read", "never"],
+  "GET /system/offsite": ["read", "never"],
+  "GET /system/volumes": ["read", "always"],
+  "GET /system/volumes/:name": ["read", "own"],
+  "POST /system/volumes/:name/snapshot": ["deploy", "own"],
+  "POST /system/volumes/:name/restore": ["deploy", "own"],
+  "GET /system/volumes/:name/export": ["deploy", "own"],
+  "POST /system/files": ["deploy", "always"],
+  "PUT /system/files/:digest": ["deploy", "always"],
+  "POST /system/domains": ["deploy", "always"],
+  "DELETE /system/domains": ["deploy", "always"],
+  "PUT /system/secrets/:name": ["deploy", "own"],
+  "DELETE /system/secrets/:name": ["deploy", "own"]
+}
+
+const toRoute = (method: string, pattern: string) => {
+  const [scope, limited] = expected[`${method} ${pattern}`] ?? ["admin", "never"]
+  const pathTo = (names: { readonly function: string; readonly secret: string }): string =>
+    pattern.replace(":name", pattern.includes("/secrets/") ? names.secret : names.function)
+      .replace(":digest", "a".repeat(64)).replaceAll(/:\w+/g, "x")
+  return { method, pattern, scope, limited, pathTo, path: pathTo({ function: "absent", secret: "ABSENT" }) }
+}
+
+const listRoutes = () => {
+  const all = [toRoute("GET", "/system/openapi.json")]
+  HttpApi.reflect(Api, {
+    onGroup: () => {},
+    onEndpoint: ({ endpoint, group }) => {
+      // The gateway answers the dashboard's routes itself.
+      if (group.identifier !== "page") all.push(toRoute(endpoint.method, endpoint.path))
+    }
+  })
+  return all
+}
+
+export const routes = listRoutes()

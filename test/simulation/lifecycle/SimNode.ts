@@ -1,0 +1,235 @@
+/** A node in virtual time: real membership, keyring, election, catalog, rollouts, upgrades and admin routes.
+ *
+ * It shares `NodeCore` and `NodeShutdown` with a real node, and replaces only the parts that open sockets and threads. */
+import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
+import * as Context from "effect/Context"
+import type * as Digest from "effect/crypto/Digest"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Random from "effect/Random"
+import * as Result from "effect/Result"
+import type * as Scope from "effect/Scope"
+import type * as ClusterManager from "../../../src/library/cluster/ClusterManager.ts"
+import * as Keys from "../../../src/library/cluster/keys/Keys.ts"
+import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
+import * as NodeMetadata from "../../../src/library/cluster/NodeMetadata.ts"
+import * as Problems from "../../../src/library/cluster/Problems.ts"
+import * as NodeMeta from "../../../src/library/cluster/state/NodeMeta.ts"
+import type { Store } from "../../../src/library/cluster/Store.ts"
+import type { Trust } from "../../../src/library/cluster/Trust.ts"
+import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
+import { Cipher } from "../../../src/library/membership/Cipher.ts"
+import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
+import { Keyring } from "../../../src/library/membership/Keyring.ts"
+import * as Membership from "../../../src/library/membership/Membership.ts"
+import * as Peers from "../../../src/library/peers/Peers.ts"
+import * as PeerServer from "../../../src/library/peers/PeerServer.ts"
+import * as Member from "../../../src/library/swim/Member.ts"
+import * as LinkServer from "../../../src/node/gateway/LinkServer.ts"
+import * as NodeCore from "../../../src/node/NodeCore.ts"
+import * as NodeLayers from "../../../src/node/NodeLayers.ts"
+import * as NodeShutdown from "../../../src/node/NodeShutdown.ts"
+import * as SavedMembers from "../../../src/node/storage/SavedMembers.ts"
+import * as Admin from "../../../src/platform/admin/Admin.ts"
+import type * as Catalog from "../../../src/platform/catalog/Catalog.ts"
+import * as CatalogNode from "../../../src/platform/catalog/CatalogNode.ts"
+import * as RenewalLoop from "../../../src/platform/certificates/acme/RenewalLoop.ts"
+import { Histograms } from "../../../src/platform/functions/protocol/CallHistogram.ts"
+import * as Doctor from "../../../src/platform/health/doctor/Doctor.ts"
+import * as JobPermits from "../../../src/platform/jobs/JobPermits.ts"
+import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
+import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+import { Mover } from "../../../src/platform/placement/Mover.ts"
+import { Placer } from "../../../src/platform/placement/Placer.ts"
+import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
+import * as Sealing from "../../../src/platform/secrets/Sealing.ts"
+import * as LogStore from "../../../src/platform/telemetry/logs/LogStore.ts"
+import * as CallStats from "../../../src/platform/telemetry/stats/CallStats.ts"
+import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
+import { LocalNode } from "../../../src/platform/upgrade/LocalNode.ts"
+import * as Release from "../../../src/platform/upgrade/Release.ts"
+import * as UpgradeNode from "../../../src/platform/upgrade/UpgradeNode.ts"
+import { Upgrades } from "../../../src/platform/upgrade/Upgrades.ts"
+import { mulberry32 } from "../../../src/testing/World.ts"
+import * as IdleExaminer from "../../platform/upgrade/IdleExaminer.ts"
+import { type Authority, email } from "./Authority.ts"
+import type { Image, Request, Response } from "./Driver.ts"
+import * as Features from "./Features.ts"
+import { SimGateway } from "./SimGateway.ts"
+import * as SimJobs from "./SimJobs.ts"
+import * as SimTls from "./SimTls.ts"
+import * as SimVolumes from "./SimVolumes.ts"
+
+/** The services from which a feature can build its own. */
+export type Services =
+  | Catalog.Catalog
+  | CatalogNode.CatalogNode
+  | Cipher
+  | ClusterManager.ClusterManager
+  | Digest.Digest
+  | Scope.Scope
+  | Sealing.Sealing
+
+export type Handler = (request: Request) => Effect.Effect<Response>
+
+export interface Options {
+  readonly name: string
+  readonly ip: string
+  readonly version: string
+  readonly image: Image
+  readonly authority: Authority | undefined
+  readonly jobs: SimJobs.Options
+  readonly tls: SimTls.Options
+  readonly volumes: Store["Service"]
+  /** The IP addresses to join. */
+  readonly seeds: ReadonlyArray<string>
+  /** Set if an upgrade started this node. */
+  readonly launch: string | undefined
+  /** Completing it makes the node leave. */
+  readonly shutdown: Deferred.Deferred<void>
+  readonly onListening: (handler: Handler) => void
+  readonly onTakeover: () => void
+}
+
+const label = "lifecycle"
+const lingerMs = 200
+const upgradeSettings: UpgradeNode.Settings = {
+  policy: "minor,announce",
+  announce: true,
+  plan: { shares: [2000], holdMs: 500, calls: 0, byHand: false, deadlineMs: 600_000 }
+}
+
+/** Tokens and nonces end up in the catalog, so they must be reproducible too. */
+const seededCipher = (seed: number): Layer.Layer<Cipher> => {
+  const next = mulberry32(seed)
+  const random = (length: number) => Uint8Array.from({ length }, () => next() * 256)
+  return Layer.provide(
+    Layer.effect(Cipher, Effect.map(Effect.service(Cipher), (real) => ({ ...real, random }))),
+    NodeCipher.layer
+  )
+}
+
+const clusterLayer = Effect.fnUntraced(
+  function*({ image, ip, jobs, launch, name, seeds, tls, version, volumes }: Options) {
+    const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
+    const reign = { epoch: 0 }
+    const self: Peers.Self = { id: name, bootId, label, epoch: Effect.sync(() => reign.epoch) }
+    const saved = yield* SavedMembers.load
+    const joining = seeds.length > 0 || saved?.living === true
+    const keyring = NodeKeyring.make([Result.getOrThrow(ClusterKey.parse(image.key))])
+    const metadata = NodeMeta.encode({
+      http: `${ip}:8080`,
+      rpc: `${ip}:7947`,
+      data: `${ip}:7948`,
+      release: version,
+      eligible: launch === undefined,
+      tags: {},
+      files: true
+    })
+    const join = seeds.map((seed) => `${seed}:7946`)
+    return NodeCore.layer({
+      reign,
+      sealing: Sealing.layer,
+      volumes: SimVolumes.layer(volumes),
+      jobs: Layer.merge(SimJobs.layer(jobs), CallStats.layer)
+    }).pipe(
+      Layer.provideMerge(Layer.mergeAll(
+        Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),
+        Peers.layer(self),
+        JobPermits.layer,
+        Layer.succeed(StatsStore, new Histograms())
+      )),
+      Layer.provide([
+        PeerServer.layer({ self, bind: { host: ip, port: 7947 } }),
+        Layer.succeed(LogStore.LogStore, LogStore.make({ node: name, run: bootId })),
+        Layer.succeed(CatalogNode.Joining, joining),
+        NodeLayers.kinds
+      ]),
+      Layer.provide(SimTls.layer(tls)),
+      Layer.provideMerge(Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr))),
+      Layer.provideMerge([seededCipher(bootId), NodeCrypto.layerDigest, Problems.layer])
+    )
+  },
+  Layer.unwrap
+)
+
+const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Options, gateway: SimGateway) => {
+  const leave = Effect.asVoid(Deferred.succeed(shutdown, undefined))
+  const own = Effect.gen(function*() {
+    const member = yield* Membership.Membership
+    const saveMembers = Effect.provideContext(SavedMembers.save(member), yield* Effect.context<Store | Trust>())
+    const takeAddress = Effect.map(saveMembers, onTakeover)
+    return LocalNode.of({
+      name,
+      version,
+      launch,
+      leave: Effect.andThen((yield* Mover).evacuate, leave),
+      installed: { release: Release.installed(image.version), entry: "shoal.js" },
+      isReady: Effect.sync(() => gateway.isReady),
+      setEligible: (eligible) => Effect.orDie(member.updateMetadata((meta) => NodeMetadata.update(meta, { eligible }))),
+      announce: () => Effect.void,
+      takeAddress,
+      settle: () => Effect.as(takeAddress, true)
+    })
+  })
+  return Layer.unwrap(Effect.gen(function*() {
+    let features: Partial<Admin.Options> = {}
+    for (const { services } of Features.all) if (services !== undefined) features = { ...features, ...yield* services }
+    const { secrets, ...others } = features
+    const parts = {
+      ...others,
+      ...secrets && { secrets },
+      membership: yield* Membership.Membership,
+      jobs: yield* JobStore,
+      keys: yield* Keys.Keys
+    }
+    const { checkup } = yield* Doctor.make(parts)
+    return Admin.layer({
+      ...parts,
+      leave,
+      secrets,
+      granted: [],
+      placer: image.placement && (yield* Placer),
+      doctor: checkup,
+      enqueue: (yield* Jobs).enqueue,
+      rollouts: yield* RolloutController.RolloutController,
+      upgrades: yield* Upgrades
+    })
+  })).pipe(
+    Layer.provide([RolloutController.layer, UpgradeNode.layer(upgradeSettings)]),
+    Layer.provide([Layer.effect(LocalNode, own), IdleExaminer.layer])
+  )
+}
+
+const renewalLayer = ({ authority }: Options) =>
+  Layer.effectDiscard(
+    authority === undefined ? Effect.void : Effect.forkScoped(RenewalLoop.run({
+      email,
+      directory: authority.directory,
+      adminDomain: undefined,
+      send: (request) => Effect.delay(Effect.sync(() => authority.respond(request)), 50)
+    }))
+  )
+
+/** Runs a node until it has left the cluster. */
+export const run = Effect.fnUntraced(function*(options: Options) {
+  const gateway = new SimGateway(options.volumes, Effect.runForkWith(yield* Effect.context()), options.image)
+  const services = yield* NodeShutdown.build(
+    LinkServer.layer.pipe(
+      Layer.provideMerge(adminLayer(options, gateway)),
+      Layer.provide(renewalLayer(options)),
+      Layer.provideMerge(clusterLayer(options))
+    )
+  )
+  const link = Context.get(services, LinkServer.LinkServer)
+  const member = Context.get(services, Membership.Membership)
+  const context = Context.merge(yield* Effect.context<Store>(), services)
+  yield* Effect.forkScoped(link.serve(gateway.port))
+  yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(member), context))
+  options.onListening((request) => Effect.provideContext(gateway.handle(request), context))
+
+  yield* Effect.raceFirst(Deferred.await(options.shutdown), member.conflict)
+  const leave = NodeShutdown.makeLeave({ drain: Effect.sleep(lingerMs), flushLogs: Effect.void })
+  yield* Effect.flatten(Effect.provideContext(leave, context))
+}, Effect.scoped)

@@ -1,0 +1,233 @@
+/** Known bugs, each of which a checker must detect. A mutant is applied as its source file loads. */
+import * as Module from "node:module"
+import type * as Contract from "./Contract.ts"
+import type * as History from "./history/History.ts"
+import type * as Schedules from "./history/Schedules.ts"
+import type * as Trial from "./Trial.ts"
+
+export interface Mutant<Step = string, Property = string> {
+  readonly file: string
+  /** Must occur exactly once in the file. */
+  readonly original: string
+  readonly replacement: string
+  readonly step: Step
+  readonly violates: Property
+}
+
+const mutant = <const Step, const Property>(
+  step: Step,
+  violates: Property,
+  file: string,
+  original: string,
+  replacement: string
+): Mutant<Step, Property> => ({
+  step,
+  violates,
+  file: `library/${file}.ts`,
+  original,
+  replacement
+})
+
+export const all: Readonly<Record<string, Mutant<Contract.Name, Trial.Property>>> = {
+  "seed-serves-at-once": mutant(
+    "seeds",
+    "graceful",
+    "replicated/Recovery",
+    "const discoveryTime = 3000",
+    "const discoveryTime = 0"
+  ),
+  // Two guards prevent this, the discovery time and the wait for a rival, so the mutant bypasses both.
+  "seed-trusts-first-copy": mutant(
+    "half-found-seed",
+    "graceful",
+    "replicated/Recovery",
+    "if (!isEarly && (isLoaded ||",
+    `const [first] = Survey.copiesOf(replies)
+    if (isEarly && first !== undefined && (yield* Effect.isSuccess(this.take(first, duty.hasServed)))) break
+    if (!isEarly && (isLoaded ||`
+  ),
+  "empty-side-wins": mutant(
+    "lone-seed",
+    "kept",
+    "cluster/state/Version",
+    "hasServed ? other.origin < own.origin",
+    "hasServed ? other.origin > own.origin"
+  ),
+  "empty-map-wins": mutant(
+    "lone-seed",
+    "kept",
+    "replicated/Merge",
+    "other.origin < own.origin",
+    "isLater(theirs, ours)"
+  ),
+  "three-successors": mutant(
+    "blue-green",
+    "reported",
+    "cluster/handover/HandoverService",
+    "refusals.set(bootId, reason)",
+    "if (refusals.set(bootId, reason).size === 3) return"
+  ),
+  "no-wait-for-successor": mutant(
+    "rolling",
+    "graceful",
+    "cluster/handover/HandoverService",
+    "open.length > 0 || mayAppear",
+    "open.length > 0"
+  ),
+  "successor-leaves": mutant(
+    "transfer",
+    "reported",
+    "cluster/handover/HandoverService",
+    `role !== "master" && !isSuccessor`,
+    `role !== "master"`
+  ),
+  "no-recovery": mutant(
+    "leave",
+    "graceful",
+    "replicated/Survey",
+    `return { _tag: "Load", copies }`,
+    `return { _tag: "Load", copies: [] }`
+  ),
+  "undecodable-value-stays": mutant(
+    "picky",
+    "converges",
+    "replicated/SharedValue",
+    "yield* Effect.forkScoped(value.stepAside)",
+    ""
+  ),
+  "replica-loads-late": mutant(
+    "new-replicas",
+    "kept",
+    "replicated/StatePart",
+    "return follower.follow",
+    "return Effect.delay(follower.follow, 1000)"
+  ),
+  "writes-after-leave": mutant(
+    "leave",
+    "departed",
+    "replicated/StatePart",
+    `holder.dispatch({ _tag: "Retired" })`,
+    "undefined"
+  ),
+  "leaver-exits-early": mutant(
+    "leave",
+    "reported",
+    "replicated/Departure",
+    "if (leftAsMaster) yield*",
+    "if (false) yield*"
+  ),
+  "writes-after-stop": mutant(
+    "ineligible",
+    "departed",
+    "replicated/Departure",
+    `holder.dispatch({ _tag: "Retired" })`,
+    ""
+  ),
+  "silent-failover": mutant("crash", "reported", "replicated/Recovery", "if (isInDoubt) yield*", "if (false) yield*"),
+  "silent-conflict": mutant("lone-seed", "reported", "replicated/Recovery", "return loser.epoch === 0", "return true"),
+  "stale-cache": mutant("transfer", "converges", "replicated/Table", "this.cached.has(entry.key)", "false")
+}
+
+export const ofMaps: Readonly<Record<string, Mutant<Schedules.Name, History.Property>>> = {
+  "merge-takes-nothing": mutant(
+    "partition",
+    "kept",
+    "replicated/Recovery",
+    "if (change !== undefined) writer.put(change)",
+    ""
+  ),
+  "merge-skips-removals": mutant(
+    "partition",
+    "removed",
+    "replicated/Recovery",
+    "if (change !== undefined)",
+    "if (change?.text)"
+  ),
+  "earlier-write-wins": mutant(
+    "partition",
+    "conflict",
+    "replicated/Merge",
+    "? isLater(theirs, ours) :",
+    "? isLater(ours, theirs) :"
+  ),
+  "no-lease": mutant(
+    "partition",
+    "minority",
+    "replicated/Master",
+    "const leaseTime = 1500",
+    "const leaseTime = 15_000"
+  ),
+  "empty-beside-keepers": mutant("partition", "absent", "replicated/Survey", "missing.length > 0", "false"),
+  "empty-without-seeds": mutant(
+    "stranded",
+    "absent",
+    "replicated/Survey",
+    "minMembers === undefined && isStranded",
+    "false"
+  ),
+  "no-staleness-limit": mutant(
+    "link",
+    "stale",
+    "replicated/Frames",
+    "age === null ? -Infinity : sentAt - age",
+    "Infinity"
+  ),
+  "own-writes-forgotten": mutant(
+    "rolling",
+    "own-write",
+    "replicated/Reader",
+    "if (own === undefined) return local",
+    "if (true) return local"
+  ),
+  "own-writes-not-restored": mutant("crash", "converges", "replicated/Forwarder", "!Reign.equals(by, reign)", "false"),
+  "late-write-applied": mutant(
+    "link",
+    "kept",
+    "replicated/Delays",
+    "Math.abs(now - sentAt - offset) > maxDelay",
+    "false"
+  ),
+  "replicas-leave-at-once": mutant(
+    "blue-frozen",
+    "kept",
+    "replicated/Departure",
+    "if (!Version.isWritten(held)) return",
+    "if (!wasMaster) return"
+  ),
+  "no-standby": mutant(
+    "blue-green",
+    "ready",
+    "replicated/Outlook",
+    "isStandby: isStandby(topology, self)",
+    "isStandby: false"
+  ),
+  "unknown-fields-dropped": mutant("rollback", "readable", "replicated/Codec", "? grafted : next", "? next : next"),
+  "update-ignores-changes": mutant("rolling", "atomic", "replicated/Master", "expected === known", `expected !== ""`),
+  "lifetimes-not-copied": mutant(
+    "rolling",
+    "expiry",
+    "replicated/Frames",
+    "ttl >= 0 ? sentAt + ttl : undefined",
+    "undefined"
+  ),
+  "stream-skips-removals": mutant(
+    "rolling",
+    "stream",
+    "replicated/SharedMap",
+    "for (const entry of entries) {",
+    "for (const entry of entries.filter(({ text }) => text)) {"
+  )
+}
+
+/** Call this before importing the sources. */
+export const apply = ({ file, original, replacement }: Mutant): void => {
+  Module.registerHooks({
+    load: (url, context, next) => {
+      const loaded = next(url, context)
+      if (!url.endsWith(`/src/${file}`)) return loaded
+      const parts = Buffer.from(loaded.source as Uint8Array).toString().split(original)
+      if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} occurrences of: ${original}`)
+      return { ...loaded, source: parts.join(replacement) }
+    }
+  })
+}

@@ -1,0 +1,128 @@
+/** Tests `shoal dev`, which runs a local cluster that exits with its parent. */
+import { assert, describe, it } from "@effect/vitest"
+import { type ChildProcess, spawn } from "node:child_process"
+import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import * as Example from "../../examples/Example.ts"
+import { bundled } from "../../tools/Command.ts"
+import * as Privileges from "../../tools/Privileges.ts"
+import { stopwatch } from "../../tools/Waiting.ts"
+import { request, waitUntil } from "./LocalCluster.ts"
+
+const root = Path.resolve(import.meta.dirname, "../../..")
+const cli = await bundled()
+
+interface Dev {
+  readonly child: ChildProcess
+  readonly said: () => string
+  readonly servers: () => ReadonlyArray<string>
+  readonly exited: () => number | null | undefined
+}
+
+const start = (args: ReadonlyArray<string>): Dev => {
+  const [command, ...rest] = Privileges.drop([process.execPath, cli, "dev", ...args])
+  const child = spawn(command, rest, { cwd: root, stdio: ["ignore", "pipe", "pipe"] })
+  let text = ""
+  let code: number | null | undefined
+  child.stdout?.setEncoding("utf8").on("data", (part: string) => (text += part))
+  child.stderr?.setEncoding("utf8").on("data", (part: string) => (text += part))
+  child.once("exit", (exit, signal) => (code = signal === null ? exit : null))
+  return {
+    child,
+    said: () => text,
+    servers: () => [...new Set(text.match(/http:\/\/127\.0\.0\.1:\d+/g))],
+    exited: () => code
+  }
+}
+
+/** Finds current and orphaned children of `pid` by a unique marker in their command line. */
+const descendants = async (pid: number, marker: string): Promise<ReadonlyArray<number>> => {
+  const found: Array<number> = []
+  for (const name of await readdir("/proc")) {
+    if (!/^\d+$/.test(name) || Number(name) === pid) continue
+    const line = await readFile(`/proc/${name}/cmdline`, "utf8").catch(() => "")
+    if (line.includes(marker)) found.push(Number(name))
+  }
+  return found
+}
+
+const ready = (dev: Dev) =>
+  waitUntil("dev is ready", async () => {
+    if (dev.exited() !== undefined) throw new Error(`dev ended: ${dev.said()}`)
+    return dev.said().includes("curl") && dev.servers().length > 0
+  })
+
+describe.runIf(process.platform === "linux")("shoal dev", () => {
+  it("serves the latest saved version, or the previous one if it fails to start", async () => {
+    const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
+    await writeFile(Path.join(folder, "text.ts"), `export const text = "one"`)
+    await writeFile(
+      Path.join(folder, "saved.ts"),
+      `import { text } from "./text.ts"
+export default () => {
+  console.log("serving " + text)
+  return new Response(text)
+}`
+    )
+    const dev = start(["--nodes", "2", "--port", "0", Path.join(folder, "saved.ts")])
+    try {
+      await ready(dev)
+      const answer = async () => (await request(`${dev.servers().at(-1)}/function/saved`)).body
+      assert.strictEqual(await answer(), "one")
+      await waitUntil("what it wrote is shown", async () => /saved +n\d \| serving one\n/.test(dev.said()))
+      await writeFile(Path.join(folder, "text.ts"), `export const text = "two"`)
+      await waitUntil("the saved version answers", async () => await answer() === "two")
+      await writeFile(Path.join(folder, "text.ts"), `export const text = "three"\nthrow new Error("not yet")`)
+      await waitUntil(
+        "the failure is shown",
+        async () => /broken +saved failed to start on n1: not yet/.test(dev.said())
+      )
+      assert.match(dev.said(), /at text\.ts:2:7/)
+      assert.strictEqual(await answer(), "two")
+    } finally {
+      dev.child.kill("SIGINT")
+      await waitUntil("dev has ended", async () => dev.exited() !== undefined)
+      await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+    }
+  })
+
+  it("upgrades its nodes with --upgrade without losing calls", async () => {
+    const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
+    try {
+      await Example.printsWhatItSays("05-upgrade.ts", { TMPDIR: folder })
+      assert.deepStrictEqual(await descendants(0, folder), [])
+    } finally {
+      await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+    }
+  })
+
+  for (const signal of ["SIGINT", "SIGKILL"] as const) {
+    it(`answers calls, and after ${signal} leaves no process behind`, async () => {
+      const folder = Path.join(Os.tmpdir(), `shoal-dev-test-${process.pid}-${signal}`)
+      const dev = start(["--nodes", "3", "--data-dir", folder, "examples/functions/hello.ts"])
+      try {
+        await ready(dev)
+        const [server] = dev.servers()
+        const answer = await request(`${server}/function/hello`)
+        assert.strictEqual(answer.status, 200, answer.body)
+        assert.isAtLeast((await descendants(dev.child.pid ?? 0, folder)).length, 3)
+        using asked = stopwatch()
+        dev.child.kill(signal)
+        await waitUntil(
+          "every process has ended",
+          async () => (await descendants(dev.child.pid ?? 0, folder)).length === 0,
+          10_000
+        )
+        if (signal === "SIGINT") {
+          await waitUntil("dev has ended", async () => dev.exited() !== undefined)
+          assert.strictEqual(dev.exited(), 0, dev.said())
+          assert.isBelow(asked.elapsed(), 5000)
+        }
+      } finally {
+        dev.child.kill("SIGKILL")
+        await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+      }
+    })
+  }
+})

@@ -1,0 +1,99 @@
+/** Programs that worked with 0.4.0. Each runs on the recorded package too, which proves that. */
+import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
+import { once } from "node:events"
+import * as Fs from "node:fs"
+import * as Http from "node:http"
+import * as Path from "node:path"
+import * as Builds from "../../bench/Builds.ts"
+import * as Project from "../../platform/bundler/Project.ts"
+import * as Nodes from "../../runtime/gateway/Nodes.ts"
+import { bundled } from "../../tools/Command.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
+import { shoal } from "./LocalCluster.ts"
+import * as Tus from "./Tus.ts"
+import * as TwoNodes from "./TwoNodes.ts"
+
+describe.each(["0.4.0", "this release"])("%s", (release) => {
+  let nodes: Awaited<ReturnType<typeof TwoNodes.start>>
+  const routes = new Map<string, TwoNodes.Routes>()
+  const old = Builds.recorded("0.4.0")
+
+  beforeAll(async () => {
+    const runtimes = ["worker", "process"]
+    nodes = await TwoNodes.start(runtimes, { entry: release === "0.4.0" ? old : await bundled() })
+    const file = Path.join(nodes.cluster.folder, "app", "index.mjs")
+    Fs.cpSync(Path.join(import.meta.dirname, "servers/streams-node/index.mjs"), file)
+    for (const runtime of runtimes) {
+      const port = runtime === "worker" ? ["--env=PORT=3000"] : []
+      routes.set(runtime, await nodes.deploy(runtime, file, [`--runtime=${runtime}`, ...port]))
+    }
+  })
+  afterAll(() => nodes?.cluster.stop())
+
+  describe.each(
+    [["worker", "local"], ["worker", "forwarded"], ["process", "local"], ["process", "forwarded"]] as const
+  )(
+    "a %s, %s",
+    (runtime, route) => {
+      const host = `${runtime}.test`
+      const portOf = () => routes.get(runtime)?.[route].plain ?? 0
+      const seen = async () => JSON.parse((await Nodes.call({ port: portOf() }, "/", { headers: { host } })).text)
+      /** Sends the start of a body, and keeps the request open. */
+      const post = (path: string, headers: Http.OutgoingHttpHeaders) => {
+        const target = { host: "127.0.0.1", port: portOf(), path, method: "POST", agent: false }
+        const request = Http.request({ ...target, headers: { host, ...headers } }).on("error", () => {})
+        request.write("x".repeat(1000))
+        // A client that is never silent is not mistaken for one that waits for the response.
+        const timer = setInterval(() => request.write("x".repeat(1000)), 250)
+        return request.once("close", () => clearInterval(timer))
+      }
+
+      it("receives 40 live uploads at once", async () => {
+        const { live } = await seen()
+        const uploads = Array.from({ length: 40 }, () => post("/live", { "content-type": "application/x-ndjson" }))
+        await waitUntil("all uploads have arrived", async () => (await seen()).live === live + 40)
+        for (const upload of uploads) upload.destroy()
+        expect((await seen()).options).toBe(0)
+      })
+
+      it.each([
+        ["/echo", { "content-type": "application/json" }, 200],
+        ["/echo", { "content-length": 1_000_000 }, 200],
+        ["/refuse", { "content-type": "multipart/form-data; boundary=a" }, 401]
+      ])("answers %s before a body with %j is complete", async (path, headers, status) => {
+        const request = post(path, headers)
+        const [response] = await once(request, "response")
+        response.on("error", () => {})
+        request.destroy()
+        expect(response.statusCode).toBe(status)
+      })
+
+      it("resumes a tus upload", async () => expect(await Tus.upload(portOf(), host)).toBe("finished"))
+    }
+  )
+
+  it("starts a Procfile line that assigns UID", async () => {
+    const [node, app] = [nodes.cluster.node("n1"), Path.join(nodes.cluster.folder, "uid")]
+    Project.write(app, {
+      Procfile: "web: UID=1234; node server.js $UID\n",
+      "server.js": `require("node:http").createServer((_, out) => out.end(process.argv[2])).listen(process.env.PORT)`
+    })
+    const { code, stderr } = await shoal(["deploy", app, "--server", node.http], { entry: old, env: nodes.env })
+    expect(code, stderr).toBe(0)
+    expect((await node.call("/function/uid")).body).toBe("1234")
+  })
+
+  it("lets the 0.4.0 CLI restore its own backup", async () => {
+    const { folder } = nodes.cluster
+    const [file, backup] = [Path.join(folder, "fixed.mjs"), Path.join(folder, "backup.tar")]
+    Fs.writeFileSync(file, "export default () => new Response('fixed')")
+    const steps = [["deploy", file, "--concurrency=100", "--timeout=30s"], ["backup", backup], ["restore", backup]]
+    for (const args of steps) {
+      const { code, stderr } = await shoal([...args, "--server", nodes.cluster.node("n1").http], {
+        entry: old,
+        env: nodes.env
+      })
+      expect(code, stderr).toBe(0)
+    }
+  })
+})
