@@ -34,8 +34,12 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.direction,
-    holds: "imports point from cli towards swim",
+    holds: "imports follow the order of the folders, and the library imports nothing else",
     bad: [
+      { "src/library/member/NodeMember.ts": `import type { Key } from "../../platform/config/NodeConfig.ts"` },
+      { "src/library/cluster/Roles.ts": `const node = () => import("../../node/Node.ts")` },
+      { "src/library/cluster/Leader.ts": `import "./Roles.ts"` },
+      { "src/library/cluster/Leader.ts": `import "../replicated/Table.ts"` },
       { "src/library/swim/Swim.ts": `import * as Packet from "../wire/Packet.ts"` },
       { "src/library/wire/Packet.ts": `export type { Node } from "../../node/Node.ts"` },
       { "src/library/cluster/Role.ts": `type Route = import("../../platform/functions/Router.ts").Route` },
@@ -54,6 +58,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/index.ts": `export * as World from "./testing/World.ts"` }
     ],
     good: [
+      { "src/library/cluster/Handover.ts": `import "../replicated/Table.ts"` },
       { "src/library/wire/Packet.ts": `import * as Swim from "../swim/Swim.ts"\nimport "./Frame.ts"` },
       { "src/cli/commands/Simulate.ts": `const world = () => import("../../testing/World.ts")` },
       { "src/cli/Version.ts": `import manifest from "../../package.json" with { type: "json" }` },
@@ -120,7 +125,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/library/wire/Packet.ts": `import * as Stream from "effect/Stream"` },
       { "src/library/wire/Packet.ts": `import * as Crypto from "node:crypto"` },
       { "src/library/cluster/Role.ts": `/** PURE. Roles. */\nimport * as Queue from "effect/Queue"` },
-      { "src/library/cluster/election/Role.ts": `import * as Queue from "effect/Queue"` },
+      { "src/library/cluster/state/Role.ts": `import * as Queue from "effect/Queue"` },
       {
         "src/library/cluster/Role.ts": `/** PURE. */\nimport "./Store.ts"`,
         "src/library/cluster/Store.ts": "/** Disk. */"
@@ -261,8 +266,12 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.serviceKeys,
-    holds: "a service key is the package, the folder and the class",
+    holds: "a service key is unique, and names the package, an area and the class",
     bad: [
+      {
+        "src/node/A.ts": `class Store extends Context.Service<Store, {}>()("shoal/node/Store") {}`,
+        "src/node/B.ts": `class Store extends Context.Service<Store, {}>()("shoal/node/Store") {}`
+      },
       { "src/platform/functions/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/Router") {}` },
       {
         "src/library/cluster/Role.ts": `const Role = Context.Reference<number>("shoal/Role", { defaultValue: () => 1 })`

@@ -10,8 +10,12 @@ import * as Redacted from "effect/Redacted"
 import * as Crypto from "node:crypto"
 import * as Net from "node:net"
 import * as Tls from "node:tls"
-import type { Address } from "../library/swim/Member.ts"
 import { lookup } from "./Dns.ts"
+
+interface Address {
+  readonly host: string
+  readonly port: number
+}
 
 type OnRead = (chunk: Uint8Array) => void
 

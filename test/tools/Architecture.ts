@@ -16,9 +16,10 @@ const group = (name: string, members: string): ReadonlyArray<string> =>
 
 /** The folders of `src`. Each may import itself and the folders before it. */
 export const layout = [
-  ...group("library", "swim os wire actor membership peers events cluster tiers hooks"),
-  ...group("platform", "functions catalog secrets tokens domains certificates placement volumes telemetry jobs"),
-  ...group("platform", "rollout config upgrade admin dashboard bundler deploy"),
+  "os",
+  ...group("library", "swim wire actor membership peers events cluster replicated hooks settings member"),
+  ...group("platform", "functions catalog secrets tokens domains certificates placement volumes telemetry rollout"),
+  ...group("platform", "config jobs upgrade api bundler deploy backup health admin dashboard"),
   ...group("runtime", "executor gateway"),
   ..."testing node cli build".split(" ")
 ]
@@ -31,9 +32,13 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
     : from === "gateway" && (to === "cluster" || to === "catalog")
 
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
-const platformFolders =
-  "os hooks certificates/acme telemetry/otel config upgrade/sources upgrade/drivers bundler executor gateway node cli build"
-    .split(" ")
+const platformFolders = [
+  "os hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
+  "bundler backup/offsite health/host executor gateway node cli build"
+].join(" ").split(" ")
+
+/** The public modules that add replicated state to the cluster manager. */
+const clusterModules = new Set(["src/library/cluster/Roles.ts", "src/library/cluster/Handover.ts"])
 
 const longestFile = 600
 const longestFunction = 69
@@ -58,6 +63,8 @@ const inSrc = (files: Files): ReadonlyArray<readonly [string, string]> =>
 const shortPath = (file: string): string => withoutGroup(file.slice("src/".length))
 
 const folderOf = (file: string): string => /^(\w+)\//.exec(shortPath(file))?.[1] ?? ""
+
+const isLibrary = (file: string): boolean => /^src\/(?:library|os)\//.test(file)
 
 const resolve = (file: string, specifier: string): string | undefined =>
   /^\.\.?\//.test(specifier) ? Path.posix.join(Path.posix.dirname(file), specifier) : undefined
@@ -97,6 +104,9 @@ export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
   if (target === "package.json" && from === "cli") return undefined
   if (!target.startsWith("src/")) return "src imports only src"
   const to = folderOf(target)
+  if (isLibrary(file) && !isLibrary(target)) return "the library stands alone"
+  if (clusterModules.has(file) && to === "replicated") return undefined
+  if (clusterModules.has(target) && isLibrary(file)) return "the library imports the service, not its public module"
   if (from === to) return undefined
   if (to === "build") return "the build is not shipped"
   if (to === "testing") {
@@ -146,7 +156,7 @@ export const platform: Rule = eachImport(({ file, specifier }) => {
       ? undefined
       : `node:* is limited to ${platformFolders.join(", ")}`
   }
-  const mayLoadPlatform = /^(node|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
+  const mayLoadPlatform = /^(node|member|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
   return specifier.startsWith("@effect/platform-node") && !mayLoadPlatform ? `not allowed in ${folder}` : undefined
 })
 
@@ -311,17 +321,20 @@ export const oldestNode: Rule = eachNode(
       : undefined
 )
 
-/** `class X extends Context.Service<X, …>()("shoal/<folder>/X")`, and the same for `Context.Reference`. Keys are
- * public, so they omit the folder's group. */
-export const serviceKeys: Rule = eachNode((file) => file.startsWith("src/"), (node, file) => {
-  const call = node["superClass"] ?? node["init"]
-  if (!isNode(call) || call.type !== "CallExpression" || rootOf(call) !== "Context") return undefined
-  const key = Array.isArray(call["arguments"]) && isNode(call["arguments"][0])
-    ? call["arguments"][0]["value"]
-    : undefined
-  const name = isNode(node["id"]) ? node["id"]["name"] : undefined
-  if (typeof key !== "string" || typeof name !== "string") return undefined
-  if (key === "shoal/functions/catalog/Catalog") return undefined // public, so it cannot follow its folder
-  const expected = `shoal/${Path.posix.dirname(shortPath(file))}/${name}`
-  return key === expected ? undefined : `the key is ${expected}`
-})
+/** `class X extends Context.Service<X, …>()("shoal/<area>/X")`, and the same for `Context.Reference`. A key is public,
+ * so it keeps its area when its file moves. */
+export const serviceKeys: Rule = (files) => {
+  const taken = new Set<string>()
+  return eachNode((file) => file.startsWith("src/"), (node) => {
+    const call = node["superClass"] ?? node["init"]
+    if (!isNode(call) || call.type !== "CallExpression" || rootOf(call) !== "Context") return undefined
+    const key = Array.isArray(call["arguments"]) && isNode(call["arguments"][0])
+      ? call["arguments"][0]["value"]
+      : undefined
+    const name = isNode(node["id"]) ? node["id"]["name"] : undefined
+    if (typeof key !== "string" || typeof name !== "string") return undefined
+    if (taken.has(key)) return `another service has the key ${key}`
+    taken.add(key)
+    return new RegExp(`^shoal(/[a-z]+)+/${name}$`).test(key) ? undefined : `the key must be shoal/<area>/${name}`
+  })(files)
+}

@@ -1,5 +1,5 @@
 /** Finds the nodes where a function version is warm, and grants a start lease if there are none. Lookups never change
- * roles or timers. */
+ * roles or timers. PURE. */
 import type { MemberId, Run } from "../../swim/Member.ts"
 import type * as ElectionState from "../election/ElectionState.ts"
 import * as Topology from "../election/Topology.ts"
