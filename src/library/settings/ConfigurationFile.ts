@@ -2,10 +2,10 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { readFile } from "node:fs/promises"
-import { SettingsError } from "../../library/settings/SettingsError.ts"
+import { SettingsError } from "./SettingsError.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
-import * as NodeSettings from "./NodeSettings.ts"
+import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 
 /** Reads and parses the file. Returns undefined if no path is given. */
 export const read = (path: string | undefined): Effect.Effect<NodeSettings.File | undefined, SettingsError> =>
