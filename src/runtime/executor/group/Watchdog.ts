@@ -63,6 +63,8 @@ export class Watchdog {
   readonly #meter: (isMetering: boolean) => void
   readonly #parent = process.ppid
   #weighed = GroupControl.noMember
+  /** The member in the latest sample. */
+  #running = GroupControl.noMember
   #meterTimer: NodeJS.Timeout | undefined
   /** The latest `Stalled` verdict. */
   #stall: string | undefined
@@ -80,13 +82,14 @@ export class Watchdog {
     // A blocked event loop cannot notice that the node has died.
     setInterval(() => process.ppid === this.#parent || process.kill(0, "SIGKILL"), 1000)
     this.#session.connectToMainThread()
-    // A failure ends this thread, which the group reports.
+    // A failure ends this thread, which `WatchdogMain` reports.
     void this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes })
     const starvedMs = measureStarvation()
     let sampledAt = performance.now()
     while (true) {
       const askedAt = performance.now()
       const sample = await this.#await(this.#ask("sample"))
+      this.#running = sample.member
       const now = performance.now()
       const timing = { elapsedMs: now - sampledAt, delayMs: now - askedAt, starvedMs: starvedMs() }
       // Native code that has stalled the loop is interrupted as soon as it returns.
@@ -119,11 +122,19 @@ export class Watchdog {
   ): Promise<ReturnType<Probe.Probe[Name]>> {
     const expression = `this[Symbol.for("${this.#data.probe}")].${name}()`
     while (true) {
-      const { result } = await this.#session.post("Runtime.evaluate", { expression, returnByValue: true, silent: true })
-      if (result.value !== undefined) return result.value
-      // The interrupted code has used up the stack.
+      const answer = await this.#session.post("Runtime.evaluate", { expression, returnByValue: true, silent: true })
+        .catch((error: unknown) => this.#onProbeError(error))
+      if (answer?.result.value !== undefined) return answer.result.value
+      // The probe was terminated, or the interrupted code has used up the stack.
       await sleep(StallDetector.intervalMs)
     }
+  }
+
+  /** A `vm` timeout that expires during a probe terminates that probe and all later ones, while the timed-out code keeps
+   * running. */
+  #onProbeError(error: unknown): undefined {
+    if (!String(error).includes("Execution was terminated")) throw error
+    this.#act({ _tag: "Stalled", member: this.#running, isOutOfMemory: false })
   }
 
   #act(verdict: StallDetector.Verdict): void {

@@ -10,12 +10,12 @@ interface Misfit {
   readonly call?: string
   /** Whether it must be moved out of the group. */
   readonly leaves: boolean
-  /** Whether one of its calls may stall or end the group's process. */
+  /** Whether it may stall or end the group's process. */
   readonly crashes?: boolean
 }
 
 const misfits: ReadonlyArray<Misfit> = [
-  { name: "load-loop", top: "for (;;);", leaves: true },
+  { name: "load-loop", top: "for (;;);", leaves: true, crashes: true },
   { name: "call-loop", call: "await 0; for (;;);", leaves: true, crashes: true },
   { name: "fill", call: "for (;;) kept.push(new Array(1e5).fill(0.5))", leaves: true, crashes: true },
   { name: "leak", call: "kept.push(new Array(5e5).fill(0.5), Buffer.alloc(4 << 20, 1))", leaves: true, crashes: true },
@@ -47,8 +47,8 @@ export const run = async (group: string, between: () => Promise<void>): Promise<
   for (const { call = "", crashes, leaves, name, top = "" } of misfits) {
     const before = countMoves(name)
     const code = `const kept = []; ${top}\nexport default async () => { ${call}; return new Response("${round}") }`
-    const { status } = await Fleet.deploy(`bad-${name}`, code, { group })
     const from = performance.now()
+    const { status } = await Fleet.deploy(`bad-${name}`, code, { group })
     for (let calls = 0; status === 200 && calls < (leaves ? maxCalls : 1) && countMoves(name) === before; calls++) {
       await Fleet.request(0, `/function/bad-${name}`, "")
       await sleep(100)

@@ -29,7 +29,13 @@ describe("the realistic scenario's checks", () => {
   })
 
   it("catch a POST that was lost or repeated", () => {
-    const calls = [1, 2, 3].map((order): Call => ({ name: "shop", order, hasWaited: false, problem: undefined }))
+    const calls = [1, 2, 3].map((order): Call => ({
+      name: "shop",
+      order,
+      sentAt: 0,
+      hasWaited: false,
+      problem: undefined
+    }))
     expect(checkOrders(calls, [1, 3, 3]).map(({ problem }) => problem))
       .toEqual([undefined, "a POST ran 0 times", "a POST ran 2 times"])
   })

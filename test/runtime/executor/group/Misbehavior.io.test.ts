@@ -131,6 +131,20 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [1, []])
   })
 
+  it("is identified when its time to load expires during a sample", async () => {
+    const { causes, failures, pool, start, write } = await open(mode)
+    await start()
+    const code = `const [began, { nodeTiming }] = [Date.now(), performance]
+      const get = () => { while (Date.now() > began + 2000 && Date.now() < began + 3500); return nodeTiming }
+      Object.defineProperty(performance, "nodeTiming", { get })
+      for (;;);`
+    const spec = write(code, { options: { group: "g", startupMs: 20_000 } })
+    void pool.start(spec).catch(() => {})
+    await waitUntil("the verdict", () => causes().length > 0)
+    assert.deepStrictEqual(causes(), [[spec.version, "blocking"]])
+    assert.deepStrictEqual(failures.map(({ cause }) => cause), ["its event loop was blocked"])
+  })
+
   it.each([
     ["listens on a socket", `(await import("node:net")).createServer().listen(0)`],
     ["redefines a shared global", `Object.defineProperty(globalThis, "escape", { value: String })`],
