@@ -13,32 +13,16 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import { ClusterManager } from "../library/cluster/ClusterManager.ts"
 import * as Problems from "../library/cluster/Problems.ts"
 import * as Trust from "../library/cluster/Trust.ts"
+import type * as MemberSecurity from "../library/member/MemberSecurity.ts"
 import { Keyring } from "../library/membership/Keyring.ts"
 import { Membership } from "../library/membership/Membership.ts"
 import { formatAddress } from "../library/membership/Transport.ts"
-import type { Address } from "../library/swim/Member.ts"
 import { CatalogNode } from "../platform/catalog/CatalogNode.ts"
 import * as CatalogPeers from "../platform/catalog/CatalogPeers.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
 import * as SavedMembers from "./storage/SavedMembers.ts"
 
-/** An outgoing connection that was refused because of its key. */
-export interface Refusal {
-  readonly address: Address
-  /** The key's fingerprint. */
-  readonly key: string
-}
-
-/** The transport's part in detecting a rejected key. */
-export interface Handshakes {
-  readonly refusals: Queue.Dequeue<Refusal>
-  /** Whether the server that refused the key knows `proof`. */
-  readonly confirm: (refusal: Refusal, proof: string) => Effect.Effect<boolean>
-  /** Sets how this node finds the proof for a removed key. */
-  readonly serve: (findProof: (key: string) => string | undefined) => void
-}
-
-export const Handshakes = Context.Reference<Handshakes | undefined>("shoal/node/Handshakes", {
+export const Handshakes = Context.Reference<MemberSecurity.Handshakes | undefined>("shoal/node/Handshakes", {
   defaultValue: () => undefined
 })
 
@@ -61,7 +45,7 @@ const problems = {
   }
 }
 
-const rejection = ({ address, key }: Refusal): Problems.Problem => ({
+const rejection = ({ address, key }: MemberSecurity.Refusal): Problems.Problem => ({
   check: "key",
   message: `the peer at ${formatAddress(address)} rejects this node's cluster key ${key}`,
   remedy: "Restart the node with the cluster's current key. Until then, it is not ready and runs no jobs or schedules."
@@ -71,12 +55,12 @@ interface State {
   /** The standing, apart from any rejection. */
   phase: Exclude<Trust.Standing, "rejected">
   /** The keys that were refused, without and with proof of their removal. */
-  readonly refused: Map<string, Refusal>
-  readonly removed: Map<string, Refusal>
+  readonly refused: Map<string, MemberSecurity.Refusal>
+  readonly removed: Map<string, MemberSecurity.Refusal>
 }
 
 const watchRefusals = Effect.fnUntraced(function*(
-  { handshakes, keyring }: { readonly handshakes: Handshakes; readonly keyring: Keyring["Service"] },
+  { handshakes, keyring }: { readonly handshakes: MemberSecurity.Handshakes; readonly keyring: Keyring["Service"] },
   state: State,
   publish: Effect.Effect<void>
 ) {

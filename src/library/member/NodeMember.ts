@@ -8,10 +8,6 @@ import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import process from "node:process"
-import * as NodeSecurity from "../../node/NodeSecurity.ts"
-import * as Environment from "../settings/Environment.ts"
-import type { Key, NodeConfig } from "../../platform/config/NodeConfig.ts"
-import * as ProgramSettings from "../../platform/config/ProgramSettings.ts"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import * as Store from "../cluster/Store.ts"
 import * as Handlers from "../hooks/Handlers.ts"
@@ -25,7 +21,13 @@ import { datagramOnly, formatAddress, Transport, type TransportError } from "../
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
 import type * as TagOptions from "../peers/TagOptions.ts"
 import * as Endpoint from "../settings/Endpoint.ts"
+import * as Environment from "../settings/Environment.ts"
+import * as KeySettings from "../settings/KeySettings.ts"
+import * as MemberConfig from "../settings/MemberConfig.ts"
+import type { Key } from "../settings/MemberSettings.ts"
+import * as MemberTable from "../settings/MemberTable.ts"
 import * as MemberCore from "./MemberCore.ts"
+import * as MemberSecurity from "./MemberSecurity.ts"
 import * as NodeTransport from "./NodeTransport.ts"
 
 /** The options for `layer`. */
@@ -49,13 +51,12 @@ export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
 export type Services = Membership.Membership | Transport
 
 const defaultBind = "127.0.0.1:7946"
-const loopback = { host: "127.0.0.1", port: 0 }
 
 const make = Effect.fnUntraced(function*(
   { bind = defaultBind, keys = [], release, tags = {}, ...options }: Options
 ): Effect.fn.Return<Context.Context<Services>, InvalidConfig | TransportError, Scope.Scope> {
   const given = yield* Effect.fromResult(
-    Result.mapError(ProgramSettings.secrets(keys), (problem) => new InvalidConfig({ field: "keys", problem }))
+    Result.mapError(KeySettings.parse(keys), (problem) => new InvalidConfig({ field: "keys", problem }))
   )
   yield* checkRuntime(given.length > 0)
   const metadata = yield* Effect.fromResult(MemberCore.toMetadata(tags, release))
@@ -95,28 +96,12 @@ const checkRuntime = (hasKeys: boolean): Effect.Effect<void, InvalidConfig> => {
 
 const security = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secret>) {
   const store = yield* Layer.build(Store.layerMemory)
-  const made = Effect.andThen(NodeKeyring.check(keys), NodeSecurity.make({ ...unexposed, keys }))
+  const made = Effect.andThen(NodeKeyring.check(keys), MemberSecurity.make(keys))
   return yield* Effect.mapError(
     Effect.provideContext(made, store),
     ({ message }) => new InvalidConfig({ field: "keys", problem: message })
   )
 })
-
-/** Placeholder settings with loopback addresses. Without a key, `NodeSecurity` rejects any other address. That rule
- * applies only to nodes: a member may listen on any address, and just logs a warning. */
-const unexposed: NodeConfig = {
-  name: "",
-  bind: loopback,
-  http: loopback,
-  rpc: loopback,
-  data: loopback,
-  join: [],
-  dataDir: "",
-  profile: "lan",
-  tags: {},
-  release: "",
-  label: ""
-}
 
 /** Runs a member. Building the layer opens its sockets and joins the cluster, and closing it leaves gracefully.
  * Fails with `InvalidConfig` for an invalid option, or `TransportError` if the address cannot be bound. To run
@@ -126,32 +111,37 @@ const unexposed: NodeConfig = {
 export const layer = (options: Options): Layer.Layer<Services, InvalidConfig | TransportError> =>
   Layer.effectContext(make(options))
 
+const settings = { rows: MemberTable.rows, resolve: MemberConfig.resolve }
+
 /** Like `layer`, but reads the same environment variables as `shoal agent`, such as SHOAL_NAME, SHOAL_BIND,
- * SHOAL_JOIN, SHOAL_KEY and SHOAL_TAG. SHOAL_DATA_DIR is ignored. Values from the program's `ConfigProvider` take
+ * SHOAL_JOIN, SHOAL_KEY and SHOAL_TAG. Variables that only a node uses, such as SHOAL_DATA_DIR, are ignored. Values from the program's `ConfigProvider` take
  * precedence. */
 export const layerFromEnv: Layer.Layer<Services, InvalidConfig | TransportError> = Layer.effectContext(
-  Environment.use(Effect.fnUntraced(function*({ advertise, bind, datagramBytes, handlers, membersFile, ...config }) {
-    const { join, keys, label, name, profile, release, tags } = config
-    const context = yield* make({
-      name,
-      bind: formatAddress(bind),
-      advertise: advertise === undefined ? undefined : formatAddress(advertise),
-      join,
-      keys,
-      label,
-      profile,
-      release,
-      tags,
-      datagramBudget: datagramBytes
+  Environment.use(
+    settings,
+    Effect.fnUntraced(function*({ advertise, bind, datagramBytes, handlers, membersFile, ...config }) {
+      const { join, keys, label, name, profile, release, tags } = config
+      const context = yield* make({
+        name,
+        bind: formatAddress(bind),
+        advertise: advertise === undefined ? undefined : formatAddress(advertise),
+        join,
+        keys,
+        label,
+        profile,
+        release,
+        tags,
+        datagramBudget: datagramBytes
+      })
+      const member = Context.get(context, Membership.Membership)
+      if (handlers !== undefined) yield* Handlers.start(member, handlers)
+      if (membersFile !== undefined) {
+        yield* MembersFile.write(member, membersFile)
+        yield* Effect.forkScoped(MembersFile.keep(member, membersFile))
+      }
+      return context
     })
-    const member = Context.get(context, Membership.Membership)
-    if (handlers !== undefined) yield* Handlers.start(member, handlers)
-    if (membersFile !== undefined) {
-      yield* MembersFile.write(member, membersFile)
-      yield* Effect.forkScoped(MembersFile.keep(member, membersFile))
-    }
-    return context
-  })).pipe(
+  ).pipe(
     Effect.catchTag(
       ["SettingsError", "MembersFileError"],
       ({ message }) => Effect.fail(new InvalidConfig({ field: "environment", problem: message }))

@@ -1,14 +1,14 @@
-/** Reads a node's JSON configuration file, whose keys are flag names. */
+/** Reads a JSON configuration file, whose keys are flag names. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { readFile } from "node:fs/promises"
-import { SettingsError } from "./SettingsError.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
-import * as NodeSettings from "../../platform/config/NodeSettings.ts"
+import { SettingsError } from "./SettingsError.ts"
+import * as SettingsFile from "./SettingsFile.ts"
 
 /** Reads and parses the file. Returns undefined if no path is given. */
-export const read = (path: string | undefined): Effect.Effect<NodeSettings.File | undefined, SettingsError> =>
+export const read = (path: string | undefined): Effect.Effect<SettingsFile.File | undefined, SettingsError> =>
   Effect.gen(function*() {
     if (path === undefined || path === "") return undefined
     const bytes = yield* Effect.tryPromise({
@@ -20,7 +20,7 @@ export const read = (path: string | undefined): Effect.Effect<NodeSettings.File 
     if (text === undefined) {
       return yield* new SettingsError({ reason: "usage", message: `${path} is not UTF-8 text: save it as UTF-8` })
     }
-    const file = NodeSettings.parseFile(path, text)
+    const file = SettingsFile.parse(path, text)
     return Result.isSuccess(file)
       ? file.success
       : yield* new SettingsError({ reason: "usage", message: file.failure })

@@ -1,4 +1,4 @@
-/** Reads an embedded node's settings from SHOAL_* variables and the SHOAL_CONFIG file. A custom `ConfigProvider`
+/** Reads the settings of a member or an embedded node from SHOAL_* variables and the SHOAL_CONFIG file. A custom `ConfigProvider`
  * takes precedence over the process environment. */
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Context from "effect/Context"
@@ -6,15 +6,15 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { homedir, hostname } from "node:os"
 import process from "node:process"
-import * as LibraryLog from "../membership/LibraryLog.ts"
-import * as KeySettings from "./KeySettings.ts"
-import { SettingsError } from "./SettingsError.ts"
 import * as Interfaces from "../../os/Interfaces.ts"
 import * as TextFile from "../../os/TextFile.ts"
+import type * as ClusterKey from "../membership/ClusterKey.ts"
+import * as LibraryLog from "../membership/LibraryLog.ts"
 import * as ConfigurationFile from "./ConfigurationFile.ts"
-import * as NodeSettings from "../../platform/config/NodeSettings.ts"
-import { headersVariable } from "../../platform/config/PublicSettings.ts"
-import * as SettingTable from "../../platform/config/SettingTable.ts"
+import * as KeySettings from "./KeySettings.ts"
+import * as MemberConfig from "./MemberConfig.ts"
+import { namesOf, type Row } from "./Setting.ts"
+import { SettingsError } from "./SettingsError.ts"
 
 /** A copy of SHOAL_KEY. The variable is unset after it is read, so that functions and event handlers cannot inherit it.
  * This copy is used if the layer is built again. */
@@ -22,25 +22,35 @@ let savedKey: string | undefined
 
 type Variables = Readonly<Record<string, string | undefined>>
 
-const variables: Effect.Effect<Variables, SettingsError> = Effect.gen(function*() {
+/** A program's settings. */
+export interface Settings<Config> {
+  readonly rows: Readonly<Record<string, Row>>
+  /** The variables that it reads and that have no row. */
+  readonly otherVariables?: ReadonlyArray<string>
+  readonly resolve: (input: MemberConfig.Input & { readonly home: string }) => Result.Result<Config, string>
+}
+
+export interface Keys {
+  readonly keys: ReadonlyArray<ClusterKey.Secret>
+  /** The files that may contain credentials. */
+  readonly hiddenPaths: ReadonlyArray<string>
+}
+
+const variables = Effect.fnUntraced(function*(settings: Settings<unknown>): Effect.fn.Return<Variables, SettingsError> {
   const env = { ...process.env }
   savedKey = env["SHOAL_KEY"] ?? savedKey
   Reflect.deleteProperty(process.env, "SHOAL_KEY")
   const { mapUnsafe } = yield* Effect.context()
   // Only use a custom provider. The default provider caches the environment on first use, so it may be stale.
-  const given = mapUnsafe.has(ConfigProvider.ConfigProvider.key) ? yield* provided : {}
+  const given = mapUnsafe.has(ConfigProvider.ConfigProvider.key) ? yield* provided(settings) : {}
   return { ...env, SHOAL_KEY: savedKey, ...given }
 })
 
-const settings: ReadonlyArray<Pick<SettingTable.Setting, "env" | "separator">> = [
-  { env: "SHOAL_CONFIG" },
-  { env: "SHOAL_KEY" },
-  { env: "SHOAL_KEY_FILE" },
-  { env: headersVariable },
-  ...Object.values(SettingTable.settings)
-]
-
-const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*() {
+const provided = Effect.fnUntraced(function*({ otherVariables = [], rows }: Settings<unknown>) {
+  const settings = [
+    ...["SHOAL_CONFIG", "SHOAL_KEY", "SHOAL_KEY_FILE", ...otherVariables].map((env) => ({ env, separator: undefined })),
+    ...Object.values(rows).map((row) => ({ env: namesOf(row).env, separator: row.separator }))
+  ]
   const provider = yield* ConfigProvider.ConfigProvider
   const found: Record<string, string> = {}
   for (const { env, separator = "," } of settings) {
@@ -53,26 +63,19 @@ const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*()
     }
   }
   return found
-}).pipe(Effect.mapError(({ message }) => new SettingsError({ reason: "file", message })))
+}, Effect.mapError(({ message }) => new SettingsError({ reason: "file", message })))
 
-/** Reads the same settings as `shoal up` and passes them to `run`. SHOAL_LOG_LEVEL applies to the services that
- * `run` builds and to any Shoal layer that depends on those services. */
-export const use = <A, E, R>(
-  run: (config: Config) => Effect.Effect<Context.Context<A>, E, R>
-): Effect.Effect<Context.Context<A>, E | SettingsError, R> =>
-  Effect.flatMap(read, ({ logs, ...config }) => {
-    const level = logs ? NodeSettings.severities[config.logLevel] : undefined
-    return Effect.map(LibraryLog.at(level, run(config)), (services) => Context.add(services, LibraryLog.Level, level))
-  })
-
-type Config = Omit<Effect.Success<typeof read>, "logs">
-
-const read = Effect.gen(function*() {
-  const env = yield* variables
+/** Reads the settings and passes them to `run`. SHOAL_LOG_LEVEL applies to the services that `run` builds and to any
+ * Shoal layer that depends on those services. */
+export const use = Effect.fnUntraced(function*<Config extends { readonly logLevel: MemberConfig.LogLevel }, A, E, R>(
+  settings: Settings<Config>,
+  run: (config: Config & Keys) => Effect.Effect<Context.Context<A>, E, R>
+): Effect.fn.Return<Context.Context<A>, E | SettingsError, R> {
+  const env = yield* variables(settings)
   const file = yield* ConfigurationFile.read(env["SHOAL_CONFIG"])
   const keys = yield* KeySettings.read({}, env, file?.values)
   yield* KeySettings.inspect({}, env, file?.values)
-  const resolved = NodeSettings.resolve({
+  const resolved = settings.resolve({
     flags: {},
     env,
     file,
@@ -83,12 +86,8 @@ const read = Effect.gen(function*() {
     version: "0",
     keyed: keys.length > 0
   })
-  return Result.isSuccess(resolved)
-    ? {
-      ...resolved.success,
-      keys,
-      hiddenPaths: KeySettings.privateFiles({}, env, file),
-      logs: env["SHOAL_LOG_LEVEL"] !== undefined
-    }
-    : yield* new SettingsError({ reason: "usage", message: resolved.failure })
+  if (Result.isFailure(resolved)) return yield* new SettingsError({ reason: "usage", message: resolved.failure })
+  const config = { ...resolved.success, keys, hiddenPaths: KeySettings.privateFiles({}, env, file) }
+  const level = env["SHOAL_LOG_LEVEL"] === undefined ? undefined : MemberConfig.severities[config.logLevel]
+  return Context.add(yield* LibraryLog.at(level, run(config)), LibraryLog.Level, level)
 })

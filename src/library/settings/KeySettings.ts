@@ -1,12 +1,14 @@
 /** Reads and validates cluster keys from flags, environment variables and files. Errors never include a key, even an
  * invalid one. */
 import * as Effect from "effect/Effect"
+import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import { readFile, stat } from "node:fs/promises"
 import { platform } from "node:os"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import * as ClusterKey from "../membership/ClusterKey.ts"
+import type { Key } from "./MemberSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 
 export interface Flags {
@@ -50,6 +52,13 @@ export const read = Effect.fn("KeySettings.read")(function*(
   }
   return keys
 })
+
+/** Parses the keys that a program passes as options. */
+export const parse = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<ClusterKey.Secret>, string> =>
+  Result.all(keys.map((key) => {
+    const value: string | Uint8Array = typeof key === "string" ? key : Redacted.value<string | Uint8Array>(key)
+    return typeof value === "string" ? ClusterKey.parse(value) : ClusterKey.make(value)
+  }))
 
 /** Logs a warning if the key file is world-readable. */
 export const inspect = (flags: Flags, env: Env, file: File = {}): Effect.Effect<void> => {

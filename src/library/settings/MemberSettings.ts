@@ -1,7 +1,12 @@
 /** Parses a node's addresses and the other settings that it presents to the cluster. PURE. */
+import type * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Endpoint from "./Endpoint.ts"
 import { each, keyAdvice, matching, type Parser } from "./Setting.ts"
+
+/** A cluster key. Pass the output of `shoal key generate` as a plain or `Redacted` string, or pass the raw bytes as a
+ * `Redacted` value. */
+export type Key = string | Redacted.Redacted<string> | Redacted.Redacted<Uint8Array>
 
 export const name = matching(
   /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/,

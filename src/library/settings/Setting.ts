@@ -1,9 +1,8 @@
-/** The declaration of a node setting, and the parsers that several settings share. PURE. */
+/** The declaration of a setting, and the parsers that several settings share. PURE. */
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as DurationText from "../../os/DurationText.ts"
-import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 
 export interface Context {
   /** The flag, variable or file that the text came from. */
@@ -19,19 +18,19 @@ export interface Context {
 /** Parses a setting's text. The resolver prefixes a failure with its source. Undefined leaves the field unset. */
 export type Parser<A, Text = string> = (text: Text, context: Context) => Result.Result<A, string>
 
-export type Row = (Single | Repeatable) & {
+export type Row<Config = never> = (Single | Repeatable) & {
   /** The flag and its placeholder. `--data-dir DIR` also declares SHOAL_DATA_DIR and the file key `data-dir`. */
   readonly usage: `--${string} ${string}`
   readonly description: string
   /** Describes a default that is computed elsewhere. It is only shown in the help. */
   readonly defaultText?: string
-  /** The `NodeConfig` field that receives the value. Default: the row's key. */
-  readonly field?: keyof NodeConfig
-  /** Marks a setting that `NodeSettings` combines with others into this field. */
+  /** The field of `Config` that receives the value. Default: the row's key. */
+  readonly field?: keyof Config & string
+  /** Marks a setting that is combined with others into this field. */
   readonly group?: "acme" | "handlers" | "releases"
   /** Formats the value for a replacement node's environment. Without this, the command driver's script must pass the
    * setting itself. The other upgrade drivers copy the original arguments and environment. */
-  readonly inherit?: (config: NodeConfig) => string | ReadonlyArray<string> | undefined
+  readonly inherit?: (config: Config) => string | ReadonlyArray<string> | undefined
 }
 
 interface Single {
@@ -47,6 +46,14 @@ interface Repeatable {
   readonly default?: undefined
   readonly parse: Parser<unknown, ReadonlyArray<string>>
 }
+
+/** Returns a setting's flag without its dashes, its placeholder and its environment variable. */
+export const namesOf = ({ usage }: Pick<Row, "usage">): { flag: string; metavar: string; env: string } => {
+  const [flag = "", metavar = ""] = usage.slice("--".length).split(" ")
+  return { flag, metavar, env: `SHOAL_${flag.toUpperCase().replaceAll("-", "_")}` }
+}
+
+export const dayMs = 86_400_000
 
 /** Parses every value of a repeatable setting. */
 export const each = <A>(parse: Parser<A>): Parser<ReadonlyArray<A>, ReadonlyArray<string>> => (texts, context) =>

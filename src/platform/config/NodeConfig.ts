@@ -1,7 +1,10 @@
 /** Types for a node's configuration, shared by the CLI and by programs that embed a node. PURE. */
 import type * as Redacted from "effect/Redacted"
 import type { Given } from "../../library/peers/TagOptions.ts"
+import type { Key } from "../../library/settings/MemberSettings.ts"
 import type { Address } from "../../library/swim/Member.ts"
+
+export type { Key } from "../../library/settings/MemberSettings.ts"
 
 /** Larger `lingerMs` values are clamped to this. */
 export const maxLingerMs = 3_600_000
@@ -149,10 +152,6 @@ export interface Releases {
   /** How to start upgraded nodes. Default: detected from the environment. */
   readonly infrastructure?: "processes" | "in-place" | "docker" | "kubernetes" | `command:${string}` | undefined
 }
-
-/** A cluster key. Pass the output of `shoal key generate` as a plain or `Redacted` string, or pass the raw bytes as a
- * `Redacted` value. */
-export type Key = string | Redacted.Redacted<string> | Redacted.Redacted<Uint8Array>
 
 /** A shorthand form of `NodeConfig`. Only `name` is required, other fields have the same defaults as `shoal up`, and
  * addresses may be "host:port" strings. */

@@ -3,12 +3,12 @@ import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import { homedir } from "node:os"
 import * as Path from "node:path"
-import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as TagOptions from "../../library/peers/TagOptions.ts"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
+import * as KeySettings from "../../library/settings/KeySettings.ts"
 import { SettingsError } from "../../library/settings/SettingsError.ts"
 import type { Address } from "../../library/swim/Member.ts"
-import type { Key, NodeConfig, Settings } from "./NodeConfig.ts"
+import type { NodeConfig, Settings } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
 import * as QueueSetting from "./QueueSetting.ts"
 import { rows } from "./SettingTable.ts"
@@ -35,7 +35,7 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
       ...(adminDomain === undefined ? {} : { adminDomain: yield* host("adminDomain", adminDomain) }),
       rpc: yield* address("rpc", rpc ?? peerDefault),
       data: yield* address("data", data ?? peerDefault),
-      keys: yield* Result.mapError(secrets(keys), (problem) => toSettingsError("keys", problem)),
+      keys: yield* Result.mapError(KeySettings.parse(keys), (problem) => toSettingsError("keys", problem)),
       join: settings.join ?? [],
       dataDir: settings.dataDir ?? (yield* resolveDataDir(settings.name)),
       profile: settings.profile ?? rows.profile.default,
@@ -61,13 +61,6 @@ const publicAddress = (setting: keyof NodeConfig, given: Address | string): Resu
 
 const host = (setting: keyof NodeConfig, given: string): Result.Result<string, SettingsError> =>
   Result.mapError(PublicSettings.parseAdminDomain(given), (problem) => toSettingsError(setting, problem))
-
-/** Parses cluster keys. Errors never include a key. */
-export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<ClusterKey.Secret>, string> =>
-  Result.all(keys.map((key) => {
-    const value: string | Uint8Array = typeof key === "string" ? key : Redacted.value<string | Uint8Array>(key)
-    return typeof value === "string" ? ClusterKey.parse(value) : ClusterKey.make(value)
-  }))
 
 /** Returns the default data directory, `~/.shoal/NAME`. */
 const resolveDataDir = (name: string): Result.Result<string, SettingsError> => {

@@ -1,10 +1,10 @@
 /** Declares each node setting once. The flags, variables, configuration file keys, help, reference page and the
- * environment of a replacement node are all derived from this table. To add a setting, add a row here and an optional
- * field to `NodeConfig`. PURE. */
+ * environment of a replacement node are all derived from this table. To add a setting, add a row here, its name to
+ * `MemberTable` and an optional field to `NodeConfig`. PURE. */
 import * as Record from "effect/Record"
-import * as HandlerSettings from "../../library/settings/HandlerSettings.ts"
 import * as MemberSettings from "../../library/settings/MemberSettings.ts"
-import { choice, duration, each, oneOf, path, type Row } from "../../library/settings/Setting.ts"
+import { rows as member, type SettingName } from "../../library/settings/MemberTable.ts"
+import { choice, dayMs, duration, each, namesOf, path, type Row } from "../../library/settings/Setting.ts"
 import * as AcmeSettings from "./AcmeSettings.ts"
 import * as IsolationSettings from "./IsolationSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
@@ -12,36 +12,12 @@ import * as PublicSettings from "./PublicSettings.ts"
 import * as QueueSetting from "./QueueSetting.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
-export const logLevels = ["trace", "debug", "info", "warn", "error", "none"] as const
-
-const dayMs = 86_400_000
-
 /** All `shoal up` settings, in the order that the help shows them. */
 export const rows = {
-  name: {
-    usage: "--name NAME",
-    description: "Node name, unique within the cluster",
-    defaultText: "host name and gossip port",
-    parse: MemberSettings.name
-  },
-  bind: {
-    usage: "--bind HOST:PORT",
-    description: "UDP and TCP address for gossip; HOST may be an interface (eth0) or a subnet (10.0.0.0/8)",
-    default: "127.0.0.1:7946",
-    parse: MemberSettings.listener
-  },
-  advertise: {
-    usage: "--advertise HOST:PORT",
-    description: "Gossip address to advertise to other members",
-    defaultText: "the bound address",
-    parse: MemberSettings.advertised
-  },
-  join: {
-    usage: "--join HOST:PORT",
-    description: "Join the cluster through this gossip address, retrying until it responds; repeatable",
-    separator: ",",
-    parse: MemberSettings.seeds
-  },
+  name: member.name,
+  bind: member.bind,
+  advertise: member.advertise,
+  join: member.join,
   http: {
     usage: "--http HOST:PORT",
     description: "HTTP address for function calls and the admin API",
@@ -156,25 +132,14 @@ export const rows = {
     defaultText: "host of --bind, port 0",
     parse: MemberSettings.listener
   },
-  datagramSize: {
-    usage: "--datagram-size BYTES",
-    description: "Maximum gossip datagram size; adjust it for networks with an unusual MTU",
-    defaultText: "1400",
-    field: "datagramBytes",
-    parse: MemberSettings.datagramSize
-  },
+  datagramSize: member.datagramSize,
   dataDir: {
     usage: "--data-dir DIR",
     description: "Directory for functions and cluster state; each node needs its own",
     defaultText: "~/.shoal/NAME",
     parse: path
   },
-  profile: {
-    usage: "--profile lan|wan|local",
-    description: "Failure detection preset",
-    default: "lan",
-    parse: oneOf(["lan", "wan", "local"])
-  },
+  profile: member.profile,
   masterTimeout: {
     usage: "--master-timeout DURATION",
     description: "Minimum time before a silent master is replaced; raise it on machines that often stall",
@@ -182,31 +147,10 @@ export const rows = {
     field: "masterTimeoutMs",
     parse: duration(60_000, "at most one minute, such as 5s")
   },
-  tag: {
-    usage: "--tag KEY=VALUE",
-    description: "Tag to advertise to other members; repeatable",
-    separator: ",",
-    field: "tags",
-    parse: MemberSettings.tags
-  },
-  release: {
-    usage: "--release VERSION",
-    description: "Version to advertise to other members",
-    defaultText: "the Shoal version",
-    parse: MemberSettings.identifier
-  },
-  label: {
-    usage: "--label LABEL",
-    description: "Label that identifies the cluster; nodes with a different label cannot join",
-    default: "shoal",
-    parse: MemberSettings.identifier,
-    inherit: ({ label }) => label
-  },
-  membersFile: {
-    usage: "--members-file FILE",
-    description: "Write the member list to this JSON file whenever the list changes",
-    parse: path
-  },
+  tag: member.tag,
+  release: member.release,
+  label: { ...member.label, inherit: ({ label }) => label },
+  membersFile: member.membersFile,
   linger: {
     usage: "--linger DURATION",
     description: "How long to keep serving during shutdown, so load balancers can redirect traffic",
@@ -220,28 +164,9 @@ export const rows = {
     default: "embedded",
     parse: QueueSetting.store
   },
-  on: {
-    usage: "--on EVENT=COMMAND",
-    description:
-      "Command to run on an event or query, such as member-failed=./alert.sh or query:load=uptime; repeatable",
-    separator: "\n",
-    group: "handlers",
-    parse: each(HandlerSettings.handler("shoal"))
-  },
-  eventHandler: {
-    usage: "--event-handler [EVENT=]SCRIPT",
-    description: "Serf-compatible event handler script; repeatable",
-    separator: "\n",
-    group: "handlers",
-    parse: each(HandlerSettings.handler("serf"))
-  },
-  handlerTimeout: {
-    usage: "--handler-timeout DURATION",
-    description: "Timeout for event handlers",
-    default: "1m",
-    group: "handlers",
-    parse: duration(dayMs, "at most 24 hours, such as 30s or 10m")
-  },
+  on: member.on,
+  eventHandler: member.eventHandler,
+  handlerTimeout: member.handlerTimeout,
   releases: {
     usage: "--releases SOURCE",
     description:
@@ -308,18 +233,13 @@ export const rows = {
     parse: UpgradeSettings.infrastructure,
     inherit: ({ releases }) => releases?.infrastructure
   },
-  logLevel: {
-    usage: "--log-level LEVEL",
-    description: `Minimum log level: ${logLevels.join(", ")}`,
-    default: "info",
-    parse: oneOf(logLevels)
-  }
-} as const satisfies Record<string, Row>
+  logLevel: member.logLevel
+} as const satisfies Record<SettingName, Row<NodeConfig>>
 
 export type Key = keyof typeof rows
 
 /** A setting's names and help. */
-export interface Setting extends Pick<Row, "description" | "separator" | "inherit"> {
+export interface Setting extends Pick<Row<NodeConfig>, "description" | "separator" | "inherit"> {
   readonly flag: string
   readonly env: string
   readonly metavar: string
@@ -327,12 +247,13 @@ export interface Setting extends Pick<Row, "description" | "separator" | "inheri
   readonly default?: string
 }
 
-export const settings: Readonly<Record<Key, Setting>> = Record.map(rows, ({ default: text, ...row }: Row) => {
-  const [flag = "", metavar = ""] = row.usage.slice("--".length).split(" ")
-  const env = `SHOAL_${flag.toUpperCase().replaceAll("-", "_")}`
-  const shown = text ?? row.defaultText
-  return { ...row, flag, metavar, env, ...(shown === undefined ? {} : { default: shown }) }
-})
+export const settings: Readonly<Record<Key, Setting>> = Record.map(
+  rows,
+  ({ default: text, ...row }: Row<NodeConfig>) => {
+    const shown = text ?? row.defaultText
+    return { ...row, ...namesOf(row), ...(shown === undefined ? {} : { default: shown }) }
+  }
+)
 
 /** Returns the environment variables that pass a node's inherited settings on to its replacement. */
 export const toVariables = (config: NodeConfig): Readonly<Record<string, string>> =>

@@ -26,7 +26,7 @@ export const describe = (config: NodeConfig): Readonly<Record<string, string>> =
   const fields = new Map(Object.entries(config))
   const isPublic = (config.public ?? config.publicTls) !== undefined
   return Object.fromEntries(
-    Record.toEntries<Key, Row>(rows).flatMap(([key, { field = key, inherit }]) => {
+    Record.toEntries<Key, Row<NodeConfig>>(rows).flatMap(([key, { field = key, inherit }]) => {
       const { flag } = settings[key]
       return notCompared.has(flag) || (!isPublic && needsPublicListener.test(flag))
         ? []

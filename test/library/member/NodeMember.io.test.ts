@@ -19,6 +19,7 @@ import * as NodeMember from "../../../src/library/member/NodeMember.ts"
 import { Membership } from "../../../src/library/membership/Membership.ts"
 import { formatAddress, Transport } from "../../../src/library/membership/Transport.ts"
 import * as Tags from "../../../src/library/peers/Tags.ts"
+import * as NodeSettings from "../../../src/platform/config/NodeSettings.ts"
 
 const keys = ["x5Yz1H0pE2wN0nq0a1yq0eXn9uZ8Y2y0tq3a8m1vKcM=", "3Jm0cX1nYk1Yb7kYp3w4n1z9q8r7s6t5u4v3w2x1y0A="] as const
 const Place = Tags.define(Schema.Struct({ zone: Schema.String, slots: Schema.NumberFromString }))
@@ -151,4 +152,45 @@ describe("NodeMember", () => {
         )
       )
     ))
+})
+
+describe("The variables of NodeMember.layerFromEnv", () => {
+  const start = (variables: Record<string, string>) =>
+    Layer.build(Layer.provide(
+      Layer.fresh(NodeMember.layerFromEnv),
+      ConfigProvider.layer(
+        ConfigProvider.fromUnknown({ SHOAL_NAME: "a", SHOAL_BIND: "127.0.0.1:0", SHOAL_KEY: keys[0], ...variables })
+      )
+    ))
+
+  it.live.each([
+    ["SHOAL_NAME", "a b"],
+    ["SHOAL_BIND", "7946"],
+    ["SHOAL_ADVERTISE", "0.0.0.0:7946"],
+    ["SHOAL_JOIN", "127.0.0.1:0"],
+    ["SHOAL_DATAGRAM_SIZE", "100"],
+    ["SHOAL_PROFILE", "fast"],
+    ["SHOAL_TAG", "zone"],
+    ["SHOAL_LABEL", "a b"],
+    ["SHOAL_ON", "nothing=true"],
+    ["SHOAL_HANDLER_TIMEOUT", "soon"],
+    ["SHOAL_LOG_LEVEL", "loud"]
+  ])("are checked as a node checks them: %s", ([name = "", value = ""]) =>
+    Effect.gen(function*() {
+      const env = { SHOAL_NAME: "a", [name]: value }
+      const onNode = NodeSettings.resolve({ flags: {}, env, hostname: "h", home: "/h", version: "0", keyed: true })
+      const { message } = yield* Effect.flip(start({ [name]: value }))
+      assert.include(message, yield* Effect.flip(Effect.fromResult(onNode)))
+    }))
+
+  it.live("may come from a node's configuration file, which may not have unknown settings", () =>
+    Effect.gen(function*() {
+      const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-member-"))
+      yield* Effect.addFinalizer(() => Effect.sync(() => Fs.rmSync(folder, { recursive: true })))
+      const file = Path.join(folder, "shoal.json")
+      Fs.writeFileSync(file, JSON.stringify({ label: "shop", "public-tls": ":443", grant: ["a=/srv"] }))
+      assert.strictEqual(Context.get(yield* start({ SHOAL_CONFIG: file }), Membership).label, "shop")
+      Fs.writeFileSync(file, JSON.stringify({ lable: "shop" }))
+      assert.include((yield* Effect.flip(start({ SHOAL_CONFIG: file }))).message, `unknown setting "lable"`)
+    }))
 })

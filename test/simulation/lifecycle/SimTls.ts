@@ -3,6 +3,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
+import type { Refusal } from "../../../src/library/member/MemberSecurity.ts"
 import { Keyring, type Ring } from "../../../src/library/membership/Keyring.ts"
 import { Transport } from "../../../src/library/membership/Transport.ts"
 import * as NodeTrust from "../../../src/node/NodeTrust.ts"
@@ -25,7 +26,7 @@ const closedPort = 1
 export const layer = ({ ip, net, servers }: Options) =>
   Layer.effectContext(Effect.gen(function*() {
     const [{ ring, use }, transport] = [yield* Keyring, yield* Transport]
-    const refusals = yield* Queue.sliding<NodeTrust.Refusal>(16)
+    const refusals = yield* Queue.sliding<Refusal>(16)
     const own: Server = { ring }
     servers.set(ip, own)
     const reach = (host: string) => net.isCut(ip, host) || net.isCut(host, ip) ? undefined : servers.get(host)
