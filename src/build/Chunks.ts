@@ -33,7 +33,8 @@ export const parts: Uses = {
     "library/peers/PeerRpc.ts",
     "library/events/Query.ts",
     "library/events/UserEvent.ts"
-  ]
+  ],
+  roles: ["library/member/NodeMember.ts", "library/cluster/Roles.ts", "library/cluster/Handover.ts"]
 }
 
 /** Returns `roots` and everything that can be reached from them. */

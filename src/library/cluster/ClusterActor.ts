@@ -56,12 +56,14 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   /** The round trip that timeouts should allow for. See `LookupTimes`. */
   readonly roundTripMs: () => number
   readonly replication: Replication.Replication
-  /** Returns a fingerprint of each part registered with `registerPart`. */
+  /** Returns a fingerprint of each part in `parts`. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
-  readonly parts: ReadonlyMap<string, HandoverParts.Part>
+  /** The state that the next master must load during a handover. */
+  readonly parts: HandoverParts.Registry
   readonly tiers: Tiers
-  /** Registers state that the next master must load during a handover. */
-  readonly registerPart: (part: HandoverParts.Part) => Effect.Effect<void>
+  readonly membership: Membership["Service"]
+  /** Closes when the actor stops. */
+  readonly scope: Scope.Scope
 }>()("shoal/cluster/ClusterActor") {}
 
 export interface Options {
@@ -106,7 +108,7 @@ interface Shell {
   readonly mailbox: ClusterMailbox.ClusterMailbox
   readonly store: ReignStore.ReignStore
   readonly viewHub: PubSub.PubSub<ClusterView>
-  readonly parts: Map<string, HandoverParts.Part>
+  readonly parts: HandoverParts.Registry
   state: ClusterState.ClusterState
   view: ClusterView
   /** Whether `view` is out of date. A batch of messages can change the view many times, so the view is rebuilt
@@ -147,7 +149,7 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
     mailbox,
     store,
     viewHub: yield* PubSub.sliding<ClusterView>(1),
-    parts: new Map(),
+    parts: new HandoverParts.Registry(),
     state,
     view: ClusterState.view(state),
     stale: false,
@@ -196,7 +198,8 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     marks: Effect.suspend(() => HandoverParts.marks(shell.parts)),
     parts: shell.parts,
     tiers,
-    registerPart: (part) => Effect.sync(() => void shell.parts.set(part.name, part))
+    membership: shell.membership,
+    scope
   })
 })
 

@@ -6,11 +6,10 @@ import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Bounded from "../../os/Bounded.ts"
-import { Membership } from "../membership/Membership.ts"
+import type { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { MemberId, Run } from "../swim/Member.ts"
 import * as ClusterActor from "./ClusterActor.ts"
@@ -51,8 +50,11 @@ export interface Located {
 /** Provides this node's view of the cluster: members and their roles, the master, and where functions are running.
  *
  * @example
- * const { role, members } = yield* (yield* ClusterManager).view */
+ * const role = ClusterManager.ClusterManager.use(({ view }) => Effect.map(view, ({ role }) => role)) */
 export class ClusterManager extends Context.Service<ClusterManager, {
+  /** Lets other layers build on this service alone. A manager that a test provides has none.
+   * @internal */
+  readonly control?: Handover.Control
   /** The members with their roles, and the reign that this node follows. */
   readonly view: Effect.Effect<ClusterView.ClusterView>
   /** Emits the current view, then each change. A slow consumer receives only the latest view. */
@@ -134,9 +136,6 @@ const maxHomes = 16_384
 const make = Effect.gen(function*() {
   const actor = yield* ClusterActor.ClusterActor
   const own = yield* Handover.current
-  const scope = yield* Effect.scope
-  const membership = Option.getOrUndefined(yield* Effect.serviceOption(Membership))
-  const left = Effect.ignoreCause(Stream.runDrain(membership?.changes ?? Stream.never))
   /** Maps each version that is starting locally to the node that granted its lease. */
   const homes = new Map<string, Run>()
   const toLocated = (version: string, found: Found): Located => {
@@ -146,6 +145,7 @@ const make = Effect.gen(function*() {
     return { nodes: [], lease: "granted" }
   }
   return ClusterManager.of({
+    control: { actor, handover: own },
     view: actor.view,
     views: actor.views,
     register: (version) =>
@@ -170,8 +170,7 @@ const make = Effect.gen(function*() {
     tenure: Effect.sync(() => actor.peek((state) => state.election.masterSince)),
     handover: (to) => Effect.withSpan(handover(actor, own, to), "ClusterManager.handover", { attributes: { to } }),
     retire: Effect.withSpan(retire(actor, own), "ClusterManager.retire"),
-    takesPart: (part) =>
-      Effect.tap(actor.registerPart(part), () => part.state ? Effect.forkIn(part.state.run(left), scope) : Effect.void),
+    takesPart: (part) => Effect.sync(() => void actor.parts.set(part.name, part)),
     admit: (reign) => admit(actor, reign),
     learn: (reign) => Reign.isValid(reign) ? learn(actor, reign) : Effect.void,
     observeEpoch: (epoch) => actor.post({ _tag: "EpochSeen", epoch, written: true }),
@@ -196,7 +195,8 @@ export const layer = (
   Membership | Peers.Peers | Store.Store
 > =>
   layerActor.pipe(
-    Layer.provideMerge(Layer.merge(Handover.layerActor, Roles.layerActor)),
+    Layer.provideMerge(Roles.layerActor),
+    Layer.provideMerge(Handover.layerActor),
     Layer.provideMerge(ClusterActor.layer(options))
   )
 

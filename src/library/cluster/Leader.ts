@@ -44,7 +44,10 @@ export class Leader extends Context.Service<Leader, {
 /** Watches the election `name` until the scope closes, without becoming a candidate. `term` is always undefined.
  *
  * @example
- * const { leader } = yield* (yield* Leader.observe("reports")).current */
+ * const leader = Effect.gen(function*() {
+ *   const reports = yield* Leader.observe("reports")
+ *   return (yield* reports.current).leader
+ * }) */
 export const observe = (name: string): Effect.Effect<Campaign, never, Leader | Scope.Scope> =>
   Leader.use(({ observe }) => observe?.(name) ?? Effect.die(new Error("this Leader does not implement `observe`")))
 

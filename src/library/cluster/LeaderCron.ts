@@ -63,7 +63,7 @@ const scheduleOf = (given: Options["cron"]): Result.Result<(after: number) => nu
  * left. A job takes one of the 32 items, and a second one with `Leader.layer`.
  *
  * @example
- * LeaderCron.layer({ name: "report", cron: "0 6 * * *" }, ({ scheduledAt }) => sendReport(scheduledAt)) */
+ * LeaderCron.layer({ name: "report", cron: "0 6 * * *" }, ({ scheduledAt }) => Effect.log("report", scheduledAt)) */
 export const layer = <E, R>(
   { cron: given, maxDelay = "1 hour", name }: Options,
   job: (run: Run) => Effect.Effect<unknown, E, R>

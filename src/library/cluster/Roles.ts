@@ -15,16 +15,14 @@ import * as PeerMeta from "../peers/PeerMeta.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
 import * as StateHost from "../replicated/StateHost.ts"
 import * as StatePart from "../replicated/StatePart.ts"
-import { ClusterActor } from "./ClusterActor.ts"
 import * as ClusterManager from "./ClusterManager.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
 import * as ClusterServer from "./ClusterServer.ts"
 import * as ControlServer from "./ControlServer.ts"
+import * as MemberTiers from "./election/MemberTiers.ts"
 import { Roles } from "./election/RolesService.ts"
 import { Handover } from "./handover/HandoverService.ts"
 import * as Shared from "./leader/Shared.ts"
-import * as FeatureLevel from "./state/FeatureLevel.ts"
-import * as NodeMeta from "./state/NodeMeta.ts"
 import * as Store from "./Store.ts"
 
 export { type ClusterRoles, Roles } from "./election/RolesService.ts"
@@ -45,31 +43,25 @@ export type Services = Roles | ClusterManager.ClusterManager | PeerNetwork.PeerN
  * `Store` cannot be read. */
 export type LayerError = PeerNetwork.NotAnnounced | TransportError | InvalidAddress | Store.StoreError
 
-/** A master that is shutting down gets this long to hand over its state. It exceeds the timeouts of one attempt. */
-const retireMs = 15_000
-
-/** Reads a tier member's metadata. It lacks the fields of `NodeMeta`, so function nodes never elect such a member. */
-const readMeta = (group: string | undefined) => (bytes: Uint8Array): NodeMeta.NodeMeta | undefined => {
-  const { release, rolesGroup, rpc, tags = {}, ...meta } = PeerMeta.read(bytes)
-  const eligible = rolesGroup?.name === group ? (rolesGroup ?? meta).eligible : undefined
-  return rpc === undefined || eligible === undefined || NodeMeta.decode(bytes) !== undefined
-    ? undefined
-    : {
-      http: "",
-      data: "",
-      release: typeof release === "string" ? release : "",
-      rpc,
-      eligible,
-      tags,
-      level: FeatureLevel.v2.level
-    }
-}
-
-const itemKeyOf = (group: string | undefined): string => group === undefined ? "roles" : `roles/${group}`
 const maxItemKeyBytes = 64
 
+const pickServices = Context.pick(Handover, Roles, ClusterManager.ClusterManager, PeerNetwork.PeerNetwork)
+
+/** The services of a cluster manager that is already running in this context, such as a function node's. */
+const running: Effect.Effect<Context.Context<Services> | undefined> = Effect.map(Effect.context<never>(), (context) => {
+  const manager = Context.getOrUndefined(context, ClusterManager.ClusterManager)
+  const roles = Context.getOrUndefined(context, Roles)
+  const network = Context.getOrUndefined(context, PeerNetwork.PeerNetwork)
+  if (manager?.control?.actor === undefined || roles === undefined || network === undefined) return undefined
+  return Context.make(ClusterManager.ClusterManager, manager).pipe(
+    Context.add(Roles, roles),
+    Context.add(PeerNetwork.PeerNetwork, network),
+    Context.add(Handover, manager.control.handover)
+  )
+})
+
 const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener }: Options) {
-  const tiers = { itemKey: itemKeyOf(group), readMeta: readMeta(group), retireMs }
+  const tiers = MemberTiers.make(group)
   if (group === "" || new TextEncoder().encode(tiers.itemKey).length > maxItemKeyBytes) {
     return yield* Effect.die(new Error(`cannot join the group "${group}": its name must be 1 to 58 bytes long`))
   }
@@ -98,19 +90,16 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
     Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
     () => Effect.andThen(LibraryLog.at(level, retire), Effect.orDie(announce(undefined)))
   )
-  return Context.pick(ClusterActor, Handover, Roles, ClusterManager.ClusterManager, PeerNetwork.PeerNetwork)(context)
+  return pickServices(context)
 })
 
 /** Like `layer`, with options. If a member builds this layer more than once, the first options apply. */
 export const layerWith = (options: Options): Layer.Layer<Services, LayerError, Membership | Transport> =>
   Layer.effectContext(Effect.gen(function*() {
-    const context = yield* Effect.context<never>()
-    const hasManager = Option.isSome(Context.getOption(context, ClusterActor))
-    const services = hasManager
-      ? context as Context.Context<Services | ClusterActor>
-      : yield* Shared.part("roles", start(options))
+    const services: Context.Context<Services> = (yield* running) ?? (yield* Shared.part("roles", start(options)))
     const { group } = options
-    if (group === undefined || Context.get(services, ClusterActor).tiers.itemKey === itemKeyOf(group)) return services
+    const { control } = Context.get(services, ClusterManager.ClusterManager)
+    if (group === undefined || control?.actor.tiers.itemKey === MemberTiers.itemKeyOf(group)) return services
     return yield* Effect.die(
       new Error(`cannot join the group "${group}": this member already elects a master; run one member for each group`)
     )

@@ -4,18 +4,15 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as FiberHandle from "effect/FiberHandle"
 import * as Metric from "effect/Metric"
-import * as Option from "effect/Option"
 import * as PubSub from "effect/PubSub"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { PartUnavailable } from "../cluster/ClusterError.ts"
-import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Part } from "../cluster/handover/HandoverParts.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Handlers } from "../cluster/StateRpc.ts"
 import * as LibraryLog from "../membership/LibraryLog.ts"
-import { Membership } from "../membership/Membership.ts"
 import { Departure } from "./Departure.ts"
 import type * as Duty from "./Duty.ts"
 import * as Entries from "./Entries.ts"
@@ -38,12 +35,20 @@ const unreachableMark = "invalid:1"
 const freshTime = 2500
 const encoder = new TextEncoder()
 
-export interface StatePart {
+export class StatePart {
   readonly holder: Holder
   readonly writer: Writer
   readonly recovery: Recovery
   readonly master: Master
   readonly follower: Follower
+
+  constructor(holder: Holder) {
+    this.holder = holder
+    this.writer = new Writer(holder)
+    this.recovery = new Recovery(holder, this.writer, () => holder.actor.membership.isStranded?.() === true)
+    this.master = new Master(holder, this.writer, this.recovery)
+    this.follower = new Follower(holder)
+  }
 }
 
 const workOf = ({ follower, master, recovery }: StatePart, duty: Duty.Duty): Effect.Effect<void> => {
@@ -210,7 +215,7 @@ const toPart = (part: StatePart, level: typeof LibraryLog.Level.Service): Part =
     load: ({ from, mark }) => follower.load(from, mark),
     state: {
       ...handlersOf(part),
-      run: (left) => LibraryLog.at(level, run(part, left)),
+      owner: part,
       needsSuccessor: () => master.hasRole && (Version.isWritten(holder.table.held) || writer.hasUnpublished),
       prepare: LibraryLog.at(level, departure.prepare),
       isPrepared: (member) => departure.isPrepared(member),
@@ -219,51 +224,40 @@ const toPart = (part: StatePart, level: typeof LibraryLog.Level.Service): Part =
   }
 }
 
-/** The states that each member holds, by name. */
-const members = new WeakMap<ClusterActor["Service"], Map<string, StatePart>>()
+const statesOf = ({ parts }: ClusterActor["Service"]): ReadonlyArray<StatePart> =>
+  Array.from(parts.values(), ({ state }) => state?.owner).filter((owner) => owner instanceof StatePart)
 
-const statesOf = (actor: ClusterActor["Service"]): Map<string, StatePart> => {
-  const states = members.get(actor) ?? new Map<string, StatePart>()
-  members.set(actor, states)
-  return states
-}
+const find = (actor: ClusterActor["Service"], name: string): StatePart | undefined =>
+  statesOf(actor).find(({ holder }) => holder.name === name)
 
 /** Returns the state, and registers it if it is new to this member. */
 const hold = Effect.fnUntraced(function*(name: string, isAdopted: boolean) {
-  const [actor, clock, manager] = [yield* ClusterActor, yield* Clock.Clock, yield* ClusterManager]
+  const actor = yield* ClusterActor
+  const clock = yield* Clock.Clock
   const losses = yield* PubSub.sliding<Loss>({ capacity: maxLosses, replay: maxLosses })
   const duties = yield* Queue.sliding<Duty.Duty>(1)
-  const membership = Option.getOrUndefined(yield* Effect.serviceOption(Membership))
   const level = yield* LibraryLog.Level
-  const known = statesOf(actor).get(name)
+  const known = find(actor, name)
   if (known !== undefined) return known
-  const holder = new Holder(name, { actor, clock, losses, duties }, isAdopted)
-  const writer = new Writer(holder)
-  const recovery = new Recovery(holder, writer, () => membership?.isStranded?.() === true)
-  const part: StatePart = {
-    holder,
-    writer,
-    recovery,
-    master: new Master(holder, writer, recovery),
-    follower: new Follower(holder)
-  }
-  statesOf(actor).set(name, part)
+  const part = new StatePart(new Holder(name, { actor, clock, losses, duties }, isAdopted))
+  actor.parts.set(name, toPart(part, level))
+  const left = Effect.ignoreCause(Stream.runDrain(actor.membership.changes))
   // The part outlives its layer, because the master role is handed over when the cluster manager's layer closes.
-  yield* manager.takesPart(toPart(part, level))
+  yield* Effect.forkIn(LibraryLog.at(level, run(part, left)), actor.scope)
   return part
 }, Effect.uninterruptible)
 
 /** Starts to hold a state that another member has named, unless this member holds too many. */
-export const adopt = (name: string): Effect.Effect<void, never, ClusterActor | ClusterManager> =>
+export const adopt = (name: string): Effect.Effect<void, never, ClusterActor> =>
   ClusterActor.use((actor) =>
-    statesOf(actor).size >= maxHeld || name.length > maxNameLength ? Effect.void : Effect.asVoid(hold(name, true))
+    statesOf(actor).length >= maxHeld || name.length > maxNameLength ? Effect.void : Effect.asVoid(hold(name, true))
   )
 
 /** Returns a state for this member's application. The caller then calls its holder's `provide`. */
 export const open = Effect.fnUntraced(function*(name: string, label: string) {
   const actor = yield* ClusterActor
-  const provided = [...statesOf(actor).values()].filter(({ holder }) => holder.isProvided)
-  const isTaken = statesOf(actor).get(name)?.holder.isProvided ?? actor.parts.has(name)
+  const provided = statesOf(actor).filter(({ holder }) => holder.isProvided)
+  const isTaken = find(actor, name)?.holder.isProvided ?? actor.parts.has(name)
   if (!isTaken && provided.length < maxProvided && name.length <= maxNameLength) return yield* hold(name, false)
   return yield* Effect.die(
     new Error(

@@ -3,7 +3,7 @@ import { Context, Effect, Fiber, Layer, Logger, ManagedRuntime, Option, Schema, 
 import { constants, monitorEventLoopDelay, PerformanceObserver } from "node:perf_hooks"
 import process from "node:process"
 import { Handover, Member, Membership, NodeMember, Roles } from "../../../src/index.ts"
-import { ClusterActor } from "../../../src/library/cluster/ClusterActor.ts"
+import * as ManagerControl from "../../../src/library/cluster/ManagerControl.ts"
 
 /** Each value is the time of its write. */
 class Times extends Context.Service<Times, Handover.SharedMap<number>>()("Times") {}
@@ -21,15 +21,14 @@ const now = () => performance.timeOrigin + performance.now()
 const role = Roles.Roles.use(({ current }) => Effect.map(current, ({ role }) => role))
 
 /** Counts the reads that other members send to this one. */
-const countReads = Effect.map(Effect.serviceOption(ClusterActor), (actor) => {
-  const state = Option.getOrThrow(actor).parts.get("Times[]")?.state
+const countReads = Effect.map(ManagerControl.get, ({ actor }) => {
+  const state = actor.parts.get("Times[]")?.state
   const served = { asMaster: 0, asReplica: 0 }
   const { get } = state ?? {}
   Object.assign(state ?? {}, {
     get: (
       key: string
-    ) => (served[Option.getOrThrow(actor).peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++,
-      get?.(key))
+    ) => (served[actor.peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++, get?.(key))
   })
   return served
 })

@@ -1,4 +1,5 @@
-/** Decides which reign this node follows, and detects master failure. PURE.
+/** The election: decides which reign this node follows, and detects master failure. `ClusterActor` runs it, and programs
+ * see its result as the `Roles` service. PURE.
  *
  * The oldest nodes other than the master act as witnesses and receive its heartbeats. When a majority of witnesses lose
  * contact with the master, the highest-ranked eligible node claims the master role. If there are too few witnesses,

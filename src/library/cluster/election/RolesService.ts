@@ -6,6 +6,7 @@ import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import type { MemberId, Run } from "../../swim/Member.ts"
 import { ClusterActor } from "../ClusterActor.ts"
+import * as Handover from "../handover/HandoverService.ts"
 import * as ClusterView from "../state/ClusterView.ts"
 import * as Rendezvous from "../state/Rendezvous.ts"
 import * as Reign from "./Reign.ts"
@@ -28,6 +29,9 @@ export interface ClusterRoles {
 
 /** The roles in the cluster, as this node sees them. */
 export class Roles extends Context.Service<Roles, {
+  /** Lets `Leader.layerNode` build on this service alone. Roles that a test provides have none.
+   * @internal */
+  readonly control?: Handover.Control
   readonly current: Effect.Effect<ClusterRoles>
   /** Emits the current roles, then each change. A slow consumer receives only the latest value. */
   readonly changes: Stream.Stream<ClusterRoles>
@@ -51,9 +55,12 @@ const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>
 /** Derives roles from the cluster manager. */
 export const layerActor: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
   Roles,
-  Effect.map(ClusterActor, ({ view, views }) =>
-    Roles.of({
-      current: Effect.map(view, rolesOf),
-      changes: Stream.changesWith(Stream.map(views, rolesOf), equals)
-    }))
+  Effect.gen(function*() {
+    const actor = yield* ClusterActor
+    return Roles.of({
+      control: { actor, handover: yield* Handover.current },
+      current: Effect.map(actor.view, rolesOf),
+      changes: Stream.changesWith(Stream.map(actor.views, rolesOf), equals)
+    })
+  })
 )

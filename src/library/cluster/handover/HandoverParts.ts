@@ -47,8 +47,8 @@ export interface Part {
   ) => Effect.Effect<{ readonly mark: string; readonly bytes: Uint8Array } | null, PartUnavailable>
   /** Set for an application's state, which exists only in memory. */
   readonly state?: StateRpc.Handlers & {
-    /** Replicates the state until the cluster manager stops. `left` completes if the member leaves first. */
-    readonly run: (left: Effect.Effect<void>) => Effect.Effect<void>
+    /** The object that implements the state. */
+    readonly owner: object
     /** Whether this member is a master that has not left, and holds anything other than the initial value. */
     readonly needsSuccessor: () => boolean
     /** Runs at shutdown, before any handover. A master waits here until a successor has loaded a copy. */
@@ -58,29 +58,22 @@ export interface Part {
     /** Runs at shutdown, after any handover. */
     readonly retire: Effect.Effect<void>
   }
-  /** Set for the part that `adopter` returns. */
-  readonly adopt?: (name: string) => Effect.Effect<void>
 }
 
-type Parts = ReadonlyMap<string, Part>
+/** A member's parts, by name. */
+export interface Parts extends ReadonlyMap<string, Part> {
+  /** Registers a state that only other members use, unless there are too many. */
+  readonly adopt?: ((name: string) => Effect.Effect<void>) | undefined
+}
 
-const adopterName = "\0adopter"
-
-/** Lets a member hold the states that only other members use. `adopt` registers a state, unless there are too many. */
-export const adopter = (adopt: (name: string) => Effect.Effect<void>): Part => ({
-  name: adopterName,
-  mark: Effect.succeed(""),
-  heard: () => Effect.void,
-  calm: Effect.void,
-  close: Effect.succeed(""),
-  load: () => Effect.void,
-  adopt
-})
+export class Registry extends Map<string, Part> implements Parts {
+  adopt: Parts["adopt"]
+}
 
 /** Finds an application's state, and starts to hold it if it is new to this member. */
 export const stateOf = (parts: Parts, name: string): Effect.Effect<Part["state"]> =>
   Effect.suspend(() => {
-    const adopt = parts.has(name) ? undefined : parts.get(adopterName)?.adopt
+    const adopt = parts.has(name) ? undefined : parts.adopt
     return Effect.map(adopt?.(name) ?? Effect.void, () => parts.get(name)?.state)
   })
 
@@ -94,7 +87,7 @@ const collect = (parts: Parts, markOf: (part: Part) => Effect.Effect<string>) =>
     (all): Readonly<Record<string, string>> =>
       Object.fromEntries(
         [
-          ...all.filter(({ adopt, state }) => adopt === undefined && state === undefined),
+          ...all.filter(({ state }) => state === undefined),
           ...all.filter(({ mark, state }) => state !== undefined && mark !== "")
         ].slice(0, maxMarks).map(({ mark, name }) => [name, mark])
       )

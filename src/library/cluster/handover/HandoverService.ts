@@ -1,4 +1,8 @@
-/** Transfers the master role on request or at shutdown. `HandoverState` implements the protocol. Invariants: H1. */
+/** The `Handover` service, which transfers the master role on request or at shutdown.
+ *
+ * The successor copies the master's state while the master still accepts writes. The master then pauses writes and
+ * grants the next reign, and the successor copies the last changes. `HandoverState` is the protocol for both sides,
+ * `HandoverDriver` connects it to the election, and `HandoverParts` copies the state. Invariants: H1. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -34,6 +38,13 @@ export class Handover extends Context.Service<Handover, {
 }>()("shoal/cluster/Handover") {}
 
 type Actor = ClusterActor["Service"]
+
+/** The parts of a running cluster manager that its public services carry. */
+export interface Control {
+  readonly actor: Actor
+  readonly handover: Handover["Service"]
+}
+
 type Replace = (own: Handover["Service"]) => Handover["Service"]
 
 const Replacement: Context.Reference<Replace> = Context.Reference<Replace>("shoal/cluster/Replacement", {
@@ -42,10 +53,10 @@ const Replacement: Context.Reference<Replace> = Context.Reference<Replace>("shoa
 
 /** Customizes handovers. Provide this layer to `Roles.layer` or `Node.layer`. `own` is the default implementation.
  *
- * ```ts
+ * @example
+ * declare const tellBalancer: Effect.Effect<void>
  * const notify = Handover.replace((own) => ({ ...own, retire: Effect.andThen(tellBalancer, own.retire) }))
- * const node = Node.layer({ name: "n1" }).pipe(Layer.provide(notify))
- * ``` */
+ * const node = Node.layer({ name: "n1" }).pipe(Layer.provide(notify)) */
 export const replace = (make: (own: Handover["Service"]) => Handover["Service"]): Layer.Layer<never> =>
   Layer.succeed(Replacement, make)
 

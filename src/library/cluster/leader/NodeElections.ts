@@ -1,14 +1,13 @@
 /** Makes the master the leader of every election, and treats each reign as one term. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
+import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
 import * as Reign from "../election/Reign.ts"
 import { type ClusterRoles, Roles } from "../election/RolesService.ts"
-import * as Handover from "../handover/HandoverService.ts"
+import type { Control } from "../handover/HandoverService.ts"
 import * as Elections from "./Elections.ts"
 import * as Fence from "./Fence.ts"
 import type { Leadership } from "./Leadership.ts"
@@ -31,14 +30,13 @@ const maxSuccessors = 3
 
 /** Hands the master role to the next member by age, wrapping around, so that every member gets a turn at work that keeps
  * failing. */
-const handOver = Effect.fnUntraced(function*(actor: ClusterActor["Service"]) {
-  const { transfer } = yield* Effect.provideService(Handover.current, ClusterActor, actor)
+const handOver = Effect.fnUntraced(function*({ actor, handover }: Control) {
   const members = actor.peek(({ topology }) => topology.active)
   const own = members.findIndex(({ id }) => id === actor.self.id)
   const successors = [...members.slice(own + 1), ...members.slice(0, own)]
     .filter(({ eligible, member }) => eligible && member.status === "alive")
   for (const { id } of successors.slice(0, maxSuccessors)) {
-    const result = yield* Effect.result(transfer(id))
+    const result = yield* Effect.result(handover.transfer(id))
     if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
     yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), {
       to: id,
@@ -57,9 +55,8 @@ export const make: Effect.Effect<
 > = Effect.gen(function*() {
   const roles = yield* Roles
   // Function nodes keep their epochs on disk, and their successors may not run this program.
-  const actor = Option.getOrUndefined(
-    Option.filter(yield* Effect.serviceOption(ClusterActor), ({ tiers }) => tiers.itemKey !== nodeItemKey)
-  )
+  const control = roles.control?.actor.tiers.itemKey === nodeItemKey ? undefined : roles.control
+  const actor = control?.actor
   /** The epoch of this member's latest term. */
   let issued: number | undefined
   /** `Roles.layer` loses its epoch when every member stops. Before the first term, the master therefore starts a new
@@ -94,7 +91,7 @@ export const make: Effect.Effect<
   yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
   // A handover ends every term on this member, so work that is still running keeps the role here.
   const stepDown = Effect.suspend(() =>
-    actor !== undefined && campaigns.get(actor) === 0 ? handOver(actor) : Effect.void
+    control !== undefined && campaigns.get(control.actor) === 0 ? handOver(control) : Effect.void
   )
   return { ...elections, stepDown }
 })

@@ -1,0 +1,228 @@
+/** Builds each exported layer from exactly the services that its type declares, and uses what it provides. */
+import { assert, describe, it } from "@effect/vitest"
+import { ConfigProvider, Context, Effect, Layer, Option, References, Schema, type Scope } from "effect"
+import { Rpc, RpcGroup } from "effect/rpc"
+import * as Fs from "node:fs"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import * as Shoal from "../src/index.ts"
+import { ClusterActor } from "../src/library/cluster/ClusterActor.ts"
+import * as Peers from "../src/library/peers/Peers.ts"
+import { CatalogNode } from "../src/platform/catalog/CatalogNode.ts"
+import * as Deploying from "../src/platform/deploy/index.ts"
+import * as Testing from "../src/testing/index.ts"
+
+const { Catalog, Handover, Leader, LeaderCron, Mailbox, NodeMember, NodeTransport, PeerRpc } = Shoal
+const { ClusterManager } = Shoal.ClusterManager
+const { Membership } = Shoal.Membership
+const { Roles } = Shoal.Roles
+const { Store } = Shoal.Store
+const { Transport } = Shoal.Transport
+const { PeerNetwork } = PeerRpc
+
+type Keys = ReadonlyArray<Context.Key<any, any>>
+type Ids<K extends Keys> = K[number]["Identifier"]
+type Exactly<K extends Keys, R> = [Ids<K>] extends [R] ? [R] extends [Ids<K>] ? K : never : never
+
+/** `needs` and `provides` compile only if they match the layer's type. `source` may provide more than it needs. */
+const check = <A, E, R, const Needs extends Keys, const Provides extends Keys>(
+  layer: Layer.Layer<A, E, R>,
+  { needs, provides, source, use }: {
+    needs: Exactly<Needs, R> & Needs
+    provides: Exactly<Provides, A> & Provides
+    source: Layer.Layer<NoInfer<R>, unknown>
+    use?: Effect.Effect<unknown, unknown, NoInfer<A> | Scope.Scope>
+  }
+): Effect.Effect<void, unknown, Scope.Scope> =>
+  Effect.gen(function*() {
+    const available: Context.Context<any> = yield* Layer.build(Layer.fresh(source))
+    const given = Context.add(Context.pick(...needs)(available), References.MinimumLogLevel, "None")
+    const scope = yield* Effect.scope
+    const built = yield* Effect.setContext(Layer.buildWithScope(Layer.fresh(layer), scope), given as Context.Context<R>)
+    assert.deepStrictEqual(provides.filter(({ key }) => !built.mapUnsafe.has(key)), [])
+    if (use !== undefined) yield* Effect.setContext(Effect.scoped(use), Context.pick(...provides)(built) as never)
+  }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "None"))
+
+const free = "127.0.0.1:0"
+const nothing = { needs: [], source: Layer.empty } as const
+const member = NodeMember.layer({ name: "a", bind: free, profile: "local" })
+const onMember = { needs: [Membership, Transport], source: member } as const
+const roles = Layer.provideMerge(Shoal.Roles.layer, member)
+const onManager = { needs: [ClusterManager], source: roles } as const
+const leader = Layer.provideMerge(Leader.layer({ settle: 0 }), member)
+const isMaster = ClusterManager.use(({ masterCall }) => masterCall(() => Effect.void, { within: "1 minute" }))
+const hasView = ClusterManager.use(({ view }) => Effect.map(view, ({ self }) => assert.strictEqual(self, "a")))
+const leads = Leader.run("work", Effect.fail("led")).pipe(
+  Effect.flip,
+  Effect.map((error) => assert.strictEqual(error, "led"))
+)
+
+const peers = Layer.unwrap(Effect.map(
+  Membership.use(({ self }) => self),
+  ({ bootId, id }) => Peers.layer({ id, bootId, label: "shoal", epoch: Effect.succeed(0) })
+))
+const managerNeeds = Layer.provideMerge(Layer.merge(peers, Shoal.Store.layerMemory), member)
+const manager = Shoal.ClusterManager.layer({ joining: false })
+
+const dataDir = Effect.acquireRelease(
+  Effect.sync(() => Fs.mkdtempSync(Path.join(tmpdir(), "shoal-layers-"))),
+  (made) => Effect.sync(() => Fs.rmSync(made, { recursive: true, force: true }))
+)
+const nodeServices = [
+  Shoal.Node.Node,
+  Transport,
+  Membership,
+  ClusterManager,
+  Handover.Handover,
+  Roles,
+  Catalog.Catalog,
+  PeerNetwork
+] as const
+const withVariables = <A, E>(layer: Layer.Layer<A, E>, more = {}): Layer.Layer<A, E> =>
+  Layer.provide(layer, ConfigProvider.layer(ConfigProvider.fromUnknown({ SHOAL_NAME: "a", SHOAL_BIND: free, ...more })))
+
+class Count extends Context.Service<Count, Shoal.Handover.SharedState<number>>()("Count") {}
+class Prices extends Context.Service<Prices, Shoal.Handover.SharedMap<number>>()("Prices") {}
+class Echo extends Context.Service<Echo, Shoal.Mailbox.Mailbox<Shoal.Mailbox.Reply<number>>>()("Echo") {}
+const expect = <A, E, R>(effect: Effect.Effect<A, E, R>, expected: A) =>
+  Effect.map(effect, (found) => assert.deepStrictEqual(found, expected))
+
+const Pings = RpcGroup.make(Rpc.make("Ping"))
+
+const pingServer = PeerRpc.layerServer("ping", Pings).pipe(Layer.provide(Pings.toLayer({ Ping: () => Effect.void })))
+
+const cases: Record<string, Effect.Effect<void, unknown, Scope.Scope>> = {
+  "Catalog.layer": check(Catalog.layer, {
+    needs: [CatalogNode, ClusterManager],
+    provides: [Catalog.Catalog],
+    source: Layer.merge(roles, Layer.mock(CatalogNode, { recordStore: { feed: {} } } as never))
+  }),
+  "ClusterManager.layer": check(manager, {
+    needs: [Membership, Peers.Peers, Store],
+    provides: [ClusterManager, ClusterActor, Handover.Handover, Roles],
+    source: managerNeeds,
+    use: hasView
+  }),
+  "ClusterManager.layerActor": check(Shoal.ClusterManager.layerActor, {
+    needs: [ClusterActor],
+    provides: [ClusterManager],
+    source: Layer.provide(manager, managerNeeds),
+    use: hasView
+  }),
+  "FairScheduler.layer": check(Shoal.FairScheduler.layer, { ...nothing, provides: [] }),
+  "Handover.layer": check(Handover.layer, {
+    ...onManager,
+    provides: [Handover.Handover],
+    use: Handover.Handover.use(({ retire }) => retire)
+  }),
+  "Handover.layerMap": check(Handover.layerMap(Prices, { schema: Schema.Int }), {
+    ...onManager,
+    provides: [Prices],
+    use: Prices.use(({ get, ready, set }) =>
+      ready.pipe(Effect.andThen(set("a", 1)), Effect.andThen(expect(get("a"), Option.some(1))))
+    )
+  }),
+  "Handover.layerState": check(Handover.layerState(Count, { schema: Schema.Int, initial: 7 }), {
+    ...onManager,
+    provides: [Count],
+    use: Count.use(({ read, ready }) => Effect.andThen(ready, expect(read, 7)))
+  }),
+  "Handover.replace": check(Handover.replace((own) => own), { ...nothing, provides: [] }),
+  "Leader.layer": check(Leader.layer({ settle: 0 }), {
+    needs: [Membership],
+    provides: [Leader.Leader],
+    source: member,
+    use: leads
+  }),
+  "Leader.layerNode": check(Leader.layerNode, { needs: [Roles], provides: [Leader.Leader], source: roles, use: leads }),
+  "Leader.layerRun": check(Leader.layerRun("work", Effect.void), {
+    needs: [Leader.Leader],
+    provides: [],
+    source: leader
+  }),
+  "Leader.layerVoters": check(Leader.layerVoters({ voters: ["a"], lease: "1 second" }), {
+    needs: [Membership],
+    provides: [Leader.Leader],
+    source: member,
+    use: leads
+  }),
+  "LeaderCron.layer": check(LeaderCron.layer({ name: "report", cron: "0 6 * * *" }, () => Effect.void), {
+    needs: [Leader.Leader, Membership],
+    provides: [],
+    source: leader
+  }),
+  "Mailbox.layer": check(Mailbox.layer(Echo, Effect.succeed((reply) => Effect.sync(() => reply(Effect.succeed(1))))), {
+    ...nothing,
+    provides: [Echo],
+    use: Echo.use(({ ask }) => expect(ask((reply: Shoal.Mailbox.Reply<number>) => reply), 1))
+  }),
+  "Membership.layer": check(Shoal.Membership.layer({ name: "a", bind: free }), {
+    needs: [Transport],
+    provides: [Membership],
+    source: NodeTransport.layer,
+    use: Membership.use(({ ready }) => ready)
+  }),
+  "MembershipConfig.layerCodec": check(Shoal.MembershipConfig.layerCodec(Shoal.Codec.binary), {
+    ...nothing,
+    provides: []
+  }),
+  "Node.layer": Effect.flatMap(
+    dataDir,
+    (dataDir) =>
+      check(Shoal.Node.layer({ name: "a", bind: free, http: free, dataDir, lingerMs: 0, spares: 0 }), {
+        ...nothing,
+        provides: nodeServices,
+        use: Effect.andThen(
+          isMaster,
+          Effect.provide(Prices.use(({ ready }) => ready), Handover.layerMap(Prices, { schema: Schema.Int }))
+        )
+      })
+  ),
+  "Node.layerFromEnv": Effect.flatMap(
+    dataDir,
+    (dataDir) =>
+      check(withVariables(Shoal.Node.layerFromEnv, { SHOAL_HTTP: free, SHOAL_DATA_DIR: dataDir, SHOAL_LINGER: "0s" }), {
+        ...nothing,
+        provides: nodeServices
+      })
+  ),
+  "NodeMember.layer": check(member, { ...nothing, provides: [Membership, Transport] }),
+  "NodeMember.layerFromEnv": check(withVariables(NodeMember.layerFromEnv), {
+    ...nothing,
+    provides: [Membership, Transport]
+  }),
+  "NodeTransport.layer": check(NodeTransport.layer, { ...nothing, provides: [Transport] }),
+  "NodeTransport.layerUdp": check(NodeTransport.layerUdp, { ...nothing, provides: [Transport] }),
+  "PeerRpc.layer": check(PeerRpc.layer(), { ...onMember, provides: [PeerNetwork] }),
+  "PeerRpc.layerServer": check(
+    pingServer,
+    {
+      needs: [PeerNetwork],
+      provides: [],
+      source: Layer.provide(PeerRpc.layer(), member)
+    }
+  ),
+  "Roles.layer": check(Shoal.Roles.layer, {
+    ...onMember,
+    provides: [Roles, ClusterManager, PeerNetwork],
+    use: isMaster
+  }),
+  "Roles.layerWith": check(Shoal.Roles.layerWith({ group: "g" }), {
+    ...onMember,
+    provides: [Roles, ClusterManager, PeerNetwork]
+  }),
+  "Store.layerMemory": check(Shoal.Store.layerMemory, { ...nothing, provides: [Store] })
+}
+
+describe("An exported layer", () => {
+  it("has a case in this file", () => {
+    const exported = Object.entries({ ...Shoal, ...Deploying, ...Testing }).flatMap(([module, members]) =>
+      Object.entries(members).filter(([name, value]) => name.startsWith("layer") || Layer.isLayer(value))
+        .map(([name]) => `${module}.${name}`)
+    )
+    assert.isNotEmpty(exported)
+    assert.deepStrictEqual(exported.filter((name) => !(name in cases)), [])
+  })
+
+  for (const [name, test] of Object.entries(cases)) it.live(`${name} needs only what it declares`, () => test)
+})
