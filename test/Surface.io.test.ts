@@ -8,8 +8,10 @@ import process from "node:process"
 import { promisify } from "node:util"
 import { afterAll, beforeAll } from "vitest"
 import * as Declarations from "../src/build/Declarations.ts"
+import * as ApiReference from "../src/build/docs/ApiReference.ts"
+import * as Repository from "../src/build/docs/Repository.ts"
+import { type Files, Surface } from "../src/build/docs/Surface.ts"
 import * as Published from "../src/build/Published.ts"
-import { type Files, Surface } from "./tools/Surface.ts"
 
 const root = Path.resolve(import.meta.dirname, "..")
 const entries = { shoal: "index.d.ts", "shoal/deploy": "deploy/index.d.ts", "shoal/testing": "testing/index.d.ts" }
@@ -35,12 +37,31 @@ describe("The package", () => {
   afterAll(() => Fs.rmSync(project, { recursive: true, force: true }))
   let surface = of({})
 
+  let reference: ReadonlyMap<string, string> = new Map()
+
   beforeAll(() => {
     const files: Files = new Map(
       Declarations.compile(folder).map((file) => [Path.relative(folder, file), Fs.readFileSync(file, "utf8")])
     )
     surface = new Surface(files, entries)
+    reference = ApiReference.render(files)
+    for (const name of ["effect", "@effect"]) {
+      Fs.symlinkSync(Path.join(root, "node_modules", name), Path.join(project, "node_modules", name))
+    }
+    Fs.writeFileSync(Path.join(folder, "package.json"), Published.manifestText(root, "."))
+    Fs.writeFileSync(Path.join(project, "package.json"), `{ "type": "module" }`)
   }, patience)
+
+  /** Compiles modules as a user's project does, and returns the errors. */
+  const compile = async (modules: Record<string, string>, ...flags: ReadonlyArray<string>): Promise<string> => {
+    for (const [name, text] of Object.entries(modules)) Fs.writeFileSync(Path.join(project, `${name}.ts`), text)
+    const files = Object.keys(modules).map((name) => `${name}.ts`)
+    const options = [...flags, ..."--strict --skipLibCheck --module nodenext --target esnext --outDir out".split(" ")]
+    const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
+    const { stdout } = await promisify(execFile)(process.execPath, [tsc, ...options, ...files], { cwd: project })
+      .catch((error: { readonly stdout: string }) => error)
+    return stdout
+  }
 
   it("exports every type and error in its public signatures", () => {
     assert.deepStrictEqual(surface.unnamed(), [])
@@ -67,16 +88,28 @@ describe("The package", () => {
   })
 
   it("lets projects that emit declarations export its layers without annotations", async () => {
-    Fs.symlinkSync(Path.join(root, "node_modules/effect"), Path.join(project, "node_modules/effect"))
-    Fs.writeFileSync(Path.join(folder, "package.json"), Published.manifestText(root, "."))
-    Fs.writeFileSync(Path.join(project, "package.json"), `{ "type": "module" }`)
-    for (const [name, text] of Object.entries(exported)) Fs.writeFileSync(Path.join(project, `${name}.ts`), text)
-    const files = Object.keys(exported).map((name) => `${name}.ts`)
-    const options = "--declaration --strict --skipLibCheck --module nodenext --target esnext --outDir out".split(" ")
-    const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
-    const { stdout } = await promisify(execFile)(process.execPath, [tsc, ...options, ...files], { cwd: project })
-      .catch((error: { readonly stdout: string }) => error)
-    assert.strictEqual(stdout, "")
+    assert.strictEqual(await compile(exported, "--declaration"), "")
+  }, patience)
+
+  it("has an up-to-date API reference", () => {
+    assert.sameMembers([...Repository.list(ApiReference.directory, ".md")], [...reference.keys()], "run `npm run docs`")
+    for (const [page, text] of reference) {
+      assert.strictEqual(Repository.read(page), text, `${page}: run \`npm run docs\``)
+    }
+  })
+
+  it("has examples that compile", async () => {
+    const examples = [...reference].flatMap(([page, text]) =>
+      Array.from(
+        text.matchAll(/^Example:\n\n```ts\n([^]*?)^```/gm),
+        ([, code], index) => [`${Path.basename(page, ".md")}-${index}`, code]
+      )
+    )
+    const tags = [...reference.values()].filter((text) => text.includes("@example"))
+    assert.deepStrictEqual([examples.length > 20, tags], [true, []])
+    const broken = `import { Roles } from "shoal"\nRoles.layerWith({ eligible: "no" })`
+    const errors = await compile({ ...Object.fromEntries(examples), broken }, "--noEmit")
+    assert.deepStrictEqual(errors.match(/^\S.*/gm)?.map((line) => line.replace(/^broken.*/, "broken")), ["broken"])
   }, patience)
 })
 

@@ -77,10 +77,12 @@ export interface TestCluster<R, E> {
 /** Creates an empty cluster. Closing the scope shuts down any members that are still running.
  *
  * @example
- * const cluster = yield* TestCluster.make({ layer: Layer.empty, seeds: ["a"] })
- * const [a, b] = yield* cluster.startAll(["a", "b"])
- * yield* cluster.partition([a], [b])
- * yield* TestClock.adjust("1 minute") */
+ * const test = Effect.gen(function*() {
+ *   const cluster = yield* TestCluster.make({ layer: Layer.empty, seeds: ["a"] })
+ *   const [a, b] = yield* cluster.startAll(["a", "b"])
+ *   yield* cluster.partition([a], [b])
+ *   yield* TestClock.adjust("1 minute")
+ * }) */
 export const make = <R, E, RIn>(
   options: Options<R, E, RIn>
 ): Effect.Effect<TestCluster<R, E>, never, Scope.Scope | Exclude<RIn, Services>> =>

@@ -1,14 +1,32 @@
 /** The `shoal/testing` entry point: a simulator for the membership protocol, plus a simulated cluster, network and disk
  * for testing your own layers. */
+
+// Testing
+
+/** A simulated disk. */
 export * as SimDisk from "./SimDisk.ts"
+/** A simulated network. */
 export * as SimNet from "./SimNet.ts"
-export * as Latency from "./simulator/Latency.ts"
-export * as Measures from "./simulator/Measures.ts"
-export * as Plan from "./simulator/Plan.ts"
-export * as Report from "./simulator/Report.ts"
-export * as Series from "./simulator/Series.ts"
-export * as Simulation from "./simulator/Simulation.ts"
-export * as Statistics from "./simulator/Statistics.ts"
-export * as Trial from "./simulator/Trial.ts"
+/** Runs your layers on a simulated cluster, under `TestClock`. */
 export * as TestCluster from "./TestCluster.ts"
+/** Runs many processes in virtual time, from one seed. */
 export * as World from "./World.ts"
+
+// Simulating the protocol
+
+/** Network latency distributions. */
+export * as Latency from "./simulator/Latency.ts"
+/** False positives and propagation times. */
+export * as Measures from "./simulator/Measures.ts"
+/** The members, network and scheduled actions of a simulation. */
+export * as Plan from "./simulator/Plan.ts"
+/** Formats a series as text or JSON. */
+export * as Report from "./simulator/Report.ts"
+/** Runs a plan with many seeds. */
+export * as Series from "./simulator/Series.ts"
+/** Runs the protocol on many simulated members. */
+export * as Simulation from "./simulator/Simulation.ts"
+/** Summary statistics. */
+export * as Statistics from "./simulator/Statistics.ts"
+/** Runs a plan with one seed. */
+export * as Trial from "./simulator/Trial.ts"

@@ -72,7 +72,9 @@ describe("the manual", () => {
   })
 
   it("links to every page from its index", () => {
-    const linked = capture(read("docs/README.md"), /\]\(([^)#]+)/g).map((path) => `docs/${path}`)
+    const linked = ["docs", "docs/api"].flatMap((folder) =>
+      capture(read(`${folder}/README.md`), /\]\(([^)#]+)/g).map((path) => `${folder}/${path}`)
+    )
     assert.sameMembers(pages.filter((page) => !linked.includes(page)), [
       "README.md",
       "docs/README.md",

@@ -43,5 +43,6 @@ export const scheduler: Scheduler.Scheduler = new Scheduler.MixedScheduler("asyn
 /** Runs a program, and the fibers that it forks, on the scheduler.
  *
  * @example
+ * declare const program: Effect.Effect<void>
  * NodeRuntime.runMain(program.pipe(Effect.provide(FairScheduler.layer))) */
 export const layer: Layer.Layer<never> = Layer.succeed(Scheduler.Scheduler, scheduler)

@@ -61,9 +61,11 @@ const reconnect = Schedule.jittered(Schedule.spaced("1 second"))
 /** Publishes this member's value and subscribes to its peers' values until the scope closes.
  *
  * @example
- * const load = yield* MemberState.make({ name: "load", schema: Schema.Finite, initial: 0 })
- * yield* load.update((jobs) => jobs + 1)
- * const jobsByMember = yield* load.all */
+ * const jobsByMember = Effect.gen(function*() {
+ *   const load = yield* MemberState.make({ name: "load", schema: Schema.Finite, initial: 0 })
+ *   yield* load.update((jobs) => jobs + 1)
+ *   return yield* load.all
+ * }) */
 export const make = Effect.fnUntraced(function*<A, I>({ initial, name, schema }: Options<A, I>): Effect.fn.Return<
   MemberState<A>,
   PeerRpc.NotAnnounced | StateTooLarge | Schema.SchemaError,

@@ -98,7 +98,10 @@ export interface ClientOptions {
  * the client's. The client tracks membership changes automatically.
  *
  * @example
- * const squares = yield* PeerRpc.client("squares", Squares, { where: ({ tags }) => tags["zone"] === "eu"
+ * const Squares = RpcGroup.make(Rpc.make("Square", { payload: { n: Schema.Finite }, success: Schema.Finite }))
+ * const nine = Effect.gen(function*() {
+ *   const squares = yield* PeerRpc.client("squares", Squares, { where: ({ tags }) => tags["zone"] === "eu" })
+ *   return yield* squares.Square({ n: 3 })
  * }) */
 export const client = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   service: string,
@@ -154,8 +157,11 @@ export interface MemberRouter<Rpcs extends Rpc.Any> extends Router<Rpcs> {
  * the same set of servers.
  *
  * @example
- * const limits = yield* PeerRpc.router("limits", Limits)
- * const allowed = yield* limits.forKey(user).Take({ user }) */
+ * const Limits = RpcGroup.make(Rpc.make("Take", { payload: { user: Schema.String }, success: Schema.Boolean }))
+ * const isAllowed = Effect.fn(function*(user: string) {
+ *   const limits = yield* PeerRpc.router("limits", Limits)
+ *   return yield* limits.forKey(user).Take({ user })
+ * }) */
 export const router = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   service: string,
   group: RpcGroup.RpcGroup<Rpcs>,

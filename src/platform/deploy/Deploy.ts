@@ -36,7 +36,7 @@ const upload = Effect.fnUntraced(function*({ index, parts }: NonNullable<Bundler
  * `Invalid` if it does not start and would replace another version, which keeps serving. Warnings are logged.
  *
  * @example
- * yield* Deploy.file("functions/greet.ts", { env: { GREETING: "Hello" } }) */
+ * const deploy = Deploy.file("functions/greet.ts", { env: { GREETING: "Hello" } }) */
 export const file: (
   path: string,
   options?: Options

@@ -76,10 +76,8 @@ const run = <E>(routes: Layer.Layer<never, E, HttpRouter.HttpRouter | OfRequest>
  * start.
  *
  * @example
- * ```ts
- * export default Functions.serve(OrdersApi, OrdersLive)
- * ```
- */
+ * const Orders = RpcGroup.make(Rpc.make("Count", { success: Schema.Int }))
+ * export default Functions.serve(Orders, Orders.toLayer({ Count: () => Effect.succeed(3) })) */
 export const serve: {
   <Id extends string, Groups extends HttpApiGroup.Constraint, E, R extends Provided>(
     api: HttpApi.HttpApi<Id, Groups>,
@@ -118,10 +116,8 @@ export interface ClientOptions {
  * `HttpClient` in the context, falling back to `fetch`.
  *
  * @example
- * ```ts
- * const orders = yield* Functions.client(OrdersApi, "orders")
- * ```
- */
+ * const Orders = RpcGroup.make(Rpc.make("Count", { success: Schema.Int }))
+ * const count = Effect.flatMap(Functions.client(Orders, "orders"), (orders) => orders.Count()) */
 export const client: {
   <Id extends string, Groups extends HttpApiGroup.Constraint>(
     api: HttpApi.HttpApi<Id, Groups>,

@@ -1,8 +1,7 @@
-/** Checks the emitted declarations for undocumented exports, and for types that public signatures use but users
- * cannot import. Ignores internal declarations and types from other packages.
- * @internal */
+/** Reads the public API from the emitted declarations. It lists each module's exports, and finds undocumented ones and
+ * types that public signatures use but users cannot import. Ignores internal declarations and other packages. */
 import * as Path from "node:path"
-import { childrenOf, isNode, type Node, parse } from "../../src/build/Source.ts"
+import { childrenOf, isNode, type Node, parse } from "../Source.ts"
 
 export type Files = ReadonlyMap<string, string>
 
@@ -10,6 +9,8 @@ export type Files = ReadonlyMap<string, string>
 interface Place {
   readonly file: string
   readonly name: string
+  /** The doc comment of a re-export. */
+  readonly note?: string
 }
 
 interface Module {
@@ -25,6 +26,12 @@ interface Declaration {
   readonly node: Node
   /** The leading doc comment. */
   readonly comment: string
+}
+
+/** A public export. A class and a type may share a name, and a function may have overloads. */
+export interface Export {
+  readonly name: string
+  readonly declarations: ReadonlyArray<{ readonly comment: string; readonly code: string }>
 }
 
 interface Mention {
@@ -97,7 +104,9 @@ const read = (file: string, text: string): Module => {
         const local = nameOf(one["local"])
         exports.set(
           nameOf(one["exported"]),
-          from === undefined ? imports.get(local) ?? { file, name: local } : { file: from, name: local }
+          from === undefined
+            ? imports.get(local) ?? { file, name: local }
+            : { file: from, name: local, note: commentBefore(text, one.start) }
         )
       }
     } else declare(node, node.start, false)
@@ -239,6 +248,27 @@ export class Surface {
     }
     visit(node)
     return found
+  }
+
+  /** Lists a module's exports in source order, without the internal ones. */
+  list(file: string): ReadonlyArray<Export> {
+    return Array.from(this.exportsOf(file)).flatMap(([name, place]) => {
+      const end = this.follow(place)
+      if (end === undefined || this.isInternal(keyOf(end))) return []
+      const { text = "" } = this.modules.get(end.file) ?? {}
+      const declarations = this.declarationsOf(keyOf(end)).map(({ comment, node }) => {
+        // The compiler moves a class's base expression into a constant.
+        const base = this.declarationsOf(keyOf({ ...end, name: nameOf(node["superClass"]) }))
+          .filter(({ node }) => node.type === "VariableDeclaration")
+        const [code = "", baseCode] = [node, ...base.map(({ node }) => node)].map((_) => text.slice(_.start, _.end))
+        const type = baseCode?.replace(/^declare const \w+: |;$/g, "")
+        return {
+          comment: place.note || comment,
+          code: type === undefined ? code : code.replace(/\w+_base\b/, () => type)
+        }
+      })
+      return [{ name, declarations }]
+    })
   }
 
   /** Lists the exports that users can import although they are marked as internal. */
