@@ -164,9 +164,9 @@ const complete = (): void => {
   for (const name of ["LICENSE", Published.jsonSchema]) Fs.cpSync(inRoot(name), Path.join(dist, name))
 }
 
-/** Checks that a function that imports `shoal` bundles into one small file, as `shoal deploy` requires. */
-const checkTreeShaking = async (): Promise<void> => {
-  const code = `export { Functions } from ${JSON.stringify(Path.join(dist, "index.js"))}`
+/** Bundles some of the package's modules as a user's program would, without Effect. */
+const probe = async (modules: string): Promise<string> => {
+  const code = `export { ${modules} } from ${JSON.stringify(Path.join(dist, "index.js"))}`
   const { output } = await build({
     input: "probe",
     platform: "node",
@@ -179,8 +179,18 @@ const checkTreeShaking = async (): Promise<void> => {
     write: false,
     output: { codeSplitting: false, minify: true }
   })
-  if (output.length > 1 || output[0].code.length > 50_000) {
+  if (output.length > 1) throw new Error(`importing ${modules} needs more than one file`)
+  return output[0].code
+}
+
+/** A function that imports `shoal` must bundle into one small file, and a library program must not bundle a node. */
+const checkTreeShaking = async (): Promise<void> => {
+  if ((await probe("Functions")).length > 50_000) {
     throw new Error("importing Functions bundles unrelated code; look for a lazy module that imports its own loader")
+  }
+  const library = await probe("Handover, Mailbox, NodeMember, Roles")
+  if (library.length > 450_000 || /shoal\/(?:node|functions|catalog|admin)\//.test(library)) {
+    throw new Error(`importing the library bundles ${library.length} bytes, or a node's services; check Chunks.parts`)
   }
 }
 
