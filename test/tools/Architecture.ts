@@ -18,8 +18,8 @@ const group = (name: string, members: string): ReadonlyArray<string> =>
 export const layout = [
   "os",
   ...group("library", "swim wire actor membership peers events cluster replicated hooks settings member"),
-  ...group("platform", "functions catalog secrets tokens domains certificates placement volumes telemetry rollout"),
-  ...group("platform", "config jobs upgrade api bundler deploy backup health admin dashboard"),
+  ...group("platform", "lazy functions catalog secrets tokens domains certificates placement volumes telemetry"),
+  ...group("platform", "rollout config jobs upgrade api bundler deploy backup health admin dashboard"),
   ...group("runtime", "executor gateway"),
   ..."testing node cli build".split(" ")
 ]

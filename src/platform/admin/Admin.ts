@@ -16,6 +16,7 @@ import * as Machines from "../health/Machines.ts"
 import * as JobMetrics from "../jobs/JobMetrics.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
+import * as Lazy from "../lazy/Lazy.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { Sealing } from "../secrets/Sealing.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
@@ -29,7 +30,6 @@ import * as FunctionRoutes from "./FunctionRoutes.ts"
 import * as GossipRoutes from "./GossipRoutes.ts"
 import * as JobRoutes from "./JobRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
-import { load as loadSchedules } from "./LazySchedules.ts"
 import * as LogRoute from "./LogRoute.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
 import * as ReignRecorder from "./ReignRecorder.ts"
@@ -56,7 +56,8 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly reigns?: ReignRecorder.Record
 }
 
-const loadBackup = Effect.promise(() => import("../backup/BackupRoutes.ts"))
+const withBackup = Lazy.fromImport(() => import("../backup/BackupRoutes.ts"))
+const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
   Layer.effect(AdminHandler)(Effect.gen(function*() {
@@ -91,11 +92,10 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       "cluster.verify": ({ payload: { accept, baseline, node } }) =>
         Effect.flatMap(examine, (_) => _.verify(node, baseline, accept)),
       "cluster.logs": logs && ((request) => LogRoute.read(logs, request)),
-      "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query, sealed)),
-      "functions.backupWithPassphrase": ({ payload, query }) =>
-        Effect.flatMap(loadBackup, (_) => _.backup(query, sealed, payload)),
-      "functions.restore": ({ payload }) => Effect.flatMap(loadBackup, (_) => _.restore(payload)),
-      "schedules.list": jobs && ((request) => Effect.flatMap(loadSchedules, (_) => _.list(jobs, request))),
-      "schedules.run": enqueue && ((request) => Effect.flatMap(loadSchedules, (_) => _.run(enqueue, request)))
+      "functions.backup": ({ query }) => withBackup((_) => _.backup(query, sealed)),
+      "functions.backupWithPassphrase": ({ payload, query }) => withBackup((_) => _.backup(query, sealed, payload)),
+      "functions.restore": ({ payload }) => withBackup((_) => _.restore(payload)),
+      "schedules.list": jobs && ((request) => withSchedules((_) => _.list(jobs, request))),
+      "schedules.run": enqueue && ((request) => withSchedules((_) => _.run(enqueue, request)))
     }, { beforeScrape })
   }))

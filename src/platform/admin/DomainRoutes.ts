@@ -1,9 +1,7 @@
-/** The admin routes for domains. Also assigns domains to a function when it is deployed or restored. */
+/** The admin routes for domains. */
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
-import * as AdminError from "../api/AdminError.ts"
-import { badRequest, notFound } from "../api/AdminError.ts"
+import { notFound } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import type * as DomainSchemas from "../api/DomainSchemas.ts"
@@ -11,83 +9,10 @@ import * as Pagination from "../api/Pagination.ts"
 import * as Permissions from "../api/Permissions.ts"
 import { iso } from "../api/RolloutView.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import { authorize, conflict, parse } from "../deploy/DomainDeploy.ts"
 import * as AdminDomain from "../domains/AdminDomain.ts"
-import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
-import * as Manifest from "../functions/Manifest.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
-
-const parse = (text: string): Effect.Effect<string, AdminError.AdminError> =>
-  Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)
-
-const parseAll = (texts: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, AdminError.AdminError> =>
-  Effect.map(Effect.forEach(texts, parse), (domains) => [...new Set(domains)])
-
-/** Builds the error for a domain that another function owns. `context` tells the user what happened to the rest of the
- * request. */
-const conflict = (name: string, context = "") => ({ domain, owner }: Domains.DomainTaken): AdminError.AdminError =>
-  AdminError.of(
-    "domain-taken",
-    `${domain} already belongs to the function ${owner}${context}; ` +
-      `to move the domain, run \`shoal domains add '${domain}' ${name} --force\` once ${name} is deployed`,
-    { more: { domain, owner } }
-  )
-
-/** Checks that the token may assign the requested domains. If a token is limited to certain functions, it needs
- * explicit permission for any domain that those functions do not already own. This includes unclaimed domains, because
- * a new domain can take traffic from another function's wildcard or path, or from the node's own host name. */
-const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefined, request: Domains.Request) {
-  if (grant === undefined || request.domains.length === 0) return
-  yield* (yield* Catalog).refresh
-  const owners = new Map((yield* Domains.list).map((each) => [each.domain, each.function]))
-  for (const domain of request.domains) {
-    const owner = owners.get(domain)
-    const isOwn = owner !== undefined && grant.functions?.includes(owner) === true
-    if (isOwn || owner === request.function) continue
-    // This check comes first, so that the error does not reveal whether an unlisted domain is in use.
-    yield* Permissions.require(grant, "domains", [domain])
-    if (owner !== undefined && !Grant.covers(grant, "functions", owner)) {
-      return yield* Permissions.forbidden(grant, `does not grant access to the function that owns ${domain}`)
-    }
-  }
-})
-
-/** Checks a deploy's domains before anything changes. Run the returned `commit` effect once the version has been
- * published. */
-export const prepare = Effect.fnUntraced(
-  function*(name: string, requested: ReadonlyArray<string> = [], grant?: Grant.Grant) {
-    const request = { function: name, domains: yield* parseAll(requested) }
-    yield* authorize(grant, request)
-    yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
-    const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
-    return {
-      all,
-      warnings: yield* AdminDomain.warnings(name, request.domains),
-      /** Sets `NODE_ENV` to `production` if the function has a domain and the variable is unset. Many frameworks would
-       * otherwise send stack traces to visitors. */
-      environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
-        const extended = { NODE_ENV: "production", ...env }
-        return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env
-      },
-      commit: Domains.add(request).pipe(
-        Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
-        Effect.as(all.length === 0 ? {} : { domains: all })
-      )
-    }
-  }
-)
-
-/** Restores a function's domains, and returns a warning for each one that now belongs to another function. */
-export const restore = Effect.fnUntraced(function*(name: string, saved: ReadonlyArray<string>, dryRun: boolean) {
-  if (saved.length === 0) return []
-  const domains = new Set(yield* parseAll(saved))
-  const taken = (yield* Domains.list).filter((each) => each.function !== name && domains.has(each.domain))
-  for (const { domain } of taken) domains.delete(domain)
-  if (!dryRun) {
-    yield* Effect.catchTag(Domains.add({ function: name, domains: [...domains] }), "DomainTaken", conflict(name))
-  }
-  return taken.map((each) => `${each.domain} cannot be restored to ${name} because it now belongs to ${each.function}`)
-})
 
 const toListed = ({ conflicts, domain, function: name, since }: Domains.Domain): DomainSchemas.Domain => ({
   domain,

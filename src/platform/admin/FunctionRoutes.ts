@@ -19,6 +19,7 @@ import * as VolumeDeploy from "../deploy/VolumeDeploy.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
+import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import * as Rollback from "../rollout/Rollback.ts"
 import type { Stats } from "../telemetry/stats/CallStats.ts"
 import * as Listings from "./Listings.ts"
@@ -144,7 +145,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.remove": Effect.fnUntraced(function*({ grant, payload: { functionName: name } }) {
       yield* Permissions.require(grant, "functions", [name])
       yield* (yield* Catalog).remove(name)
-      yield* TaskRoutes.setStopped(Manifest.FunctionName.make(name), null)
+      yield* StoppedFunctions.set(Manifest.FunctionName.make(name), null)
       yield* Domains.remove((domain) => domain.function === name)
       return { name, removed: true }
     }),

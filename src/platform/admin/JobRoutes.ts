@@ -1,5 +1,4 @@
 /** The admin routes for listing, retrying and cancelling jobs. */
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -62,12 +61,12 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
   return yield* AdminError.of("job-state", `cannot ${action} job ${job.id} because its state is "${job.state}"`)
 })
 
-export const queues = (store: Store): Effect.Effect<ReadonlyArray<JobSchemas.Queue>, JobStoreError> =>
-  Effect.zipWith(store.counts("cluster"), Clock.currentTimeMillis, JobView.queues)
-
 export const make = (store: Store): Handlers => ({
   "jobs.queues": ({ grant }) =>
-    Effect.map(queues(store), (all) => all.filter((queue) => Grant.covers(grant, "functions", queue.function))),
+    Effect.map(
+      JobView.readQueues(store),
+      (all) => all.filter((queue) => Grant.covers(grant, "functions", queue.function))
+    ),
   "jobs.list": Effect.fnUntraced(function*(request) {
     const filter = yield* parseFilter(request)
     const items = yield* store.list(filter)

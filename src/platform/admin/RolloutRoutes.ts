@@ -1,49 +1,18 @@
 /** The admin routes for rolling out and erasing function versions. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
-import { perPercent, toStepwise } from "../api/RolloutView.ts"
-import type * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
+import { fromPercent, toRollout } from "../deploy/RolloutDeploy.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
-import type { RolloutController, RolloutStatus } from "../rollout/RolloutController.ts"
+import type { RolloutController } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
-
-const defaults = { holdMs: 60_000, calls: 100 }
-const deadlineMs = 3_600_000
-const manualDeadlineMs = 86_400_000
-
-/** Converts a percentage to basis points. Rounding removes floating-point error: 0.07 * 100 is 7.000000000000001. */
-const fromPercent = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
-
-/** Applies defaults to the requested steps and validates the resulting plan. */
-export const makePlan = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
-  const { byHand = false, shares, ...given } = steps
-  if (given.calls === 0) {
-    return Effect.fail(badRequest("a rollout needs at least 1 call per step to evaluate the canary"))
-  }
-  const defaultDeadlineMs = byHand
-    ? manualDeadlineMs
-    : Math.max(deadlineMs, 2 * shares.length * (given.holdMs ?? defaults.holdMs))
-  const plan = { ...defaults, deadlineMs: defaultDeadlineMs, byHand, ...given, shares: shares.map(fromPercent) }
-  return Effect.mapError(
-    Schema.decodeEffect(RolloutState.Plan)(plan),
-    (error) => badRequest(`rollout: ${AdminError.truncate(error.message)}`)
-  )
-}
-
-export const toRollout = (name: string, { numbers, release }: RolloutStatus): Schemas.Rollout => ({
-  name,
-  ...toStepwise(release, numbers),
-  byHand: release.plan.byHand
-})
 
 /** Fails if the function does not exist, so that the error says "not found" instead of "no rollout". */
 const ensureExists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))

@@ -1,28 +1,21 @@
-/** The admin routes for listing schedules and running them on demand. Also validates the schedules in a deploy. */
+/** The admin routes for listing schedules and running them on demand. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Result from "effect/Result"
-import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
-import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Timetable from "../../library/cluster/Timetable.ts"
-import { type AdminError, badRequest, notFound, unavailable } from "../api/AdminError.ts"
+import { badRequest, notFound, unavailable } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
 import * as Pagination from "../api/Pagination.ts"
 import * as Permissions from "../api/Permissions.ts"
 import type * as ScheduleSchemas from "../api/ScheduleSchemas.ts"
-import type * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
-import * as FeatureCheck from "../catalog/FeatureCheck.ts"
-import type { Options } from "../functions/options/Options.ts"
-import { withDefaults } from "../functions/options/Schedules.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
-import * as ScheduleCheck from "../jobs/schedule/ScheduleCheck.ts"
 import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
 
@@ -30,32 +23,6 @@ const { iso } = LiveSchedules
 
 /** The timeout for looking up the state of a schedule's last run. */
 const lookupTimeout = "1 second"
-
-/** Builds the `schedules` field of a deploy response, with the next run times after `now`. */
-export type NextRuns = (now: number) => Pick<Schemas.Deployed, "schedules">
-
-/** Validates a deploy's schedules before anything changes. */
-export const prepare = Effect.fnUntraced(
-  function*(options: Options): Effect.fn.Return<NextRuns, AdminError, Catalog | ClusterManager> {
-    if (options.static !== undefined) return yield* badRequest("a static site has no code to run on a schedule")
-    const timetables = yield* Effect.mapError(
-      Effect.fromResult(ScheduleCheck.parseAll(options.schedules ?? [])),
-      badRequest
-    )
-    for (const [{ cron }] of timetables.filter(([{ cron }]) => Timetable.isExtended(cron))) {
-      yield* Effect.mapError(
-        FeatureCheck.ensure(FeatureLevel.v2, `a range that ends on Sunday, as in "${cron}",`),
-        ({ message }) => badRequest(message)
-      )
-    }
-    return (now) => ({
-      schedules: timetables.map(([schedule, timetable]) => {
-        const { cron, timezone } = withDefaults(schedule)
-        return { cron, timezone, next: Timetable.preview(timetable, now) }
-      })
-    })
-  }
-)
 
 const schedulesOf = Effect.fnUntraced(function*(name: string) {
   const catalog = yield* Catalog

@@ -3,33 +3,16 @@ import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import { type AdminError, badRequest } from "../api/AdminError.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import * as Permissions from "../api/Permissions.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
-import type { Options } from "../functions/options/Options.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
-import type { SecretError, Secrets } from "../secrets/Secrets.ts"
+import type { Secrets } from "../secrets/Secrets.ts"
 import type { Rotation } from "../secrets/SecretSchemas.ts"
 import * as SecretRotations from "./SecretRotations.ts"
-
-/** Rejects a deploy if it refers to a missing secret, or if it sets the same variable both from a secret and in plain
- * text. */
-export const checkDeploy = (
-  secrets: Secrets["Service"],
-  { env = {}, options }: { readonly env?: object | undefined; readonly options?: Options | undefined }
-): Effect.Effect<void, AdminError | SecretError> => {
-  const references = options?.secrets ?? {}
-  const duplicate = Object.keys(references).find((variable) => Object.hasOwn(env, variable))
-  return duplicate === undefined
-    ? secrets.require(Object.values(references))
-    : Effect.fail(
-      badRequest(`${duplicate} is both a secret and a plain environment variable: remove the plain variable`)
-    )
-}
 
 /** Removes the functions that a token may not see from `usedBy`. */
 const hideUsers =

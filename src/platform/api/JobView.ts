@@ -1,9 +1,11 @@
 /** Converts stored jobs to admin API responses, redacting any values that could be credentials. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
 import * as Base64 from "effect/encoding/Base64"
 import * as Result from "effect/Result"
 import * as JobLink from "../functions/protocol/JobLink.ts"
 import type * as Job from "../jobs/store/Job.ts"
-import type { StoredJob } from "../jobs/store/JobStore.ts"
+import type { JobStore, JobStoreError, StoredJob } from "../jobs/store/JobStore.ts"
 import type * as JobSchemas from "./JobSchemas.ts"
 import { iso } from "./RolloutView.ts"
 
@@ -73,3 +75,6 @@ export const queues = (counts: ReadonlyArray<Job.Counts>, now: number): Readonly
     ...(held > 0 && { held }),
     lagMs: Math.max(0, now - nextRunAt)
   })).sort((a, b) => a.function < b.function ? -1 : 1)
+
+export const readQueues = (store: JobStore["Service"]): Effect.Effect<ReadonlyArray<JobSchemas.Queue>, JobStoreError> =>
+  Effect.zipWith(store.counts("cluster"), Clock.currentTimeMillis, queues)

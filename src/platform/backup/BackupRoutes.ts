@@ -9,8 +9,6 @@ import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import * as DomainRoutes from "../admin/DomainRoutes.ts"
-import * as TaskRoutes from "../admin/TaskRoutes.ts"
 import { unavailable } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
@@ -19,11 +17,13 @@ import { Catalog, NoCopy } from "../catalog/Catalog.ts"
 import * as CatalogMetrics from "../catalog/CatalogMetrics.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Snapshot from "../catalog/Snapshot.ts"
+import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Maintenance from "../placement/Maintenance.ts"
+import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import { RolloutRefused } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -143,12 +143,12 @@ export const restore = Effect.fnUntraced(function*(request: Restore) {
   const finish = Effect.fnUntraced(function*(restored: Restored) {
     const warnings = restored.outcome === "conflict"
       ? []
-      : [...yield* DomainRoutes.restore(name, domains, dryRun), ...exposed]
+      : [...yield* DomainDeploy.restore(name, domains, dryRun), ...exposed]
     return warnings.length === 0 ? restored : { ...restored, warnings }
   })
   if (dryRun) return yield* finish({ name, outcome: expected, missing })
   // This comes first, so that the app is never online. A function that exists keeps its own state.
-  if (stopped !== undefined && expected === "restored") yield* TaskRoutes.setStopped(name, stopped)
+  if (stopped !== undefined && expected === "restored") yield* StoppedFunctions.set(name, stopped)
   const outcome = yield* catalog.backup.restore({ snapshot, overwrite })
   if (outcome !== "conflict" && rollout !== undefined && Option.isNone(existing)) yield* restoreRollout(name, rollout)
   yield* catalog.follow(name)

@@ -4,11 +4,6 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
-import * as DomainRoutes from "../admin/DomainRoutes.ts"
-import * as LazySchedules from "../admin/LazySchedules.ts"
-import * as RolloutRoutes from "../admin/RolloutRoutes.ts"
-import * as SecretRoutes from "../admin/SecretRoutes.ts"
-import * as TaskRoutes from "../admin/TaskRoutes.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import type * as Schemas from "../api/Schemas.ts"
@@ -17,13 +12,17 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
+import * as Lazy from "../lazy/Lazy.ts"
 import type { Placer } from "../placement/Placer.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
-import type { Secrets } from "../secrets/Secrets.ts"
+import type { SecretError, Secrets } from "../secrets/Secrets.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
+import * as DomainDeploy from "./DomainDeploy.ts"
 import * as GroupDeploy from "./GroupDeploy.ts"
+import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as StartupError from "./StartupError.ts"
+import * as TaskDeploy from "./TaskDeploy.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 
@@ -60,6 +59,23 @@ export interface Deployer {
   ) => Effect.Effect<Result, AdminError.Failure | StartupCheck.NotStarted, Catalog | ClusterManager>
 }
 
+const withSchedules = Lazy.fromImport(() => import("./ScheduleDeploy.ts"))
+
+/** Rejects a deploy if it refers to a missing secret, or if it sets the same variable both from a secret and in plain
+ * text. */
+const checkSecrets = (
+  secrets: Secrets["Service"],
+  { env = {}, options }: Request
+): Effect.Effect<void, AdminError.AdminError | SecretError> => {
+  const references = options?.secrets ?? {}
+  const duplicate = Object.keys(references).find((variable) => Object.hasOwn(env, variable))
+  return duplicate === undefined
+    ? secrets.require(Object.values(references))
+    : Effect.fail(
+      AdminError.badRequest(`${duplicate} is both a secret and a plain environment variable: remove the plain variable`)
+    )
+}
+
 /** Validates the requested rollout. Returns undefined if no rollout was requested or the function has no live
  * version to use as the baseline. */
 const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Request, { rollouts }: Services) {
@@ -67,14 +83,14 @@ const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Req
   if (rollouts === undefined || alias !== undefined) {
     return yield* AdminError.badRequest("a rollout cannot be combined with an alias")
   }
-  const plan = yield* RolloutRoutes.makePlan(rollout)
+  const plan = yield* RolloutDeploy.makePlan(rollout)
   const from = yield* rollouts.check(name)
   return from === undefined ? undefined : ({ name, version }: Manifest.Manifest) =>
     version === from
       ? Effect.succeed({ rollout: null })
       : Effect.map(
         rollouts.begin({ name, to: version, plan }),
-        (seen) => ({ rollout: RolloutRoutes.toRollout(name, seen) })
+        (seen) => ({ rollout: RolloutDeploy.toRollout(name, seen) })
       )
 })
 
@@ -107,11 +123,12 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const request = yield* VolumeDeploy.resolve(withVariables)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   yield* GroupDeploy.authorize(grant, request)
-  if (secrets !== undefined) yield* tolerate(SecretRoutes.checkDeploy(secrets, request))
-  yield* TaskRoutes.validate(request)
-  const nextRuns = yield* tolerate(LazySchedules.prepare(request.options))
+  if (secrets !== undefined) yield* tolerate(checkSecrets(secrets, request))
+  yield* TaskDeploy.validate(request)
+  const { options } = request
+  const nextRuns = options?.schedules && (yield* tolerate(withSchedules((_) => _.prepare(options))))
   const beginRollout = yield* prepareRollout(request, services)
-  const domains = yield* DomainRoutes.prepare(name, request.domains, grant)
+  const domains = yield* DomainDeploy.prepare(name, request.domains, grant)
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
   const env = isEmbedded ? request.env : domains.environment(request.env)
   const staged = yield* (yield* Catalog).stage({ ...request, env, alias })
@@ -143,12 +160,12 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const goesLive = alias === Manifest.live
   warnings.push(...yield* VolumeDeploy.prepare(placer, staged.manifest, { isLive: goesLive, node: request.node }))
   if (starter === undefined) return yield* publish(undefined)
-  if (placer !== undefined) yield* TaskRoutes.release(placer, staged.manifest)
+  if (placer !== undefined) yield* TaskDeploy.release(placer, staged.manifest)
   const { self } = yield* (yield* ClusterManager).view
   const start = placer?.spread(starter, { node: request.node, goesLive }) ?? starter
   return yield* Effect.gen(function*() {
     const { node = self, tookMs, warnings: notes = [] } = yield* start(staged.manifest, { domains: domains.all })
-    if (placer && (goesLive || beginRollout)) yield* TaskRoutes.checkProcesses(placer, staged.manifest)
+    if (placer && (goesLive || beginRollout)) yield* TaskDeploy.checkProcesses(placer, staged.manifest)
     warnings.push(...notes)
     return yield* publish({ node, tookMs })
   }).pipe(

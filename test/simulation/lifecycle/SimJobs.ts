@@ -7,8 +7,6 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import * as LazySchedules from "../../../src/platform/admin/LazySchedules.ts"
-import * as ScheduleRoutes from "../../../src/platform/admin/ScheduleRoutes.ts"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
 import * as JobPolicy from "../../../src/platform/jobs/JobPolicy.ts"
@@ -77,8 +75,7 @@ const jobs = (options: Options) =>
 export const layer = (options: Options) =>
   Layer.effectDiscard(Effect.forkScoped(ScheduleRunner.run)).pipe(
     Layer.provideMerge(jobs(options)),
-    Layer.provideMerge([
-      options.database ? Layer.succeed(JobStore, options.database) : EmbeddedStore.layerSimulated(options.table),
-      Layer.succeed(LazySchedules.Preloaded, ScheduleRoutes)
-    ])
+    Layer.provideMerge(
+      options.database ? Layer.succeed(JobStore, options.database) : EmbeddedStore.layerSimulated(options.table)
+    )
   )

@@ -40,6 +40,7 @@ import * as Doctor from "../../../src/platform/health/doctor/Doctor.ts"
 import * as JobPermits from "../../../src/platform/jobs/JobPermits.ts"
 import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
 import { Mover } from "../../../src/platform/placement/Mover.ts"
 import { Placer } from "../../../src/platform/placement/Placer.ts"
 import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
@@ -60,6 +61,8 @@ import { SimGateway } from "./SimGateway.ts"
 import * as SimJobs from "./SimJobs.ts"
 import * as SimTls from "./SimTls.ts"
 import * as SimVolumes from "./SimVolumes.ts"
+
+await Effect.runPromise(Lazy.preload)
 
 /** The services from which a feature can build its own. */
 export type Services =

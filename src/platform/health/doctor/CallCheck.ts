@@ -2,7 +2,7 @@
  *
  * Invariants: M5 (one entry for each function in the totals, and a bounded number of problems). */
 import type { Problem } from "../../../library/cluster/state/Problem.ts"
-import { formatList } from "./Findings.ts"
+import { formatList } from "../../api/NameList.ts"
 
 export const check = "calls"
 

@@ -7,6 +7,7 @@ import * as Problems from "../../../library/cluster/Problems.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import * as JobView from "../../api/JobView.ts"
+import { formatList } from "../../api/NameList.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as StoreRules from "../../jobs/store/StoreRules.ts"
 import type * as Incidents from "../alerts/Incidents.ts"
@@ -50,7 +51,7 @@ export const make = Effect.fnUntraced(function*(options: ClusterCheck.Options) {
     )
     yield* silent.length === 0 ? Problems.resolve("no reports") : Problems.report("no reports", {
       check: "watch",
-      message: `no health report has arrived from ${Findings.formatList(silent.map(({ id }) => id))} lately`,
+      message: `no health report has arrived from ${formatList(silent.map(({ id }) => id))} lately`,
       remedy: "Check whether these nodes are overloaded, and whether they can reach the other nodes' --rpc ports."
     })
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), yield* Clock.currentTimeMillis)

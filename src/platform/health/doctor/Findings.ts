@@ -1,6 +1,7 @@
 /** Turns the doctor's measurements into one finding per check, with a suggested fix for each problem. PURE. */
 import type { Problem } from "../../../library/cluster/state/Problem.ts"
 import * as Member from "../../../library/swim/Member.ts"
+import { formatList } from "../../api/NameList.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import type { Facts, Local, Peer } from "./Facts.ts"
 
@@ -20,8 +21,6 @@ export const minDescriptors = 1024
 const pass = (check: string, text: string): Finding => ({ check, isWell: true, text, remedy: null })
 const fail = (check: string, text: string, remedy: string): Finding => ({ check, isWell: false, text, remedy })
 
-export const formatList = (names: ReadonlyArray<string>): string =>
-  names.length <= 4 ? names.join(", ") : `${names.slice(0, 3).join(", ")} and ${names.length - 3} more`
 const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
 export const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
 const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`

@@ -1,12 +1,12 @@
 /** Reports the members that run outside their group, and the tokens that cover only part of a group. PURE.
  *
  * A separated member keeps serving, so a finding is at most a warning. Invariants: M5 (the findings are bounded). */
+import { formatList } from "../../api/NameList.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
 import * as Group from "../../functions/protocol/Group.ts"
 import * as GroupTrust from "../../tokens/GroupTrust.ts"
 import type { Listed } from "../../tokens/TokenSchemas.ts"
-import { formatList } from "./Findings.ts"
 
 const check = "groups"
 const maxFindings = 50

@@ -1,8 +1,8 @@
 /** Warns about nodes on which one compromised function could take over the cluster. PURE. */
+import { formatList } from "../../api/NameList.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import type { Listed } from "../../tokens/TokenSchemas.ts"
 import type { Exposure } from "./Facts.ts"
-import { formatList } from "./Findings.ts"
 
 const check = "isolation"
 

@@ -1,7 +1,7 @@
 /** Reports dead jobs, overdue jobs, and errors reading the job store. */
 import * as Effect from "effect/Effect"
-import * as JobRoutes from "../../admin/JobRoutes.ts"
 import type * as JobSchemas from "../../api/JobSchemas.ts"
+import * as JobView from "../../api/JobView.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import type { JobStore } from "../../jobs/store/JobStore.ts"
 
@@ -39,7 +39,7 @@ export const evaluate = (queues: ReadonlyArray<JobSchemas.Queue>): Findings => {
 }
 
 export const examine = (store: JobStore["Service"]): Effect.Effect<Findings> =>
-  Effect.match(JobRoutes.queues(store), {
+  Effect.match(JobView.readQueues(store), {
     onSuccess: evaluate,
     onFailure: ({ message }) =>
       report([`cannot read the job queue: ${message}`], "Check this node's log, and the database if you use --queue.")

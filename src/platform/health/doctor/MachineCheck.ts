@@ -1,7 +1,7 @@
 /** Reports machines that should be running but are not, and settings that differ between nodes. PURE. */
+import { formatList } from "../../api/NameList.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import type { Facts, Report } from "./Facts.ts"
-import { formatList } from "./Findings.ts"
 
 export const check = "machines"
 

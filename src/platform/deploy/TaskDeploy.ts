@@ -1,0 +1,93 @@
+/** The steps of a deploy that run commands: the release command, and the check of background processes. */
+import * as Effect from "effect/Effect"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as AdminError from "../api/AdminError.ts"
+import { badRequest, unavailable } from "../api/AdminError.ts"
+import * as ProgressStream from "../api/ProgressStream.ts"
+import type * as Schemas from "../api/Schemas.ts"
+import { Catalog, type Deployment } from "../catalog/Catalog.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import * as Tasks from "../functions/options/Tasks.ts"
+import type * as TaskLink from "../functions/protocol/TaskLink.ts"
+import { processMs } from "../functions/Stability.ts"
+import type { Placer } from "../placement/Placer.ts"
+import * as TaskPeers from "../placement/TaskPeers.ts"
+
+type Service = Placer["Service"]
+
+/** Runs a command, and streams its output to the client. */
+export const execute = Effect.fnUntraced(
+  function*({ runner }: Service, manifest: Manifest.Manifest, run: TaskLink.Invocation) {
+    yield* Effect.mapError(
+      (yield* Catalog).bundlePath(manifest.bundle),
+      ({ detail }) => unavailable(`this node cannot run ${manifest.name}: ${detail}`)
+    )
+    const [node, id] = [yield* runner.nodeOf(manifest), run.input]
+    const onStarted = id === undefined ? Effect.void : ProgressStream.report({ event: "input", node, id })
+    const exit = yield* runner.run(
+      { _tag: "Run", manifest, isStreamed: true, ...run },
+      (event) => event._tag === "Output" ? ProgressStream.output(event) : onStarted
+    )
+    if (exit.warning !== undefined) yield* ProgressStream.step(`warning: ${exit.warning}`)
+    return exit
+  }
+)
+
+/** Rejects a deploy whose commands could not run. */
+export const validate = Effect.fnUntraced(function*(
+  { domains = [], limits, options = {}, rollout }: Deployment & Pick<typeof Schemas.Deploy.Type, "domains" | "rollout">
+) {
+  const [calls, commands] = [false, true].map((wanted) =>
+    options.schedules?.find(({ command }) => (command !== undefined) === wanted)
+  )
+  const used = Object.keys(Tasks.fields).find((name) => name in options) ?? (commands && "command")
+  if (used === undefined) return
+  if (options.runtime !== "process") return yield* badRequest(`"${used}" requires a deploy with --runtime process`)
+  if (options.web !== false) return
+  if ((options.processes ?? commands) === undefined) {
+    return yield* badRequest("an app without a web process needs a background one")
+  }
+  const needsWeb = { minInstances: limits?.minInstances, schedules: calls, domains: domains[0], rollout }
+  const [conflict] = Object.entries(needsWeb).find(([, value]) => value !== undefined && value !== 0) ?? []
+  if (conflict !== undefined) return yield* badRequest(`an app without a web process cannot use ${conflict}`)
+})
+
+/** Runs a version's release command, if it has one. The release lock is held until the scope closes. */
+export const release = Effect.fnUntraced(function*(placer: Service, manifest: Manifest.Manifest) {
+  const { name, options } = manifest
+  if (options?.release === undefined) return
+  const { command, timeoutMs = Tasks.defaultReleaseTimeoutMs } = options.release
+  const { self: node } = yield* (yield* ClusterManager).view
+  yield* Effect.mapError(
+    TaskPeers.lock({ claims: placer.tasks.claims, peers: placer.peers, self: node }, name),
+    ({ node, reason }) =>
+      reason === "silent"
+        ? unavailable(`${node} is not responding, and may be running the release command of ${name}`)
+        : AdminError.of(
+          "deploy-in-progress",
+          `another deploy of ${name} is in progress on ${node}; deploy again when it has finished`
+        )
+  )
+  yield* ProgressStream.step(
+    `running the release command of ${name} on ${yield* placer.runner.nodeOf(manifest)}: ${command}`
+  )
+  const { code, kind, message } = yield* execute(placer, manifest, { command, timeoutMs, label: "release" })
+  if (code === 0) return
+  const hint = kind === "timeout" ? " Use --release-timeout to allow more time." : ""
+  return yield* AdminError.of("release-failed", `the release command ${message}, so ${name} was not deployed.${hint}`)
+})
+
+/** Checks that each of a version's background processes keeps running for `processMs`. */
+export const checkProcesses = (placer: Service, manifest: Manifest.Manifest) =>
+  Effect.forEach(
+    Object.entries(manifest.options?.processes ?? {}).filter(([, { count }]) => count > 0 && processMs > 0),
+    Effect.fnUntraced(function*([label, { command }]) {
+      const seconds = processMs / 1000
+      yield* ProgressStream.step(`checking that the background process ${label} keeps running for ${seconds} s`)
+      const { kind, message } = yield* execute(placer, manifest, { command, label, timeoutMs: processMs })
+      if (kind === "timeout") return
+      const detail = `the background process ${label} ${message}, so ${manifest.name} was not deployed`
+      return yield* AdminError.of("process-failed", detail)
+    }),
+    { concurrency: "unbounded", discard: true }
+  )
