@@ -7,8 +7,8 @@ import * as Member from "../../library/swim/Member.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
 import * as Machines from "../health/Machines.ts"
+import type * as ReignRecorder from "../health/ReignRecorder.ts"
 import * as Listings from "./Listings.ts"
-import type * as ReignRecorder from "./ReignRecorder.ts"
 
 export const make = (reigns: ReignRecorder.Record, hasUpgrades: boolean): Handlers<Catalog | ClusterManager> => ({
   "cluster.status": ({ grant }) => Listings.status(reigns(), hasUpgrades, grant),

@@ -9,10 +9,10 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
+import * as SecretRotations from "../placement/SecretRotations.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
-import type { Secrets } from "../secrets/Secrets.ts"
 import type { Rotation } from "../secrets/SecretSchemas.ts"
-import * as SecretRotations from "./SecretRotations.ts"
+import type { Secrets } from "../secrets/SecretStore.ts"
 
 /** Removes the functions that a token may not see from `usedBy`. */
 const hideUsers =

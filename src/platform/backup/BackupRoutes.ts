@@ -29,7 +29,7 @@ import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { PassphraseKey } from "../secrets/SecretSchemas.ts"
-import * as Tokens from "../tokens/Tokens.ts"
+import * as Tokens from "../tokens/TokenStore.ts"
 import * as Archive from "./Archive.ts"
 import * as VolumeBackup from "./VolumeBackup.ts"
 

@@ -10,7 +10,7 @@ import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
 import { Placer } from "../placement/Placer.ts"
 import { Sealing } from "../secrets/Sealing.ts"
-import type * as Secrets from "../secrets/Secrets.ts"
+import type * as Secrets from "../secrets/SecretStore.ts"
 import * as Volumes from "../volumes/Volumes.ts"
 
 type Services = ClusterManager | Placer | Secrets.Dependencies
@@ -18,10 +18,10 @@ type Services = ClusterManager | Placer | Secrets.Dependencies
 /** Loaded on demand, like the admin API. */
 const load = Effect.promise(() =>
   Promise.all([
-    import("./Deployer.ts"),
+    import("./DeploySteps.ts"),
     import("../api/AdminError.ts"),
     import("./StartupError.ts"),
-    import("../secrets/Secrets.ts")
+    import("../secrets/SecretStore.ts")
   ])
 )
 

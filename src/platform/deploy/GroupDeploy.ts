@@ -10,7 +10,7 @@ import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Sharing from "../functions/options/Sharing.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import * as GroupTrust from "../tokens/GroupTrust.ts"
-import * as Tokens from "../tokens/Tokens.ts"
+import * as Tokens from "../tokens/TokenStore.ts"
 
 const groups = Catalog.use((catalog) => Effect.map(catalog.list, GroupTrust.byGroup))
 

@@ -9,7 +9,7 @@ import { Keys } from "../../../src/library/cluster/keys/Keys.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 import type { Placer } from "../../../src/platform/placement/Placer.ts"
-import type { Secrets } from "../../../src/platform/secrets/Secrets.ts"
+import type { Secrets } from "../../../src/platform/secrets/SecretStore.ts"
 import { routes } from "../api/RouteScopes.ts"
 import { started } from "./AdminWorld.ts"
 

@@ -11,7 +11,7 @@ import type * as Placement from "../../../src/platform/placement/Placement.ts"
 import type { Placer } from "../../../src/platform/placement/Placer.ts"
 import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
 import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
-import * as Secrets from "../../../src/platform/secrets/Secrets.ts"
+import * as Secrets from "../../../src/platform/secrets/SecretStore.ts"
 import * as FakeSealed from "../secrets/FakeSealed.ts"
 import { started } from "./AdminWorld.ts"
 

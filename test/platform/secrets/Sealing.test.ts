@@ -13,7 +13,7 @@ import { CatalogNode } from "../../../src/platform/catalog/CatalogNode.ts"
 import * as SealedBackup from "../../../src/platform/secrets/SealedBackup.ts"
 import * as Sealing from "../../../src/platform/secrets/Sealing.ts"
 import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
-import * as Secrets from "../../../src/platform/secrets/Secrets.ts"
+import * as Secrets from "../../../src/platform/secrets/SecretStore.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
 const keyOf = (n: number) => Redacted.make(new Uint8Array(32).fill(n))

@@ -3,7 +3,7 @@
  * Scenarios mix the feature's writes with the other steps, including partitions and outages. After every step, every node must agree
  * with the feature's state. */
 import type * as Effect from "effect/Effect"
-import type * as Admin from "../../../src/platform/admin/Admin.ts"
+import type * as Admin from "../../../src/platform/admin/AdminRoutes.ts"
 import type { Client } from "./Client.ts"
 import type { Services } from "./SimNode.ts"
 

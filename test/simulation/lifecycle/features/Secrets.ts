@@ -3,8 +3,8 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Secrets from "../../../../src/platform/secrets/Secrets.ts"
 import type { Listed } from "../../../../src/platform/secrets/SecretSchemas.ts"
+import * as Secrets from "../../../../src/platform/secrets/SecretStore.ts"
 import { type Change, compareKeys, type Feature, pickToRemove, removed, type Target } from "../Feature.ts"
 
 const path = "/system/secrets"

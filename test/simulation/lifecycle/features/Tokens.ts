@@ -1,7 +1,7 @@
 /** Creates and revokes access tokens. Every node must accept exactly the ones that have not been revoked. */
 import * as Effect from "effect/Effect"
-import * as Tokens from "../../../../src/platform/tokens/Tokens.ts"
 import type { Created } from "../../../../src/platform/tokens/TokenSchemas.ts"
+import * as Tokens from "../../../../src/platform/tokens/TokenStore.ts"
 import { type Feature, pickToRemove, removed } from "../Feature.ts"
 
 const path = "/system/tokens"

@@ -1,7 +1,7 @@
 /** Works out the URLs at which visitors reach a function's domains. PURE. */
-import type { Listed } from "../certificates/CertificateSchemas.ts"
-import * as HostName from "../certificates/HostName.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
+import type { Listed } from "./CertificateSchemas.ts"
+import * as HostName from "./HostName.ts"
 
 export interface Listeners {
   readonly public?: { readonly port: number } | undefined

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import type { Reign } from "../../../src/library/cluster/election/Reign.ts"
 import type { ClusterView, MemberView } from "../../../src/library/cluster/state/ClusterView.ts"
 import type { Incarnation, MemberId } from "../../../src/library/swim/Member.ts"
-import * as ReignHistory from "../../../src/platform/admin/ReignHistory.ts"
+import * as ReignHistory from "../../../src/platform/health/ReignHistory.ts"
 
 const member = (id: string, status: MemberView["status"] = "alive", bootId = 1): MemberView => ({
   id: id as MemberId,

@@ -10,9 +10,9 @@ import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
-import type * as Placement from "../placement/Placement.ts"
 import * as SecretRecord from "../secrets/SecretRecord.ts"
 import type { Outdated, Rotation } from "../secrets/SecretSchemas.ts"
+import type * as Placement from "./Placement.ts"
 
 export type Survey = Effect.Effect<ReadonlyArray<Placement.Node>>
 

@@ -1,5 +1,5 @@
 import { expect, it } from "@effect/vitest"
-import * as DomainUrls from "../../../src/platform/admin/DomainUrls.ts"
+import * as DomainUrls from "../../../src/platform/certificates/DomainUrls.ts"
 
 it("gives each domain's URL on the listener that serves it", () => {
   const domains = ["shop.example.com/api", "new.test", "plain.test"]
