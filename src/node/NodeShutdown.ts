@@ -83,7 +83,7 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
   ], { discard: true })
 })
 
-type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store | Trust
+type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store | Trust | Volumes.Loader
 
 /** Returns the effect that leaves the cluster. */
 export const makeLeave = (gateway: Gateway): Effect.Effect<Effect.Effect<void>, never, Services> =>

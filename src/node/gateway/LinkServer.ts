@@ -27,7 +27,7 @@ import { StartupChecks } from "../../platform/functions/StartupCheck.ts"
 import * as CrashLoops from "../../platform/health/CrashLoops.ts"
 import * as DiscardedData from "../../platform/health/DiscardedData.ts"
 import * as MemoryShortages from "../../platform/health/MemoryShortages.ts"
-import * as LocalGateway from "../../platform/placement/LocalGateway.ts"
+import { LocalGateway } from "../../platform/placement/LocalGateway.ts"
 import { Placer } from "../../platform/placement/Placer.ts"
 import { StatsStore } from "../../platform/telemetry/stats/StatsRpc.ts"
 import * as Volumes from "../../platform/volumes/Volumes.ts"
@@ -66,9 +66,9 @@ interface Services {
   readonly catalog: Catalog["Service"]
   readonly administration: AdminHandler["Service"]
   readonly stats: StatsStore["Service"]
-  readonly gateway: LocalGateway.Connection
-  readonly runner: Placer["Service"]["runner"] | undefined
-  readonly volumes: typeof Volumes.get
+  readonly gateway: LocalGateway["Service"]
+  readonly runner: Placer["Service"]["runner"]
+  readonly volumes: Volumes.Loader["Service"]["get"]
   /** Completes when the node starts leaving. */
   readonly leaving: Effect.Effect<void>
 }
@@ -136,7 +136,7 @@ const makeHandlers = (
     const opening = Effect.flatMap(volumes, ({ open }) => open(name))
     fork("volume", Effect.match(opening, { onSuccess: end, onFailure: ({ message }) => end({ error: message }) }))
   },
-  command: (run, { end }) => fork("command", Effect.map((runner ?? gateway.tasks).run(run, () => Effect.void), end)),
+  command: (run, { end }) => fork("command", Effect.map(runner.run(run, () => Effect.void), end)),
   admin: (request, reply) => {
     const starter = checks.starter(ResponseStreams.watchClient(reply))
     const handled = Effect.suspend(() => administration.handle(request, starter))
@@ -204,8 +204,8 @@ const make = Effect.gen(function*() {
     catalog: yield* Catalog,
     administration: yield* AdminHandler,
     stats: yield* StatsStore,
-    gateway: yield* LocalGateway.current,
-    runner: Option.getOrUndefined(yield* Effect.serviceOption(Placer))?.runner,
+    gateway: yield* LocalGateway,
+    runner: (yield* Placer).runner,
     volumes: (yield* Volumes.Loader).get,
     leaving: Deferred.await(leaving)
   }
@@ -224,8 +224,8 @@ const make = Effect.gen(function*() {
   })
 })
 
-export const layer: Layer.Layer<LinkServer, never, ClusterManager | Catalog | AdminHandler | StatsStore> = Layer
-  .effect(
-    LinkServer,
-    make
-  )
+export const layer: Layer.Layer<
+  LinkServer,
+  never,
+  AdminHandler | Catalog | ClusterManager | LocalGateway | Placer | StatsStore | Volumes.Loader
+> = Layer.effect(LinkServer, make)

@@ -1,29 +1,34 @@
 /** Assembles the admin API of a full node from the routes of each resource. */
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
-import type { Keys } from "../../library/cluster/keys/Keys.ts"
-import * as AdminError from "../api/AdminError.ts"
-import { AdminHandler } from "../api/AdminHandler.ts"
+import { Keys } from "../../library/cluster/keys/Keys.ts"
+import type { Cipher } from "../../library/membership/Cipher.ts"
+import { Membership } from "../../library/membership/Membership.ts"
+import type { AdminHandler } from "../api/AdminHandler.ts"
 import * as AdminRouter from "../api/AdminRouter.ts"
-import type * as Schemas from "../api/Schemas.ts"
 import * as OffsiteRoutes from "../backup/OffsiteRoutes.ts"
-import type { Catalog } from "../catalog/Catalog.ts"
 import * as CertificateMetrics from "../certificates/CertificateMetrics.ts"
-import type { Certificates } from "../certificates/CertificateStore.ts"
+import { Certificates } from "../certificates/Certificates.ts"
+import type { AdminDomain } from "../domains/AdminDomain.ts"
 import * as AlertRoutes from "../health/alerts/AlertRoutes.ts"
+import { Doctor } from "../health/Health.ts"
 import * as Machines from "../health/Machines.ts"
-import * as ReignRecorder from "../health/ReignRecorder.ts"
+import type * as ReignRecorder from "../health/ReignRecorder.ts"
 import * as JobMetrics from "../jobs/JobMetrics.ts"
-import type { Jobs } from "../jobs/Jobs.ts"
-import type { JobStore } from "../jobs/store/JobStore.ts"
+import { Jobs } from "../jobs/Jobs.ts"
+import { JobStore } from "../jobs/store/JobStore.ts"
 import * as Lazy from "../lazy/Lazy.ts"
-import type { SealedBackup } from "../secrets/SealedBackup.ts"
+import { Placer } from "../placement/Placer.ts"
+import { RolloutController } from "../rollout/RolloutController.ts"
 import type { Sealing } from "../secrets/Sealing.ts"
-import type { Logs } from "../telemetry/logs/Logs.ts"
-import type { Tokens } from "../tokens/TokenStore.ts"
-import type { Examiner } from "../upgrade/UpgradeGate.ts"
-import type { Upgrades } from "../upgrade/Upgrades.ts"
+import { Secrets } from "../secrets/Secrets.ts"
+import { Logs } from "../telemetry/logs/Logs.ts"
+import { Stats } from "../telemetry/stats/CallStats.ts"
+import { Tokens } from "../tokens/Tokens.ts"
+import { Examiner } from "../upgrade/UpgradeGate.ts"
+import { Upgrades } from "../upgrade/Upgrades.ts"
+import type * as Volumes from "../volumes/Volumes.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
@@ -38,64 +43,83 @@ import * as TokenRoutes from "./TokenRoutes.ts"
 import * as UpgradeRoutes from "./UpgradeRoutes.ts"
 import * as VolumeRoutes from "./VolumeRoutes.ts"
 
-/** Omitting a service disables the routes that need it. */
-export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Options, "view"> {
-  readonly keys?: Keys["Service"]
-  readonly jobs?: JobStore["Service"]
-  readonly enqueue?: Jobs["Service"]["enqueue"]
-  readonly sealed?: SealedBackup
-  readonly offsite?: OffsiteRoutes.Prepare
-  readonly sealing?: Sealing["Service"]
-  readonly tokens?: Tokens["Service"]
-  readonly certificates?: Certificates
-  readonly doctor?: Effect.Effect<Schemas.Checkup>
-  readonly examiner?: Effect.Effect<Examiner> | undefined
-  readonly logs?: Logs["Service"]
-  readonly upgrades?: Upgrades["Service"] | undefined
-  /** Returns the recent changes of master. If omitted, the layer starts recording them when it is built. */
-  readonly reigns?: ReignRecorder.Record
+export interface Options {
+  /** Makes the node leave the cluster and stop. */
+  readonly leave: Effect.Effect<void>
+  /** The version of Node.js that runs this node's functions. */
+  readonly nodeVersion: string
 }
 
+export type Services =
+  | AdminDomain
+  | Cipher
+  | Doctor
+  | Examiner
+  | FunctionRoutes.Services
+  | Jobs
+  | JobStore
+  | Keys
+  | Logs
+  | Membership
+  | Placer
+  | RolloutController
+  | Sealing
+  | Secrets
+  | Stats
+  | Tokens
+  | Volumes.Loader
+
 const withBackup = Lazy.fromImport(() => import("../backup/BackupRoutes.ts"))
+const withOffsite = Lazy.fromImport(() => import("../backup/offsite/OffsiteRunner.ts"))
 const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
 
-export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
-  Layer.effect(AdminHandler)(Effect.gen(function*() {
-    const { certificates, doctor, enqueue, examiner, jobs, keys, logs, sealed, upgrades } = options
-    const { view } = yield* ClusterManager
-    const context = yield* Effect.context<Catalog | ClusterManager>()
-    const afterForget = (name: string) => Effect.provideContext(Machines.remove(name), context)
-    const examine: Effect.Effect<Examiner, AdminError.AdminError> = examiner ??
-      Effect.fail(AdminError.notFound("this node cannot check changes"))
-    const beforeScrape = Effect.all([
-      jobs ? JobMetrics.makeRefresh(jobs) : Effect.void,
-      certificates ? Effect.flatMap(certificates.list, CertificateMetrics.update) : Effect.void
-    ])
-    return yield* AdminRouter.make<Catalog | ClusterManager>({
-      ...MemberRoutes.make({ ...options, view, afterForget }),
-      ...ClusterRoutes.make(options.reigns ?? (yield* ReignRecorder.make), upgrades !== undefined),
-      ...DomainRoutes.handlers,
-      ...FunctionRoutes.make(options),
-      ...(options.gossip && GossipRoutes.make(options.gossip)),
-      ...(options.secrets && SecretRoutes.make(options.secrets, sealed, options.placer?.survey)),
-      ...(options.tokens && TokenRoutes.make(options.tokens)),
-      ...(keys && KeyRoutes.make(keys)),
-      ...(certificates && CertificateRoutes.make(certificates)),
-      ...(jobs && JobRoutes.make(jobs)),
-      ...OffsiteRoutes.make(options.offsite),
-      ...AlertRoutes.make(options.sealing),
-      ...UpgradeRoutes.make(upgrades),
-      ...VolumeRoutes.make(options.placer),
-      "cluster.doctor": doctor && (() => doctor),
-      "cluster.baseline": ({ payload: { functions, node } }) =>
-        Effect.flatMap(examine, (_) => _.record(node, functions)),
-      "cluster.verify": ({ payload: { accept, baseline, node } }) =>
-        Effect.flatMap(examine, (_) => _.verify(node, baseline, accept)),
-      "cluster.logs": logs && ((request) => LogRoute.read(logs, request)),
-      "functions.backup": ({ query }) => withBackup((_) => _.backup(query, sealed)),
-      "functions.backupWithPassphrase": ({ payload, query }) => withBackup((_) => _.backup(query, sealed, payload)),
-      "functions.restore": ({ payload }) => withBackup((_) => _.restore(payload)),
-      "schedules.list": jobs && ((request) => withSchedules((_) => _.list(jobs, request))),
-      "schedules.run": enqueue && ((request) => withSchedules((_) => _.run(enqueue, request)))
-    }, { beforeScrape })
-  }))
+export const make = Effect.fnUntraced(function*(
+  { leave, nodeVersion }: Options,
+  reigns: ReignRecorder.Record
+): Effect.fn.Return<AdminHandler["Service"], never, Services> {
+  const certificates = yield* Certificates
+  const examiner = yield* Examiner
+  const jobs = yield* JobStore
+  const logs = yield* Logs
+  const membership = yield* Membership
+  const placer = yield* Placer
+  const { checkup } = yield* Doctor
+  const { enqueue } = yield* Jobs
+  const { view } = yield* ClusterManager
+  // Only a node with a release source has this service.
+  const upgrades = Option.getOrUndefined(yield* Effect.serviceOption(Upgrades))
+  const context = yield* Effect.context<Services>()
+  const afterForget = (name: string) => Effect.provideContext(Machines.remove(name), context)
+  const beforeScrape = Effect.all([
+    JobMetrics.makeRefresh(jobs),
+    Effect.flatMap(certificates.list, CertificateMetrics.update)
+  ])
+  return yield* AdminRouter.make<Services>({
+    ...MemberRoutes.make({ view, leave, membership, afterForget }),
+    ...ClusterRoutes.make(reigns, upgrades !== undefined),
+    ...DomainRoutes.handlers,
+    ...FunctionRoutes.make({ placer, nodeVersion, rollouts: yield* RolloutController, stats: yield* Stats }),
+    ...GossipRoutes.make(membership),
+    ...SecretRoutes.make(yield* Secrets, placer.survey),
+    ...TokenRoutes.make(yield* Tokens),
+    ...KeyRoutes.make(yield* Keys),
+    ...CertificateRoutes.make(certificates),
+    ...JobRoutes.make(jobs),
+    ...OffsiteRoutes.make((location, secrets) => withOffsite((_) => _.prepare(location, secrets))),
+    ...AlertRoutes.handlers,
+    ...UpgradeRoutes.make(upgrades),
+    ...VolumeRoutes.make(placer),
+    "cluster.doctor": () => checkup,
+    "cluster.baseline": ({ payload: { functions, node } }) =>
+      Effect.flatMap(examiner, (_) => _.record(node, functions)),
+    "cluster.verify": ({ payload: { accept, baseline, node } }) =>
+      Effect.flatMap(examiner, (_) => _.verify(node, baseline, accept)),
+    "cluster.logs": (request) => LogRoute.read(logs, request),
+    "functions.backup": ({ query }) => withBackup((_) => _.backup(query)),
+    "functions.backupWithPassphrase": ({ payload, query }) => withBackup((_) => _.backup(query, payload)),
+    "functions.restore": ({ payload }) => withBackup((_) => _.restore(payload)),
+    "secrets.restore": ({ payload }) => withBackup(({ sealed }) => Effect.flatMap(sealed, (_) => _.restore(payload))),
+    "schedules.list": (request) => withSchedules((_) => _.list(jobs, request)),
+    "schedules.run": (request) => withSchedules((_) => _.run(enqueue, request))
+  }, { beforeScrape })
+})

@@ -6,12 +6,12 @@ import * as AdminResponse from "../api/AdminResponse.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import * as Pagination from "../api/Pagination.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
-import type { Certificates } from "../certificates/CertificateStore.ts"
+import type { Certificates } from "../certificates/Certificates.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 
-export const make = (certificates: Certificates): Handlers<Catalog | ClusterManager> => ({
+export const make = (certificates: Certificates["Service"]): Handlers<Catalog | ClusterManager> => ({
   "certificates.list": Effect.fnUntraced(function*({ grant, query }) {
     const own = (yield* Domains.list).filter((each) => Grant.covers(grant, "functions", each.function))
     const hosts = new Set(own.map(({ domain }) => DomainPattern.split(domain).host))

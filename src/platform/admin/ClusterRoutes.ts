@@ -1,4 +1,5 @@
 /** The admin routes for cluster status, machines and master handover. */
+import type { Digest } from "effect/crypto/Digest"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -10,7 +11,10 @@ import * as Machines from "../health/Machines.ts"
 import type * as ReignRecorder from "../health/ReignRecorder.ts"
 import * as Listings from "./Listings.ts"
 
-export const make = (reigns: ReignRecorder.Record, hasUpgrades: boolean): Handlers<Catalog | ClusterManager> => ({
+export const make = (
+  reigns: ReignRecorder.Record,
+  hasUpgrades: boolean
+): Handlers<Catalog | ClusterManager | Digest> => ({
   "cluster.status": ({ grant }) => Listings.status(reigns(), hasUpgrades, grant),
   "cluster.machines": () => Machines.list,
   "cluster.saveMachine": ({ payload }) => Machines.put(payload),

@@ -1,4 +1,5 @@
 /** The admin routes for domains. */
+import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { notFound } from "../api/AdminError.ts"
@@ -21,7 +22,7 @@ const toListed = ({ conflicts, domain, function: name, since }: Domains.Domain):
   conflicts
 })
 
-export const handlers: Handlers<Catalog | ClusterManager> = {
+export const handlers: Handlers<AdminDomain.AdminDomain | Catalog | ClusterManager | Digest> = {
   "domains.list": Effect.fnUntraced(function*({ grant, query }) {
     const isVisible = (name: string) => Grant.covers(grant, "functions", name)
     const visible = (yield* Domains.list).filter((each) => isVisible(each.function))

@@ -1,4 +1,5 @@
 /** The admin routes for deploying, listing and removing functions. */
+import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -7,11 +8,15 @@ import { badRequest } from "../api/AdminError.ts"
 import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
 import * as Permissions from "../api/Permissions.ts"
 import type * as Schemas from "../api/Schemas.ts"
+import * as TypeScript from "../bundler/TypeScript.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
+import { Certificates } from "../certificates/Certificates.ts"
+import * as DomainUrls from "../certificates/DomainUrls.ts"
 import * as CompressedBundle from "../deploy/CompressedBundle.ts"
 import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
-import * as Deployer from "../deploy/DeploySteps.ts"
+import { Deployer } from "../deploy/Deployer.ts"
+import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as StartupError from "../deploy/StartupError.ts"
 import * as UpdateRequest from "../deploy/UpdateRequest.ts"
@@ -19,40 +24,54 @@ import * as VolumeDeploy from "../deploy/VolumeDeploy.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
+import { Listeners } from "../health/doctor/ProbeRpc.ts"
+import type { Placer } from "../placement/Placer.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import * as Rollback from "../rollout/Rollback.ts"
+import type { RolloutController } from "../rollout/RolloutController.ts"
 import type { Stats } from "../telemetry/stats/CallStats.ts"
 import * as Listings from "./Listings.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
 
-export interface Options extends Deployer.Services {
-  /** Strips TypeScript types from a module, or fails with the syntax error. */
-  readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
+export type Services =
+  | Catalog
+  | Certificates
+  | ClusterManager
+  | Deployer
+  | Digest
+  | Listeners
+
+export interface Options {
+  readonly placer: Placer["Service"]
+  readonly rollouts: RolloutController["Service"]
+  readonly stats: Stats["Service"]
   /** The version of Node.js that runs this node's functions. */
-  readonly nodeVersion?: string
-  readonly stats?: Stats["Service"]
-  /** Returns the public URLs of domains. */
-  readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
+  readonly nodeVersion: string
 }
 
+const findUrls = Effect.fnUntraced(function*(domains: ReadonlyArray<string>) {
+  const certificates = yield* (yield* Certificates).list
+  return DomainUrls.of(domains, (yield* Listeners)(), certificates)
+})
+
 const deploy = Effect.fnUntraced(function*(
-  request: Deployer.Request,
+  request: DeploySteps.Request,
   starter: StartupCheck.Starter | undefined,
   options: Options
 ) {
   const { manifest: { name, options: settings, version }, warnings, ...result } = yield* Effect.catchTag(
-    Deployer.make(options).deploy(request, starter),
+    (yield* Deployer).deploy(request, starter),
     "NotStarted",
     (error) => rejectFailedStart(error, request.alias ?? Manifest.live, options.nodeVersion)
   )
   const { members } = yield* (yield* ClusterManager).view
-  const urls = result.domains && options.urls ? yield* options.urls(result.domains) : []
+  const urls = result.domains ? yield* findUrls(result.domains) : []
   return {
     name,
     version,
     nodes: members.filter((member) => member.status === "alive").map((member): string => member.id).sort(),
-    ...(options.nodeVersion !== undefined && { nodeVersion: options.nodeVersion }),
+    nodeVersion: options.nodeVersion,
     ...result,
     ...(settings?.volumes && { volumes: settings.volumes }),
     ...(urls.length > 0 && { urls }),
@@ -65,18 +84,16 @@ const deployUpload = Effect.fnUntraced(
     const { service: name, typescript, ...request } = payload
     yield* Permissions.require(grant, "functions", [name])
     const sent = yield* CompressedBundle.decompress(payload.bundle)
-    const bundle = typescript === true ? yield* stripTypes(sent, options.strip) : sent
+    const bundle = typescript === true ? yield* stripTypes(sent) : sent
     return yield* deploy({ ...request, name, bundle, grant }, starter, options)
   }
 )
 
-const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
-  strip === undefined
-    ? Effect.fail(badRequest("this node cannot compile TypeScript; deploy JavaScript instead"))
-    : Effect.mapError(
-      strip(source),
-      (problem) => badRequest(`cannot parse the TypeScript: ${AdminError.truncate(problem)}`)
-    )
+const stripTypes = (source: Uint8Array): Effect.Effect<Uint8Array, AdminError.AdminError> =>
+  Effect.mapError(
+    TypeScript.strip(source),
+    (problem) => badRequest(`cannot parse the TypeScript: ${AdminError.truncate(problem)}`)
+  )
 
 /** Reports a failed startup check. The status is a retryable 503 if the node could not run the check, or 422 if the
  * function did not start. */
@@ -114,11 +131,11 @@ const rejectFailedStart = Effect.fnUntraced(
   }
 )
 
-export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
+export const make = (options: Options): Handlers<Services> => {
   const { stats, placer, rollouts } = options
   return {
     ...TaskRoutes.make(placer),
-    ...(rollouts && RolloutRoutes.make(rollouts)),
+    ...RolloutRoutes.make(rollouts),
     "functions.list": (request) => Listings.functions(request, stats),
     "functions.describe": ({ params }) => Listings.describe(params.name, placer),
     "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
@@ -157,7 +174,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
       Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
     "functions.erase": ({ params }) => RolloutRoutes.erase(params),
     "functions.rollback": Effect.fnUntraced(function*({ grant, params: { name }, payload, starter: local }) {
-      const starter = local && (placer?.spread(local, { goesLive: true }) ?? local)
+      const starter = local && placer.spread(local, { goesLive: true })
       const check = (target: Manifest.Manifest) =>
         Effect.andThen(VolumeDeploy.checkRollback(target), GroupDeploy.checkStored(grant, target))
       const { former, manifest, unconfirmed } = yield* Effect.catchTag(

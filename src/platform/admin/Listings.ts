@@ -131,19 +131,19 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
 })
 
 export const functions = Effect.fnUntraced(
-  function*({ grant, query }: RouteRequest<"functions.list">, stats: Stats["Service"] | undefined) {
+  function*({ grant, query }: RouteRequest<"functions.list">, stats: Stats["Service"]) {
     const records = (yield* (yield* Catalog).list).filter(({ name }) => Grant.covers(grant, "functions", name))
     const known = yield* readRuntimeState
     const page = yield* Pagination.of(query, records, ({ name }) => name)
-    const calls = stats && (yield* stats.of(page.items.map(({ name }) => name)))
+    const calls = yield* stats.of(page.items.map(({ name }) => name))
     return yield* AdminResponse.page(page, (record): Schemas.Listed => ({
       ...toListed(record, known),
-      ...(calls && { calls: { ...calls.get(record.name) ?? noCalls } })
+      calls: { ...calls.get(record.name) ?? noCalls }
     }))
   }
 )
 
-export const describe = Effect.fnUntraced(function*(name: string, placer: Placer["Service"] | undefined) {
+export const describe = Effect.fnUntraced(function*(name: string, placer: Placer["Service"]) {
   const catalog = yield* Catalog
   const resolved = yield* Effect.result(catalog.resolve(name, undefined))
   const found = yield* catalog.describe(name)
@@ -154,14 +154,13 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
   }
   const record = found.value
   const known = yield* readRuntimeState
-  const load = placer &&
-    (yield* placer.survey).flatMap(({ id, pools }) =>
-      pools.filter((pool) => pool.name === name).map(({ isActive: _, name: __, ...pool }) => ({ node: id, ...pool }))
-    )
+  const load = (yield* placer.survey).flatMap(({ id, pools }) =>
+    pools.filter((pool) => pool.name === name).map(({ isActive: _, name: __, ...pool }) => ({ node: id, ...pool }))
+  )
   return {
     ...toListed(record, known),
-    ...(load && { load }),
-    ...(placer && (yield* TaskRoutes.list(placer, record))),
+    load,
+    ...yield* TaskRoutes.list(placer, record),
     versions: record.versions.map(({ manifest }) => ({
       version: manifest.version,
       bundle: manifest.bundle,

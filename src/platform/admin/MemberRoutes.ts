@@ -17,10 +17,9 @@ export interface Options {
   readonly view: Effect.Effect<Pick<ClusterView.ClusterView, "self" | "members">>
   /** Makes the node leave the cluster and stop. */
   readonly leave: Effect.Effect<void>
-  readonly membership?: Pick<Membership["Service"], "forget">
+  /** Also has the tags of agents, which the cluster view does not include. */
+  readonly membership: Pick<Membership["Service"], "forget" | "members">
   readonly afterForget?: (name: string) => Effect.Effect<unknown, Failure>
-  /** Used to look up the tags of agents, which the cluster view does not include. */
-  readonly gossip?: Membership["Service"]
 }
 
 const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
@@ -42,11 +41,11 @@ const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
 
 const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
 
-export const make = ({ afterForget = () => Effect.void, gossip, leave, membership, view }: Options): Handlers => ({
+export const make = ({ afterForget = () => Effect.void, leave, membership, view }: Options): Handlers => ({
   "cluster.members": Effect.fnUntraced(function*({ query }) {
     const filters = { name: query.getAll("name"), status: query.getAll("status"), tag: query.getAll("tag") }
     const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(filters)), badRequest)
-    const metadata = new Map((gossip === undefined ? [] : yield* gossip.members).map(({ id, meta }) => [id, meta]))
+    const metadata = new Map((yield* membership.members).map(({ id, meta }) => [id, meta]))
     const members = (yield* view).members.toSorted(byId).flatMap((member) => {
       const tags = member.meta?.tags ?? PeerMeta.read(metadata.get(member.id) ?? new Uint8Array()).tags ?? {}
       return matches(member, tags) ? [{ ...toMember(member), tags }] : []
@@ -55,9 +54,8 @@ export const make = ({ afterForget = () => Effect.void, gossip, leave, membershi
     const warning = MemberFilter.warning(query.keys())
     return yield* AdminResponse.page(page, identity, warning === undefined ? undefined : { "X-Shoal-Warning": warning })
   }),
-  "cluster.forget": membership &&
-    (({ payload: { name } }) =>
-      Effect.as(Effect.andThen(membership.forget(Member.id(name)), afterForget(name)), { name, forgotten: true })),
+  "cluster.forget": ({ payload: { name } }) =>
+    Effect.as(Effect.andThen(membership.forget(Member.id(name)), afterForget(name)), { name, forgotten: true }),
   "cluster.leave": Effect.fnUntraced(function*() {
     const { self } = yield* view
     yield* Effect.forkDetach(leave.pipe(

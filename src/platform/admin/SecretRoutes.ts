@@ -10,9 +10,8 @@ import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import * as SecretRotations from "../placement/SecretRotations.ts"
-import type { SealedBackup } from "../secrets/SealedBackup.ts"
+import type { Secrets } from "../secrets/Secrets.ts"
 import type { Rotation } from "../secrets/SecretSchemas.ts"
-import type { Secrets } from "../secrets/SecretStore.ts"
 
 /** Removes the functions that a token may not see from `usedBy`. */
 const hideUsers =
@@ -44,8 +43,7 @@ const ensureGradual = FeatureCheck.ensure(FeatureLevel.v5, "a gradual rotation")
 
 export const make = (
   secrets: Secrets["Service"],
-  backup: SealedBackup | undefined,
-  survey: SecretRotations.Survey = Effect.succeed([])
+  survey: SecretRotations.Survey
 ): Handlers<Catalog | ClusterManager> => ({
   "secrets.list": Effect.fnUntraced(function*({ grant, query }) {
     const rotations = query.get("rotations") === "true"
@@ -71,6 +69,5 @@ export const make = (
   "secrets.remove": Effect.fnUntraced(function*({ grant, params: { name }, query }) {
     yield* requireUsers(secrets, grant, name)
     return yield* secrets.remove(name, { force: query.get("force") === "true" })
-  }),
-  "secrets.restore": backup && (({ payload }) => backup.restore(payload))
+  })
 })

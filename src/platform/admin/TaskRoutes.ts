@@ -123,14 +123,10 @@ const toggle = Effect.fnUntraced(function*(placer: Service, given: string, messa
   return { name, stopped: true }
 })
 
-const noExecutor = badRequest("this node does not run functions")
-
-export const make = (placer: Service | undefined): Handlers<Catalog | ClusterManager> => ({
-  "functions.restart": placer ? ({ params }) => restart(placer, params.name) : noExecutor,
-  "functions.run": placer ? (request) => run(placer, request) : noExecutor,
-  "functions.input": placer ? (request) => write(placer, request) : noExecutor,
-  "functions.stop": placer
-    ? ({ params, payload }) => toggle(placer, params.name, payload.message ?? Maintenance.defaultMessage)
-    : noExecutor,
-  "functions.resume": placer ? ({ params }) => toggle(placer, params.name, null) : noExecutor
+export const make = (placer: Service): Handlers<Catalog | ClusterManager> => ({
+  "functions.restart": ({ params }) => restart(placer, params.name),
+  "functions.run": (request) => run(placer, request),
+  "functions.input": (request) => write(placer, request),
+  "functions.stop": ({ params, payload }) => toggle(placer, params.name, payload.message ?? Maintenance.defaultMessage),
+  "functions.resume": ({ params }) => toggle(placer, params.name, null)
 })

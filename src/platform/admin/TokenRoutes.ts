@@ -4,7 +4,7 @@ import { badRequest } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
-import type { Tokens } from "../tokens/TokenStore.ts"
+import type { Tokens } from "../tokens/Tokens.ts"
 
 const parseDomain = (text: string) => Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)
 

@@ -27,7 +27,7 @@ import { VolumeError } from "../volumes/VolumeRpc.ts"
 import * as Volumes from "../volumes/Volumes.ts"
 import * as VolumeSettings from "../volumes/VolumeSettings.ts"
 
-type Service = Placer["Service"] | undefined
+type Service = Placer["Service"]
 
 const isName = Schema.is(Manifest.FunctionName)
 
@@ -216,4 +216,4 @@ export const make = (placer: Service) =>
     "volumes.sendBlob": receive,
     "volumes.import": (request) => load(placer, request),
     "volumes.remove": remove
-  }) satisfies Handlers<Catalog | ClusterManager>
+  }) satisfies Handlers<Catalog | ClusterManager | Volumes.Loader>

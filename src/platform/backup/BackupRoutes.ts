@@ -17,6 +17,7 @@ import { Catalog, NoCopy } from "../catalog/Catalog.ts"
 import * as CatalogMetrics from "../catalog/CatalogMetrics.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Snapshot from "../catalog/Snapshot.ts"
+import * as CertificateBackup from "../certificates/CertificateBackup.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as Domains from "../domains/Domains.ts"
@@ -27,9 +28,9 @@ import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import { RolloutRefused } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
-import type { SealedBackup } from "../secrets/SealedBackup.ts"
+import * as SealedBackup from "../secrets/SealedBackup.ts"
 import type { PassphraseKey } from "../secrets/SecretSchemas.ts"
-import * as Tokens from "../tokens/TokenStore.ts"
+import * as TokenStore from "../tokens/TokenStore.ts"
 import * as Archive from "./Archive.ts"
 import * as VolumeBackup from "./VolumeBackup.ts"
 
@@ -39,13 +40,15 @@ interface Options {
   readonly allowMissing: boolean
   /** How long the snapshots of the volumes may take. */
   readonly withinMs: number
-  readonly sealed?: SealedBackup | undefined
   readonly passphrase?: PassphraseKey | undefined
 }
 
+/** Backs up and restores the records that contain encrypted values. */
+export const sealed = SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections])
+
 /** Prepares the archive. Without `allowMissing`, it fails if a volume's snapshot does, and the stream fails if a blob
  * cannot be found on any node. `problems` is complete once the stream has ended. */
-export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, sealed, withinMs }: Options) {
+export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, withinMs }: Options) {
   const catalog = yield* Catalog
   const { hasJoined } = yield* catalog.backup.catchUp
   if (!hasJoined && (yield* catalog.count) === 0) {
@@ -73,7 +76,7 @@ export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, s
         ...(rollout === undefined ? {} : { rollout })
       }
     }))
-  const secrets = sealed && (yield* sealed.save(passphrase))
+  const secrets = yield* (yield* sealed).save(passphrase)
   const load = Effect.fnUntraced(function*(digest: string) {
     const bytes = yield* catalog.backup.read(digest)
     if (Option.isSome(bytes)) return bytes
@@ -90,7 +93,7 @@ export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, s
     functions,
     secrets,
     volumes,
-    tokens: yield* Tokens.records,
+    tokens: yield* TokenStore.records,
     load
   })
   return { body, problems, warnings: warningsOf(volumes.map(([saved]) => saved)) }
@@ -101,10 +104,10 @@ export const recordSuccess = Effect.flatMap(
   (now) => Metric.update(CatalogMetrics.lastBackup, now / 1000)
 )
 
-export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedBackup, passphrase?: PassphraseKey) {
+export const backup = Effect.fnUntraced(function*(query: Query, passphrase?: PassphraseKey) {
   // The margin leaves time to respond before the request times out.
   const [allowMissing, withinMs] = [query.get("allowMissing") === "true", Lifecycle.maxRequestMs - 60_000]
-  const { body, problems } = yield* prepare({ allowMissing, withinMs, sealed, passphrase })
+  const { body, problems } = yield* prepare({ allowMissing, withinMs, passphrase })
   return AdminResponse.bytes(
     "application/x-tar",
     body.pipe(

@@ -16,6 +16,7 @@ import { iso } from "../api/RolloutView.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import type { Sealing } from "../secrets/Sealing.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import * as OffsiteRecord from "./OffsiteRecord.ts"
 
@@ -23,7 +24,7 @@ import * as OffsiteRecord from "./OffsiteRecord.ts"
 export type Prepare = (
   location: OffsiteSchemas.Location,
   secrets: OffsiteSchemas.Secrets
-) => Effect.Effect<string, AdminError.Failure>
+) => Effect.Effect<string, AdminError.Failure, ClusterManager | Sealing>
 
 export const read = Effect.gen(function*() {
   const { value } = yield* Catalog
@@ -72,9 +73,7 @@ const enable = Effect.fnUntraced(function*(prepare: Prepare, { payload }: RouteR
   return yield* change(() => ({ ...plan, sealed, ...plan.url.startsWith("/") && { node } }))
 })
 
-const unsupported: Prepare = () => AdminError.badRequest("this node cannot take off-site backups")
-
-export const make = (prepare = unsupported) =>
+export const make = (prepare: Prepare) =>
   ({
     "offsite.status": () => Catalog.use(({ refresh }) => Effect.andThen(refresh, status)),
     "offsite.enable": (request) => enable(prepare, request),
@@ -85,7 +84,7 @@ export const make = (prepare = unsupported) =>
         ({ plan }) => plan !== null,
         () => AdminError.badRequest("off-site backups are off; see `shoal offsite enable --help`")
       )
-  }) satisfies Handlers<Catalog | ClusterManager>
+  }) satisfies Handlers<Catalog | ClusterManager | Sealing>
 
 /** Reports the age of the last good backup. It fails if the last attempt did, or if two scheduled times have passed. */
 export const examine = Effect.gen(function*() {

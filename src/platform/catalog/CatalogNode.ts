@@ -3,7 +3,6 @@ import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Store, type StoreError } from "../../library/cluster/Store.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
@@ -34,24 +33,21 @@ export class CatalogNode extends Context.Service<CatalogNode, {
 const finalFlushTimeout = "5 seconds"
 
 /** Whether the node was started with peers to join. */
-export const Joining = Context.Reference<boolean>("shoal/catalog/Joining", { defaultValue: () => false })
+export class Joining extends Context.Service<Joining, boolean>()("shoal/catalog/Joining") {}
 
-/** Temporary storage for bundles when the disk is full. */
-export const Spare = Context.Reference<Store["Service"] | undefined>("shoal/catalog/Spare", {
-  defaultValue: () => undefined
-})
+/** Temporary storage for bundles when the disk is full, if the node has any. */
+export class Spare extends Context.Service<Spare, Store["Service"] | undefined>()("shoal/catalog/Spare") {}
 
 /** The value kinds that this release understands. */
-export const Kinds = Context.Reference<ReadonlyArray<Kind.Known>>("shoal/catalog/Kinds", {
-  defaultValue: () => []
-})
+export class Kinds extends Context.Service<Kinds, ReadonlyArray<Kind.Known>>()("shoal/catalog/Kinds") {}
 
 /** Waits until data stored outside the catalog, such as jobs, has been replicated. A node that joins with an empty disk
  * does this before it becomes ready. `/readyz` shows the reason passed to `onDelay`. */
-export const AwaitCopies = Context.Reference<(onDelay: (reason: string) => void) => Effect.Effect<void>>(
-  "shoal/catalog/AwaitCopies",
-  { defaultValue: () => () => Effect.void }
-)
+export class AwaitCopies
+  extends Context.Service<AwaitCopies, (onDelay: (reason: string) => void) => Effect.Effect<void>>()(
+    "shoal/catalog/AwaitCopies"
+  )
+{}
 
 const open = Effect.gen(function*() {
   const store = yield* Store
@@ -69,7 +65,7 @@ const open = Effect.gen(function*() {
   const departure = Departure.make({ peers, recordStore, bundles })
   const [joining, awaitCopies] = [yield* Joining, yield* AwaitCopies]
   const sync = AntiEntropy.make({ cluster, peers, recordStore, bundles, repair, joining, awaitCopies, scope })
-  const folders = Option.getOrUndefined(yield* Effect.serviceOption(AssetCache))
+  const folders = yield* AssetCache
   const assets = Assets.make({ cluster, peers, recordStore, bundles, digests, folders })
   const writer = CatalogWriter.make({ cluster, peers, recordStore, bundles, sync, digests, scope })
   yield* cluster.takesPart({
@@ -92,5 +88,5 @@ const open = Effect.gen(function*() {
 export const layer: Layer.Layer<
   CatalogNode,
   StoreError,
-  Store | ClusterManager | Peers.Peers | Digest.Digest
+  AssetCache | AwaitCopies | ClusterManager | Digest.Digest | Joining | Kinds | Peers.Peers | Spare | Store
 > = Layer.effect(CatalogNode, open).pipe(Layer.provide(CatalogPeers.layer))

@@ -31,7 +31,7 @@ export interface Dependencies {
   readonly recordStore: RecordStore
   readonly bundles: Bundles
   /** Required to run functions that have assets. */
-  readonly folders: AssetCache["Service"] | undefined
+  readonly folders: AssetCache["Service"]
 }
 
 /** A bundle's assets, or one directory of them. */
@@ -59,7 +59,7 @@ export const platformProblem = (
   { platforms }: AssetIndex.Stored,
   node: string
 ): string | undefined =>
-  platforms === undefined || folders === undefined || platforms.includes(folders.platform)
+  platforms === undefined || platforms.includes(folders.platform)
     ? undefined
     : `the function has native add-ons for ${
       platforms.join(", ") || "conflicting platforms"
@@ -138,7 +138,6 @@ export class ExtractedAssets {
     const { folders, peers } = this.#parts
     const [name, index] = [nameOf(selection), yield* this.#index(selection)]
     if (index === undefined) return undefined
-    if (folders === undefined) return yield* new NoCopy({ detail: "no asset directory is configured on this node" })
     const problem = platformProblem(folders, index, (yield* peers.view).self)
     if (problem !== undefined) return yield* new NoCopy({ detail: problem })
     const bytes = index.files.reduce((sum, file) => sum + AssetIndex.sizeOf(file), 0)
@@ -167,7 +166,7 @@ export class ExtractedAssets {
       const extracted = this.#used.get(name) ?? (yield* this.#extract(selection))
       if (extracted === undefined) return undefined
       extracted.at = yield* monotonicTime
-      return this.#parts.folders?.location(name, extracted.entry)
+      return this.#parts.folders.location(name, extracted.entry)
     })
     return Effect.suspend(() => this.#used.get(name)?.at === undefined ? this.#lock(name, use) : use)
   }
@@ -187,7 +186,7 @@ export class ExtractedAssets {
   readonly #repair = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, selection: Selection) {
     const [{ folders }, name] = [this.#parts, nameOf(selection)]
     const index = this.#used.has(name) ? yield* this.#index(selection) : undefined
-    if (folders === undefined || index === undefined || (yield* folders.isWhole(name, index, this.#read))) return false
+    if (index === undefined || (yield* folders.isWhole(name, index, this.#read))) return false
     yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(
       Effect.annotateLogs({ folder: folders.location(name, "") })
     )
@@ -207,7 +206,7 @@ export class ExtractedAssets {
 
   #remove(name: string): Effect.Effect<void> {
     this.#used.delete(name)
-    return this.#parts.folders?.remove(name) ?? Effect.void
+    return this.#parts.folders.remove(name)
   }
 
   /** Removes directories that were last used before `since` and have no running instance. */

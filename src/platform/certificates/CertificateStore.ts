@@ -34,7 +34,7 @@ export interface Options {
 
 type HostError = CertificateError | Invalid | NotDurable | NoMaster
 
-export interface Certificates {
+export interface CertificateStore {
   /** Empty if the cluster does not handle HTTPS, for example because it runs behind a proxy. */
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
   /** Like `list`, for a cluster in which no node has ACME settings, so that its unfinished orders are leftovers. */
@@ -136,8 +136,8 @@ const renew = Effect.fn("Certificates.renew")(function*({ acme, adminDomain }: O
   return host
 })
 
-export const make = (options: Options): Effect.Effect<Certificates, never, Dependencies> =>
-  Effect.map(Effect.context<Dependencies>(), (context): Certificates => ({
+export const make = (options: Options): Effect.Effect<CertificateStore, never, Dependencies> =>
+  Effect.map(Effect.context<Dependencies>(), (context): CertificateStore => ({
     list: Effect.provideContext(list(options, true), context),
     listWithoutOrders: Effect.provideContext(list(options, false), context),
     add: (pem) => Effect.provideContext(add(pem), context),

@@ -1,6 +1,8 @@
 /** The steps of a deploy, for the admin API and for programs that embed a node. The live version changes only in the
  * last step, but a failed deploy can leave a new volume and the effects of its release command. */
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -8,15 +10,18 @@ import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import { Catalog, type Deployment, type Staged, type Stamp } from "../catalog/Catalog.ts"
+import { AdminDomain } from "../domains/AdminDomain.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
 import * as Lazy from "../lazy/Lazy.ts"
-import type { Placer } from "../placement/Placer.ts"
-import type { RolloutController } from "../rollout/RolloutController.ts"
+import { Placer } from "../placement/Placer.ts"
+import { RolloutController } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
-import type { SecretError, Secrets } from "../secrets/SecretStore.ts"
+import { Secrets } from "../secrets/Secrets.ts"
+import type { SecretError } from "../secrets/SecretStore.ts"
+import * as Volumes from "../volumes/Volumes.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainDeploy from "./DomainDeploy.ts"
 import * as GroupDeploy from "./GroupDeploy.ts"
@@ -26,14 +31,20 @@ import * as TaskDeploy from "./TaskDeploy.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 
-/** Every service must be named. Passing `undefined` skips the steps that need it. */
-export interface Services {
-  readonly rollouts: RolloutController["Service"] | undefined
-  readonly placer: Placer["Service"] | undefined
-  readonly secrets: Secrets["Service"] | undefined
+export interface Options {
   /** The functions that have a `--grant` on this node. */
   readonly granted: ReadonlyArray<string>
 }
+
+export type Dependencies =
+  | AdminDomain
+  | Catalog
+  | ClusterManager
+  | Digest.Digest
+  | Placer
+  | RolloutController
+  | Secrets
+  | Volumes.Loader
 
 export interface Request
   extends Deployment, Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "keepEnv" | "node" | "rollout">
@@ -51,12 +62,12 @@ export interface Result extends Pick<Schemas.Deployed, "domains" | "rollout" | "
   readonly warnings: ReadonlyArray<string>
 }
 
-export interface Deployer {
+export interface DeploySteps {
   /** Checks the version with `starter`. Without one, it runs none of the version's code. */
   readonly deploy: (
     request: Request,
     starter: StartupCheck.Starter | undefined
-  ) => Effect.Effect<Result, AdminError.Failure | StartupCheck.NotStarted, Catalog | ClusterManager>
+  ) => Effect.Effect<Result, AdminError.Failure | StartupCheck.NotStarted>
 }
 
 const withSchedules = Lazy.fromImport(() => import("./ScheduleDeploy.ts"))
@@ -78,11 +89,10 @@ const checkSecrets = (
 
 /** Validates the requested rollout. Returns undefined if no rollout was requested or the function has no live
  * version to use as the baseline. */
-const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Request, { rollouts }: Services) {
+const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Request) {
   if (rollout === undefined) return undefined
-  if (rollouts === undefined || alias !== undefined) {
-    return yield* AdminError.badRequest("a rollout cannot be combined with an alias")
-  }
+  if (alias !== undefined) return yield* AdminError.badRequest("a rollout cannot be combined with an alias")
+  const rollouts = yield* RolloutController
   const plan = yield* RolloutDeploy.makePlan(rollout)
   const from = yield* rollouts.check(name)
   return from === undefined ? undefined : ({ name, version }: Manifest.Manifest) =>
@@ -102,11 +112,11 @@ const replacesAnother = Effect.fnUntraced(function*({ manifest: { name, version 
 })
 
 const deploy = Effect.fn("Deployer.deploy")(function*(
-  services: Services,
+  { granted }: Options,
   requested: Request,
   starter: StartupCheck.Starter | undefined
 ) {
-  const { granted, placer, secrets } = services
+  const placer = yield* Placer
   const { grant, isEmbedded = false, name, over } = requested
   const warnings: Array<string> = []
   const tolerate = <A, E extends AdminError.Failure, R>(check: Effect.Effect<A, E, R>) =>
@@ -123,11 +133,11 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const request = yield* VolumeDeploy.resolve(withVariables)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   yield* GroupDeploy.authorize(grant, request)
-  if (secrets !== undefined) yield* tolerate(checkSecrets(secrets, request))
+  yield* tolerate(checkSecrets(yield* Secrets, request))
   yield* TaskDeploy.validate(request)
   const { options } = request
   const nextRuns = options?.schedules && (yield* tolerate(withSchedules((_) => _.prepare(options))))
-  const beginRollout = yield* prepareRollout(request, services)
+  const beginRollout = yield* prepareRollout(request)
   const domains = yield* DomainDeploy.prepare(name, request.domains, grant)
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
   const env = isEmbedded ? request.env : domains.environment(request.env)
@@ -146,7 +156,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
       ...nextRuns?.(yield* Clock.currentTimeMillis),
       ...yield* domains.commit
     }
-    warnings.unshift(...ProcessVariables.warnings(manifest.env), ...(placer ? yield* placer.warnings(manifest) : []))
+    warnings.unshift(...ProcessVariables.warnings(manifest.env), ...yield* placer.warnings(manifest))
     warnings.push(...overridden, ...lost, ...staged.warnings ?? [], ...domains.warnings)
     if (request.node !== undefined && request.node !== result.started?.node) {
       warnings.push(
@@ -160,12 +170,12 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const goesLive = alias === Manifest.live
   warnings.push(...yield* VolumeDeploy.prepare(placer, staged.manifest, { isLive: goesLive, node: request.node }))
   if (starter === undefined) return yield* publish(undefined)
-  if (placer !== undefined) yield* TaskDeploy.release(placer, staged.manifest)
+  yield* TaskDeploy.release(placer, staged.manifest)
   const { self } = yield* (yield* ClusterManager).view
-  const start = placer?.spread(starter, { node: request.node, goesLive }) ?? starter
+  const start = placer.spread(starter, { node: request.node, goesLive })
   return yield* Effect.gen(function*() {
     const { node = self, tookMs, warnings: notes = [] } = yield* start(staged.manifest, { domains: domains.all })
-    if (placer && (goesLive || beginRollout)) yield* TaskDeploy.checkProcesses(placer, staged.manifest)
+    if (goesLive || beginRollout) yield* TaskDeploy.checkProcesses(placer, staged.manifest)
     warnings.push(...notes)
     return yield* publish({ node, tookMs })
   }).pipe(
@@ -181,6 +191,19 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   )
 }, Effect.scoped)
 
-export const make = (services: Services): Deployer => ({
-  deploy: (request, starter) => deploy(services, request, starter)
-})
+/** Keeps only the dependencies, so that a deploy uses its caller's logger and span. */
+const pickDependencies = Context.pick(
+  AdminDomain,
+  Catalog,
+  ClusterManager,
+  Digest.Digest,
+  Placer,
+  RolloutController,
+  Secrets,
+  Volumes.Loader
+)
+
+export const make = (options: Options): Effect.Effect<DeploySteps, never, Dependencies> =>
+  Effect.map(Effect.map(Effect.context<Dependencies>(), pickDependencies), (context) => ({
+    deploy: (request, starter) => Effect.provideContext(deploy(options, request, starter), context)
+  }))

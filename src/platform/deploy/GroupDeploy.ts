@@ -10,7 +10,7 @@ import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Sharing from "../functions/options/Sharing.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import * as GroupTrust from "../tokens/GroupTrust.ts"
-import * as Tokens from "../tokens/TokenStore.ts"
+import * as TokenStore from "../tokens/TokenStore.ts"
 
 const groups = Catalog.use((catalog) => Effect.map(catalog.list, GroupTrust.byGroup))
 
@@ -81,7 +81,7 @@ const addsNothing = Effect.fnUntraced(function*(version: GroupTrust.Version) {
 export const warnings = Effect.fnUntraced(
   function*(grant: Grant | undefined, versions: ReadonlyArray<GroupTrust.Version>) {
     if ((yield* Effect.forEach(versions, addsNothing)).every(Boolean)) return []
-    const tokens = GroupTrust.limitedAmong(yield* Tokens.list)
+    const tokens = GroupTrust.limitedAmong(yield* TokenStore.list)
     if (tokens.length === 0) return []
     const existing = yield* groups
     return [...Map.groupBy(versions, ({ options }) => options?.group)].flatMap(([group, own]) => {

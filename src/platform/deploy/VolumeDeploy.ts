@@ -66,12 +66,12 @@ export const requireOwner = Effect.fnUntraced(function*(name: string, record: Vo
 
 /** Returns the requested node, or else the one with the most room that is not on the machine `except`. */
 export const chooseNode = Effect.fnUntraced(function*(
-  placer: Placer["Service"] | undefined,
+  placer: Placer["Service"],
   { except = "", node }: { readonly node?: string | undefined; readonly except?: string }
 ) {
   const view = yield* (yield* ClusterManager).view
   const nodes = VolumePeers.nodesOf(view).filter(({ id }) => Volume.machineOf(id) !== Volume.machineOf(except))
-  const ranked = Placement.byHeadroom(placer === undefined ? [] : yield* placer.survey).map(({ id }) => id)
+  const ranked = Placement.byHeadroom(yield* placer.survey).map(({ id }) => id)
   const wanted = node === undefined ? [...ranked, view.self, ...nodes.map(({ id }) => id)] : [node]
   return wanted.flatMap((id) => Volume.findOwner(nodes, id)?.id ?? [])[0] ??
     (yield* badRequest(node === undefined ? "no other node is running" : `${node.slice(0, 100)} is not a running node`))
@@ -79,7 +79,7 @@ export const chooseNode = Effect.fnUntraced(function*(
 
 /** Creates the version's volume or its new paths, and takes a snapshot before a release command. Returns warnings. */
 export const prepare = Effect.fnUntraced(function*(
-  placer: Placer["Service"] | undefined,
+  placer: Placer["Service"],
   manifest: Manifest.Manifest,
   { isLive, node }: { readonly isLive: boolean; readonly node: string | undefined }
 ) {

@@ -3,12 +3,13 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as DomainPattern from "./DomainPattern.ts"
 
-export const AdminDomain = Context.Reference<string | undefined>("shoal/domains/AdminDomain", {
-  defaultValue: () => undefined
-})
+export class AdminDomain extends Context.Service<AdminDomain, string | undefined>()("shoal/domains/AdminDomain") {}
 
 /** Returns a warning for each of a function's domains that is on the admin domain's host. */
-export const warnings = (name: string, domains: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>> =>
+export const warnings = (
+  name: string,
+  domains: ReadonlyArray<string>
+): Effect.Effect<ReadonlyArray<string>, never, AdminDomain> =>
   Effect.map(
     AdminDomain,
     (host) =>

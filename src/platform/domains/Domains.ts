@@ -3,7 +3,6 @@
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -59,9 +58,7 @@ const update = Effect.fnUntraced(function*<E>(
   change: (current: DomainRecord.DomainRecord | undefined) => Result.Result<DomainRecord.DomainRecord, E>
 ) {
   const catalog = yield* Catalog
-  // Use the `Digest` service if one is provided, so that simulations can hash synchronously.
-  const provided = yield* Effect.serviceOption(Digest.Digest)
-  const digests = Option.isSome(provided) ? provided.value : yield* Effect.provide(Digest.Digest, Digest.layerWebCrypto)
+  const digests = yield* Digest.Digest
   const digest = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(domain))
   const name = Manifest.FunctionName.make(digest.slice(0, 40))
   yield* catalog.update(DomainRecord.kind, name, change)

@@ -31,7 +31,7 @@ export const put = Effect.fnUntraced(function*(machine: Machine) {
     Manifest.FunctionName.make(digest.slice(0, 32)),
     () => Result.succeed(machine)
   )
-}, Effect.provide(Digest.layerWebCrypto))
+})
 
 /** Marks a machine as removed. Does nothing if it is not listed. */
 export const remove = Effect.fnUntraced(function*(name: string) {

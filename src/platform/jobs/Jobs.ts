@@ -11,7 +11,9 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as JobLink from "../functions/protocol/JobLink.ts"
+import * as Lazy from "../lazy/Lazy.ts"
 import * as JobMetrics from "./JobMetrics.ts"
+import * as JobPermits from "./JobPermits.ts"
 import type * as JobRunner from "./JobRunner.ts"
 import { JobStore, type JobStoreError } from "./store/JobStore.ts"
 
@@ -40,27 +42,38 @@ const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
   mayBeStored: reason === "Unavailable"
 })
 
-const makeDeliver = (link: GatewayLink): JobRunner.Deliver => (job, attempt) =>
-  Effect.callback((resume) => {
-    const done = (outcome: JobLink.Outcome = JobLink.shed) => resume(Effect.succeed(outcome))
-    link.request("deliverJob", { job, attempt }, { isBatched: true }, done)
-  })
+/** Runs one attempt of a job. */
+export class Delivery extends Context.Service<Delivery, JobRunner.Deliver>()("shoal/jobs/Delivery") {}
 
-const make = Effect.fnUntraced(function*(link: GatewayLink): Effect.fn.Return<
+/** Hands attempts to the gateway, in batches. */
+export const layerDelivery = (link: GatewayLink): Layer.Layer<Delivery> =>
+  Layer.succeed(Delivery, (job, attempt) =>
+    Effect.callback((resume) => {
+      const done = (outcome: JobLink.Outcome = JobLink.shed) => resume(Effect.succeed(outcome))
+      link.request("deliverJob", { job, attempt }, { isBatched: true }, done)
+    }))
+
+export interface Options {
+  readonly link: GatewayLink
+  /** How often metrics are exported, if they are. */
+  readonly exportIntervalMs: number | undefined
+}
+
+const withRunner = Lazy.fromImport(() => import("./JobRunner.ts"))
+
+const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): Effect.fn.Return<
   Jobs["Service"],
   never,
-  JobRunner.Services | Scope.Scope
+  Delivery | JobRunner.Services | Scope.Scope
 > {
+  if (exportIntervalMs !== undefined) yield* Effect.forkScoped(JobMetrics.keepFresh(exportIntervalMs))
+  const deliver = yield* Delivery
   const store = yield* JobStore
   const fork = yield* FiberSet.makeRuntime<never, void>()
 
-  const runner = yield* Effect.promise(() => import("./JobRunner.ts")).pipe(
-    Effect.flatMap(({ make }) => make(makeDeliver(link))),
-    Effect.provideContext(yield* Effect.context<JobRunner.Services | Scope.Scope>()),
-    Effect.cached
-  )
+  const runner = yield* Lazy.make(withRunner(({ make }) => make(deliver)))
   // Yielding lets the store coalesce the queue announcements for a burst of jobs.
-  const watch = (name: string) => Effect.andThen(Effect.flatMap(runner, (_) => _.watch(name)), Effect.yieldNow)
+  const watch = (name: string) => Effect.andThen(Effect.flatMap(runner.get, (_) => _.watch(name)), Effect.yieldNow)
   yield* Effect.forkScoped(Stream.runForEach(store.queues, watch))
 
   const offer = ({ delayMs = 0, function: name, id, isCustomId, request }: JobLink.Offer) =>
@@ -81,4 +94,7 @@ const make = Effect.fnUntraced(function*(link: GatewayLink): Effect.fn.Return<
   return { enqueue: (job) => offer({ ...job, request: JobLink.encodeRequest(job.request), isCustomId: true }) }
 })
 
-export const layer = (link: GatewayLink): Layer.Layer<Jobs, never, JobRunner.Services> => Layer.effect(Jobs, make(link))
+type Dependencies = Delivery | Exclude<JobRunner.Services, JobPermits.JobPermits>
+
+export const layer = (options: Options): Layer.Layer<Jobs | JobPermits.JobPermits, never, Dependencies> =>
+  Layer.provideMerge(Layer.effect(Jobs, make(options)), JobPermits.layer)

@@ -3,6 +3,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import { isActive } from "../../library/swim/Member.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
@@ -19,6 +20,7 @@ const warmSetMs = 2000
 export class Connection {
   /** Undefined before the gateway connects and after the node starts leaving the cluster. */
   link: { readonly channel: GatewayLink; readonly checks: StartupChecks } | undefined
+  readonly hasConnected = Latch.makeUnsafe()
   /** The live versions that set `minInstances`, by function name. */
   readonly minimums = new Map<string, Link.Version>()
   readonly hasMinimums = Latch.makeUnsafe()
@@ -65,6 +67,7 @@ export class Connection {
   connect(channel: GatewayLink, checks: StartupChecks): void {
     this.#channel = channel
     this.link = { channel, checks }
+    this.hasConnected.openUnsafe()
   }
 
   /** Stops new instances from being placed on this node. */
@@ -133,9 +136,5 @@ export class Connection {
 
 export class LocalGateway extends Context.Service<LocalGateway, Connection>()("shoal/placement/LocalGateway") {}
 
-/** Returns the node's gateway connection, or an unconnected placeholder if the node was built without the placement
- * layer. */
-export const current: Effect.Effect<Connection> = Effect.map(
-  Effect.serviceOption(LocalGateway),
-  (found) => found._tag === "Some" ? found.value : new Connection()
-)
+/** Starts out unconnected. */
+export const layer: Layer.Layer<LocalGateway> = Layer.sync(LocalGateway, () => new Connection())

@@ -13,7 +13,7 @@ import { startReasons } from "../functions/protocol/Executor.ts"
 import * as Group from "../functions/protocol/Group.ts"
 import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import { unavailable } from "../functions/StartupCheck.ts"
-import * as LocalGateway from "./LocalGateway.ts"
+import { LocalGateway } from "./LocalGateway.ts"
 import { Mover } from "./Mover.ts"
 import * as TaskStatus from "./TaskStatus.ts"
 
@@ -118,34 +118,37 @@ export class PlacementRpc extends RpcGroup.make(
   Rpc.make("PlacementInput", { payload: { input: Schema.String, data: Schema.Uint8Array }, success: Schema.Boolean })
 ) {}
 
-export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>>, never, CatalogNode | Mover> =
-  PlacementRpc
-    .toLayer(Effect.gen(function*() {
-      const { assets, bundles } = yield* CatalogNode
-      const gateway = yield* LocalGateway.current
-      const { donate } = yield* Mover
-      return PlacementRpc.of({
-        PlacementLoad: () => gateway.load,
-        // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
-        PlacementStart: ({ domains = [], holder, instances, isPrewarm, manifest }) =>
-          Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
-            onSuccess: () => gateway.start({ manifest, instances, isPrewarm: isPrewarm ?? false, domains }),
-            onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
-          }),
-        PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
-        PlacementDonate: donate,
-        PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
-        PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
-        PlacementRestart: ({ name }) => gateway.tasks.restart(name),
-        PlacementRun: ({ holder, ...run }) =>
-          Stream.callback<typeof TaskUpdate.Type>((updates) =>
-            bundles.ensure(run.manifest.bundle, holder).pipe(
-              Effect.andThen(gateway.tasks.run({ _tag: "Run", ...run }, (_) => Effect.asVoid(Queue.offer(updates, _)))),
-              Effect.catch(({ detail }) => Effect.succeed(TaskLink.failed(`could not start: ${detail}`))),
-              Effect.flatMap((exit) => Queue.offer(updates, { _tag: "Exit", ...exit })),
-              Effect.andThen(Queue.end(updates)),
-              Effect.forkScoped
-            ), { bufferSize: 4 }),
-        PlacementInput: (input) => gateway.tasks.write(input)
-      })
-    }))
+export const layer: Layer.Layer<
+  Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>>,
+  never,
+  CatalogNode | LocalGateway | Mover
+> = PlacementRpc
+  .toLayer(Effect.gen(function*() {
+    const { assets, bundles } = yield* CatalogNode
+    const gateway = yield* LocalGateway
+    const { donate } = yield* Mover
+    return PlacementRpc.of({
+      PlacementLoad: () => gateway.load,
+      // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
+      PlacementStart: ({ domains = [], holder, instances, isPrewarm, manifest }) =>
+        Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
+          onSuccess: () => gateway.start({ manifest, instances, isPrewarm: isPrewarm ?? false, domains }),
+          onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
+        }),
+      PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
+      PlacementDonate: donate,
+      PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
+      PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
+      PlacementRestart: ({ name }) => gateway.tasks.restart(name),
+      PlacementRun: ({ holder, ...run }) =>
+        Stream.callback<typeof TaskUpdate.Type>((updates) =>
+          bundles.ensure(run.manifest.bundle, holder).pipe(
+            Effect.andThen(gateway.tasks.run({ _tag: "Run", ...run }, (_) => Effect.asVoid(Queue.offer(updates, _)))),
+            Effect.catch(({ detail }) => Effect.succeed(TaskLink.failed(`could not start: ${detail}`))),
+            Effect.flatMap((exit) => Queue.offer(updates, { _tag: "Exit", ...exit })),
+            Effect.andThen(Queue.end(updates)),
+            Effect.forkScoped
+          ), { bufferSize: 4 }),
+      PlacementInput: (input) => gateway.tasks.write(input)
+    })
+  }))

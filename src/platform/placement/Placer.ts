@@ -22,7 +22,8 @@ import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
-import { Connection, LocalGateway } from "./LocalGateway.ts"
+import * as Lazy from "../lazy/Lazy.ts"
+import { layer as layerGateway, LocalGateway } from "./LocalGateway.ts"
 import type { LocalTasks } from "./LocalTasks.ts"
 import * as Minimums from "./Minimums.ts"
 import * as Mover from "./Mover.ts"
@@ -53,6 +54,8 @@ export class Placer extends Context.Service<Placer, {
   readonly peers: TaskPeers
   readonly runner: TaskRunner.TaskRunner
 }>()("shoal/placement/Placer") {}
+
+const withBackground = Lazy.fromImport(() => import("./Background.ts"))
 
 const loadMs = 500
 const statusMs = 1000
@@ -220,8 +223,7 @@ export const layer: Layer.Layer<
     const mover = yield* Mover.Mover
     const { gateway, gateway: { tasks }, peers } = parts
     yield* gateway.processesChanged.await.pipe(
-      Effect.andThen(Effect.promise(() => import("./Background.ts"))),
-      Effect.flatMap(({ run }) => run({ gateway, peers })),
+      Effect.andThen(withBackground(({ run }) => run({ gateway, peers }))),
       Effect.forkScoped
     )
     return Placer.of({
@@ -239,5 +241,5 @@ export const layer: Layer.Layer<
   })
 ).pipe(
   Layer.provideMerge(Layer.effect(Mover.Mover, makeMover)),
-  Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection()))
+  Layer.provideMerge(layerGateway)
 )

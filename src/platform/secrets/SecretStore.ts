@@ -1,10 +1,8 @@
 /** Sets, lists and removes the secrets that functions receive as environment variables. No operation reveals a secret's
  * value. */
 import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
@@ -35,7 +33,7 @@ export class SecretError extends Schema.TaggedError<SecretError>()("SecretError"
   message: Schema.String
 }) {}
 
-export class Secrets extends Context.Service<Secrets, {
+export interface SecretStore {
   /** With `gradual`, each instance keeps the old value until its successor is ready. The caller must check that the
    * cluster is at feature level 5. */
   readonly set: (
@@ -51,7 +49,7 @@ export class Secrets extends Context.Service<Secrets, {
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
   /** Fails unless all of these secrets are set. */
   readonly require: (names: ReadonlyArray<string>) => Effect.Effect<void, SecretError>
-}>()("shoal/secrets/Secrets") {}
+}
 
 const stored = Effect.gen(function*() {
   const records = yield* (yield* Catalog).values(kind)
@@ -163,13 +161,12 @@ const requireAll = Effect.fn("Secrets.require")(function*(names: ReadonlyArray<s
 
 export type Dependencies = Catalog | CatalogNode | Sealing | Digest.Digest
 
-/** `SecretRecord.kind` must be registered with the catalog. */
-export const layer: Layer.Layer<Secrets, never, Dependencies> = Layer.effect(Secrets)(
-  Effect.map(Effect.context<Dependencies>(), (context) =>
-    Secrets.of({
-      set: (name, value, options) => Effect.provideContext(set(name, value, options?.gradual ?? false), context),
-      remove: (name, { force }) => Effect.provideContext(remove(name, force), context),
-      list: Effect.provideContext(list, context),
-      require: (names) => Effect.provideContext(requireAll(names), context)
-    }))
+export const make: Effect.Effect<SecretStore, never, Dependencies> = Effect.map(
+  Effect.context<Dependencies>(),
+  (context) => ({
+    set: (name, value, options) => Effect.provideContext(set(name, value, options?.gradual ?? false), context),
+    remove: (name, { force }) => Effect.provideContext(remove(name, force), context),
+    list: Effect.provideContext(list, context),
+    require: (names) => Effect.provideContext(requireAll(names), context)
+  })
 )

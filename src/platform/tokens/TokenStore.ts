@@ -1,6 +1,5 @@
 /** Creates, lists, revokes and restores access tokens. */
 import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Base64Url from "effect/encoding/Base64Url"
@@ -41,7 +40,7 @@ export class TokenError extends Schema.TaggedError<TokenError>()("TokenError", {
 
 type WriteError = Invalid | FeatureUnavailable | NotDurable | NoMaster
 
-export class Tokens extends Context.Service<Tokens, {
+export interface TokenStore {
   /** Domains must be in canonical form. */
   readonly create: (request: Create) => Effect.Effect<Created, TokenError | WriteError>
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
@@ -50,7 +49,7 @@ export class Tokens extends Context.Service<Tokens, {
   /** Merges the records from a backup into the catalog. A restore can revoke a token, but never reactivates a revoked
    * token. */
   readonly restore: (request: Restore) => Effect.Effect<ReadonlyArray<Restored>, WriteError>
-}>()("shoal/tokens/Tokens") {}
+}
 
 /** Lists the records to include in a backup, sorted by name and then by creation time. */
 export const records: Effect.Effect<ReadonlyArray<TokenRecord>, never, Catalog> = Effect.gen(function*() {
@@ -172,16 +171,14 @@ export const list: Effect.Effect<ReadonlyArray<Listed>, never, Catalog> = Effect
   (all, now) => all.map((record) => toListed(record, now))
 )
 
-type Dependencies = Catalog | ClusterManager | Cipher | Digest.Digest
+export type Dependencies = Catalog | ClusterManager | Cipher | Digest.Digest
 
-/** `TokenRecord.kind` must be registered with the catalog. */
-export const make: Effect.Effect<Tokens["Service"], never, Dependencies> = Effect.map(
+export const make: Effect.Effect<TokenStore, never, Dependencies> = Effect.map(
   Effect.context<Dependencies>(),
-  (context) =>
-    Tokens.of({
-      create: (request) => Effect.provideContext(create(request), context),
-      list: Effect.provideContext(list, context),
-      revoke: (nameOrId) => Effect.provideContext(revoke(nameOrId), context),
-      restore: (request) => Effect.provideContext(restore(request), context)
-    })
+  (context) => ({
+    create: (request) => Effect.provideContext(create(request), context),
+    list: Effect.provideContext(list, context),
+    revoke: (nameOrId) => Effect.provideContext(revoke(nameOrId), context),
+    restore: (request) => Effect.provideContext(restore(request), context)
+  })
 )

@@ -2,10 +2,7 @@
  *
  * A volume is on one node, and only an operator moves it. Invariants: V1, V2. */
 import * as Context from "effect/Context"
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
@@ -13,8 +10,9 @@ import { CatalogNode } from "../catalog/CatalogNode.ts"
 import type { NoCopy } from "../catalog/CatalogRpc.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import type * as Volume from "../functions/protocol/Volume.ts"
+import * as Lazy from "../lazy/Lazy.ts"
 import { kind } from "./VolumeRecord.ts"
-import { type Command, failed, type VolumeError, VolumeRpc } from "./VolumeRpc.ts"
+import { type Command, type VolumeError, VolumeRpc } from "./VolumeRpc.ts"
 
 /** Content-addressed storage for snapshots. */
 export interface Blobs<E = VolumeError> {
@@ -81,35 +79,28 @@ export interface Disk {
   readonly markInUse: (isInUse: boolean) => Effect.Effect<void, VolumeError>
 }
 
-interface Loader {
-  readonly get: Effect.Effect<Volumes, VolumeError>
+export class Loader extends Context.Service<Loader, {
+  readonly get: Effect.Effect<Volumes>
   /** Does nothing unless the implementation has been loaded. */
   readonly handOver: Effect.Effect<void>
-}
+}>()("shoal/volumes/Loader") {}
 
-export const Loader = Context.Reference<Loader>("shoal/volumes/Loader", {
-  defaultValue: () => ({ get: Effect.fail(failed("this node does not support volumes")), handOver: Effect.void })
-})
-
-export const get: Effect.Effect<Volumes, VolumeError> = Loader.use(({ get }) => get)
+export const get: Effect.Effect<Volumes, never, Loader> = Loader.use(({ get }) => get)
 
 /** Runs `make` on first use, or as soon as the catalog has a volume. */
 export const layer = <R>(
   make: Effect.Effect<Volumes, never, R>
-): Layer.Layer<never, never, CatalogNode | Exclude<R, Scope.Scope>> =>
+): Layer.Layer<Loader, never, CatalogNode | Exclude<R, Scope.Scope>> =>
   Layer.effect(Loader)(Effect.gen(function*() {
     const { recordStore: { feed, state } } = yield* CatalogNode
-    const wanted = yield* Deferred.make<void>()
-    const want = () => void Deferred.doneUnsafe(wanted, Exit.void)
-    if (state.values.values().some((record) => record.kind === kind.name)) want()
+    const { get, isStarted, start } = yield* Lazy.make(make)
+    if (state.values.values().some((record) => record.kind === kind.name)) start()
     yield* Effect.acquireRelease(
-      Effect.sync(() => feed.onChanged((name) => state.values.has(`${kind.name}/${name}`) && want())),
+      Effect.sync(() => feed.onChanged((name) => state.values.has(`${kind.name}/${name}`) && start())),
       (unsubscribe) => Effect.sync(unsubscribe)
     )
-    const loading = yield* Effect.forkScoped(Effect.andThen(Deferred.await(wanted), make))
-    const get = Effect.andThen(Effect.sync(want), Fiber.join(loading))
     const handOver = Effect.suspend(() =>
-      Deferred.isDoneUnsafe(wanted) ? Effect.flatMap(get, (volumes) => volumes.handOver) : Effect.void
+      isStarted() ? Effect.flatMap(get, (volumes) => volumes.handOver) : Effect.void
     )
     return { get, handOver }
   }))
@@ -117,6 +108,6 @@ export const layer = <R>(
 export const layerRpc = VolumeRpc.toLayer(Effect.map(Effect.service(Loader), ({ get }) =>
   VolumeRpc.of({
     VolumeCommand: ({ command }) => Effect.flatMap(get, ({ handle }) => handle(command)),
-    VolumeBlob: ({ digest }) => Stream.unwrap(Effect.map(Effect.orDie(get), ({ serve }) => serve(digest))),
+    VolumeBlob: ({ digest }) => Stream.unwrap(Effect.map(get, ({ serve }) => serve(digest))),
     VolumeExport: ({ name }) => Stream.unwrap(Effect.map(get, (volumes) => volumes.export(undefined, name)))
   })))

@@ -15,7 +15,10 @@ import type { ControlApi, GatewayApi } from "../../../src/platform/functions/Lin
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { Histograms } from "../../../src/platform/functions/protocol/CallHistogram.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
+import * as LocalGateway from "../../../src/platform/placement/LocalGateway.ts"
 import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
+import * as Volumes from "../../../src/platform/volumes/Volumes.ts"
+import * as IdlePlacer from "../../platform/placement/IdlePlacer.ts"
 
 const id = "a" as MemberId
 const bootId: BootId = 1
@@ -49,6 +52,9 @@ const setup = Effect.gen(function*() {
   const slow = yield* Deferred.make<void>()
   const layer = LinkServer.layer.pipe(Layer.provide([
     Layer.succeed(StatsStore, tallies),
+    LocalGateway.layer,
+    IdlePlacer.layer(),
+    Layer.mock(Volumes.Loader, {}),
     Layer.mock(ClusterManager, {
       views: SubscriptionRef.changes(views),
       locate: () => Effect.succeed({ nodes: [{ id, bootId }], lease: "none" }),

@@ -153,7 +153,7 @@ describe("Admin", () => {
     })
     assert.strictEqual(deployed.status, 200)
     const { version } = deployed.body as { readonly version: string }
-    assert.deepStrictEqual(deployed.body, { name: "hello", version, nodes: ["a", "b", "c"] })
+    assert.deepStrictEqual(deployed.body, { name: "hello", version, nodes: ["a", "b", "c"], nodeVersion: "24.0.0" })
     cluster.world.runFor(100)
     for (const table of ["a", "b"]) cluster.warm(table, version, ["b", "c"])
     for (const at of ["a", "b", "c"]) {

@@ -6,23 +6,37 @@ import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../../src/library/cluster/ClusterManager.ts"
+import { Keys } from "../../../src/library/cluster/keys/Keys.ts"
 import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
 import { Membership, NotFailed } from "../../../src/library/membership/Membership.ts"
-import * as Admin from "../../../src/platform/admin/AdminRoutes.ts"
+import * as Admin from "../../../src/platform/admin/Admin.ts"
 import { AdminHandler, type Request } from "../../../src/platform/api/AdminHandler.ts"
 import * as Catalog from "../../../src/platform/catalog/Catalog.ts"
+import { Certificates } from "../../../src/platform/certificates/Certificates.ts"
+import * as Deployer from "../../../src/platform/deploy/Deployer.ts"
+import { AdminDomain } from "../../../src/platform/domains/AdminDomain.ts"
 import * as DomainRecord from "../../../src/platform/domains/DomainRecord.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
+import { Listeners } from "../../../src/platform/health/doctor/ProbeRpc.ts"
+import { Doctor } from "../../../src/platform/health/Health.ts"
+import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
+import type { Placer } from "../../../src/platform/placement/Placer.ts"
 import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../../src/platform/rollout/RolloutRecord.ts"
+import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
 import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
-import { Secrets } from "../../../src/platform/secrets/SecretStore.ts"
-import type { Logs } from "../../../src/platform/telemetry/logs/Logs.ts"
+import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
+import { Logs } from "../../../src/platform/telemetry/logs/Logs.ts"
 import { Stats } from "../../../src/platform/telemetry/stats/CallStats.ts"
 import * as TokenRecord from "../../../src/platform/tokens/TokenRecord.ts"
-import * as Tokens from "../../../src/platform/tokens/TokenStore.ts"
+import * as Tokens from "../../../src/platform/tokens/Tokens.ts"
+import { Upgrades } from "../../../src/platform/upgrade/Upgrades.ts"
+import * as Volumes from "../../../src/platform/volumes/Volumes.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
+import * as IdlePlacer from "../placement/IdlePlacer.ts"
+import * as IdleExaminer from "../upgrade/IdleExaminer.ts"
 import * as MemoryUpgrades from "./MemoryUpgrades.ts"
 
 export interface Asked {
@@ -33,27 +47,17 @@ export interface Asked {
   readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
+await Effect.runPromise(Lazy.preload)
+
 /** One member named "gone" has failed. */
-const membership = {
-  forget: (name: string) =>
+const membership = Layer.mock(Membership)({
+  label: "",
+  members: Effect.succeed([]),
+  forget: (name) =>
     name === "gone"
       ? Effect.void
       : Effect.fail(new NotFailed({ name, status: name === "b" ? "alive" : undefined }))
-}
-
-const gossip = Effect.runSync(
-  Effect.provide(Membership, Layer.mock(Membership)({ label: "", members: Effect.succeed([]) }))
-)
-
-const secrets = Effect.runSync(
-  Effect.provide(Secrets, Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }))
-)
-
-const jobs = Effect.runSync(
-  Effect.provide(JobStore, Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]) }))
-)
-
-const unsupported = () => Effect.die("the test cluster only routes this request")
+})
 
 const at = "2026-01-31T12:00:00.000Z"
 
@@ -81,7 +85,48 @@ const whole = (body: Uint8Array | Stream.Stream<Uint8Array>): Effect.Effect<Uint
     ? Effect.succeed(body)
     : Effect.map(Stream.runCollect(body), (parts) => Buffer.concat(parts))
 
-export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Partial<Admin.Options> = {}) => {
+/** Replaces the services that a test is about. */
+export interface Overrides {
+  readonly certificates?: Layer.Layer<Certificates>
+  readonly granted?: ReadonlyArray<string>
+  readonly jobs?: Layer.Layer<JobStore>
+  readonly placer?: Layer.Layer<Placer>
+  readonly secrets?: Layer.Layer<Secrets>
+}
+
+/** Builds a node's admin API, with real deploys, rollouts and tokens. */
+export const layer = (
+  cluster: CatalogCluster,
+  node: string,
+  overrides: Overrides & { readonly leave?: Effect.Effect<void> } = {}
+): Layer.Layer<AdminHandler> =>
+  Admin.layer({ leave: overrides.leave ?? Effect.void, nodeVersion: "24.0.0" }).pipe(
+    Layer.provide(Deployer.layer({ granted: overrides.granted ?? [] })),
+    Layer.provide([RolloutController.layer, Tokens.layer]),
+    Layer.provide([
+      overrides.certificates ?? Layer.mock(Certificates)({ list: Effect.succeed([]) }),
+      overrides.jobs ?? Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]) }),
+      overrides.placer ?? IdlePlacer.layer(),
+      overrides.secrets ?? Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }),
+      membership,
+      IdleExaminer.layer,
+      NodeCipher.layer,
+      NodeCrypto.layerDigest,
+      Layer.mock(Jobs)({}),
+      Layer.mock(Keys)({}),
+      Layer.mock(Sealing)({}),
+      Layer.mock(Volumes.Loader)({}),
+      Layer.succeed(AdminDomain, undefined),
+      Layer.succeed(Catalog.Catalog, cluster.catalog(node)),
+      Layer.succeed(ClusterManager, cluster.manager(node)),
+      Layer.succeed(Doctor, { checkup: Effect.succeed({ node, findings: [] }) }),
+      Layer.succeed(Listeners, () => ({})),
+      Layer.succeed(Logs, logs),
+      Layer.succeed(Stats, { of: () => Effect.succeed(new Map()) })
+    ])
+  )
+
+export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Overrides = {}) => {
   const kinds = [DomainRecord.kind, RolloutRecord.kind, SecretRecord.kind, TokenRecord.kind]
   const cluster = new CatalogCluster({ seed: 1, ids, kinds })
   const { upgrades } = MemoryUpgrades.make()
@@ -91,41 +136,8 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides:
   cluster.world.runFor(100)
   const send = (at: string, method: string, url: string, body?: unknown, grant?: Grant) => {
     const [path = "", query = ""] = url.split("?")
-    const admin = Layer.unwrap(
-      Effect.zipWith(RolloutController.RolloutController, Tokens.make, (rollouts, tokens) =>
-        Admin.layer({
-          doctor: Effect.succeed({ node: at, findings: [] }),
-          membership,
-          gossip,
-          logs,
-          rollouts,
-          placer: undefined,
-          granted: [],
-          secrets,
-          tokens,
-          jobs,
-          enqueue: unsupported,
-          certificates: {
-            list: Effect.succeed([]),
-            listWithoutOrders: Effect.succeed([]),
-            add: unsupported,
-            remove: unsupported,
-            renew: unsupported
-          },
-          sealed: {
-            save: () => Effect.succeed([]),
-            restore: unsupported
-          },
-          upgrades,
-          leave: Effect.sync(() => void left++),
-          ...overrides
-        }))
-    ).pipe(
-      Layer.provide([RolloutController.layer, NodeCipher.layer, NodeCrypto.layerDigest]),
-      Layer.provide(Layer.succeed(Stats, { of: () => Effect.succeed(new Map()) })),
-      Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog(at))),
-      Layer.provide(Layer.succeed(ClusterManager, cluster.manager(at)))
-    )
+    const leave = Effect.sync(() => void left++)
+    const admin = Layer.provide(layer(cluster, at, { ...overrides, leave }), Layer.succeed(Upgrades, upgrades))
     const text = typeof body === "string" ? body : body === undefined ? undefined : JSON.stringify(body)
     const request: Request = {
       method,

@@ -5,11 +5,10 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { vi } from "vitest"
-import { Keys } from "../../../src/library/cluster/keys/Keys.ts"
+import { Certificates } from "../../../src/platform/certificates/Certificates.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
-import type { Placer } from "../../../src/platform/placement/Placer.ts"
-import type { Secrets } from "../../../src/platform/secrets/SecretStore.ts"
+import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
 import { routes } from "../api/RouteScopes.ts"
 import { started } from "./AdminWorld.ts"
 
@@ -155,33 +154,25 @@ const setUp = async () => {
   const users: Record<string, Array<string>> = { SHARED: ["bank", "shop"], SHOP_KEY: ["shop"], bank_KEY: ["bank"] }
   const change = (name: string) =>
     Effect.sync(() => changed.push(name)).pipe(Effect.as({ name, usedBy: users[name] ?? [], pending: [] }))
-  const secrets: Secrets["Service"] = {
+  const secrets = Layer.succeed(Secrets, {
     list: Effect.succeed(
-      Object.entries(users).map(([name, usedBy]) => ({ name, usedBy, status: "set", updatedAt: 1 }))
+      Object.entries(users).map(([name, usedBy]) => ({ name, usedBy, status: "set" as const, updatedAt: 1 }))
     ),
     set: change,
     remove: change,
     require: () => Effect.void
-  }
+  })
   const job = { id: "bank-1", queue: "bank", state: "dead", attempts: 1, createdAt: 0, updatedAt: 0, runAt: 0 } as const
-  const jobs = Effect.runSync(Effect.provide(
-    JobStore,
-    Layer.mock(JobStore)({
-      kind: "embedded",
-      counts: () => Effect.succeed([{ queue: "bank", waiting: 0, running: 0, succeeded: 0, dead: 1, cancelled: 0 }]),
-      get: (id) => Effect.succeed(id === job.id ? Option.some({ ...job, element: {} }) : Option.none())
-    })
-  ))
-  const keys = Effect.runSync(Effect.provide(Keys, Layer.mock(Keys)({})))
-  const idle: Partial<Placer["Service"]> = { survey: Effect.succeed([]), warnings: () => Effect.succeed([]) }
-  const placer = idle as Placer["Service"]
+  const jobs = Layer.mock(JobStore)({
+    kind: "embedded",
+    counts: () => Effect.succeed([{ queue: "bank", waiting: 0, running: 0, succeeded: 0, dead: 1, cancelled: 0 }]),
+    get: (id) => Effect.succeed(id === job.id ? Option.some({ ...job, element: {} }) : Option.none())
+  })
   const unset = { source: null, issuer: null, expiresAt: null, nextOrderAt: null, error: null, remedy: null }
   const listed = ["bank.test", "shop.test"]
     .map((host) => ({ ...unset, host, status: "pending" as const, inUse: true, ordering: true }))
-  const unused = () => Effect.die("unused")
-  const list = Effect.succeed(listed)
-  const certificates = { list, listWithoutOrders: list, add: unused, remove: unused, renew: unused }
-  const { cluster, send } = started(undefined, { certificates, secrets, jobs, keys, placer })
+  const certificates = Layer.mock(Certificates)({ list: Effect.succeed(listed) })
+  const { cluster, send } = started(undefined, { certificates, secrets, jobs })
   /** Lets routes that are loaded on demand finish loading, which takes real time. */
   const ask = async (...request: Parameters<typeof send>) => {
     const fiber = cluster.fork(send(...request))

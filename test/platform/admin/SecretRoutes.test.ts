@@ -8,10 +8,10 @@ import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import { CatalogNode } from "../../../src/platform/catalog/CatalogNode.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import type * as Placement from "../../../src/platform/placement/Placement.ts"
-import type { Placer } from "../../../src/platform/placement/Placer.ts"
 import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
 import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
-import * as Secrets from "../../../src/platform/secrets/SecretStore.ts"
+import * as Secrets from "../../../src/platform/secrets/Secrets.ts"
+import * as IdlePlacer from "../placement/IdlePlacer.ts"
 import * as FakeSealed from "../secrets/FakeSealed.ts"
 import { started } from "./AdminWorld.ts"
 
@@ -53,14 +53,15 @@ const setUp = () => {
       }))
     }))
   })
-  const placer: Partial<Placer["Service"]> = { survey, warnings: () => Effect.succeed([]) }
-  const options: Parameters<typeof started>[1] & { secrets?: Secrets.Secrets["Service"] } = {
-    placer: placer as Placer["Service"]
-  }
-  const { ask, cluster } = started(undefined, options)
-  const node = [Layer.succeed(Catalog, cluster.catalog("b")), Layer.succeed(CatalogNode, cluster.partsOf("b"))] as const
-  const layer = Layer.provide(Secrets.layer, [...node, sealing, NodeCrypto.layerDigest])
-  options.secrets = cluster.get(Effect.provide(Secrets.Secrets, layer))
+  const secrets = Layer.suspend((): Layer.Layer<Secrets.Secrets> =>
+    Layer.provide(Secrets.layer, [
+      Layer.succeed(Catalog, cluster.catalog("b")),
+      Layer.succeed(CatalogNode, cluster.partsOf("b")),
+      sealing,
+      NodeCrypto.layerDigest
+    ])
+  )
+  const { ask, cluster } = started(undefined, { secrets, placer: IdlePlacer.layer({ survey }) })
   const set = (name: string, body: object) => ask("b", "PUT", `/system/secrets/${name}`, body)
   for (const [service, secret] of [["shop", "KEY"], ["bank", "KEY"], ["blog", "OTHER"]] as const) {
     set(secret, { value: "old" })

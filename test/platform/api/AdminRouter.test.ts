@@ -8,10 +8,16 @@ import * as MemberRoutes from "../../../src/platform/admin/MemberRoutes.ts"
 import * as AdminError from "../../../src/platform/api/AdminError.ts"
 import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 
+const membership = { members: Effect.succeed([]), forget: () => Effect.void }
+
 it.effect("serves only the given routes, without a cluster manager or a catalog", () =>
   Effect.gen(function*() {
     const { handle } = yield* AdminRouter.make<never>({
-      ...MemberRoutes.make({ view: Effect.succeed({ self: Member.id("a"), members: [] }), leave: Effect.void }),
+      ...MemberRoutes.make({
+        view: Effect.succeed({ self: Member.id("a"), members: [] }),
+        leave: Effect.void,
+        membership
+      }),
       "functions.sendFile": ({ params }) => Effect.succeed(params)
     })
     const cases = [

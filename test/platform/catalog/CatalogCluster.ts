@@ -238,6 +238,7 @@ export class CatalogCluster {
           NodeCrypto.layerDigest,
           Layer.succeed(CatalogNode.Joining, joining),
           Layer.succeed(CatalogNode.Kinds, this.kinds),
+          Layer.succeed(CatalogNode.AwaitCopies, () => Effect.void),
           Layer.succeed(CatalogNode.Spare, spare)
         )
       )

@@ -1,10 +1,10 @@
+import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../../src/library/cluster/ClusterManager.ts"
-import type * as Admin from "../../../src/platform/admin/AdminRoutes.ts"
 import * as AdminError from "../../../src/platform/api/AdminError.ts"
 import * as BackupRoutes from "../../../src/platform/backup/BackupRoutes.ts"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
@@ -12,8 +12,8 @@ import * as Snapshot from "../../../src/platform/catalog/Snapshot.ts"
 import type { Options } from "../../../src/platform/functions/options/Options.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import * as Separations from "../../../src/platform/health/doctor/Separations.ts"
-import { Secrets } from "../../../src/platform/secrets/SecretStore.ts"
-import { type Asked, started } from "../admin/AdminWorld.ts"
+import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
+import { type Asked, type Overrides, started } from "../admin/AdminWorld.ts"
 
 const Deployed = Schema.Struct({ version: Schema.String, warnings: Schema.optionalKey(Schema.Array(Schema.String)) })
 const read = ({ body }: Asked) => Schema.decodeUnknownSync(Deployed)(body)
@@ -23,17 +23,14 @@ const shopOnly = token({ functions: ["shop"], secrets: ["SHOP_KEY"] })
 const group = "main"
 
 const secrets = (overrides: Partial<Secrets["Service"]> = {}) =>
-  Effect.runSync(Effect.provide(
-    Secrets,
-    Layer.mock(Secrets)({
-      list: Effect.succeed([]),
-      require: () => Effect.void,
-      set: (name) => Effect.succeed({ name, usedBy: [], pending: [] }),
-      ...overrides
-    })
-  ))
+  Layer.mock(Secrets)({
+    list: Effect.succeed([]),
+    require: () => Effect.void,
+    set: (name) => Effect.succeed({ name, usedBy: [], pending: [] }),
+    ...overrides
+  })
 
-const setUp = (overrides: Partial<Admin.Options> = {}) => {
+const setUp = (overrides: Overrides = {}) => {
   const { ask, cluster } = started(undefined, { secrets: secrets(), ...overrides })
   let serial = 0
   const deploy = (service: string, options: Options, grant?: Grant, more: object = {}) =>
@@ -50,6 +47,7 @@ const setUp = (overrides: Partial<Admin.Options> = {}) => {
           onSuccess: (body) => ({ body }),
           onFailure: (error) => ({ body: { message: AdminError.from(error).detail } })
         }),
+        Effect.provide(NodeCrypto.layerDigest),
         Effect.provideService(Catalog, cluster.catalog("b")),
         Effect.provideService(ClusterManager, cluster.manager("b"))
       )

@@ -5,15 +5,13 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
-import { ClusterManager } from "../../../src/library/cluster/ClusterManager.ts"
 import * as Channel from "../../../src/os/Channel.ts"
-import * as Admin from "../../../src/platform/admin/AdminRoutes.ts"
 import { AdminHandler, type Request } from "../../../src/platform/api/AdminHandler.ts"
-import * as Catalog from "../../../src/platform/catalog/Catalog.ts"
 import type { ControlApi, GatewayApi } from "../../../src/platform/functions/LinkApi.ts"
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import { NotStarted, type Starter, StartupChecks } from "../../../src/platform/functions/StartupCheck.ts"
+import * as AdminWorld from "../admin/AdminWorld.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
 const manifest: Manifest.Manifest = {
@@ -148,11 +146,7 @@ describe("deploying through the admin API", () => {
     cluster.reign(4, "a", { replicas: ["b"] })
     cluster.world.runFor(100)
     const deploy = (code: string, starter: Starter, alias?: string): Readonly<Record<string, unknown>> => {
-      const services = { rollouts: undefined, placer: undefined, secrets: undefined }
-      const admin = Admin.layer({ ...services, granted: [], leave: Effect.void }).pipe(
-        Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog("c"))),
-        Layer.provide(Layer.succeed(ClusterManager, cluster.manager("c")))
-      )
+      const admin = AdminWorld.layer(cluster, "c")
       const bundle = Buffer.from(code).toString("base64")
       const request: Request = {
         method: "POST",

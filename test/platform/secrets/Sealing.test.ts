@@ -10,11 +10,14 @@ import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
 import * as Keyring from "../../../src/library/membership/Keyring.ts"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import { CatalogNode } from "../../../src/platform/catalog/CatalogNode.ts"
+import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
 import * as SealedBackup from "../../../src/platform/secrets/SealedBackup.ts"
 import * as Sealing from "../../../src/platform/secrets/Sealing.ts"
 import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
-import * as Secrets from "../../../src/platform/secrets/SecretStore.ts"
+import * as Secrets from "../../../src/platform/secrets/Secrets.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
+
+await Effect.runPromise(Lazy.preload)
 
 const keyOf = (n: number) => Redacted.make(new Uint8Array(32).fill(n))
 

@@ -34,6 +34,7 @@ import { CatalogRpc } from "../../../src/platform/catalog/CatalogRpc.ts"
 import * as SimDisk from "../../../src/testing/SimDisk.ts"
 import { SimNet } from "../../../src/testing/SimNet.ts"
 import { type Skew, World } from "../../../src/testing/World.ts"
+import * as NoAssets from "../../platform/catalog/NoAssets.ts"
 import * as Doors from "./Doors.ts"
 
 export interface Services {
@@ -286,7 +287,7 @@ export class ControlCluster {
         Context.add(ClusterManager.ClusterManager, manager),
         Context.add(ClusterActor.ClusterActor, actor)
       )
-      const above = yield* Layer.build(Layer.mergeAll(serve, Catalog.layer).pipe(Layer.provideMerge(CatalogNode.layer)))
+      const above = yield* Layer.build(Layer.mergeAll(serve, Catalog.layer).pipe(Layer.provideMerge(catalogNode)))
         .pipe(Effect.provideContext(guarded))
       Doors.stamps(Context.get(above, CatalogNode.CatalogNode).recordStore, mutant)
       const membership = Context.get(below, Membership.Membership)
@@ -312,5 +313,14 @@ export const gate = (process: Process): SimDisk.Gate => (run) => {
   if (process.paused) process.held.push(run)
   else run()
 }
+
+/** A catalog that holds only functions. */
+const catalogNode = Layer.provide(CatalogNode.layer, [
+  NoAssets.layer,
+  Layer.succeed(CatalogNode.AwaitCopies, () => Effect.void),
+  Layer.succeed(CatalogNode.Joining, false),
+  Layer.succeed(CatalogNode.Kinds, []),
+  Layer.succeed(CatalogNode.Spare, undefined)
+])
 
 const serve = ControlServer.layer(ClusterRpc.merge(CatalogRpc), Layer.merge(ClusterServer.layer, CatalogHandlers.layer))

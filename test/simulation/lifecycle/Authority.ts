@@ -6,6 +6,7 @@ import * as Asn from "@peculiar/asn1-x509"
 import * as Crypto from "node:crypto"
 import type { Response } from "../../../src/platform/certificates/acme/AcmeError.ts"
 import type { Request } from "../../../src/platform/certificates/acme/AcmeTransport.ts"
+import type { Add } from "../../../src/platform/certificates/CertificateSchemas.ts"
 
 export const email = "ops@example.com"
 export const shortLivedHost = "short-lived.example.org"
@@ -18,29 +19,55 @@ interface Order {
   chain?: string
 }
 
-const key = Crypto.generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey
-const ecdsaWithSha256 = new Asn.AlgorithmIdentifier({ algorithm: "1.2.840.10045.4.3.2" })
+/** Ed25519 signatures are deterministic, so with a fixed key, a certificate has the same bytes in every run. */
+const key = Crypto.createPrivateKey({
+  key: Buffer.from("302e020100300506032b657004220420".padEnd(96, "7"), "hex"),
+  format: "der",
+  type: "pkcs8"
+})
+const ed25519 = new Asn.AlgorithmIdentifier({ algorithm: "1.3.101.112" })
 
-const issue = (host: string, csr: string, now: number): string => {
-  const { subject, subjectPKInfo } =
-    AsnConvert.parse(Buffer.from(csr, "base64url"), CertificationRequest).certificationRequestInfo
+const sign = (
+  host: string,
+  fields: Pick<Asn.TBSCertificate, "subject" | "subjectPublicKeyInfo" | "validity">
+): string => {
   const names = AsnConvert.serialize(new Asn.SubjectAlternativeName([new Asn.GeneralName({ dNSName: host })]))
   const tbsCertificate = new Asn.TBSCertificate({
+    ...fields,
     version: Asn.Version.v3,
     serialNumber: Uint8Array.of(1).buffer,
-    signature: ecdsaWithSha256,
-    issuer: subject,
-    validity: new Asn.Validity({ notBefore: new Date(now), notAfter: new Date(now + lifetimeOf(host)) }),
-    subject,
-    subjectPublicKeyInfo: subjectPKInfo,
+    signature: ed25519,
+    issuer: fields.subject,
     extensions: new Asn.Extensions([
       new Asn.Extension({ extnID: Asn.id_ce_subjectAltName, extnValue: new OctetString(names) })
     ])
   })
-  const signature = Crypto.sign("sha256", Buffer.from(AsnConvert.serialize(tbsCertificate)), key)
+  const signature = Crypto.sign(null, Buffer.from(AsnConvert.serialize(tbsCertificate)), key)
   const signatureValue = new Uint8Array(signature).buffer
-  const certificate = new Asn.Certificate({ tbsCertificate, signatureAlgorithm: ecdsaWithSha256, signatureValue })
+  const certificate = new Asn.Certificate({ tbsCertificate, signatureAlgorithm: ed25519, signatureValue })
   return new Crypto.X509Certificate(Buffer.from(AsnConvert.serialize(certificate))).toString()
+}
+
+const issue = (host: string, csr: string, now: number): string => {
+  const { subject, subjectPKInfo } =
+    AsnConvert.parse(Buffer.from(csr, "base64url"), CertificationRequest).certificationRequestInfo
+  const validity = new Asn.Validity({ notBefore: new Date(now), notAfter: new Date(now + lifetimeOf(host)) })
+  return sign(host, { subject, subjectPublicKeyInfo: subjectPKInfo, validity })
+}
+
+/** Creates a self-signed certificate that is valid in both virtual and real time. */
+export const issueTimeless = ({ host, issuer }: { readonly host: string; readonly issuer: string }): Add => {
+  const commonName = new Asn.AttributeTypeAndValue({
+    type: "2.5.4.3",
+    value: new Asn.AttributeValue({ utf8String: issuer })
+  })
+  const publicKey = Crypto.createPublicKey(key).export({ type: "spki", format: "der" })
+  const chain = sign(host, {
+    subject: new Asn.Name([new Asn.RelativeDistinguishedName([commonName])]),
+    subjectPublicKeyInfo: AsnConvert.parse(publicKey, Asn.SubjectPublicKeyInfo),
+    validity: new Asn.Validity({ notBefore: new Date(0), notAfter: new Date(4e12) })
+  })
+  return { chain, key: key.export({ type: "pkcs8", format: "pem" }) }
 }
 
 export class Authority {

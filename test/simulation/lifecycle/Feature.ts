@@ -2,10 +2,7 @@
  *
  * Scenarios mix the feature's writes with the other steps, including partitions and outages. After every step, every node must agree
  * with the feature's state. */
-import type * as Effect from "effect/Effect"
-import type * as Admin from "../../../src/platform/admin/AdminRoutes.ts"
 import type { Client } from "./Client.ts"
-import type { Services } from "./SimNode.ts"
 
 /** The state that the acknowledged writes should have left behind. When a partition heals, the later write to each key wins. */
 export type State = ReadonlyMap<string, string>
@@ -22,8 +19,6 @@ export interface Target {
 
 export interface Feature {
   readonly name: string
-  /** Builds the services behind the feature's admin routes on a simulated node. */
-  readonly services?: Effect.Effect<Partial<Admin.Options>, never, Services>
   /** Runs before the first step. `deploy` adds a function that the other checks then cover too. It responds with `NAME-v0`, or at
    * /env with its variable VALUE. */
   setUp?(target: Target, deploy: (name: string, fields?: object) => Promise<void>): Promise<Change | void>

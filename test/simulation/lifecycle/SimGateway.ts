@@ -18,7 +18,7 @@ import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../../
 import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
-import * as LocalGateway from "../../../src/platform/placement/LocalGateway.ts"
+import { LocalGateway } from "../../../src/platform/placement/LocalGateway.ts"
 import * as RolloutRecord from "../../../src/platform/rollout/RolloutRecord.ts"
 import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
 import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
@@ -115,7 +115,11 @@ export class SimGateway {
 
   handle(
     request: Request
-  ): Effect.Effect<Response, never, AdminHandler | Catalog | StatsStore | JobStore | Keyring | Sealing | Store> {
+  ): Effect.Effect<
+    Response,
+    never,
+    AdminHandler | Catalog | LocalGateway | StatsStore | JobStore | Keyring | Sealing | Store
+  > {
     const { host, path } = request
     if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), request)
     if (path.startsWith("/volume/")) return this.#app.call(path.slice("/volume/".length), request.body ?? "")
@@ -137,7 +141,10 @@ export class SimGateway {
     return Effect.flatMap(Keyring, ({ ring }) => this.#admin(request, ring))
   }
 
-  #admin({ body, method, path, token }: Request, ring: Ring): Effect.Effect<Response, never, AdminHandler> {
+  #admin(
+    { body, method, path, token }: Request,
+    ring: Ring
+  ): Effect.Effect<Response, never, AdminHandler | LocalGateway> {
     if (this.#rejection !== undefined) return Effect.succeed({ status: 503, body: this.#rejection })
     const credential = this.#values.view<Credential>("token").get(TokenText.recordNameOf(hash("sha256", token)))
     const grant = credential?.revokedAt === undefined ? credential?.grant : undefined
@@ -146,7 +153,7 @@ export class SimGateway {
     }
     const request = { method, path, grant, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
     const handled = Effect.gen({ self: this }, function*() {
-      const starter = this.#placement && (yield* LocalGateway.current).link?.checks.starter(Effect.never)
+      const starter = this.#placement && (yield* LocalGateway).link?.checks.starter(Effect.never)
       return yield* (yield* AdminHandler).handle(request, starter)
     })
     return Effect.map(handled, (reply) => ({

@@ -1,19 +1,16 @@
-/** The job store, job runner and scheduler of a simulated node. A delivery records its run, and succeeds after the
- * number of milliseconds in its body.
- *
- * A real node loads these modules on demand, which virtual time cannot wait for. */
+/** The job store of a simulated node, and its deliveries. A delivery records its run, and succeeds after the number of
+ * milliseconds in its body. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
-import * as Stream from "effect/Stream"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
 import * as JobPolicy from "../../../src/platform/jobs/JobPolicy.ts"
-import * as JobRunner from "../../../src/platform/jobs/JobRunner.ts"
-import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
-import * as ScheduleRunner from "../../../src/platform/jobs/schedule/ScheduleRunner.ts"
+import type * as JobRunner from "../../../src/platform/jobs/JobRunner.ts"
+import { Delivery } from "../../../src/platform/jobs/Jobs.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
+import { JobServer } from "../../../src/platform/jobs/store/JobServer.ts"
 import { JobStore, JobStoreError, type Service } from "../../../src/platform/jobs/store/JobStore.ts"
 import type { JobTable } from "../../../src/platform/jobs/store/JobTable.ts"
 import * as StoreRules from "../../../src/platform/jobs/store/StoreRules.ts"
@@ -61,21 +58,17 @@ const makeDeliver = ({ resolve }: Catalog["Service"], { onRun }: Options): JobRu
     return { _tag: "Done" }
   })
 
-const jobs = (options: Options) =>
-  Layer.effect(Jobs)(Effect.gen(function*() {
-    const store = yield* JobStore
-    const runner = yield* JobRunner.make(makeDeliver(yield* Catalog, options))
-    yield* Effect.forkScoped(Stream.runForEach(store.queues, runner.watch))
-    return {
-      enqueue: ({ function: name, id, request }) =>
-        store.enqueue({ name, id, element: JobLink.encodeRequest(request), isCustomId: true })
-    }
-  }))
+/** A node that uses the shared database has no jobs of its own. */
+const noEmbeddedStore = Layer.succeed(JobServer, {
+  handlers: Effect.fail(new JobStoreError({ reason: "Unavailable", message: "this node has no job store" })),
+  isInUse: Effect.succeed(false),
+  isExternal: true
+})
 
 export const layer = (options: Options) =>
-  Layer.effectDiscard(Effect.forkScoped(ScheduleRunner.run)).pipe(
-    Layer.provideMerge(jobs(options)),
-    Layer.provideMerge(
-      options.database ? Layer.succeed(JobStore, options.database) : EmbeddedStore.layerSimulated(options.table)
-    )
+  Layer.merge(
+    options.database
+      ? Layer.merge(Layer.succeed(JobStore, options.database), noEmbeddedStore)
+      : EmbeddedStore.layerSimulated(options.table),
+    Layer.effect(Delivery, Effect.map(Catalog, (catalog) => makeDeliver(catalog, options)))
   )

@@ -13,8 +13,7 @@ import * as References from "effect/References"
 import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
 import { Store } from "../../../src/library/cluster/Store.ts"
 import { Transport } from "../../../src/library/membership/Transport.ts"
-import type { Probes } from "../../../src/platform/health/doctor/Doctor.ts"
-import * as Machine from "../../../src/platform/health/host/Machine.ts"
+import { type Probes, Probing } from "../../../src/platform/health/doctor/LinkProbe.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../../src/platform/upgrade/Infrastructure.ts"
 import { ReleaseSource } from "../../../src/platform/upgrade/ReleaseSource.ts"
 import type { SimNet } from "../../../src/testing/SimNet.ts"
@@ -213,7 +212,7 @@ export class SimMachine {
       Effect.provideContext(
         Context.make(Store, store).pipe(
           Context.add(Transport, net.transport(ip)),
-          Context.add(Machine.Probing, () => probesOf(storage)),
+          Context.add(Probing, probesOf(storage)),
           Context.add(ReleaseSource, source),
           Context.add(Infrastructure, this.#infrastructure(slot)),
           Context.add(Logger.CurrentLoggers, new Set([logger])),

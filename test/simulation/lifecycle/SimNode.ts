@@ -1,17 +1,12 @@
-/** A node in virtual time: real membership, keyring, election, catalog, rollouts, upgrades and admin routes.
- *
- * It shares `NodeCore` and `NodeShutdown` with a real node, and replaces only the parts that open sockets and threads. */
+/** A node in virtual time. It shares `NodeFeatures` and `NodeShutdown` with a real node, and replaces only the parts that
+ * use disks, sockets, threads and processes. */
 import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as Context from "effect/Context"
-import type * as Digest from "effect/crypto/Digest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
-import type * as Scope from "effect/Scope"
-import type * as ClusterManager from "../../../src/library/cluster/ClusterManager.ts"
-import * as Keys from "../../../src/library/cluster/keys/Keys.ts"
 import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
 import * as NodeMetadata from "../../../src/library/cluster/NodeMetadata.ts"
 import * as Problems from "../../../src/library/cluster/Problems.ts"
@@ -26,53 +21,29 @@ import * as Membership from "../../../src/library/membership/Membership.ts"
 import * as Peers from "../../../src/library/peers/Peers.ts"
 import * as PeerServer from "../../../src/library/peers/PeerServer.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
-import * as LinkServer from "../../../src/node/gateway/LinkServer.ts"
-import * as NodeCore from "../../../src/node/NodeFeatures.ts"
-import * as NodeLayers from "../../../src/node/NodeLayers.ts"
+import { Background } from "../../../src/node/NodeBackground.ts"
+import * as NodeFeatures from "../../../src/node/NodeFeatures.ts"
 import * as NodeShutdown from "../../../src/node/NodeShutdown.ts"
 import * as SavedMembers from "../../../src/node/storage/SavedMembers.ts"
-import * as Admin from "../../../src/platform/admin/AdminRoutes.ts"
-import type * as Catalog from "../../../src/platform/catalog/Catalog.ts"
 import * as CatalogNode from "../../../src/platform/catalog/CatalogNode.ts"
 import * as RenewalLoop from "../../../src/platform/certificates/acme/RenewalLoop.ts"
-import { Histograms } from "../../../src/platform/functions/protocol/CallHistogram.ts"
-import * as Doctor from "../../../src/platform/health/doctor/Doctor.ts"
-import * as JobPermits from "../../../src/platform/jobs/JobPermits.ts"
-import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
-import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+import * as ProbeRpc from "../../../src/platform/health/doctor/ProbeRpc.ts"
 import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
 import { Mover } from "../../../src/platform/placement/Mover.ts"
-import { Placer } from "../../../src/platform/placement/Placer.ts"
-import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
-import * as Sealing from "../../../src/platform/secrets/Sealing.ts"
 import * as LogStore from "../../../src/platform/telemetry/logs/LogStore.ts"
-import * as CallStats from "../../../src/platform/telemetry/stats/CallStats.ts"
-import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
 import { LocalNode } from "../../../src/platform/upgrade/LocalNode.ts"
 import * as Release from "../../../src/platform/upgrade/Release.ts"
 import * as UpgradeNode from "../../../src/platform/upgrade/UpgradeNode.ts"
-import { Upgrades } from "../../../src/platform/upgrade/Upgrades.ts"
 import { mulberry32 } from "../../../src/testing/World.ts"
-import * as IdleExaminer from "../../platform/upgrade/IdleExaminer.ts"
+import * as NoAssets from "../../platform/catalog/NoAssets.ts"
 import { type Authority, email } from "./Authority.ts"
 import type { Image, Request, Response } from "./Driver.ts"
-import * as Features from "./Features.ts"
 import { SimGateway } from "./SimGateway.ts"
 import * as SimJobs from "./SimJobs.ts"
 import * as SimTls from "./SimTls.ts"
 import * as SimVolumes from "./SimVolumes.ts"
 
 await Effect.runPromise(Lazy.preload)
-
-/** The services from which a feature can build its own. */
-export type Services =
-  | Catalog.Catalog
-  | CatalogNode.CatalogNode
-  | Cipher
-  | ClusterManager.ClusterManager
-  | Digest.Digest
-  | Scope.Scope
-  | Sealing.Sealing
 
 export type Handler = (request: Request) => Effect.Effect<Response>
 
@@ -113,8 +84,9 @@ const seededCipher = (seed: number): Layer.Layer<Cipher> => {
   )
 }
 
-const clusterLayer = Effect.fnUntraced(
-  function*({ image, ip, jobs, launch, name, seeds, tls, version, volumes }: Options) {
+const nodeLayer = Effect.fnUntraced(
+  function*(options: Options, gateway: SimGateway) {
+    const { image, ip, jobs, launch, name, seeds, tls, version, volumes } = options
     const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
     const reign = { epoch: 0 }
     const self: Peers.Self = { id: name, bootId, label, epoch: Effect.sync(() => reign.epoch) }
@@ -131,23 +103,32 @@ const clusterLayer = Effect.fnUntraced(
       files: true
     })
     const join = seeds.map((seed) => `${seed}:7946`)
-    return NodeCore.layer({
+    return NodeFeatures.layer({
+      config: {},
       reign,
-      sealing: Sealing.layer,
+      gateway: { link: gateway.port, exportIntervalMs: undefined },
+      logStore: LogStore.make({ node: name, run: bootId }),
+      developmentKeyring: undefined,
+      nodeVersion: "24.0.0",
+      leave: askToLeave(options)
+    }, {
       volumes: SimVolumes.layer(volumes),
-      jobs: Layer.merge(SimJobs.layer(jobs), CallStats.layer)
+      jobs: SimJobs.layer(jobs),
+      upgrades: upgradesLayer(options, gateway),
+      acme: renewalLayer(options)
     }).pipe(
-      Layer.provideMerge(Layer.mergeAll(
+      Layer.provideMerge([
         Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),
-        Peers.layer(self),
-        JobPermits.layer,
-        Layer.succeed(StatsStore, new Histograms())
-      )),
+        Peers.layer(self)
+      ]),
       Layer.provide([
         PeerServer.layer({ self, bind: { host: ip, port: 7947 } }),
-        Layer.succeed(LogStore.LogStore, LogStore.make({ node: name, run: bootId })),
+        NoAssets.layer,
         Layer.succeed(CatalogNode.Joining, joining),
-        NodeLayers.kinds
+        Layer.succeed(CatalogNode.Spare, undefined),
+        Layer.succeed(ProbeRpc.Exposure, ProbeRpc.notExposed),
+        Layer.succeed(ProbeRpc.Listeners, () => ({})),
+        Layer.succeed(ProbeRpc.Settings, {})
       ]),
       Layer.provide(SimTls.layer(tls)),
       Layer.provideMerge(Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr))),
@@ -157,8 +138,10 @@ const clusterLayer = Effect.fnUntraced(
   Layer.unwrap
 )
 
-const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Options, gateway: SimGateway) => {
-  const leave = Effect.asVoid(Deferred.succeed(shutdown, undefined))
+const askToLeave = ({ shutdown }: Options): Effect.Effect<void> => Effect.asVoid(Deferred.succeed(shutdown, undefined))
+
+const upgradesLayer = (options: Options, gateway: SimGateway) => {
+  const { image, launch, name, onTakeover, version } = options
   const own = Effect.gen(function*() {
     const member = yield* Membership.Membership
     const saveMembers = Effect.provideContext(SavedMembers.save(member), yield* Effect.context<Store | Trust>())
@@ -167,7 +150,7 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
       name,
       version,
       launch,
-      leave: Effect.andThen((yield* Mover).evacuate, leave),
+      leave: Effect.andThen((yield* Mover).evacuate, askToLeave(options)),
       installed: { release: Release.installed(image.version), entry: "shoal.js" },
       isReady: Effect.sync(() => gateway.isReady),
       setEligible: (eligible) => Effect.orDie(member.updateMetadata((meta) => NodeMetadata.update(meta, { eligible }))),
@@ -176,33 +159,7 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
       settle: () => Effect.as(takeAddress, true)
     })
   })
-  return Layer.unwrap(Effect.gen(function*() {
-    let features: Partial<Admin.Options> = {}
-    for (const { services } of Features.all) if (services !== undefined) features = { ...features, ...yield* services }
-    const { secrets, ...others } = features
-    const parts = {
-      ...others,
-      ...secrets && { secrets },
-      membership: yield* Membership.Membership,
-      jobs: yield* JobStore,
-      keys: yield* Keys.Keys
-    }
-    const { checkup } = yield* Doctor.make(parts)
-    return Admin.layer({
-      ...parts,
-      leave,
-      secrets,
-      granted: [],
-      placer: image.placement && (yield* Placer),
-      doctor: checkup,
-      enqueue: (yield* Jobs).enqueue,
-      rollouts: yield* RolloutController.RolloutController,
-      upgrades: yield* Upgrades
-    })
-  })).pipe(
-    Layer.provide([RolloutController.layer, UpgradeNode.layer(upgradeSettings)]),
-    Layer.provide([Layer.effect(LocalNode, own), IdleExaminer.layer])
-  )
+  return Layer.provide(UpgradeNode.layer(upgradeSettings), Layer.effect(LocalNode, own))
 }
 
 const renewalLayer = ({ authority }: Options) =>
@@ -218,21 +175,14 @@ const renewalLayer = ({ authority }: Options) =>
 /** Runs a node until it has left the cluster. */
 export const run = Effect.fnUntraced(function*(options: Options) {
   const gateway = new SimGateway(options.volumes, Effect.runForkWith(yield* Effect.context()), options.image)
-  const services = yield* NodeShutdown.build(
-    LinkServer.layer.pipe(
-      Layer.provideMerge(adminLayer(options, gateway)),
-      Layer.provide(renewalLayer(options)),
-      Layer.provideMerge(clusterLayer(options))
-    )
-  )
-  const link = Context.get(services, LinkServer.LinkServer)
+  const services = yield* NodeShutdown.build(nodeLayer(options, gateway))
+  const { failed, flushLogs } = Context.get(services, Background)
   const member = Context.get(services, Membership.Membership)
   const context = Context.merge(yield* Effect.context<Store>(), services)
-  yield* Effect.forkScoped(link.serve(gateway.port))
   yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(member), context))
   options.onListening((request) => Effect.provideContext(gateway.handle(request), context))
 
-  yield* Effect.raceFirst(Deferred.await(options.shutdown), member.conflict)
-  const leave = NodeShutdown.makeLeave({ drain: Effect.sleep(lingerMs), flushLogs: Effect.void })
+  yield* Effect.raceAllFirst([Deferred.await(options.shutdown), member.conflict, failed])
+  const leave = NodeShutdown.makeLeave({ drain: Effect.sleep(lingerMs), flushLogs })
   yield* Effect.flatten(Effect.provideContext(leave, context))
 }, Effect.scoped)

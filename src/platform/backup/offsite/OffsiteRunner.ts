@@ -13,13 +13,10 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
-import * as NodeCipher from "../../../library/member/NodeCipher.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as AdminError from "../../api/AdminError.ts"
 import * as OffsiteSchemas from "../../api/OffsiteSchemas.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
-import * as CertificateBackup from "../../certificates/CertificateBackup.ts"
-import * as SealedBackup from "../../secrets/SealedBackup.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
 import * as BackupRoutes from "../BackupRoutes.ts"
@@ -64,13 +61,9 @@ const takeBackup = Effect.fnUntraced(function*(plan: OffsiteRecord.Plan, cluster
     () => new OffsiteError({ message: "the stored credentials are malformed; run `shoal offsite enable` again" })
   )
   const destination = yield* Upload.open(plan, { credentials })
-  const sealed = yield* Effect.provide(
-    SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections]),
-    NodeCipher.layer
-  )
   // One volume that is down must not leave everything else without a backup.
   const backup = yield* Effect.mapError(
-    BackupRoutes.prepare({ allowMissing: true, withinMs: snapshotsMs, sealed, passphrase }),
+    BackupRoutes.prepare({ allowMissing: true, withinMs: snapshotsMs, passphrase }),
     (failure) => new OffsiteError({ message: AdminError.from(failure).detail })
   )
   const { bytes, name, ...stored } = yield* Upload.store(destination, backup, { ...plan, at, clusterId, passphrase })

@@ -3,9 +3,12 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
+import * as Lazy from "../../lazy/Lazy.ts"
 
 /** Repeats the names in `OffsiteRecord`, which a node without a plan never loads. */
 const [kind, name] = ["offsite", "cluster"]
+
+const withRunner = Lazy.fromImport(() => import("./OffsiteRunner.ts"))
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const { recordStore } = yield* CatalogNode
@@ -15,9 +18,5 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
     Effect.sync(() => recordStore.feed.onChanged((each) => each === name && hasPlan() && changed.openUnsafe())),
     (unsubscribe) => Effect.sync(unsubscribe)
   )
-  yield* changed.await.pipe(
-    Effect.andThen(Effect.promise(() => import("./OffsiteRunner.ts"))),
-    Effect.flatMap(({ run }) => run(changed)),
-    Effect.forkScoped
-  )
+  yield* Effect.forkScoped(Effect.andThen(changed.await, withRunner(({ run }) => run(changed))))
 }))

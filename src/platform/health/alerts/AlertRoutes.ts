@@ -55,16 +55,8 @@ const test = Effect.gen(function*() {
   return found
 })
 
-export const make = (sealing: Sealing["Service"] | undefined): Handlers<Catalog | ClusterManager> => {
-  const provide = <A, E, R>(
-    handle: Effect.Effect<A, E, R>
-  ): Effect.Effect<A, E | AdminError.AdminError, Exclude<R, Sealing>> =>
-    sealing === undefined
-      ? Effect.fail(AdminError.badRequest("this node cannot send alerts"))
-      : Effect.provideService(handle, Sealing, sealing)
-  return {
-    "alerts.status": () => status,
-    "alerts.change": ({ payload }) => provide(change(payload)),
-    "alerts.test": () => provide(test)
-  }
+export const handlers: Handlers<Catalog | ClusterManager | Sealing> = {
+  "alerts.status": () => status,
+  "alerts.change": ({ payload }) => change(payload),
+  "alerts.test": () => test
 }

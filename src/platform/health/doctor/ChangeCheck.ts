@@ -12,7 +12,7 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import * as LocalGateway from "../../placement/LocalGateway.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
 import { PlacementRpc } from "../../placement/PlacementRpc.ts"
 import { Stats } from "../../telemetry/stats/CallStats.ts"
 import * as Baseline from "../../upgrade/Baseline.ts"
@@ -60,7 +60,7 @@ const makeCalls = Effect.map(Stats, ({ of }) => {
 })
 
 const makeStarts = Effect.gen(function*() {
-  const [cluster, catalog, gateway] = [yield* ClusterManager, yield* Catalog, yield* LocalGateway.current]
+  const [cluster, catalog, gateway] = [yield* ClusterManager, yield* Catalog, yield* LocalGateway]
   const { call } = yield* PeerClient.make(PlacementRpc)
   /** Returns why the live version does not start, or null. Undefined means that it must not or cannot run there. */
   const start = Effect.fnUntraced(function*(id: string, name: string) {

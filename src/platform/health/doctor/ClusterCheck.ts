@@ -2,16 +2,17 @@
  * and the master's continuous evaluation. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import { formatAddress } from "../../../library/membership/Transport.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import * as OffsiteRoutes from "../../backup/OffsiteRoutes.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
-import type { Certificates } from "../../certificates/CertificateStore.ts"
-import type { Secrets } from "../../secrets/SecretStore.ts"
-import type { Tokens } from "../../tokens/TokenStore.ts"
-import type { Upgrades } from "../../upgrade/Upgrades.ts"
+import { Certificates } from "../../certificates/Certificates.ts"
+import { Secrets } from "../../secrets/Secrets.ts"
+import { Tokens } from "../../tokens/Tokens.ts"
+import { Upgrades } from "../../upgrade/Upgrades.ts"
 import { readSettings } from "../alerts/Notifier.ts"
 import * as Machines from "../Machines.ts"
 import * as CertificateCheck from "./CertificateCheck.ts"
@@ -25,13 +26,6 @@ import * as SecretCheck from "./SecretCheck.ts"
 import * as TokenCheck from "./TokenCheck.ts"
 import * as UpgradeCheck from "./UpgradeCheck.ts"
 import * as VolumeCheck from "./VolumeCheck.ts"
-
-export interface Options {
-  readonly certificates?: Certificates
-  readonly tokens?: Tokens["Service"]
-  readonly secrets?: Secrets["Service"]
-  readonly upgrades?: Upgrades["Service"] | undefined
-}
 
 /** Reads the members, and the machines that should be among them. */
 export const roster = Effect.gen(function*() {
@@ -49,12 +43,14 @@ export const roster = Effect.gen(function*() {
 })
 
 export const examine = Effect.fnUntraced(function*(
-  { certificates, secrets, tokens, upgrades }: Options,
   { active, added, machines, members }: Effect.Success<typeof roster>,
   nodes: ReadonlyArray<Facts.Report>
 ) {
-  const hosts = CertificateCheck.isAcmeOff(nodes) ? certificates?.listWithoutOrders : certificates?.list
-  const listed = tokens ? yield* tokens.list : []
+  const certificates = yield* Certificates
+  // Only a node with a release source has this service.
+  const upgrades = Option.getOrUndefined(yield* Effect.serviceOption(Upgrades))
+  const hosts = CertificateCheck.isAcmeOff(nodes) ? certificates.listWithoutOrders : certificates.list
+  const listed = yield* (yield* Tokens).list
   const records = yield* (yield* Catalog).list
   const [now, backups, { webhook }] = [
     yield* Clock.currentTimeMillis,
@@ -68,8 +64,8 @@ export const examine = Effect.fnUntraced(function*(
     ...MachineCheck.runtimes(nodes, machines),
     ...upgrades ? UpgradeCheck.examine(yield* upgrades.status, now) : [],
     yield* ConflictCheck.examine(records),
-    ...CertificateCheck.examine(hosts ? yield* hosts : []),
-    ...SecretCheck.examine(secrets ? yield* secrets.list : []),
+    ...CertificateCheck.examine(yield* hosts),
+    ...SecretCheck.examine(yield* (yield* Secrets).list),
     ...TokenCheck.examine(listed, now),
     ...GroupCheck.tokens(records, listed),
     ...IsolationCheck.examine(nodes, listed),

@@ -1,14 +1,13 @@
 /** Runs the evaluation at once for `shoal doctor`. Unlike `Watch`, it asks every node directly, and tests their links. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
-import type { Keys } from "../../../library/cluster/keys/Keys.ts"
+import { Keys } from "../../../library/cluster/keys/Keys.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
-import type { Membership } from "../../../library/membership/Membership.ts"
+import { Membership } from "../../../library/membership/Membership.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
-import type { JobStore } from "../../jobs/store/JobStore.ts"
-import type { Placer } from "../../placement/Placer.ts"
+import { JobStore } from "../../jobs/store/JobStore.ts"
+import { Placer } from "../../placement/Placer.ts"
 import * as ClusterCheck from "./ClusterCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
@@ -21,21 +20,16 @@ import * as ProblemCheck from "./ProblemCheck.ts"
 import { SelfCheck } from "./SelfCheck.ts"
 import * as Separations from "./Separations.ts"
 
-export type { Probes } from "./LinkProbe.ts"
-
-export interface Options extends ClusterCheck.Options {
-  readonly membership: Membership["Service"]
-  readonly keys: Keys["Service"]
-  readonly jobs?: JobStore["Service"]
-  readonly placer?: Placer["Service"] | undefined
-  readonly requiresToken?: boolean | undefined
+export interface Options {
+  readonly requiresToken: boolean
 }
 
-export const make = Effect.fnUntraced(function*(
-  { jobs, keys, membership, placer, requiresToken, ...options }: Options
-) {
+export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
+  const jobs = yield* JobStore
+  const keys = yield* Keys
+  const membership = yield* Membership
+  const placer = yield* Placer
   const [catalog, { examine }, ask] = [yield* Catalog, yield* SelfCheck, yield* PeerProbe.make]
-  const context = yield* Effect.context<Catalog | ClusterManager>()
 
   const checkup = Effect.gen(function*() {
     const roster = yield* ClusterCheck.roster
@@ -65,7 +59,7 @@ export const make = Effect.fnUntraced(function*(
       },
       ...reports.filter(({ id }) => !silent.has(id))
     ]
-    const separated = (placer ? yield* placer.survey : []).flatMap(({ id, separations = [] }) =>
+    const separated = (yield* placer.survey).flatMap(({ id, separations = [] }) =>
       separations.map((separation) => ({ ...separation, node: id }))
     )
     const listeners = own.outcomes.length === 0 ? [] : [
@@ -76,12 +70,13 @@ export const make = Effect.fnUntraced(function*(
       nodes: nodes.filter(({ settings }) => settings !== undefined).map(({ id }) => id).sort(),
       findings: ProblemCheck.merge([
         ...Findings.of({ ...facts, keys: Option.getOrUndefined(held) }),
-        ...yield* ClusterCheck.examine(options, roster, nodes),
+        ...yield* ClusterCheck.examine(roster, nodes),
         ...GroupCheck.separations(yield* Separations.inUse(separated)),
-        ...jobs ? yield* JobCheck.examine(jobs) : [],
+        ...yield* JobCheck.examine(jobs),
         ...listeners
       ], nodes)
     } satisfies Schemas.Checkup
   })
+  const context = yield* Effect.context<Effect.Services<typeof checkup>>()
   return { checkup: Effect.provideContext(checkup, context) }
 })

@@ -2,7 +2,6 @@
  * to the notifier. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
@@ -33,9 +32,8 @@ const failuresOf = ({ id, problems }: Report): ReadonlyArray<Incidents.Failure> 
     source: check === CallCheck.check || check === "functions" ? { _tag: "Function" } : { _tag: "Node", id }
   }))
 
-export const make = Effect.fnUntraced(function*(options: ClusterCheck.Options) {
+export const make = Effect.gen(function*() {
   const [{ reports }, catalog, notifier] = [yield* Inbox, yield* Catalog, yield* Notifier.make]
-  const context = yield* Effect.context<Catalog | ClusterManager>()
   /** When each running process should have begun to report to this master. */
   let expected = new Map<string, number>()
 
@@ -57,7 +55,7 @@ export const make = Effect.fnUntraced(function*(options: ClusterCheck.Options) {
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), yield* Clock.currentTimeMillis)
     const failed = [
       ...Findings.ofCluster({ ...roster, hasJoined: true }, yield* catalog.redundancy),
-      ...yield* ClusterCheck.examine(options, roster, nodes),
+      ...yield* ClusterCheck.examine(roster, nodes),
       ...JobCheck.evaluate(queues)
     ].filter(({ isWell }) => !isWell)
     const isPending = yield* notifier.observe({
@@ -77,6 +75,7 @@ export const make = Effect.fnUntraced(function*(options: ClusterCheck.Options) {
     })
     return { failures: ProblemCheck.merge(failed, nodes).length, waitMs: isPending ? pendingMs : Infinity }
   })
+  const context = yield* Effect.context<Effect.Services<typeof evaluate>>()
   yield* Effect.addFinalizer(() => Problems.resolve("no reports"))
   return { evaluate: Effect.provideContext(evaluate, context) } satisfies Evaluator
 })

@@ -1,5 +1,6 @@
 /** Tests this node's links to other nodes. Probes run concurrently and time out within seconds. */
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -22,6 +23,9 @@ export interface Probes {
   /** Checks whether the address accepts TCP connections. */
   readonly accepts: (address: Address) => Effect.Effect<boolean>
 }
+
+/** The checks that use real I/O, which a simulation replaces. */
+export class Probing extends Context.Service<Probing, Probes>()("shoal/node/Probing") {}
 
 const group = ClockRpc.merge(ProbeRpc)
 const probeTimeout = "2 seconds"

@@ -3,12 +3,12 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
-import * as LocalGateway from "../../placement/LocalGateway.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"
 import * as Volumes from "../../volumes/Volumes.ts"
 import * as Findings from "./Findings.ts"
 import { Inbox } from "./Inbox.ts"
-import type { Probes } from "./LinkProbe.ts"
+import { Probing } from "./LinkProbe.ts"
 import * as ListenerCheck from "./ListenerCheck.ts"
 import { Exposure, ProbeRpc, Settings } from "./ProbeRpc.ts"
 import { SelfCheck } from "./SelfCheck.ts"
@@ -17,7 +17,7 @@ import { SelfCheck } from "./SelfCheck.ts"
 const outcomes = Effect.gen(function*() {
   const [{ examine }, gateway, view] = [
     yield* SelfCheck,
-    yield* LocalGateway.current,
+    yield* LocalGateway,
     yield* (yield* ClusterManager).view
   ]
   const { facts: { machine: { sandboxError, writeError } }, outcomes } = yield* examine([])
@@ -39,26 +39,27 @@ const outcomes = Effect.gen(function*() {
   return [...machine, ...volumes.flat(), ...outcomes]
 })
 
-export const layer = (probes: Probes) =>
-  ProbeRpc.toLayer(Effect.gen(function*() {
-    const [{ examine }, inbox, settings] = [yield* SelfCheck, yield* Inbox, yield* Settings]
-    const context = yield* Effect.context<SelfCheck | ClusterManager>()
-    return ProbeRpc.of({
-      ProbeEcho: ({ padding }) => Effect.succeed(padding),
-      ProbeDisk: () => Effect.map(probes.machine, ({ disk }) => disk?.free ?? null),
-      ProbeProblems: () => Problems.list,
-      ProbeExposure: () => Exposure,
-      ProbeCheckup: ({ targets }) =>
-        Effect.map(
-          examine(targets),
-          ({ facts, problems }) => ({
-            problems: [...Findings.problemsOf(facts), ...problems],
-            settings,
-            nodeVersion: facts.machine.nodeVersion
-          })
-        ),
-      ProbeVisit: ({ visits }) => ListenerCheck.requestAll(visits),
-      ProbeOutcomes: () => Effect.provideContext(outcomes, context),
-      ProbeReports: ({ reports }) => Effect.map(inbox.add(reports), () => inbox.failures)
-    })
-  }))
+export const layer = ProbeRpc.toLayer(Effect.gen(function*() {
+  const [{ examine }, inbox, settings] = [yield* SelfCheck, yield* Inbox, yield* Settings]
+  const probes = yield* Probing
+  const exposure = yield* Exposure
+  const context = yield* Effect.context<Effect.Services<typeof outcomes>>()
+  return ProbeRpc.of({
+    ProbeEcho: ({ padding }) => Effect.succeed(padding),
+    ProbeDisk: () => Effect.map(probes.machine, ({ disk }) => disk?.free ?? null),
+    ProbeProblems: () => Problems.list,
+    ProbeExposure: () => Effect.succeed(exposure),
+    ProbeCheckup: ({ targets }) =>
+      Effect.map(
+        examine(targets),
+        ({ facts, problems }) => ({
+          problems: [...Findings.problemsOf(facts), ...problems],
+          settings,
+          nodeVersion: facts.machine.nodeVersion
+        })
+      ),
+    ProbeVisit: ({ visits }) => ListenerCheck.requestAll(visits),
+    ProbeOutcomes: () => Effect.provideContext(outcomes, context),
+    ProbeReports: ({ reports }) => Effect.map(inbox.add(reports), () => inbox.failures)
+  })
+}))

@@ -13,25 +13,24 @@ export const echoBytes = 32 * 1024
 
 export const notExposed: Facts.Exposure = { isIsolated: false, isPublic: false }
 
-export const Exposure = Context.Reference<Facts.Exposure>("shoal/admin/doctor/Exposure", {
-  defaultValue: () => notExposed
-})
+export class Exposure extends Context.Service<Exposure, Facts.Exposure>()("shoal/admin/doctor/Exposure") {}
 
 /** The most links that a node tests for another node. */
 export const maxTargets = 16
 
 /** This node's shared settings, from `SharedSettings.describe`. */
-export const Settings = Context.Reference<Readonly<Record<string, string>>>("shoal/admin/doctor/Settings", {
-  defaultValue: () => ({})
-})
+export class Settings
+  extends Context.Service<Settings, Readonly<Record<string, string>>>()("shoal/admin/doctor/Settings")
+{}
 
 type Listener = { readonly host: string; readonly port: number } | undefined
 
 /** Returns this node's public listeners, with the ports that they are bound to. */
-export const Listeners = Context.Reference<() => { readonly public?: Listener; readonly publicTls?: Listener }>(
-  "shoal/admin/doctor/Listeners",
-  { defaultValue: () => () => ({}) }
-)
+export class Listeners
+  extends Context.Service<Listeners, () => { readonly public?: Listener; readonly publicTls?: Listener }>()(
+    "shoal/admin/doctor/Listeners"
+  )
+{}
 
 /** A request for a domain at one address of a public listener. */
 const Visit = Schema.Struct({

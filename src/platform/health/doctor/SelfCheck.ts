@@ -19,7 +19,7 @@ import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Group from "../../functions/protocol/Group.ts"
 import { machineOf } from "../../functions/protocol/Volume.ts"
-import * as LocalGateway from "../../placement/LocalGateway.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
 import { StatsStore } from "../../telemetry/stats/StatsRpc.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"
 import * as CallCheck from "./CallCheck.ts"
@@ -81,7 +81,7 @@ const watchName = Effect.map(Membership, ({ statistics }) => {
 })
 
 const watchCalls = Effect.gen(function*() {
-  const [stats, { recordStore }, gateway] = [yield* StatsStore, yield* CatalogNode, yield* LocalGateway.current]
+  const [stats, { recordStore }, gateway] = [yield* StatsStore, yield* CatalogNode, yield* LocalGateway]
   const liveVersion = (name: string): string | undefined => {
     const record = gateway.stopped.has(name) ? undefined : recordStore.get(name)
     return record &&
@@ -97,7 +97,7 @@ const watchCalls = Effect.gen(function*() {
 })
 
 /** Updates `separatedMembers`, which has no series until a member first moves out. */
-const watchGroups = Effect.map(LocalGateway.current, (gateway) => {
+const watchGroups = Effect.map(LocalGateway, (gateway) => {
   let hasSeries = false
   return Effect.gen(function*() {
     const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "1 second"))
@@ -111,7 +111,8 @@ const watchGroups = Effect.map(LocalGateway.current, (gateway) => {
   })
 })
 
-export const make = Effect.fnUntraced(function*(probes: LinkProbe.Probes) {
+export const make = Effect.gen(function*() {
+  const probes = yield* LinkProbe.Probing
   const [cluster, { call }] = [yield* ClusterManager, yield* PeerClient.make(ProbeRpc)]
   const measure = yield* LinkProbe.make(yield* Membership, probes)
   const [checkListeners, checkName, checkCalls] = [yield* ListenerCheck.make, yield* watchName, yield* watchCalls]

@@ -16,7 +16,7 @@ import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { JobStore } from "../../jobs/store/JobStore.ts"
-import * as LocalGateway from "../../placement/LocalGateway.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
 import { Inbox } from "./Inbox.ts"
 import { essential } from "./MachineCheck.ts"
 import { ProbeRpc, type Report, Settings } from "./ProbeRpc.ts"
@@ -57,7 +57,7 @@ const repeat = <R>(work: Effect.Effect<unknown, never, R>) =>
   ))
 
 const examineSelf = Effect.gen(function*() {
-  const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway.current]
+  const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway]
   const cluster = yield* ClusterManager
   let round = 0
   return yield* repeat(Effect.gen(function*() {

@@ -1,5 +1,4 @@
 /** Measures the disk, open files, memory and port reachability for the health checks. */
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
@@ -11,9 +10,9 @@ import * as Endpoint from "../../../library/settings/Endpoint.ts"
 import * as Memory from "../../../os/Memory.ts"
 import * as OpenFiles from "../../../os/OpenFiles.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import type { Probes } from "../doctor/Doctor.ts"
 import type { Exposure } from "../doctor/Facts.ts"
 import { minDiskBytes } from "../doctor/Findings.ts"
+import type { Probes } from "../doctor/LinkProbe.ts"
 
 const connectMs = 2000
 
@@ -101,11 +100,7 @@ const accepts = ({ host, port }: { readonly host: string; readonly port: number 
     return Effect.sync(() => socket.destroy())
   })
 
-/** Creates the probes for a data directory. A simulation replaces them, because they use real I/O. */
-export const Probing = Context.Reference<(folder: string, exposure: Exposure) => Probes>("shoal/node/Probing", {
-  defaultValue: () => probes
-})
-
+/** Creates the probes for a data directory. */
 export const probes = (folder: string, exposure?: Exposure): Probes => ({
   accepts,
   addresses,

@@ -21,6 +21,7 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
+import type { LocalGateway } from "../../placement/LocalGateway.ts"
 import { Jobs } from "../Jobs.ts"
 import * as Stalls from "../Stalls.ts"
 import * as Job from "../store/Job.ts"
@@ -32,7 +33,7 @@ import * as ScheduleRecord from "./ScheduleRecord.ts"
 import * as ScheduleState from "./ScheduleState.ts"
 import * as ScheduleWarmup from "./ScheduleWarmup.ts"
 
-export type Services = Catalog | CatalogNode | ClusterManager | Jobs | JobStore | Trust.Trust
+export type Services = Catalog | CatalogNode | ClusterManager | Jobs | JobStore | LocalGateway | Trust.Trust
 
 /** Waking regularly lets the scheduler notice adjustments to the wall clock. */
 const maxSleepMs = 15_000

@@ -6,7 +6,7 @@ import * as Timetable from "../../../library/cluster/Timetable.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import * as LocalGateway from "../../placement/LocalGateway.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
 import * as LiveSchedules from "./LiveSchedules.ts"
 
 const minLeadMs = 5000
@@ -21,5 +21,5 @@ export const run = Effect.fnUntraced(function*(record: CatalogState.FunctionReco
   )
   const live = record && CatalogState.current(record, Manifest.live)
   const manifest = live && CatalogState.manifestOf(record, live.version)
-  if (isCalled && manifest !== undefined) (yield* LocalGateway.current).link?.channel.notify("prewarm", manifest)
+  if (isCalled && manifest !== undefined) (yield* LocalGateway).link?.channel.notify("prewarm", manifest)
 })

@@ -4,6 +4,7 @@ import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
+import * as Lazy from "../../lazy/Lazy.ts"
 import * as ScheduleRecord from "./ScheduleRecord.ts"
 import type * as ScheduleRunner from "./ScheduleRunner.ts"
 
@@ -18,10 +19,8 @@ const awaitSchedule = Effect.scoped(Effect.gen(function*() {
   yield* found.await
 }))
 
+const withRunner = Lazy.fromImport(() => import("./ScheduleRunner.ts"))
+
 export const layer: Layer.Layer<never, never, ScheduleRunner.Services> = Layer.effectDiscard(
-  awaitSchedule.pipe(
-    Effect.andThen(Effect.promise(() => import("./ScheduleRunner.ts"))),
-    Effect.flatMap(({ run }) => run),
-    Effect.forkScoped
-  )
+  Effect.forkScoped(Effect.andThen(awaitSchedule, withRunner(({ run }) => run)))
 )

@@ -2,40 +2,33 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import type * as Rpc from "effect/rpc/Rpc"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import type { Handlers } from "./JobPeers.ts"
 import { JobRpc } from "./JobRpc.ts"
-import { JobStoreError } from "./JobStore.ts"
+import type { JobStoreError } from "./JobStore.ts"
 
 export class JobServer extends Context.Service<JobServer, {
-  readonly handlers: Effect.Effect<Handlers>
+  readonly handlers: Effect.Effect<Handlers, JobStoreError>
   /** Whether the store has been loaded. If it has not, the node has no jobs. */
   readonly isInUse: Effect.Effect<boolean>
   /** Set if the node keeps new jobs in a database. */
   readonly isExternal?: boolean
 }>()("shoal/jobs/store/JobServer") {}
 
-/** If no `JobServer` is provided, the node reports that it has no jobs to replicate and rejects all other requests. */
-export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof JobRpc>>> = JobRpc.toLayer(
-  Effect.map(Effect.serviceOption(JobServer), (server) => {
-    const handlers: Effect.Effect<Handlers, JobStoreError> = Option.isSome(server)
-      ? server.value.handlers
-      : Effect.fail(new JobStoreError({ reason: "Unavailable", message: "this node has no job store" }))
-    const isInUse = Option.isSome(server) ? server.value.isInUse : Effect.succeed(false)
-    return JobRpc.of({
+export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof JobRpc>>, never, JobServer> = JobRpc.toLayer(
+  Effect.map(JobServer, ({ handlers, isExternal, isInUse }) =>
+    JobRpc.of({
       JobReplicated: (payload) =>
         Effect.flatMap(
           isInUse,
           (yes) => yes ? Effect.flatMap(handlers, (_) => _.JobReplicated(payload)) : Effect.succeed(true)
         ),
-      JobIsEmbedded: () => Effect.succeed(Option.exists(server, ({ isExternal }) => isExternal !== true)),
+      JobIsEmbedded: () => Effect.succeed(isExternal !== true),
       JobMerge: (payload) => Effect.flatMap(handlers, (_) => _.JobMerge(payload)),
       JobFind: (payload) => Effect.flatMap(handlers, (_) => _.JobFind(payload)),
       JobChange: (payload) => Effect.flatMap(handlers, (_) => _.JobChange(payload)),
       JobList: (payload) => Effect.flatMap(handlers, (_) => _.JobList(payload)),
       JobCounts: (payload) => Effect.flatMap(handlers, (_) => _.JobCounts(payload))
-    })
-  })
+    }))
 )

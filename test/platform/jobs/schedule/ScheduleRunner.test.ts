@@ -16,6 +16,7 @@ import { Jobs } from "../../../../src/platform/jobs/Jobs.ts"
 import * as ScheduleRecord from "../../../../src/platform/jobs/schedule/ScheduleRecord.ts"
 import * as ScheduleRunner from "../../../../src/platform/jobs/schedule/ScheduleRunner.ts"
 import { JobStore, JobStoreError } from "../../../../src/platform/jobs/store/JobStore.ts"
+import * as LocalGateway from "../../../../src/platform/placement/LocalGateway.ts"
 import { CatalogCluster } from "../../catalog/CatalogCluster.ts"
 
 const ids = ["a", "b", "c"]
@@ -70,6 +71,7 @@ const start = () => {
       cluster.fork(Effect.provide(ScheduleRunner.run, [
         store,
         jobs(id),
+        LocalGateway.layer,
         Layer.succeedContext(own),
         Layer.succeed(Trust.Trust, {
           standing: SubscriptionRef.get(standing),

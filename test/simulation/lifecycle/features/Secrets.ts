@@ -1,10 +1,6 @@
 /** Rotates the secret that a function uses, and adds and removes others. Every node must be able to decrypt them all, whichever
  * cluster key they were encrypted with. */
-import * as Context from "effect/Context"
-import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import type { Listed } from "../../../../src/platform/secrets/SecretSchemas.ts"
-import * as Secrets from "../../../../src/platform/secrets/SecretStore.ts"
 import { type Change, compareKeys, type Feature, pickToRemove, removed, type Target } from "../Feature.ts"
 
 const path = "/system/secrets"
@@ -17,7 +13,6 @@ const set = async ({ client, machine }: Target, name: string, value: string): Pr
 
 export const secrets: Feature = {
   name: "secrets",
-  services: Effect.map(Layer.build(Secrets.layer), (context) => ({ secrets: Context.get(context, Secrets.Secrets) })),
   setUp: async (target, deploy) => {
     const change = await set(target, used, "value-0")
     await deploy("vault", { options: { secrets: { VALUE: used } } })

@@ -1,7 +1,5 @@
 /** Creates and revokes access tokens. Every node must accept exactly the ones that have not been revoked. */
-import * as Effect from "effect/Effect"
 import type { Created } from "../../../../src/platform/tokens/TokenSchemas.ts"
-import * as Tokens from "../../../../src/platform/tokens/TokenStore.ts"
 import { type Feature, pickToRemove, removed } from "../Feature.ts"
 
 const path = "/system/tokens"
@@ -9,7 +7,6 @@ const path = "/system/tokens"
 /** The state maps each token to its name. */
 export const tokens: Feature = {
   name: "tokens",
-  services: Effect.map(Tokens.make, (tokens) => ({ tokens })),
   write: async ({ client, machine }, state, { choice, serial }) => {
     const existing = pickToRemove(state, choice)
     if (existing !== undefined) {
