@@ -29,7 +29,7 @@ export const explain = (cause: unknown, installed: string | undefined): string =
       `(${cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause)})`
 
 /** Turns a pending dynamic import into an effect. Once the module has loaded, the effect completes synchronously. */
-const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
+export const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
   let loaded: A | undefined
   const settled = loading.then(
     (module) => Effect.succeed(loaded = module),
@@ -41,7 +41,6 @@ const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
   )
 }
 
-export const nodeCrypto = fromImport(import("@effect/platform-node/NodeCrypto"))
 export const nodeSocket = fromImport(import("@effect/platform-node/NodeSocket"))
 
 let warned = false
