@@ -5,7 +5,7 @@
  * - `clusters` (`test/system/e2e`) starts real nodes, and `shared` (`*.shared.test.ts`) starts one cluster for all its files.
  * - `browser` opens the dashboard in Chromium.
  * - `guide` follows the going-live guide, and `hosting` has the other tests with systemd, containers and proxies.
- * - `trials` tests full upgrades on those platforms with `npm run test:release`.
+ * - `trials` tests full upgrades on those platforms with `npm run test:extended -- release`.
  * - `packages` deploys popular npm packages, and `apps` builds real web frameworks.
  * - Elsewhere, `io` (`*.io.test.ts`) starts processes or opens sockets, `long` (`*.long.test.ts`) runs long
  *   simulations, and `unit` has the rest.

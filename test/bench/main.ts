@@ -1,62 +1,104 @@
-/** Runs the benchmarks: `npm run bench [-- --only NAME,...] [--json]`. Some also accept `--runs N`, `--part NAME`
- * and `--beside RELEASE`.
- *
- * Each measures a control in the same run, because absolute times are unreliable on a shared machine. */
-import * as Fs from "node:fs"
+/** Lists and runs the benchmarks: `npm run bench -- NAME [OPTIONS]`. */
 import * as Path from "node:path"
-import { parseArgs } from "node:util"
-import { type Row, row } from "./Row.ts"
-import { shareTaken } from "./TakenAway.ts"
+import process from "node:process"
+import * as Dispatcher from "../tools/Dispatcher.ts"
 
-interface Benchmark {
-  readonly run: (
-    progress: (line: string) => void,
-    options: { readonly runs?: number; readonly part?: string; readonly beside?: string }
-  ) => Promise<ReadonlyArray<Row>>
-}
+const useInstalled = ["--import", Path.join(import.meta.dirname, "UseInstalled.ts")]
 
-const infrastructure = new Set([
-  "main",
-  "Builds",
-  "UseInstalled",
-  "Row",
-  "Load",
-  "MemberProcess",
-  "ControlMain",
-  "Stalls",
-  "TakenAway"
-])
-
-const { values } = parseArgs({
-  options: {
-    only: { type: "string" },
-    json: { type: "boolean" },
-    runs: { type: "string" },
-    part: { type: "string" },
-    beside: { type: "string" }
-  }
+/** A module in this directory that `RowsMain.ts` runs. */
+const rows = (module: string, summary: string): Dispatcher.Entry => ({
+  summary,
+  file: "bench/RowsMain.ts",
+  args: [module]
 })
-const { beside, part, runs } = values
-const options = {
-  ...(runs === undefined ? {} : { runs: Number(runs) }),
-  ...(part === undefined ? {} : { part }),
-  ...(beside === undefined ? {} : { beside })
+
+const basics: Dispatcher.Entries = {
+  "busy-host": {
+    ...rows("BusyHost", "The cluster manager in an application with 10,000 runnable fibers"),
+    nodeFlags: useInstalled
+  },
+  calls: rows("Calls", "Throughput and latency of a warm function, local and forwarded"),
+  control: rows("Control", "Registrations, lookups and snapshots in the routing table"),
+  core: rows("Core", "The gossip state machine's cost per packet"),
+  executor: rows("Executor", "Instance starts and warm calls without the gateway"),
+  failover: rows("Failover", "Time to a new master after a crash or a freeze"),
+  "handler-deploy": rows("HandlerDeploy", "Time and CPU time to deploy one handler"),
+  handover: rows("Handover", "The delay that a handover adds to deploys"),
+  idle: rows("Idle", "CPU usage of an idle cluster"),
+  isolation: { ...rows("Isolation", "The cost of --isolation required"), needs: ["bwrap"] },
+  "large-app": rows("LargeApp", "A redeploy and a cold start of an app with 30,000 files"),
+  many: rows("Many", "Restarts and joins with a large catalog"),
+  membership: rows("Membership", "Joins, leaves, crashes and broadcasts on loopback"),
+  packets: rows("Packets", "Memory per member, and the cost of a full packet"),
+  redeploy: rows("Redeploy", "The bytes that a deploy sends after a one-line change"),
+  revocation: rows("Revocation", "Time for a revoked token or a rotated secret to reach every node"),
+  saturation: rows("Saturation", "Gossip latency and master changes on saturated nodes"),
+  save: rows("Save", "Time from saving a file to its new response in shoal dev"),
+  simulator: rows("Simulator", "The simulator's speed and memory"),
+  start: rows("Start", "Time for npm start to become ready"),
+  traffic: rows("Traffic", "The bytes of a state exchange and the datagrams of an election")
 }
-const wanted = values.only?.toLowerCase().split(",")
-const names = Fs.readdirSync(import.meta.dirname)
-  .filter((file) => file.endsWith(".ts"))
-  .map((file) => Path.basename(file, ".ts"))
-  .filter((name) => !infrastructure.has(name) && (wanted === undefined || wanted.includes(name.toLowerCase())))
-if (names.length === 0) {
-  process.stderr.write(`bench: unknown benchmark "${values.only}"\n`)
-  process.exit(2)
+
+export const benchmarks: Dispatcher.Entries = {
+  fleet: {
+    summary: "Many functions and many nodes; see test/bench/fleet/README.md",
+    file: "bench/fleet/run.sh",
+    needs: ["unshare", "ip", "bwrap"],
+    needsRoot: true
+  },
+  conditions: {
+    summary: "Slow networks and small machines; see test/bench/conditions/README.md",
+    file: "bench/conditions/run.sh",
+    needs: ["unshare", "ip", "bwrap", "cc", "curl", "openssl"],
+    needsRoot: true
+  },
+  functions: { summary: "Function calls, against node:http and 0.1.0", file: "bench/functions/FunctionsMain.ts" },
+  scale: { summary: "Throughput by number of cores and nodes", file: "bench/scale/ScaleMain.ts" },
+  paths: {
+    summary: "App traffic, against nginx and Caddy",
+    file: "bench/paths/PathsMain.ts",
+    needs: ["wrk", "openssl"]
+  },
+  flood: {
+    summary: "One app's latency while another is flooded, against nginx",
+    file: "bench/paths/FloodMain.ts",
+    needs: ["wrk", "openssl", "nginx", "go"]
+  },
+  "large-body": { summary: "Memory while 2 GiB pass through a forwarding node", file: "bench/paths/LargeBodyMain.ts" },
+  web: { summary: "Next.js, static files, HTTPS, WebSockets and many domains", file: "bench/web/WebMain.ts" },
+  dashboard: { summary: "A node's memory while a dashboard stays open", file: "bench/web/DashboardMain.ts" },
+  jobs: { summary: "The embedded job store, against BullMQ", file: "bench/jobs/JobsMain.ts" },
+  "job-durability": { summary: "Lost and repeated jobs in crashes and upgrades", file: "bench/jobs/DurabilityMain.ts" },
+  replacement: {
+    summary: "Lost versions when every machine is replaced",
+    file: "bench/operations/ReplacementMain.ts"
+  },
+  upgrade: { summary: "The latency that an upgrade adds under load", file: "bench/operations/UpgradeMain.ts" },
+  volumes: {
+    summary: "Snapshots and moves of volumes",
+    file: "bench/volumes/VolumesMain.ts",
+    needs: ["bwrap"],
+    needsRoot: true
+  },
+  replicated: {
+    summary: "A replicated map's lag, and its pause in a handover",
+    file: "bench/replicated/TiersMain.ts",
+    nodeFlags: useInstalled
+  },
+  "replicated-deploy": {
+    summary: "A large map, while all its members are replaced at once",
+    file: "bench/replicated/DeployMain.ts",
+    nodeFlags: useInstalled
+  },
+  peers: { summary: "The gossip protocol, against memberlist and foca", file: "bench/peers/PeersMain.ts" },
+  serf: { summary: "Events and queries, against Serf", file: "bench/peers/SerfMain.ts", needs: ["serf"] },
+  basics: {
+    summary: "All of the following, in turn",
+    file: "bench/RowsMain.ts",
+    args: Object.values(basics).flatMap(({ args = [] }) => args),
+    needs: Object.values(basics).flatMap(({ needs = [] }) => needs)
+  },
+  ...basics
 }
-const rows: Array<Row> = []
-for (const name of names) {
-  process.stderr.write(`${name}\n`)
-  const benchmark = await import(`./${name}.ts`) as Benchmark
-  const taken = await shareTaken()
-  rows.push(...await benchmark.run((line) => process.stderr.write(`  ${line}\n`), options))
-  rows.push(row(`${name.toLowerCase()}.processors-taken-away`, "%", [await taken()]))
-}
-process.stdout.write(`${JSON.stringify(rows, null, 2)}\n`)
+
+if (import.meta.main) process.exitCode = await Dispatcher.run("bench", benchmarks)

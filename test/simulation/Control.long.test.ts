@@ -1,4 +1,4 @@
-/** Runs the control plane under faults for a few seeds, and tests each checker with a mutant. `npm run test:sim`
+/** Runs the control plane under faults for a few seeds, and tests each checker with a mutant. `npm run sim -- sweep`
  * runs thousands of seeds. */
 import { assert, describe, it } from "@effect/vitest"
 import * as ControlTrial from "./control/ControlTrial.ts"

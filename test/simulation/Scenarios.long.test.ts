@@ -19,7 +19,7 @@ const run = (options: Experiment.Options): Series.Series => {
 const p50 = (series: Series.Series, name: string): number =>
   Series.rows(series).find((row) => row.name === name)?.summary.p50.value ?? Number.NaN
 
-/** Expensive scenarios get fewer seeds. `npm run test:sim` runs thousands. */
+/** Expensive scenarios get fewer seeds. `npm run sim -- sweep` runs thousands. */
 const seeds: Record<string, number> = {
   chaos: 60,
   delivery: 60,

@@ -1,6 +1,7 @@
 /** CI's suites, and the levels that run them. `full` includes the gate, and `extended` has everything else. */
 import process from "node:process"
 import * as Gate from "./Gate.ts"
+import type * as Programs from "./Programs.ts"
 
 export type Level = "gate" | "full" | "extended"
 
@@ -12,6 +13,8 @@ export interface Suite {
   /** The arguments with which the gate runs the suite, if it does. */
   readonly gateArgs?: ReadonlyArray<string>
   readonly needsRoot?: boolean
+  /** Programs that the gate does not need. */
+  readonly needs?: ReadonlyArray<Programs.Name>
   /** For a suite that takes longer than the usual limit. */
   readonly timeoutMs?: number
 }
@@ -31,6 +34,9 @@ const node = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, c
 const vitest = (name: string, ...args: ReadonlyArray<string>): Suite =>
   node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name, ...args)
 
+/** A simulation in `test/simulation/main.ts`. */
+const sim = (name: string, ...args: ReadonlyArray<string>): Suite => node(name, "test/simulation/main.ts", ...args)
+
 /** An npm script, counted as one test. */
 const npm = (name: string, ...args: ReadonlyArray<string>): Suite => ({
   name,
@@ -45,6 +51,8 @@ const gate = (suite: Suite, ...filter: ReadonlyArray<string>): Suite => ({
 })
 
 const asRoot = (suite: Suite): Suite => ({ ...suite, needsRoot: true })
+
+const needing = (suite: Suite, ...needs: ReadonlyArray<Programs.Name>): Suite => ({ ...suite, needs })
 
 /** Runs a suite's handlers in a group. */
 const grouped = (name: string, suite: Suite): Suite => ({ ...suite, name, env: { SHOAL_TEST_GROUP: "1" } })
@@ -87,7 +95,7 @@ const regular: ReadonlyArray<Stage> = [
     lanes: 2,
     suites: [
       gate(vitest("long"), ...Gate.long),
-      gate(node("lifecycle", "--max-semi-space-size=64", "test/simulation/lifecycle/main.ts"), "--seeds=3")
+      gate(sim("lifecycle", "lifecycle"), "--seeds=3")
     ]
   },
   {
@@ -96,7 +104,7 @@ const regular: ReadonlyArray<Stage> = [
     suites: [
       asRoot(gate(vitest("io"))),
       grouped("handlers-grouped", vitest("io", ...handlerSuites, "-t", "^(?!.*(process|command) runtime)")),
-      vitest("browser"),
+      needing(vitest("browser"), "chromium"),
       gate(node("install", "test/system/install/main.ts"), "--gate"),
       gate(compatFirst("api")),
       compatFirst("cli"),
@@ -115,7 +123,7 @@ const regular: ReadonlyArray<Stage> = [
     suites: [
       gate(vitest("shared")),
       asRoot(gate(vitest("clusters"), ...Gate.clusters)),
-      asRoot(vitest("guide")),
+      asRoot(needing(vitest("guide"), "mmdebstrap", "pebble")),
       {
         ...vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)"),
         name: "packages-isolated",
@@ -136,11 +144,11 @@ const extended: Stage = {
     ...[1, 2, 3].map((shard) =>
       asRoot(slow({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` }))
     ),
-    asRoot(vitest("hosting")),
+    asRoot(needing(vitest("hosting"), "mmdebstrap", "podman", "nginx", "caddy")),
     vitest("packages"),
-    vitest("apps"),
+    needing(vitest("apps"), "chromium"),
     node("install-extended", "test/system/install/main.ts", "--extended"),
-    asRoot(node("lifecycle-real", "test/simulation/lifecycle/main.ts", "--real")),
+    asRoot(sim("lifecycle-real", "lifecycle", "--real")),
     compatFirst("old-node"),
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),
@@ -149,17 +157,41 @@ const extended: Stage = {
   ]
 }
 
-const largeHeap = ["--max-old-space-size=16000", "--max-semi-space-size=128"]
-
 const sweeps: Stage = {
   name: "sweeps",
   lanes: 1,
   suites: [
     asRoot(slow(node("lifecycle-mutants", "test/simulation/lifecycle/main.ts", "--mutant=all"))),
     // Every node stores every function, so one process cannot have both the most nodes and the most functions.
-    slow(node("fleet-nodes", ...largeHeap, "test/simulation/fleet/LargeMain.ts", "1000", "100")),
-    node("fleet-functions", ...largeHeap, "test/simulation/fleet/LargeMain.ts", "100", "10000"),
-    node("warm-set", "test/simulation/warm/ChangesMain.ts")
+    slow(sim("fleet-nodes", "large", "1000", "100")),
+    sim("fleet-functions", "large", "100", "10000"),
+    sim("warm-set", "warm")
+  ]
+}
+
+const allApps = needing({ ...vitest("apps"), name: "apps-all", env: { SHOAL_APPS: "all" } }, "chromium")
+
+const release: Suite = {
+  ...vitest(
+    "trials",
+    "--project=shared",
+    "--project=clusters",
+    "test/system/e2e/Releases.shared.test.ts",
+    "test/system/e2e/Upgrade.test.ts",
+    "test/system/hosting/releases"
+  ),
+  name: "release",
+  env: { SHOAL_RELEASE_ROUNDS: process.env["SHOAL_RELEASE_ROUNDS"] ?? "100" }
+}
+
+/** Longer forms of other suites. They belong to no level, and run only when they are named. */
+export const onRequest: Stage = {
+  name: "on-request",
+  lanes: 1,
+  suites: [
+    asRoot(slow(needing(release, "mmdebstrap", "podman"))),
+    allApps,
+    { ...allApps, name: "apps-isolated", env: { ...allApps.env, SHOAL_TEST_ISOLATION: "1" } }
   ]
 }
 

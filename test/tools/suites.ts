@@ -10,6 +10,7 @@ import process from "node:process"
 import { parseArgs, stripVTControlCharacters } from "node:util"
 import * as Installed from "./Installed.ts"
 import * as Levels from "./Levels.ts"
+import * as Programs from "./Programs.ts"
 import * as Summary from "./Summary.ts"
 import * as TestRun from "./TestRun.ts"
 
@@ -103,7 +104,8 @@ const levels: ReadonlyArray<Levels.Level> = given.length > 0
   : named.length > 0
   ? ["full", "extended"]
   : ["gate"]
-const all = levels.flatMap((level) => Levels.stages[level])
+const onRequest = named.length > 0 && levels.includes("extended") ? [Levels.onRequest] : []
+const all = [...levels.flatMap((level) => Levels.stages[level]), ...onRequest]
 const names = [...new Set(all.flatMap(({ name, suites }) => [name, ...suites.map((suite) => suite.name)]))]
 const unknown = named.filter((name) => !names.includes(name))
 if (unknown.length > 0) {
@@ -118,6 +120,8 @@ const privileged = all.flatMap(select).filter(({ needsRoot }) => needsRoot).map(
 if (process.getuid?.() !== 0 && privileged.length > 0) {
   print(`Some tests in these suites need root, and will fail or be skipped: ${privileged.join(", ")}`)
 }
+const missing = Programs.describeMissing(all.flatMap(select).flatMap(({ needs = [] }) => needs))
+if (missing !== undefined) print(`${missing} Or use .ci/run, which installs everything that the suites need.`)
 
 const testRuns = [TestRun.begin(), TestRun.begin()] as const
 const results: Array<Result> = []

@@ -1,6 +1,7 @@
 /** Scenarios for slow or lossy links between the nodes. */
 import * as Fs from "node:fs"
 import * as Http from "node:http"
+import * as Goal from "../Goal.ts"
 import {
   address,
   call,
@@ -129,6 +130,7 @@ export const transfer = async (options) => {
   const { entry } = await withControl(options, "--body", "100MiB", ...options.single === 0 ? [] : ["--single-instance"])
   const cases = { download: { path: `/download?kb=${mb * 1000}` }, upload: { body: Buffer.alloc(mb * 1e6) } }
   const ratios = []
+  let isComplete = true
   for (const port of [8000, 80]) await paced(5, 2000, () => call(entry, "app", { port }))
   console.log(`small calls alone: ${summary(await paced(5, 4000, () => call(entry, "app")))}`)
   for (const [kind, request] of Object.entries(cases)) {
@@ -139,6 +141,7 @@ export const transfer = async (options) => {
       const large = call(entry, "app", { ...request, port }).then((value) => result = value)
       const small = await paced(5, 120_000, () => call(entry, "app", { port }), () => result !== undefined)
       await large
+      if (label === "shoal") isComplete &&= result.status === 200
       times.push(result.status === 200 ? result.ms : Infinity)
       console.log(
         `${kind} ${label}: ${result.status} in ${seconds(result.ms)}, ${(mb * 1000 / result.ms).toFixed(1)} MB/s, ` +
@@ -148,7 +151,8 @@ export const transfer = async (options) => {
     ratios.push(times[1] / times[0])
   }
   console.log(`time relative to nginx: ${ratios.map((ratio) => ratio.toFixed(2)).join(", ")}`)
-  return ratios.every((ratio) => ratio <= 1.5)
+  Goal.report("at most 1.5 times the time of nginx", ratios.every((ratio) => ratio <= 1.5))
+  return isComplete
 }
 
 /** The link to the app's node drops packets for `gap` milliseconds. The app takes `boot` milliseconds to start. Passes
@@ -176,8 +180,8 @@ export const blip = async (options) => {
   return results.every(({ status }) => status === 200) && percentile(results, 1) < percentile(control, 1) + boot / 2
 }
 
-/** Deploys a large app, and copies the same data to both peers over plain TCP as the control. Passes if the deploy takes
- * at most twice as long. With `gap`, node 1 loses all packets for that many milliseconds in the middle of both
+/** Deploys a large app, and copies the same data to both peers over plain TCP as the control. The goal is a deploy that
+ * takes at most twice as long. With `gap`, node 1 loses all packets for that many milliseconds in the middle of both
  * transfers, and another app must keep serving. */
 export const deployment = async (options) => {
   await cluster(options)
@@ -216,20 +220,20 @@ export const deployment = async (options) => {
   const parts =
     (await exec(1, ["find", `${scratch}/data1`, "-path", "*/files/*", "-type", "f"])).out.split("\n").length - 1
   console.log(`${parts} parts, n1 sent ${Math.round(await countSent() / 1e6)} MB; ${await counters()}`)
-  let limitMs = Infinity
   if (options.control !== 0) {
     const copy = (n) => `fs.createReadStream('${scratch}/app.tgz').pipe(net.connect(9000, '${address(n)}')).resume()`
     const copying = Promise.all([2, 3].map((n) => exec(1, [process.execPath, "-e", copy(n)])))
     if (options.gap) await cutMidway()
     const copies = await copying
-    limitMs = 2 * Math.max(...copies.map(({ ms }) => ms))
+    const limitMs = 2 * Math.max(...copies.map(({ ms }) => ms))
     const mb = (Fs.statSync(`${scratch}/app.tgz`).size / 1e6).toFixed(0)
     console.log(
       `plain TCP, ${mb} MB to each peer: ${copies.map(({ ms, ok }) => ok ? seconds(ms) : "failed").join(", ")}`
     )
+    Goal.report("at most twice the time of plain TCP", result.ms <= limitMs)
   }
   console.log(`the deploy ${result.ok ? "succeeded" : "failed"} after ${seconds(result.ms)}`)
-  return result.ok && keptServing && result.ms <= limitMs
+  return result.ok && keptServing
 }
 
 /** Enqueue latency with one producer and throughput with 16, through each node, and the time to deploy a handler. */

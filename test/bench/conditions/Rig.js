@@ -6,6 +6,7 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Programs from "../../tools/Programs.ts"
 
 export { sleep }
 export const { CGROUP: cgroup, CLI: cli, SCRATCH: scratch } = process.env
@@ -169,6 +170,7 @@ export const direct = async (n, directory, env = {}) => {
 
 /** Runs nginx on port 8000 of a host, with default buffering and keep-alive connections to `upstream`. */
 export const nginx = async (n, upstream) => {
+  Programs.need("nginx")
   const prefix = `${scratch}/nginx${n}`
   Fs.mkdirSync(prefix)
   const temp = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) =>

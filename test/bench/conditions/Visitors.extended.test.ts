@@ -21,4 +21,5 @@ it.each([
 ])("passes the scenario %s", async (scenario) => {
   const { output, passed } = await run(scenario)
   expect(passed, output).toBe(true)
+  expect(output).not.toContain("goal missed")
 })

@@ -3,6 +3,7 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import * as Tls from "node:tls"
+import * as Goal from "../Goal.ts"
 import {
   address,
   call,
@@ -87,8 +88,7 @@ export const downloads = async (options) => {
 }
 
 /** `clients` slow visitors download or upload (`upload=1`) at once, while one fast visitor browses. Passes if all are
- * served by one instance, although there are more of them than it has slots, and the fast visitor's median is at most
- * 50 ms above that of nginx. */
+ * served by one instance, although there are more of them than it has slots. */
 export const slow = async (options) => {
   const { clients = 230, kb = 2000, rate = 0.8 } = options
   const { entry, publish } = await site(options)
@@ -109,7 +109,8 @@ export const slow = async (options) => {
     passes &&= instances === 1 && [...fast, ...results].every(({ status }) => status === 200)
     medians[label] = percentile(fast, 0.5)
   }
-  return passes && medians.shoal <= medians.nginx + 50
+  Goal.report("the fast visitor's median is at most 50 ms above that of nginx", medians.shoal <= medians.nginx + 50)
+  return passes
 }
 
 const bufferedMb = async (n) => ((await metrics(n))("shoal_gateway_buffered_bytes") / 1e6).toFixed(1)

@@ -9,7 +9,7 @@ import { volume } from "./Volume.js"
 const scenarios = { ...Network, ...Machines, ...Visitors, soak, volume }
 const [name, ...pairs] = process.argv.slice(2)
 if (!(name in scenarios)) {
-  console.error(`usage: npm run test:conditions -- ${Object.keys(scenarios).join("|")} [name=value...]`)
+  console.error(`usage: npm run bench -- conditions ${Object.keys(scenarios).join("|")} [name=value...]`)
   process.exit(2)
 }
 const given = pairs.map((pair) => pair.split("=")).map(([key, value]) => [key, isNaN(value) ? value : Number(value)])

@@ -17,7 +17,7 @@ trap cleanup EXIT
 # With MEMORY_MB, each node runs in a child of this shell's memory cgroup (cgroup v1).
 if [ -n "${MEMORY_MB:-}" ]; then
   group=/sys/fs/cgroup/memory$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/$(basename "$SCRATCH")
-  mkdir "$group" || { echo "cannot create a memory cgroup"; exit 2; }
+  mkdir "$group" || { echo "cannot create a memory cgroup, which needs cgroup v1; set MEMORY_MB= to run without a limit"; exit 2; }
   export CGROUP=$group
   for n in 1 2 3; do mkdir "$group/n$n" && echo "${MEMORY_MB}M" > "$group/n$n/memory.limit_in_bytes" || exit 2; done
 fi

@@ -1,6 +1,7 @@
 /** Counts the functions that stay warm on one node with limited memory. */
 import { setTimeout as sleep } from "node:timers/promises"
 import * as ProcessTree from "../functions/ProcessTree.ts"
+import * as Goal from "../Goal.ts"
 import { sum, summarize, tally } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
@@ -44,5 +45,6 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
       ((usedMb - emptyMb) / warm).toFixed(2)
     } MB each); ${waited} calls waited; ${failed} failed; kernel kills ${kills}`
   )
-  return warm === functions && waited === 0 && failed === 0 && kills === 0
+  Goal.report("every function is warm, and no call waits for a start", warm === functions && waited === 0)
+  return failed === 0 && kills === 0
 }

@@ -1,4 +1,4 @@
-/** Runs `SCENARIO name=value...` in the namespaces of `run.sh`. Exits with code 1 if the scenario misses its goal. */
+/** Runs `SCENARIO name=value...` in the namespaces of `run.sh`. Exits with code 1 if one of its checks fails. */
 import { execFileSync } from "node:child_process"
 import process from "node:process"
 import * as Changes from "./Changes.ts"
@@ -15,7 +15,7 @@ const [name, ...pairs] = process.argv.slice(2)
 
 const usage = (problem: string): never => {
   console.error(
-    `${problem}\nusage: npm run bench:fleet -- SCENARIO [name=value...]`
+    `${problem}\nusage: npm run bench -- fleet SCENARIO [name=value...]`
   )
   return process.exit(2)
 }

@@ -4,6 +4,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
+import * as Goal from "../Goal.ts"
 import { median } from "../Row.ts"
 import { sum, summarize } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
@@ -20,6 +21,7 @@ export const defaults = {
 }
 
 const baseline = "0.5.0"
+const goalShare = 0.35
 
 type Nodes = ReadonlyMap<number, number>
 
@@ -193,7 +195,10 @@ export const run = async (options: Options): Promise<boolean> => {
   const ratios = costs.map((key) => `${key} ${growth(key).toFixed(1)}`)
   console.log(`idle cost per node, largest cluster to smallest: ${ratios.join(", ")}`)
   const shares = baselineCpu === undefined ? [] : rows.map(({ cpu }) => cpu / baselineCpu)
-  if (shares.length > 0) console.log(`idle CPU relative to ${baseline}: ${shares.map((_) => _.toFixed(2)).join(", ")}`)
-  const isFlat = older !== undefined || costs.every((key) => growth(key) <= 2) && shares.every((share) => share <= 0.35)
+  if (shares.length > 0) {
+    console.log(`idle CPU relative to ${baseline}: ${shares.map((_) => _.toFixed(2)).join(", ")}`)
+    Goal.report(`at most ${goalShare} of the idle CPU time of ${baseline}`, shares.every((share) => share <= goalShare))
+  }
+  const isFlat = older !== undefined || costs.every((key) => growth(key) <= 2)
   return cluster.isSound && isFlat
 }

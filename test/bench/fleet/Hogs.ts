@@ -5,6 +5,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as Goal from "../Goal.ts"
 import { quantile, sum, summarize } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 
@@ -85,5 +86,6 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     `/metrics takes ${quantile(times, 0.5).toFixed(0)} ms,`,
     `and the node waits ${waitMs.toFixed(1)} ms for a core per ms of work`
   )
-  return busy >= functions && replies.every(({ status }) => status === 200) && waitMs <= goalMs
+  Goal.report(`the node waits at most ${goalMs} ms per ms of work`, waitMs <= goalMs)
+  return busy >= functions && replies.every(({ status }) => status === 200)
 }

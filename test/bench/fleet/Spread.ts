@@ -3,7 +3,9 @@
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import { promisify } from "node:util"
+import * as Programs from "../../tools/Programs.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
+import * as Goal from "../Goal.ts"
 import { quantile, sum, tally } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
@@ -109,6 +111,7 @@ const load = async (
 
 export const run = async (options: Options): Promise<boolean> => {
   const { beside, functions, group, nodes } = options
+  Programs.need("wrk")
   const codes = await Handlers.generate(options.handler, functions)
   const names = [...codes.keys()]
   const shoal = await startCluster("Shoal", codes, { ...options, entry: Fleet.cli, seed: 0 })
@@ -155,9 +158,13 @@ export const run = async (options: Options): Promise<boolean> => {
   }
   const failed = sum([...warmups, ...samples].map((sample) => sample.failed)) + await verifyAll()
   console.log(
-    `the goal is ${group === "" ? goals.separate : goals.grouped} of workerd with all functions;`,
     `${await Fleet.countWarm()} functions are warm; ${failed} calls failed;`,
     `kernel kills ${sum(shoal.nodes.map(Fleet.kernelKills))}`
+  )
+  const goal = group === "" ? goals.separate : goals.grouped
+  Goal.report(
+    `at most ${goal} of workerd's CPU time per call with all functions`,
+    median(shoal, functions, "micros") <= goal * median(workerd, functions, "micros")
   )
   return failed === 0
 }

@@ -9,6 +9,7 @@ import { Worker } from "node:worker_threads"
 import * as KernelFiles from "../../../src/os/KernelFiles.ts"
 import * as SavedWarmSet from "../../../src/platform/placement/SavedWarmSet.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
+import * as Goal from "../Goal.ts"
 import { quantile, sum, summarize } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
@@ -111,6 +112,7 @@ export const run = async ({ file, functions, group, idle, isolation, settle }: t
   console.log(
     `bare: ${bare.text}\na cold start costs ${ratios} (${(shoal.exact / bare.exact).toFixed(1)} without rounding)`
   )
-  return [...shoal.results, ...firstCalls].every(({ status }) => status === 200) &&
-    (code !== undefined || shoal.cpu <= (isolation === "off" ? 2 : 2.5) * bare.cpu)
+  const goal = isolation === "off" ? 2 : 2.5
+  if (code === undefined) Goal.report(`at most ${goal} times the bare CPU time`, shoal.cpu <= goal * bare.cpu)
+  return [...shoal.results, ...firstCalls].every(({ status }) => status === 200)
 }

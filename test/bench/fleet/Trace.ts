@@ -1,6 +1,7 @@
 /** Replays a workload through a round-robin load balancer, and measures the delay that the cluster adds. */
 import { setTimeout as sleep } from "node:timers/promises"
 import * as ProcessTree from "../functions/ProcessTree.ts"
+import * as Goal from "../Goal.ts"
 import { quantile, sum, summarize, tally } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Workload from "./Workload.ts"
@@ -69,7 +70,8 @@ const report = (results: ReadonlyArray<Result>, fits: boolean, busyStarts: numbe
     `${failed.length} of ${results.length} calls failed; ${cold.length} cold;`,
     `the 90th percentile function waits ${quantile(waits, 0.9).toFixed(0)} ms`
   )
-  return failed.length === 0 && busyStarts === 0 && (!fits || quantile(waits, 0.9) <= 100)
+  if (fits) Goal.report("the 90th percentile function waits at most 100 ms", quantile(waits, 0.9) <= 100)
+  return failed.length === 0 && busyStarts === 0
 }
 
 export const run = async (options: typeof defaults): Promise<boolean> => {

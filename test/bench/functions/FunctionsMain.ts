@@ -1,4 +1,4 @@
-/** Compares function calls with a bare `node:http` server and release 0.1.0: `npm run bench:functions [-- --only
+/** Compares function calls with a bare `node:http` server and release 0.1.0: `npm run bench -- functions [--only
  * NAME,NAME]`.
  *
  * All servers stay running and take turns under load, in a different order each round. Ratios are computed within a

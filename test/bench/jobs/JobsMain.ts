@@ -1,4 +1,4 @@
-/** Benchmarks the embedded job store: `npm run bench:jobs [-- --only NAME,NAME --rounds N --jobs N]`. Requires
+/** Benchmarks the embedded job store: `npm run bench -- jobs [--only NAME,NAME --rounds N --jobs N]`. Requires
  * `redis-server` and `h2load`. */
 import { once } from "node:events"
 import * as Http from "node:http"
@@ -6,6 +6,7 @@ import type { AddressInfo } from "node:net"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { parseArgs } from "node:util"
+import * as Programs from "../../tools/Programs.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import { machine, median } from "../Row.ts"
 import * as Contestants from "./Contestants.ts"
@@ -109,6 +110,7 @@ const backlog = async (): Promise<void> => {
 
 const parts: Readonly<Record<string, () => Promise<void>>> = { throughput, latency, backlog }
 console.log(machine)
+Programs.need("h2load", ...values.only.includes("throughput") ? ["redis-server"] as const : [])
 for (const name of values.only.split(",")) {
   const part = parts[name]
   if (part === undefined) throw new Error(`--only takes ${Object.keys(parts).join(", ")}`)

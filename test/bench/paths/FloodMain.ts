@@ -1,7 +1,7 @@
 /** Floods one app over keep-alive connections while another app on the same node gets 100 new visitors per second, and
  * compares the result with nginx. Requires `wrk`, `h2load`, `nginx` and `go`.
  *
- *     node test/bench/paths/FloodMain.ts [--protocol http|https|h2 --connections N --rounds N --seconds N --beside RELEASE] */
+ *     npm run bench -- flood [--protocol http|https|h2 --connections N --rounds N --seconds N --beside RELEASE] */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
@@ -12,6 +12,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { createSecureContext } from "node:tls"
 import { parseArgs, promisify } from "node:util"
+import * as Programs from "../../tools/Programs.ts"
 import * as Builds from "../Builds.ts"
 import { machine, median } from "../Row.ts"
 import * as Proxies from "./Proxies.ts"
@@ -26,6 +27,7 @@ const { values } = parseArgs({
     beside: { type: "string", multiple: true, default: [] }
   }
 })
+if (values.protocol !== "http") Programs.need("h2load")
 const seconds = Number(values.seconds)
 const secureContext = createSecureContext()
 

@@ -1,8 +1,8 @@
 /** Compares the paths that app traffic takes with nginx and Caddy in front of the same server. Requires `wrk`,
  * `h2load`, `nginx`, `caddy` and `go`.
  *
- *     npm run bench:paths [-- --only REGEXP --rounds N --seconds N --warmup SECONDS --proxies nginx,Caddy]
- *                         [--beside RELEASE|NAME=FILE] [--request-log]
+ *     npm run bench -- paths [--only REGEXP --rounds N --seconds N --warmup SECONDS --proxies nginx,Caddy]
+ *                            [--beside RELEASE|NAME=FILE] [--request-log]
  *
  * `--only` matches row names. `--beside` adds a recorded release such as 0.3.0, or another build's `cli/main.js`.
  * `--request-log` adds a cluster that logs every request. */
@@ -11,6 +11,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
+import * as Programs from "../../tools/Programs.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import { machine, median } from "../Row.ts"
@@ -49,6 +50,12 @@ const rows = [
   ...rowsOf("app", "64 KiB", "1 MiB", "1 MiB upload", "HTTPS", "HTTP/2", "WebSocket")
 ].filter(({ name }) => new RegExp(values.only).test(name))
 if (rows.length === 0) throw new Error(`no row matches "${values.only}"; rows have names such as "app, 1 MiB, local"`)
+const proxies = (["nginx", "Caddy"] as const).filter((name) => values.proxies.includes(name))
+Programs.need(
+  ...proxies.map((name) => name === "Caddy" ? "caddy" : name),
+  ...rows.some(({ server }) => server === "go") ? ["go"] as const : [],
+  ...rows.some(({ workload }) => workload === "HTTPS" || workload === "HTTP/2") ? ["h2load"] as const : []
+)
 
 await using stack = new AsyncDisposableStack()
 const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-paths-"))
@@ -63,9 +70,7 @@ for (const build of values.beside) {
   const [name = "", file = Builds.recorded(name)] = build.split("=")
   contestants.push(await Proxies.shoal(context, name, Path.resolve(file)))
 }
-for (const name of ["nginx", "Caddy"] as const) {
-  if (values.proxies.includes(name)) contestants.push(await Proxies.proxy(context, name))
-}
+for (const name of proxies) contestants.push(await Proxies.proxy(context, name))
 
 const measure = async ({ pids, target }: Proxies.Contestant, row: typeof rows[number], seconds: string) => {
   const cpuTime = () => pids.reduce((sum, pid) => sum + ProcessTree.threadTime(pid), 0)

@@ -1,4 +1,4 @@
-/** Compares membership with memberlist and foca: `npm run bench:peers [-- --rounds N]`.
+/** Compares membership with memberlist and foca: `npm run bench -- peers [--rounds N]`.
  *
  * Each round runs one program per library. Members carry a name, an address, 30 bytes of metadata and, where
  * supported, a boot ID. Rates are per CPU second, without sockets or timers. A library is skipped if its toolchain

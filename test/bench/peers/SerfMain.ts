@@ -1,8 +1,8 @@
 /** Compares events and queries on ten Shoal agents and ten Serf agents, with default settings on loopback.
  *
- * Needs `serf` on the PATH. Each cluster is driven through its own API, so CLI startup is not measured. Exits with 1 if Shoal loses
- * or repeats an event, or takes more than half of Serf's time. */
-import { type ChildProcess, spawn, spawnSync } from "node:child_process"
+ * Each cluster is driven through its own API, so CLI startup is not measured. Exits with 1 if Shoal loses or repeats an
+ * event. */
+import { type ChildProcess, spawn } from "node:child_process"
 import { EventEmitter, once } from "node:events"
 import * as Http from "node:http"
 import * as Net from "node:net"
@@ -11,6 +11,7 @@ import type { Readable } from "node:stream"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Builds from "../Builds.ts"
+import * as Goal from "../Goal.ts"
 
 const size = 10
 const burst = 3000
@@ -211,9 +212,6 @@ const measure = async (start: () => Promise<Cluster>) => {
   }
 }
 
-if (spawnSync("serf", ["version"]).status !== 0) {
-  throw new Error("serf is not on the PATH; on Debian, run `apt install serf`")
-}
 console.log("measuring Shoal with a node:http client")
 const shoal = await measure(() => startShoal(nodeClient))
 console.log("measuring Shoal with a raw socket client, like Serf's")
@@ -226,5 +224,9 @@ console.log("time to accept the burst, relative to Serf:")
 console.log(`  node:http client: ${ratio(shoal.burstSendMs)}, or ${ratio(shoal.batchedSendMs)} in batches`)
 console.log(`  raw client: ${ratio(raw.burstSendMs)}, or ${ratio(raw.batchedSendMs)} in batches`)
 const isFaster = shoal.eventMs / serf.eventMs <= 0.5 && shoal.queryMs / serf.queryMs <= 0.5
-const isComplete = [shoal, raw].every((run) => run.burstDelivered === burst && run.batchedDelivered === burst)
-process.exit(isFaster && isComplete ? 0 : 1)
+Goal.report("events and queries take at most half of Serf's time", isFaster)
+// An event or a query that does not reach every agent takes infinitely long.
+const isComplete = [shoal, raw].every((run) =>
+  run.burstDelivered === burst && run.batchedDelivered === burst && Number.isFinite(run.eventMs + run.queryMs)
+)
+process.exit(isComplete ? 0 : 1)

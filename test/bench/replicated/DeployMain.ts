@@ -1,7 +1,8 @@
 /** Fills a map on three members, starts three of a new release, and stops the first three together.
  *
- * Usage: DeployMain.ts [--keys 1000000] [--bytes SIZE] [--rate 10mbit] [--ready]. `--bytes` pads the keys to that total.
- * `--rate` limits each member's link, and needs `unshare --net --mount`. `--ready` waits for the new members first. */
+ * Usage: npm run bench -- replicated-deploy [--keys 1000000] [--bytes SIZE] [--rate 10mbit] [--ready]. `--bytes` pads
+ * the keys to that total. `--rate` limits each member's link, and needs `unshare --net --mount`. `--ready` waits for
+ * the new members first. */
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { parseArgs } from "node:util"

@@ -1,4 +1,4 @@
-/** Measures how throughput grows with cores and nodes: `npm run bench:scale [-- --only NAME,NAME]`.
+/** Measures how throughput grows with cores and nodes: `npm run bench -- scale [--only NAME,NAME]`.
  *
  * To model several machines on one, most rows block their thread without using a core and allow two instances per
  * node. The ideal is every instance always busy. */

@@ -61,4 +61,4 @@ export const run = ({ from, machines, mutant, seeds, until }: Options): Summary 
 }
 
 /** The command that reproduces a seed. */
-export const again = (seed: number): string => `npm run test:sim -- --only control --from ${seed} --trace`
+export const again = (seed: number): string => `npm run sim -- sweep --only control --from ${seed} --trace`

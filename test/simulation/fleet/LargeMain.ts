@@ -1,11 +1,11 @@
-/** Usage: `LargeMain.ts NODES FUNCTIONS`. Throws unless the cluster converges after a deploy, a failover and a
- * partition. It also prints each role's costs, because building a large cluster takes too long to do twice. */
+/** Usage: `npm run sim -- large [NODES] [FUNCTIONS]`. Throws unless the cluster converges after a deploy, a failover
+ * and a partition. It also prints each role's costs, because building a large cluster takes too long to do twice. */
 import process from "node:process"
 import * as Costs from "./Costs.ts"
 import { Fleet } from "./Fleet.ts"
 import { awaitServed, deployEverywhere } from "./Trouble.ts"
 
-const [size = 0, functions = 0] = process.argv.slice(2).map(Number)
+const [size = 100, functions = 100] = process.argv.slice(2).map(Number)
 const fleet = new Fleet()
 fleet.joinTimeoutMs += 50 * functions
 

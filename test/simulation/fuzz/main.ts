@@ -1,4 +1,4 @@
-/** Fuzzes every decoder: `npm run test:fuzz [-- --count N --seed S --only NAME --json]`.
+/** Fuzzes every decoder: `npm run sim -- fuzz [--count N --seed S --only NAME --json]`.
  *
  * Defaults to 1,000,000 inputs per decoder, 200,000 for the protocol, 10,000,000 single HTTP requests, 1,000,000
  * requests on full connections and 1,000,000 responses.

@@ -1,4 +1,4 @@
-/** Tests the lifecycle harness itself. `npm run test:lifecycle` runs the scenarios. */
+/** Tests the lifecycle harness itself. `npm run sim -- lifecycle` runs the scenarios. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Features from "./Features.ts"
 import * as Mutants from "./Mutants.ts"

@@ -37,7 +37,7 @@ const play = (
 const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, options: Options): Promise<void> => {
   let { violation } = failure
   let smallest: Scenario.Scenario = { ...scenario, steps: scenario.steps.slice(0, failure.steps) }
-  const command = `npm run test:lifecycle -- ${options.real ? "--real " : ""}--verbose`
+  const command = `npm run sim -- lifecycle ${options.real ? "--real " : ""}--verbose`
   if (options.verbose) console.log(failure.logs)
   console.log(`FAILED [${violation.property}] ${describe(scenario)}, step ${failure.steps}: ${violation.message}`)
   const { seed } = scenario

@@ -1,4 +1,4 @@
-/** The command line of the lifecycle test: `npm run test:lifecycle -- --help`. */
+/** The command line of the lifecycle test: `npm run sim -- lifecycle --help`. */
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -12,7 +12,7 @@ import * as Namespaces from "./Namespaces.ts"
 import * as Scenario from "./Scenario.ts"
 import * as VolumeOperator from "./VolumeOperator.ts"
 
-const usage = `Usage: npm run test:lifecycle -- [OPTIONS]
+const usage = `Usage: npm run sim -- lifecycle [OPTIONS]
 
 Runs seeded sequences of routine operations and partial failures, and checks the cluster against a model.
 Each seed has one scenario of each type.

@@ -1,8 +1,8 @@
 /** Checks replicated state over many seeds: its contract, or with `--maps`, the histories of a map's clients.
  *
- * Usage: main.ts [--maps] [--seeds 2000] [--from 1] [--only STEP,...] [--mutant NAME] [--release old|upgrade|rollback]
- * [--first] [--verbose]. The old release is 0.4.0, or 0.5.0 with `--maps`, where `upgrade` also rolls back. `--first`
- * stops at the first violation. */
+ * Usage: npm run sim -- replicated [--maps] [--seeds 2000] [--from 1] [--only STEP,...] [--first] [--verbose]
+ * [--release old|upgrade|rollback]. The old release is 0.4.0, or 0.5.0 with `--maps`, where `upgrade` also rolls back.
+ * `--first` stops at the first violation. */
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import { parseArgs } from "node:util"

@@ -1,4 +1,4 @@
-/** Runs `Changes` on a large cluster: `node test/simulation/warm/ChangesMain.ts [--nodes 30] [--functions 1000] [--from 1]
+/** Runs `Changes` on a large cluster: `npm run sim -- warm [--nodes 30] [--functions 1000] [--from 1]
  * [--seeds 2]`. */
 import process from "node:process"
 import { parseArgs } from "node:util"
@@ -17,7 +17,7 @@ for (let seed = Number(values.from); seed < Number(values.from) + Number(values.
   } catch (error) {
     failed++
     const flags = `--nodes ${size.nodes} --functions ${size.functions} --from ${seed} --seeds 1`
-    console.log(error, `\nreplay: npx node test/simulation/warm/ChangesMain.ts ${flags}`)
+    console.log(error, `\nreplay: npm run sim -- warm ${flags}`)
   }
 }
 console.log(`${Number(values.seeds) - failed} passed, ${failed} failed`)

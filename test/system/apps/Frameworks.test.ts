@@ -1,7 +1,7 @@
 /** Deploys real framework builds to a three-node cluster and uses them in Chromium.
  *
  * Every project implements the same two pages. CI runs one server-rendered app and one static site;
- * `npm run test:apps` runs all of them. */
+ * `npm run test:extended -- apps-all` runs all of them. */
 import * as Path from "node:path"
 import process from "node:process"
 import { afterAll, assert, beforeAll, it } from "vitest"

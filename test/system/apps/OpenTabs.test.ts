@@ -1,5 +1,5 @@
 /** Opens a Next.js app in Chromium, changes the live version, and then uses the tab that is still open. CI skips the two
- * builds that this needs; `npm run test:apps` runs them. */
+ * builds that this needs; `npm run test:extended -- apps-all` runs them. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"

@@ -1,4 +1,4 @@
-/** Tests handing a listening socket from one process to another (V9). */
+/** Tests handing a listening socket from one process to another. */
 import { assert, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import * as Http from "node:http"

@@ -1,4 +1,4 @@
-/** The short form of `npm run test:jobs`, and the PostgreSQL store in a real node. */
+/** The short form of `npm run bench -- job-durability`, and the PostgreSQL store in a real node. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { LocalPostgres, password } from "../../platform/jobs/store/LocalPostgres.ts"
 import { crash, JobTrial, replaceAll, urlsOf } from "./JobTrial.ts"

@@ -1,4 +1,4 @@
-/** Tests function rollouts under load. `npm run test:release` runs 100 rounds. */
+/** Tests function rollouts under load. `npm run test:extended -- release` runs 100 rounds. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
 import type * as Net from "node:net"

@@ -1,4 +1,4 @@
-/** A small form of `npm run test:replace`. */
+/** A small form of `npm run bench -- replacement`. */
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
 import * as Replacement from "./Replacement.ts"
 

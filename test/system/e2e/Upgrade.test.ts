@@ -1,5 +1,5 @@
-/** Upgrades a real cluster under load. `npm run test:release` adds more nodes, crashes at every step and broken
- * releases. */
+/** Upgrades a real cluster under load. `npm run test:extended -- release` adds more nodes, crashes at every step
+ * and broken releases. `npm run bench -- upgrade` measures the added latency. */
 import { assert, describe, it } from "@effect/vitest"
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -68,7 +68,6 @@ describe("a cluster that finds a newer release", () => {
       assert.deepStrictEqual([back.names, back.version], [names, "1.0.0"])
       await load.stop()
       assert.deepStrictEqual(load.losses, [])
-      if (isLong) assert.isBelow(load.lateMs, 1000, load.latest)
     }))
 
   it("restarts nodes in place when configured to, and keeps the release after a reboot", () =>
@@ -131,7 +130,7 @@ describe("a node that has been upgraded before", () => {
     }, { size: 1, args: ["--infrastructure=processes", "--label=prod"] }))
 })
 
-/** These tests take minutes, so only `npm run test:release` runs them. */
+/** These tests take minutes, so only `npm run test:extended -- release` runs them. */
 if (isLong) {
   describe("an upgrade with faults", () => {
     it(

@@ -1,5 +1,6 @@
 /** Takes functions with real dependencies through secret rotations and planned changes to the cluster, under traffic. */
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Programs from "../../../tools/Programs.ts"
 import { Cluster } from "../Cluster.ts"
 import { sum, tally } from "../Figures.ts"
 import * as Fleet from "../Fleet.ts"
@@ -84,6 +85,7 @@ const measure = async (parts: Parts, step: string, settleMs: number): Promise<Re
 }
 
 export const run = async (options: typeof defaults): Promise<boolean> => {
+  Programs.need("pg_ctlcluster")
   const steps = options.steps.split(",")
   const members = Project.plan(options.functions).map((_) => ({ ..._, intervalMs: _.intervalMs / options.speed }))
   const backends = new Backends()

@@ -127,7 +127,7 @@ describe("EmbeddedStore in a cluster", () => {
       assert.deepStrictEqual(
         Scenario.run({ seed, faults }),
         [],
-        `replay: node test/platform/jobs/store/ScenarioMain.ts ${seed} 1`
+        `replay: npm run sim -- jobs ${seed} 1`
       )
     }
   })

@@ -1,4 +1,4 @@
-/** Runs many job store scenarios in the simulator: `node test/platform/jobs/store/ScenarioMain.ts [FIRST_SEED] [COUNT]`. */
+/** Runs many job store scenarios in the simulator: `npm run sim -- jobs [FIRST_SEED] [COUNT]`. */
 import process from "node:process"
 import * as Scenario from "./Scenario.ts"
 

@@ -1,13 +1,14 @@
-/** Checks that no accepted job is lost: `npm run test:jobs [-- --jobs N --only NAME,NAME]`. Each scenario enqueues N
- * jobs on a cluster of three nodes. Planned operations must not run any job twice. */
+/** Checks that no accepted job is lost: `npm run bench -- job-durability [--jobs N --only NAME,NAME]`. Each scenario
+ * enqueues N jobs on a cluster of three nodes. Planned operations must not run any job twice. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
 import { LocalPostgres } from "../../platform/jobs/store/LocalPostgres.ts"
-import { crash, JobTrial, replaceAll, type Result, urlsOf, wipeAll } from "./JobTrial.ts"
-import { LocalCluster } from "./LocalCluster.ts"
-import { Trial } from "./UpgradeTrial.ts"
+import { crash, JobTrial, replaceAll, type Result, urlsOf, wipeAll } from "../../system/e2e/JobTrial.ts"
+import { LocalCluster } from "../../system/e2e/LocalCluster.ts"
+import { Trial } from "../../system/e2e/UpgradeTrial.ts"
+import * as Programs from "../../tools/Programs.ts"
 
 const { values } = parseArgs({ options: { jobs: { type: "string", default: "10000" }, only: { type: "string" } } })
 
@@ -83,7 +84,10 @@ const scenarios: Readonly<Record<string, { readonly isPlanned: boolean; readonly
   }
 }
 
-for (const name of values.only?.split(",") ?? Object.keys(scenarios)) {
+const names = values.only?.split(",") ?? Object.keys(scenarios)
+if (names.includes("upgrade-postgres")) Programs.need("pg_ctlcluster")
+
+for (const name of names) {
   const scenario = scenarios[name]
   if (scenario === undefined) throw new Error(`--only takes ${Object.keys(scenarios).join(", ")}`)
   const { accepted, exposed, lost, repeated } = await scenario.run()

@@ -1,7 +1,8 @@
-/** `npm run test:replace -- [--runs 10] [--versions 150] [--bytes 2000000] [--mode rolling|together|crash]...` */
+/** Replaces every machine of a real cluster, and checks every copy of every version:
+ * `npm run bench -- replacement [--runs 10] [--versions 150] [--bytes 2000000] [--mode rolling|together|crash]...` */
 import process from "node:process"
 import { parseArgs } from "node:util"
-import * as Replacement from "./Replacement.ts"
+import * as Replacement from "../../system/e2e/Replacement.ts"
 
 const { values } = parseArgs({
   options: {

@@ -2,7 +2,7 @@
  * client stalls at the start of each download, so that only backpressure can bound the memory. The upload takes two
  * requests, because a request body is limited to 1 GiB. Requires Linux.
  *
- *     node test/system/e2e/LargeBodyMain.ts [worker] [app] [command] */
+ *     npm run bench -- large-body [worker] [app] [command] */
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
@@ -10,10 +10,10 @@ import process from "node:process"
 import { pipeline } from "node:stream/promises"
 import { setTimeout as sleep } from "node:timers/promises"
 import { crc32 } from "node:zlib"
-import * as Builds from "../../bench/Builds.ts"
-import * as ProcessTree from "../../bench/functions/ProcessTree.ts"
-import * as Bodies from "./Bodies.ts"
-import * as TwoNodes from "./TwoNodes.ts"
+import * as Bodies from "../../system/e2e/Bodies.ts"
+import * as TwoNodes from "../../system/e2e/TwoNodes.ts"
+import * as Builds from "../Builds.ts"
+import * as ProcessTree from "../functions/ProcessTree.ts"
 
 const size = 2 * 2 ** 30
 const limitMb = 100

@@ -1,6 +1,6 @@
-/** Checks whether an open dashboard leaks node memory: `node test/system/browser/MemoryMain.ts [MINUTES]` (default: 10). */
+/** Checks whether an open dashboard leaks node memory: `npm run bench -- dashboard [MINUTES]` (default: 10). */
 import process from "node:process"
-import * as OpenPage from "./OpenPage.ts"
+import * as OpenPage from "../../system/browser/OpenPage.ts"
 
 const measured = await OpenPage.measure(Number(process.argv[2] ?? 10))
 const ratio = measured.after / measured.before
