@@ -48,10 +48,11 @@ const packAndInstall = (prefix: string, cwd: string, argument: string): Installa
 }
 
 /** Packs a copy of the checkout, because `npm pack` replaces the manifest while it runs. This also leaves no `dist`
- * for a test to use by mistake. */
-export const install = (prefix: string): Installation => {
+ * for a test to use by mistake. `changes` has new texts for files in the copy. */
+export const install = (prefix: string, changes: ReadonlyMap<string, string> = new Map()): Installation => {
   const copy = Path.join(prefix, "copy")
   for (const file of sources()) Fs.cpSync(Path.join(root, file), Path.join(copy, file))
+  for (const [file, text] of changes) Fs.writeFileSync(Path.join(copy, file), text)
   Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
   const installation = packAndInstall(prefix, copy, "--offline")
   const lost = Fs.readdirSync(Path.join(copy, "dist"), { recursive: true, encoding: "utf8" })

@@ -95,7 +95,8 @@ const regular: ReadonlyArray<Stage> = [
     lanes: 2,
     suites: [
       gate(vitest("long"), ...Gate.long),
-      gate(sim("lifecycle", "lifecycle"), "--seeds=3")
+      gate(sim("lifecycle", "lifecycle"), "--seeds=3"),
+      sim("mutants", "mutants")
     ]
   },
   {
@@ -130,6 +131,7 @@ const regular: ReadonlyArray<Stage> = [
         env: { SHOAL_TEST_ISOLATION: "1" }
       },
       grouped("packages-grouped", vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)")),
+      asRoot(sim("mutants-real", "mutants", "real")),
       gate(compat("upgrade-0.6.0", "0.6.0", "upgrade"))
     ]
   }
@@ -161,7 +163,6 @@ const sweeps: Stage = {
   name: "sweeps",
   lanes: 1,
   suites: [
-    asRoot(slow(node("lifecycle-mutants", "test/simulation/lifecycle/main.ts", "--mutant=all"))),
     // Every node stores every function, so one process cannot have both the most nodes and the most functions.
     slow(sim("fleet-nodes", "large", "1000", "100")),
     sim("fleet-functions", "large", "100", "10000"),

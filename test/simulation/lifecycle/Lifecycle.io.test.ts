@@ -1,7 +1,6 @@
 /** Tests the lifecycle harness itself. `npm run sim -- lifecycle` runs the scenarios. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Features from "./Features.ts"
-import * as Mutants from "./Mutants.ts"
 import * as Operator from "./Operator.ts"
 import * as Scenario from "./Scenario.ts"
 import * as SimDriver from "./SimDriver.ts"
@@ -43,10 +42,6 @@ describe("the lifecycle harness", () => {
     )
     assert.strictEqual(size, 1)
     assert.deepStrictEqual(steps, [{ op: "reboot", first: 0, count: 1, crash: false }, { op: "upgrade" }])
-  })
-
-  it("has mutants that still apply to the source", () => {
-    for (const mutant of Mutants.all) assert.doesNotThrow(() => Mutants.mutate(mutant))
   })
 })
 

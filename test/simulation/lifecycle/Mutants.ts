@@ -1,40 +1,34 @@
-/** Proves that the lifecycle test detects known bugs, by reintroducing each one in a temporary copy of the project. */
-import { execFileSync, spawnSync } from "node:child_process"
-import * as Fs from "node:fs"
-import { tmpdir } from "node:os"
-import * as Path from "node:path"
-import process from "node:process"
-import * as Installed from "../../tools/Installed.ts"
-import * as Summary from "../../tools/Summary.ts"
+/** Known bugs that the lifecycle test must detect. `npm run sim -- mutants` runs them. */
+import type { Edit, Mutant } from "../mutants/Mutant.ts"
 import type { Property } from "./Client.ts"
+import type * as Faults from "./Faults.ts"
+import type { Scenario } from "./Scenario.ts"
 
-interface Edit {
-  readonly file: string
-  /** Must occur exactly once in the file. */
-  readonly original: string
-  readonly replacement: string
-}
-
-export interface Mutant extends Edit {
+interface Bug extends Edit {
   readonly name: string
   /** A second edit, for a bug that has two fixes. */
   readonly also?: Edit
   readonly violates: Property
-  /** Selects scenarios that pass on the real source and fail on the mutant. */
-  readonly args: ReadonlyArray<string>
+  /** The type of scenario that exposes the bug. `real` is `realScenario`. */
+  readonly only: "routine" | "volumes" | "conditions" | "real" | Faults.Kind
 }
 
-const root = Path.resolve(import.meta.dirname, "../../..")
-const copied = ["src", "test", "docs", "package.json", "tsconfig.json", "LICENSE", "README.md", "CHANGELOG.md"]
+/** The steps for bugs that only real processes expose. */
+export const realScenario: Scenario = {
+  seed: 1,
+  size: 1,
+  infrastructure: "processes",
+  steps: [{ op: "upgrade" }, { op: "reboot", first: 0, count: 1, crash: true }, { op: "upgrade" }]
+}
 
-export const all: ReadonlyArray<Mutant> = [
+const bugs: ReadonlyArray<Bug> = [
   {
     name: "leave-without-handover",
     file: "src/platform/catalog/Departure.ts",
     original: "if (digests.length === 0) return",
     replacement: "if (digests.length >= 0) return",
     violates: "replicated",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "move-without-freeze",
@@ -42,7 +36,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "if (!isStoppedEarly) yield* parts.freeze(name)",
     replacement: "",
     violates: "safety",
-    args: ["--only=volumes", "--seeds=20"]
+    only: "volumes"
   },
   {
     name: "snapshot-without-copies",
@@ -55,7 +49,7 @@ export const all: ReadonlyArray<Mutant> = [
       replacement: "(false ? keep("
     },
     violates: "safety",
-    args: ["--only=volumes", "--seeds=20"]
+    only: "volumes"
   },
   {
     name: "ready-without-code",
@@ -63,7 +57,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "yield* parts.repair.fill",
     replacement: "",
     violates: "replicated",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "rollback-target-forgotten",
@@ -71,7 +65,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "[before?.program, before?.former].find",
     replacement: "[before?.program].find",
     violates: "upgradable",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "ports-reused-after-reboot",
@@ -79,7 +73,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "home.ports === undefined && name === home.name",
     replacement: "name === home.name",
     violates: "upgradable",
-    args: ["--real"]
+    only: "real"
   },
   {
     name: "promotion-overrides-deploy",
@@ -87,7 +81,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "over, asOf: RolloutRecord.rankOf(record, release)",
     replacement: "over",
     violates: "converged",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "higher-epoch-wins",
@@ -95,7 +89,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "= usesClock(",
     replacement: "= false && usesClock(",
     violates: "converged",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "revocation-lost-in-merge",
@@ -103,7 +97,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "Math.min(a.revokedAt ?? Infinity, b.revokedAt ?? Infinity)",
     replacement: "b.revokedAt ?? Infinity",
     violates: "features",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "secrets-lost-with-old-key",
@@ -111,7 +105,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "chain.unlinked(id).length === 0",
     replacement: "chain.unlinked(id).length >= 0",
     violates: "features",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "jobs-not-repaired",
@@ -119,7 +113,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "repair.rejoin, started.open, repair.run",
     replacement: "started.open",
     violates: "features",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "missed-runs-not-counted",
@@ -127,7 +121,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "totals[reason] += count",
     replacement: "totals[reason] += 0",
     violates: "features",
-    args: ["--only=routine", "--seeds=100"]
+    only: "routine"
   },
   {
     name: "removed-key-stays-in-service",
@@ -140,7 +134,7 @@ export const all: ReadonlyArray<Mutant> = [
       replacement: ".feed.reject(undefined &&"
     },
     violates: "safety",
-    args: ["--only=missed-rotation", "--seeds=20"]
+    only: "missed-rotation"
   },
   {
     name: "removed-key-kept",
@@ -148,7 +142,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "yield* Effect.forkScoped(follow(keyring))",
     replacement: "",
     violates: "safety",
-    args: ["--only=missed-rotation", "--seeds=20"]
+    only: "missed-rotation"
   },
   {
     name: "stale-jobs-run",
@@ -156,7 +150,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "lastSeenAt < staleBefore ?",
     replacement: "false ?",
     violates: "safety",
-    args: ["--only=absence", "--seeds=20"]
+    only: "absence"
   },
   {
     name: "damaged-jobs-stall",
@@ -164,7 +158,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "raw.rebuilds() === roster.rebuilds ?",
     replacement: "true ?",
     violates: "progress",
-    args: ["--only=damage", "--seeds=20"]
+    only: "damage"
   },
   {
     name: "schedule-stuck-in-future",
@@ -172,7 +166,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "aheadForMs >= maxClockSkewMs",
     replacement: "false",
     violates: "honesty",
-    args: ["--only=clock-jump", "--seeds=20"]
+    only: "clock-jump"
   },
   {
     name: "full-disk-refuses-jobs",
@@ -180,7 +174,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "const isSecure =",
     replacement: "if (roster.degraded().length > 0) return yield* health.error()\nconst isSecure =",
     violates: "progress",
-    args: ["--only=bad-disk", "--seeds=20"]
+    only: "bad-disk"
   },
   {
     name: "full-disk-blocks-writes",
@@ -188,7 +182,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "others + 1 - unwritable",
     replacement: "others + 1",
     violates: "available",
-    args: ["--only=bad-disk", "--seeds=20"]
+    only: "bad-disk"
   },
   {
     name: "unknown-function-kills-jobs",
@@ -196,7 +190,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "if (record === undefined) return false",
     replacement: "if (record === undefined) return true",
     violates: "progress",
-    args: ["--only=split-database", "--seeds=20"]
+    only: "split-database"
   },
   {
     name: "crashes-not-counted",
@@ -204,7 +198,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "attempt >= attempts(settings) + maxInterruptions",
     replacement: "false",
     violates: "safety",
-    args: ["--only=poison-job", "--seeds=20"]
+    only: "poison-job"
   },
   {
     name: "stale-schedule-catches-up",
@@ -212,7 +206,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "standing === \"current\" || standing === \"isolated\"",
     replacement: "standing !== \"rejected\"",
     violates: "safety",
-    args: ["--only=restart-order", "--seed=7", "--seeds=20"]
+    only: "restart-order"
   },
   {
     name: "wrong-clock-postpones-renewal",
@@ -225,7 +219,7 @@ export const all: ReadonlyArray<Mutant> = [
       replacement: "false"
     },
     violates: "progress",
-    args: ["--only=clock-jump", "--seeds=20"]
+    only: "clock-jump"
   },
   {
     name: "master-keeps-broken-link",
@@ -238,7 +232,7 @@ export const all: ReadonlyArray<Mutant> = [
       replacement: ""
     },
     violates: "progress",
-    args: ["--only=one-way-link", "--seeds=20"]
+    only: "one-way-link"
   },
   {
     name: "slow-transfers-time-out",
@@ -246,7 +240,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "this.#at > began ?",
     replacement: "false ?",
     violates: "available",
-    args: ["--only=slow-link", "--seeds=20"]
+    only: "slow-link"
   },
   {
     name: "starts-ignore-memory",
@@ -254,7 +248,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "[this.#read(), this.#clock.now()]",
     replacement: "[{ totalMb: 1e6, availableMb: 1e6 }, this.#clock.now()]",
     violates: "memory",
-    args: ["--only=conditions", "--seeds=20"]
+    only: "conditions"
   },
   {
     name: "packet-loss-starts-a-copy",
@@ -262,7 +256,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "3 * (retransmitMs + self.distanceMs)",
     replacement: "0",
     violates: "placement",
-    args: ["--only=conditions", "--seeds=20"]
+    only: "conditions"
   },
   {
     name: "calls-wait-for-a-cold-start",
@@ -270,7 +264,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "routing.bypass?.(tried)",
     replacement: "undefined",
     violates: "latency",
-    args: ["--only=conditions", "--seeds=20"]
+    only: "conditions"
   },
   {
     name: "long-job-wedges-upgrade",
@@ -283,71 +277,14 @@ export const all: ReadonlyArray<Mutant> = [
       replacement: "false && name === replaces"
     },
     violates: "upgradable",
-    args: ["--only=long-job", "--seed=2", "--seeds=20"]
+    only: "long-job"
   }
 ]
 
-/** Returns the mutated files. Throws if the source has changed so that the mutant no longer applies. */
-export const mutate = (mutant: Mutant): ReadonlyMap<string, string> => {
-  const files = new Map<string, string>()
-  for (const { file, original, replacement } of mutant.also === undefined ? [mutant] : [mutant, mutant.also]) {
-    const parts = (files.get(file) ?? Fs.readFileSync(Path.join(root, file), "utf8")).split(original)
-    if (parts.length !== 2) {
-      throw new Error(`${file} must contain \`${original}\` exactly once: update the mutant ${mutant.name}`)
-    }
-    files.set(file, parts.join(replacement))
-  }
-  return files
-}
-
-/** Real nodes run an installed package, so a mutant needs its own. Returns the environment that selects it. */
-const install = (copy: string): NodeJS.ProcessEnv => {
-  const prefix = Path.join(copy, "installed")
-  Fs.writeFileSync(Path.join(copy, ".gitignore"), "/node_modules\n/installed\n")
-  execFileSync("git", ["init", "--quiet"], { cwd: copy })
-  const script = `require("./test/tools/Installed.ts").install(process.argv[1])`
-  execFileSync(process.execPath, ["--eval", script, prefix], { cwd: copy })
-  return { ...process.env, [Installed.variable]: prefix }
-}
-
-const runIn = (project: string, args: ReadonlyArray<string>, env = process.env) =>
-  spawnSync(process.execPath, [Path.join(project, "test/simulation/lifecycle/main.ts"), ...args], {
-    env,
-    encoding: "utf8",
-    maxBuffer: 2 ** 28,
-    stdio: ["ignore", "pipe", "inherit"]
-  })
-
-const isCaught = (mutant: Mutant): boolean => {
-  const copy = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-mutant-"))
-  try {
-    for (const path of copied) Fs.cpSync(Path.join(root, path), Path.join(copy, path), { recursive: true })
-    Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
-    for (const [file, source] of mutate(mutant)) Fs.writeFileSync(Path.join(copy, file), source)
-    // `--verbose` skips shrinking, which would take most of the time.
-    const { stdout } = runIn(
-      copy,
-      [...mutant.args, "--verbose"],
-      mutant.args.includes("--real") ? install(copy) : undefined
-    )
-    console.log(/^FAILED[^]*(?=\nReplay these)/m.exec(stdout)?.[0] ?? stdout)
-    const [, scenario] = /--scenario '(.*)'/.exec(stdout) ?? []
-    if (scenario === undefined || !stdout.includes(`FAILED [${mutant.violates}]`)) return false
-    console.log("Checking that the same steps pass without the mutant...")
-    return runIn(root, [...mutant.args, "--keep-going", "--scenario", scenario]).status === 0
-  } finally {
-    Fs.rmSync(copy, { recursive: true, force: true })
-  }
-}
-
-/** Returns whether every mutant was caught. */
-export const run = (mutants: ReadonlyArray<Mutant>): boolean => {
-  const survivors = mutants.filter((mutant) => {
-    console.log(`==== ${mutant.name}`)
-    const caught = isCaught(mutant)
-    console.log(`${mutant.name}: ${caught ? "caught" : "NOT CAUGHT"}\n`)
-    return !caught
-  })
-  console.log(Summary.render({ passed: mutants.length - survivors.length, failed: survivors.length, skipped: 0 }))
-  return survivors.length === 0
-}
+export const all: ReadonlyArray<Mutant> = bugs.map(({ also, name, only, violates, ...edit }) => ({
+  name,
+  edits: also === undefined ? [edit] : [edit, also],
+  simulation: only === "real" ? "real" : "lifecycle",
+  only,
+  violates
+}))

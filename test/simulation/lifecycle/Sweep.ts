@@ -17,15 +17,24 @@ export interface Options {
   readonly keepGoing: boolean
 }
 
+/** The generator of each type of scenario that `--only` accepts. */
+export const generators = new Map<string, (seed: number) => Scenario.Scenario>([
+  ["routine", Scenario.generate],
+  ["volumes", VolumeOperator.generate],
+  ["conditions", Conditions.generate],
+  ["faults", Faults.generate],
+  ...Faults.kinds.map((kind) => [kind, (seed: number) => Faults.generate(seed, kind)] as const)
+])
+
 const progressEveryMs = 5000
 
 const describe = ({ infrastructure, seed, size }: Scenario.Scenario): string =>
   `seed ${seed} (size ${size}, ${infrastructure})`
 
 /** Runs a scenario, and tells `onStep` about each step with its time and whether the driver has to skip it. */
-const play = (
+export const play = (
   scenario: Scenario.Scenario,
-  { makeDriver }: Options,
+  { makeDriver }: Pick<Options, "makeDriver">,
   onStep?: (step: Scenario.Step, ms: number, isSkipped: boolean) => void
 ): Promise<Operator.Failure | undefined> => {
   if (Conditions.includes(scenario)) return Conditions.run(scenario, (step, ms) => onStep?.(step, ms, false))
@@ -41,14 +50,7 @@ const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, op
   if (options.verbose) console.log(failure.logs)
   console.log(`FAILED [${violation.property}] ${describe(scenario)}, step ${failure.steps}: ${violation.message}`)
   const { seed } = scenario
-  const candidates = [
-    ["routine", Scenario.generate(seed)],
-    ["volumes", VolumeOperator.generate(seed)],
-    ["conditions", Conditions.generate(seed)],
-    ["faults", Faults.generate(seed)],
-    ...Faults.kinds.map((kind) => [kind, Faults.generate(seed, kind)] as const)
-  ] as const
-  const [type] = candidates.find(([, candidate]) => isDeepStrictEqual(scenario, candidate)) ?? []
+  const [type] = generators.entries().find(([, generate]) => isDeepStrictEqual(scenario, generate(seed))) ?? []
   if (type !== undefined) console.log(`Replay: ${command} --only ${type} --seed ${seed}`)
   if (options.keepGoing) return
   if (!options.real && !options.verbose) {

@@ -7,7 +7,6 @@ import process from "node:process"
 import { parseArgs } from "node:util"
 import * as Conditions from "./Conditions.ts"
 import * as Faults from "./Faults.ts"
-import * as Mutants from "./Mutants.ts"
 import * as Namespaces from "./Namespaces.ts"
 import * as Scenario from "./Scenario.ts"
 import * as VolumeOperator from "./VolumeOperator.ts"
@@ -24,7 +23,6 @@ Each seed has one scenario of each type.
   --minutes M      keep starting seeds for M minutes
   --scenario JSON  replay the steps that a failure printed
   --real           use real processes (Linux, as root); on its own, run one short fixed scenario
-  --mutant NAMES   reintroduce known bugs in turn (a list with commas, or "all") and expect failures
   --keep-going     list every failing seed instead of shrinking the first
   --verbose        print each step, and the nodes' logs instead of shrinking a failure`
 
@@ -43,7 +41,6 @@ const parseFlags = () => {
         minutes: text,
         scenario: text,
         only: text,
-        mutant: text,
         real: flag,
         "keep-going": flag,
         verbose: flag,
@@ -110,13 +107,6 @@ const loadDriver = async () => {
 
 const main = async (): Promise<boolean> => {
   const { "keep-going": keepGoing, real, sandboxed, verbose } = flags
-  if (flags.mutant !== undefined) {
-    const mutants = Mutants.all.filter(({ name }) =>
-      flags.mutant?.split(",").includes(name) === true || flags.mutant === "all"
-    )
-    if (mutants.length === 0) exitWithUsage(`Choose a mutant: all, ${Mutants.all.map(({ name }) => name).join(", ")}`)
-    return Mutants.run(mutants)
-  }
   if (real && !sandboxed) return rerunInSandbox()
   const { run } = await import("./Sweep.ts")
   return run(scenarios(), { makeDriver: await loadDriver(), real, verbose, keepGoing })

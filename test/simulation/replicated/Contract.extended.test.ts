@@ -1,9 +1,8 @@
-/** Runs each checker over 2,000 seeds, and proves that it detects each known bug. */
+/** Runs each checker over 2,000 seeds, and proves that it detects the bugs of earlier releases. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
-import * as Mutants from "./Mutants.ts"
 
 /** Returns the output of `main.ts`, whether or not it found a violation. */
 const sweep = (args: string) =>
@@ -27,11 +26,6 @@ describe.concurrent("the contract of replicated state", () => {
     it(`holds for 100 seeds from ${from}`, () => holds(`--seeds 100 --from ${from}`))
   }
 
-  for (const [name, { violates }] of Object.entries(Mutants.all)) {
-    it(`detects the mutant ${name}`, async () =>
-      assert.include(await sweep(`--seeds 300 --first --mutant ${name}`), `[${violates}]`))
-  }
-
   for (const [step, violates] of [["rolling", "graceful"], ["blue-green", "graceful"], ["picky", "kept"]]) {
     it(`fails on 0.4.0 in ${step}`, async () =>
       assert.include(await sweep(`--seeds 20 --first --release old --only ${step}`), `[${violates}]`))
@@ -43,11 +37,6 @@ describe.concurrent("the histories of a replicated map", () => {
 
   for (let from = 1; from < 2000; from += 100) {
     it(`hold for 100 seeds from ${from}`, () => holds(`--maps --seeds 100 --from ${from}`))
-  }
-
-  for (const [name, { violates }] of Object.entries(Mutants.ofMaps)) {
-    it(`detect the mutant ${name}`, async () =>
-      assert.include(await sweep(`--maps --seeds 300 --first --mutant ${name}`), `[${violates}]`))
   }
 
   const faults = [

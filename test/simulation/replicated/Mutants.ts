@@ -1,34 +1,25 @@
-/** Known bugs, each of which a checker must detect. A mutant is applied as its source file loads. */
-import * as Module from "node:module"
+/** Known bugs in replicated state, each of which a checker must detect. `npm run sim -- mutants` runs them. */
+import type { Edit, Mutant } from "../mutants/Mutant.ts"
 import type * as Contract from "./Contract.ts"
 import type * as History from "./history/History.ts"
 import type * as Schedules from "./history/Schedules.ts"
 import type * as Trial from "./Trial.ts"
 
-export interface Mutant<Step = string, Property = string> {
-  readonly file: string
-  /** Must occur exactly once in the file. */
-  readonly original: string
-  readonly replacement: string
-  readonly step: Step
+interface Bug<Step, Property> {
+  readonly only: Step
   readonly violates: Property
+  readonly edits: ReadonlyArray<Edit>
 }
 
 const mutant = <const Step, const Property>(
-  step: Step,
+  only: Step,
   violates: Property,
   file: string,
   original: string,
   replacement: string
-): Mutant<Step, Property> => ({
-  step,
-  violates,
-  file: `library/${file}.ts`,
-  original,
-  replacement
-})
+): Bug<Step, Property> => ({ only, violates, edits: [{ file: `src/library/${file}.ts`, original, replacement }] })
 
-export const all: Readonly<Record<string, Mutant<Contract.Name, Trial.Property>>> = {
+const ofContract: Readonly<Record<string, Bug<Contract.Name, Trial.Property>>> = {
   "seed-serves-at-once": mutant(
     "seeds",
     "graceful",
@@ -128,7 +119,7 @@ export const all: Readonly<Record<string, Mutant<Contract.Name, Trial.Property>>
   "stale-cache": mutant("transfer", "converges", "replicated/Table", "this.cached.has(entry.key)", "false")
 }
 
-export const ofMaps: Readonly<Record<string, Mutant<Schedules.Name, History.Property>>> = {
+const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = {
   "merge-takes-nothing": mutant(
     "partition",
     "kept",
@@ -219,15 +210,7 @@ export const ofMaps: Readonly<Record<string, Mutant<Schedules.Name, History.Prop
   )
 }
 
-/** Call this before importing the sources. */
-export const apply = ({ file, original, replacement }: Mutant): void => {
-  Module.registerHooks({
-    load: (url, context, next) => {
-      const loaded = next(url, context)
-      if (!url.endsWith(`/src/${file}`)) return loaded
-      const parts = Buffer.from(loaded.source as Uint8Array).toString().split(original)
-      if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} occurrences of: ${original}`)
-      return { ...loaded, source: parts.join(replacement) }
-    }
-  })
-}
+export const all: ReadonlyArray<Mutant> = [
+  ...Object.entries(ofContract).map(([name, bug]): Mutant => ({ ...bug, name, simulation: "contract" })),
+  ...Object.entries(ofMaps).map(([name, bug]): Mutant => ({ ...bug, name, simulation: "maps" }))
+]

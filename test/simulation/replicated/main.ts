@@ -6,8 +6,10 @@
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import { parseArgs } from "node:util"
-import * as Mutants from "./Mutants.ts"
+import * as Contract from "./Contract.ts"
+import * as Schedules from "./history/Schedules.ts"
 import * as Previous from "./Previous.ts"
+import { current } from "./Trial.ts"
 
 const { values } = parseArgs({
   options: {
@@ -15,28 +17,18 @@ const { values } = parseArgs({
     seeds: { type: "string", default: "2000" },
     from: { type: "string", default: "1" },
     only: { type: "string" },
-    mutant: { type: "string" },
     release: { type: "string" },
     first: { type: "boolean" },
     verbose: { type: "boolean" }
   }
 })
-const mutants: Readonly<Record<string, Mutants.Mutant>> = values.maps ? Mutants.ofMaps : Mutants.all
-const mutant = mutants[values.mutant ?? ""]
-if (values.mutant !== undefined && mutant === undefined) {
-  throw new Error(`choose from ${Object.keys(mutants).join(", ")}`)
-}
-if (mutant !== undefined) Mutants.apply(mutant)
 
 // Many calls fail, and their stack traces are costly.
 if (!values.verbose) Error.stackTraceLimit = 0
 
-const Contract = await import("./Contract.ts")
-const Schedules = await import("./history/Schedules.ts")
-const { current } = await import("./Trial.ts")
 const old = values.release === undefined ? current : await Previous.load(values.maps ? "0.5.0" : "0.4.0")
 const release = values.release as "old" | "upgrade" | "rollback"
-const options = { only: (values.only ?? mutant?.step)?.split(",") as Array<never> | undefined, verbose: values.verbose }
+const options = { only: values.only?.split(",") as Array<never> | undefined, verbose: values.verbose }
 
 const ofContract = (seed: number) => {
   const releases = {
@@ -52,7 +44,7 @@ const ofMaps = (seed: number) =>
 let [count, violations] = [0, 0]
 while (count < Number(values.seeds) && !(values.first && violations > 0)) {
   const found = await Effect.runPromise((values.maps ? ofMaps : ofContract)(Number(values.from) + count++))
-  if (found.some((line) => mutant === undefined || line.includes(`[${mutant.violates}]`))) violations++
+  if (found.length > 0) violations++
   for (const line of found) console.log(line)
   if (count % 100 === 0) console.log(`${count} seeds`)
 }

@@ -1,0 +1,18 @@
+/** Every mutant, and the recorded seed that detects it. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as Lifecycle from "../lifecycle/Mutants.ts"
+import * as Replicated from "../replicated/Mutants.ts"
+import type { Mutant } from "./Mutant.ts"
+
+export const all: ReadonlyArray<Mutant> = [...Replicated.all, ...Lifecycle.all]
+
+const seedsFile = Path.join(import.meta.dirname, "seeds.json")
+
+export const readSeeds = (): Readonly<Record<string, number>> => JSON.parse(Fs.readFileSync(seedsFile, "utf8"))
+
+/** Also drops the seeds of mutants that no longer exist. */
+export const recordSeed = (mutant: Mutant, seed: number): void => {
+  const seeds = { ...readSeeds(), [mutant.name]: seed }
+  Fs.writeFileSync(seedsFile, `${JSON.stringify(seeds, all.map(({ name }) => name), 2)}\n`)
+}
