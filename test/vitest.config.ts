@@ -8,12 +8,13 @@
  * - `trials` tests full upgrades on those platforms with `npm run test:extended -- release`.
  * - `packages` deploys popular npm packages, and `apps` builds real web frameworks.
  * - Elsewhere, `io` (`*.io.test.ts`) starts processes or opens sockets, `long` (`*.long.test.ts`) runs long
- *   simulations, and `unit` has the rest.
+ *   simulations, `slow` has the files that `tools/Slow.ts` lists, and `unit` has the rest.
  *
  * Files in a worker share their modules, so tests must undo any global changes. Each long test file gets its own
  * process, because hundreds of simulated clusters would exhaust the memory of one. */
 import * as Path from "node:path"
 import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
+import * as Slow from "./tools/Slow.ts"
 
 const root = Path.resolve(import.meta.dirname, "..")
 
@@ -68,9 +69,10 @@ export default defineConfig({
     projects: [
       project("unit", 0, {
         include: ["test/**/*.test.ts"],
-        exclude: [...clusters, ...browser, ...hosting, ...io, ...long, ...packages, ...apps],
+        exclude: [...clusters, ...browser, ...hosting, ...io, ...long, ...packages, ...apps, ...Slow.files],
         setupFiles: ["test/tools/NoIo.ts"]
       }),
+      project("slow", 0, { include: [...Slow.files], setupFiles: ["test/tools/NoIo.ts"] }),
       project("smoke", 1, { include: smoke }),
       project("long", 2, { include: long, isolate: true }),
       project("io", 3, { include: io }),

@@ -25,7 +25,7 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/mutants/main.ts"
   },
   jobs: {
-    summary: "The embedded job store, with and without faults",
+    summary: "The embedded job store, with and without faults; takes FIRST_SEED and COUNT",
     file: "platform/jobs/store/ScenarioMain.ts"
   },
   warm: {
@@ -37,7 +37,7 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/fleet/CostsMain.ts"
   },
   large: {
-    summary: "A large cluster's convergence after a deploy, a failover and a partition",
+    summary: "A large cluster's convergence after a deploy, a failover and a partition; takes NODES and FUNCTIONS",
     file: "simulation/fleet/LargeMain.ts",
     nodeFlags: ["--max-old-space-size=16000", "--max-semi-space-size=128"]
   },

@@ -4,6 +4,7 @@ import * as Path from "node:path"
 import config, { quick } from "../vitest.config.ts"
 import * as Gate from "./Gate.ts"
 import * as Levels from "./Levels.ts"
+import * as Slow from "./Slow.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const files = Fs.globSync("{src,test}/**/*.test.{ts,js,mjs}", { cwd: root, exclude: ["**/node_modules"] })
@@ -44,6 +45,10 @@ describe("CI levels", () => {
 
   it("name only existing files in the gate, because vitest ignores a filter that matches nothing", () => {
     for (const [project, listed] of Object.entries(Gate)) assert.includeMembers(filesOf(project), [...listed])
+  })
+
+  it("run the slow unit tests in the gate", () => {
+    assert.includeMembers(suitesOf("gate").flatMap(projectsOf).flatMap(filesOf), [...Slow.files])
   })
 
   it("check every release's API and data in the gate, and upgrade from each", () => {

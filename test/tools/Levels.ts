@@ -89,7 +89,7 @@ const regular: ReadonlyArray<Stage> = [
     isStatic: true,
     suites: [gate(npm("lint")), gate(npm("check", "--checkers", "1")), gate(npm("unused"))]
   },
-  { name: "quick", lanes: 1, suites: [gate({ name: "test", command: "npm", args: ["test"] })] },
+  { name: "quick", lanes: 1, suites: [gate({ name: "test", command: "npm", args: ["test"] }), gate(vitest("slow"))] },
   {
     name: "deterministic",
     lanes: 2,
