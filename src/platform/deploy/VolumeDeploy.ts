@@ -71,8 +71,9 @@ export const chooseNode = Effect.fnUntraced(function*(
 ) {
   const view = yield* (yield* ClusterManager).view
   const nodes = VolumePeers.nodesOf(view).filter(({ id }) => Volume.machineOf(id) !== Volume.machineOf(except))
-  const ranked = Placement.byHeadroom(yield* placer.survey).map(({ id }) => id)
-  const wanted = node === undefined ? [...ranked, view.self, ...nodes.map(({ id }) => id)] : [node]
+  const wanted = node === undefined
+    ? [...Placement.byHeadroom(yield* placer.survey).map(({ id }) => id), view.self, ...nodes.map(({ id }) => id)]
+    : [node]
   return wanted.flatMap((id) => Volume.findOwner(nodes, id)?.id ?? [])[0] ??
     (yield* badRequest(node === undefined ? "no other node is running" : `${node.slice(0, 100)} is not a running node`))
 })
