@@ -10,9 +10,10 @@ import * as AdminRouter from "../api/AdminRouter.ts"
 import * as OffsiteRoutes from "../backup/OffsiteRoutes.ts"
 import * as CertificateMetrics from "../certificates/CertificateMetrics.ts"
 import { Certificates } from "../certificates/Certificates.ts"
+import type { Deployer } from "../deploy/Deployer.ts"
 import type { AdminDomain } from "../domains/AdminDomain.ts"
 import * as AlertRoutes from "../health/alerts/AlertRoutes.ts"
-import { Doctor } from "../health/Health.ts"
+import type { Doctor } from "../health/Health.ts"
 import * as Machines from "../health/Machines.ts"
 import type * as ReignRecorder from "../health/ReignRecorder.ts"
 import * as JobMetrics from "../jobs/JobMetrics.ts"
@@ -50,10 +51,17 @@ export interface Options {
   readonly nodeVersion: string
 }
 
+/** `Admin` passes these services in. Importing their modules here would create a cycle between the built package's
+ * chunks, which users' bundlers cannot drop. */
+export interface Parts {
+  readonly deployer: Deployer["Service"]
+  readonly doctor: Doctor["Service"]
+  readonly reigns: ReignRecorder.Record
+}
+
 export type Services =
   | AdminDomain
   | Cipher
-  | Doctor
   | Examiner
   | FunctionRoutes.Services
   | Jobs
@@ -75,7 +83,7 @@ const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
 
 export const make = Effect.fnUntraced(function*(
   { leave, nodeVersion }: Options,
-  reigns: ReignRecorder.Record
+  { deployer, doctor, reigns }: Parts
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const certificates = yield* Certificates
   const examiner = yield* Examiner
@@ -83,7 +91,6 @@ export const make = Effect.fnUntraced(function*(
   const logs = yield* Logs
   const membership = yield* Membership
   const placer = yield* Placer
-  const { checkup } = yield* Doctor
   const { enqueue } = yield* Jobs
   const { view } = yield* ClusterManager
   // Only a node with a release source has this service.
@@ -98,7 +105,7 @@ export const make = Effect.fnUntraced(function*(
     ...MemberRoutes.make({ view, leave, membership, afterForget }),
     ...ClusterRoutes.make(reigns, upgrades !== undefined),
     ...DomainRoutes.handlers,
-    ...FunctionRoutes.make({ placer, nodeVersion, rollouts: yield* RolloutController, stats: yield* Stats }),
+    ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController, stats: yield* Stats }),
     ...GossipRoutes.make(membership),
     ...SecretRoutes.make(yield* Secrets, placer.survey),
     ...TokenRoutes.make(yield* Tokens),
@@ -109,7 +116,7 @@ export const make = Effect.fnUntraced(function*(
     ...AlertRoutes.handlers,
     ...UpgradeRoutes.make(upgrades),
     ...VolumeRoutes.make(placer),
-    "cluster.doctor": () => checkup,
+    "cluster.doctor": () => doctor.checkup,
     "cluster.baseline": ({ payload: { functions, node } }) =>
       Effect.flatMap(examiner, (_) => _.record(node, functions)),
     "cluster.verify": ({ payload: { accept, baseline, node } }) =>

@@ -15,7 +15,7 @@ import { Certificates } from "../certificates/Certificates.ts"
 import * as DomainUrls from "../certificates/DomainUrls.ts"
 import * as CompressedBundle from "../deploy/CompressedBundle.ts"
 import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
-import { Deployer } from "../deploy/Deployer.ts"
+import type { Deployer } from "../deploy/Deployer.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as StartupError from "../deploy/StartupError.ts"
@@ -38,11 +38,11 @@ export type Services =
   | Catalog
   | Certificates
   | ClusterManager
-  | Deployer
   | Digest
   | Listeners
 
 export interface Options {
+  readonly deployer: Deployer["Service"]
   readonly placer: Placer["Service"]
   readonly rollouts: RolloutController["Service"]
   readonly stats: Stats["Service"]
@@ -61,7 +61,7 @@ const deploy = Effect.fnUntraced(function*(
   options: Options
 ) {
   const { manifest: { name, options: settings, version }, warnings, ...result } = yield* Effect.catchTag(
-    (yield* Deployer).deploy(request, starter),
+    options.deployer.deploy(request, starter),
     "NotStarted",
     (error) => rejectFailedStart(error, request.alias ?? Manifest.live, options.nodeVersion)
   )
