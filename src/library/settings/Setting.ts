@@ -21,9 +21,6 @@ export type Parser<A, Text = string> = (text: Text, context: Context) => Result.
 export type Row<Config = never> = (Single | Repeatable) & {
   /** The flag and its placeholder. `--data-dir DIR` also declares SHOAL_DATA_DIR and the file key `data-dir`. */
   readonly usage: `--${string} ${string}`
-  readonly description: string
-  /** Describes a default that is computed elsewhere. It is only shown in the help. */
-  readonly defaultText?: string
   /** The field of `Config` that receives the value. Default: the row's key. */
   readonly field?: keyof Config & string
   /** Marks a setting that is combined with others into this field. */

@@ -3,7 +3,7 @@
  * `MemberTable` and an optional field to `NodeConfig`. PURE. */
 import * as Record from "effect/Record"
 import * as MemberSettings from "../../library/settings/MemberSettings.ts"
-import { rows as member, type SettingName } from "../../library/settings/MemberTable.ts"
+import { logLevels, rows as member, type SettingName } from "../../library/settings/MemberTable.ts"
 import { choice, dayMs, duration, each, namesOf, path, type Row } from "../../library/settings/Setting.ts"
 import * as AcmeSettings from "./AcmeSettings.ts"
 import * as IsolationSettings from "./IsolationSettings.ts"
@@ -12,12 +12,32 @@ import * as PublicSettings from "./PublicSettings.ts"
 import * as QueueSetting from "./QueueSetting.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
+type NodeRow = Row<NodeConfig> & {
+  readonly description: string
+  /** Describes a default that is computed elsewhere. It is only shown in the help. */
+  readonly defaultText?: string
+}
+
 /** All `shoal up` settings, in the order that the help shows them. */
 export const rows = {
-  name: member.name,
-  bind: member.bind,
-  advertise: member.advertise,
-  join: member.join,
+  name: {
+    ...member.name,
+    description: "Node name, unique within the cluster",
+    defaultText: "host name and gossip port"
+  },
+  bind: {
+    ...member.bind,
+    description: "UDP and TCP address for gossip; HOST may be an interface (eth0) or a subnet (10.0.0.0/8)"
+  },
+  advertise: {
+    ...member.advertise,
+    description: "Gossip address to advertise to other members",
+    defaultText: "the bound address"
+  },
+  join: {
+    ...member.join,
+    description: "Join the cluster through this gossip address, retrying until it responds; repeatable"
+  },
   http: {
     usage: "--http HOST:PORT",
     description: "HTTP address for function calls and the admin API",
@@ -132,14 +152,21 @@ export const rows = {
     defaultText: "host of --bind, port 0",
     parse: MemberSettings.listener
   },
-  datagramSize: member.datagramSize,
+  datagramSize: {
+    ...member.datagramSize,
+    description: "Maximum gossip datagram size; adjust it for networks with an unusual MTU",
+    defaultText: "1400"
+  },
   dataDir: {
     usage: "--data-dir DIR",
     description: "Directory for functions and cluster state; each node needs its own",
     defaultText: "~/.shoal/NAME",
     parse: path
   },
-  profile: member.profile,
+  profile: {
+    ...member.profile,
+    description: "Failure detection preset"
+  },
   masterTimeout: {
     usage: "--master-timeout DURATION",
     description: "Minimum time before a silent master is replaced; raise it on machines that often stall",
@@ -147,10 +174,24 @@ export const rows = {
     field: "masterTimeoutMs",
     parse: duration(60_000, "at most one minute, such as 5s")
   },
-  tag: member.tag,
-  release: member.release,
-  label: { ...member.label, inherit: ({ label }) => label },
-  membersFile: member.membersFile,
+  tag: {
+    ...member.tag,
+    description: "Tag to advertise to other members; repeatable"
+  },
+  release: {
+    ...member.release,
+    description: "Version to advertise to other members",
+    defaultText: "the Shoal version"
+  },
+  label: {
+    ...member.label,
+    description: "Label that identifies the cluster; nodes with a different label cannot join",
+    inherit: ({ label }) => label
+  },
+  membersFile: {
+    ...member.membersFile,
+    description: "Write the member list to this JSON file whenever the list changes"
+  },
   linger: {
     usage: "--linger DURATION",
     description: "How long to keep serving during shutdown, so load balancers can redirect traffic",
@@ -164,9 +205,19 @@ export const rows = {
     default: "embedded",
     parse: QueueSetting.store
   },
-  on: member.on,
-  eventHandler: member.eventHandler,
-  handlerTimeout: member.handlerTimeout,
+  on: {
+    ...member.on,
+    description:
+      "Command to run on an event or query, such as member-failed=./alert.sh or query:load=uptime; repeatable"
+  },
+  eventHandler: {
+    ...member.eventHandler,
+    description: "Serf-compatible event handler script; repeatable"
+  },
+  handlerTimeout: {
+    ...member.handlerTimeout,
+    description: "Timeout for event handlers"
+  },
   releases: {
     usage: "--releases SOURCE",
     description:
@@ -233,13 +284,16 @@ export const rows = {
     parse: UpgradeSettings.infrastructure,
     inherit: ({ releases }) => releases?.infrastructure
   },
-  logLevel: member.logLevel
-} as const satisfies Record<SettingName, Row<NodeConfig>>
+  logLevel: {
+    ...member.logLevel,
+    description: `Minimum log level: ${logLevels.join(", ")}`
+  }
+} as const satisfies Record<SettingName, NodeRow>
 
 export type Key = keyof typeof rows
 
 /** A setting's names and help. */
-export interface Setting extends Pick<Row<NodeConfig>, "description" | "separator" | "inherit"> {
+export interface Setting extends Pick<NodeRow, "description" | "separator" | "inherit"> {
   readonly flag: string
   readonly env: string
   readonly metavar: string
@@ -249,7 +303,7 @@ export interface Setting extends Pick<Row<NodeConfig>, "description" | "separato
 
 export const settings: Readonly<Record<Key, Setting>> = Record.map(
   rows,
-  ({ default: text, ...row }: Row<NodeConfig>) => {
+  ({ default: text, ...row }: NodeRow) => {
     const shown = text ?? row.defaultText
     return { ...row, ...namesOf(row), ...(shown === undefined ? {} : { default: shown }) }
   }
