@@ -3,13 +3,17 @@
  *
  * Each thread writes its own cell before it reads the other's, so at least one of them sees the other's write. */
 
-const cells = { isClosed: 0, stream: 1, isLoading: 2 }
+const cells = { isClosed: 0, stream: 1, isLoading: 2, evaluatingSince: 3 }
+
+/** Members may replace `Date.now`. The result wraps around, and is never 0. */
+const { now } = Date
+const stamp = (): number => now() | 1
 
 export class Fence {
   readonly buffer: SharedArrayBuffer
   readonly #cells: Int32Array
 
-  constructor(buffer = new SharedArrayBuffer(12)) {
+  constructor(buffer = new SharedArrayBuffer(16)) {
     this.buffer = buffer
     this.#cells = new Int32Array(buffer)
   }
@@ -21,6 +25,21 @@ export class Fence {
 
   noteLoad(): void {
     this.#cells[cells.isLoading] = 1
+  }
+
+  /** How long a bundle's top-level code has been running, or 0 if none is. */
+  get evaluatingMs(): number {
+    const since = Atomics.load(this.#cells, cells.evaluatingSince)
+    return since === 0 ? 0 : (stamp() - since) | 0
+  }
+
+  evaluate<A>(job: () => A): A {
+    Atomics.store(this.#cells, cells.evaluatingSince, stamp())
+    try {
+      return job()
+    } finally {
+      Atomics.store(this.#cells, cells.evaluatingSince, 0)
+    }
   }
 
   /** Records that a call is about to start. Returns false if it must not. */

@@ -13,9 +13,8 @@ import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Member from "./Member.ts"
 import * as MemberUrl from "./MemberUrl.ts"
+import { evaluateMs } from "./StallDetector.ts"
 
-/** How long a bundle's top-level code may block the others before it is interrupted. */
-const evaluateMs = 3000
 /** A member's memory, as a constant and as a multiple of its source's size. */
 const baseMb = 0.15
 const sourceFactor = 8

@@ -6,6 +6,8 @@ export const intervalMs = 50
 /** The group gives up on its event loop after a stall of this length. A load stalls it only once, so it may take longer. */
 export const stallMs = 2000
 export const loadingStallMs = 5000
+/** How long a bundle's top-level code may block the others before it is interrupted. */
+export const evaluateMs = 3000
 /** A member moves out once its recent stalls add up to this. They count for half as much after `halfLifeMs`. */
 const blockingMs = 500
 const halfLifeMs = 10_000

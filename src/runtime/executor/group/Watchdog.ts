@@ -16,6 +16,7 @@ import * as StallDetector from "./StallDetector.ts"
 const quietIntervalMs = 200
 /** The time allowed for a full garbage collection. */
 const collectionMs = 10_000
+const timeoutMarginMs = 1500
 const samplingBytes = 512 * 1024
 
 export interface Data extends GroupControl.Settings {
@@ -87,6 +88,7 @@ export class Watchdog {
     const starvedMs = measureStarvation()
     let sampledAt = performance.now()
     while (true) {
+      await this.#avoidTimeout()
       const askedAt = performance.now()
       const sample = await this.#await(this.#ask("sample"))
       this.#running = sample.member
@@ -100,6 +102,13 @@ export class Watchdog {
       if (this.#ledger.record(sample, now) || sample.weighed !== this.#weighed) await this.#audit(sample.weighed)
       sampledAt = performance.now()
       await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
+    }
+  }
+
+  /** Sends no probe while a load is about to time out; see `#onProbeError`. */
+  async #avoidTimeout(): Promise<void> {
+    while (Math.abs(this.#fence.evaluatingMs - StallDetector.evaluateMs) < timeoutMarginMs) {
+      await sleep(StallDetector.intervalMs)
     }
   }
 

@@ -135,7 +135,7 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     const { causes, failures, pool, start, write } = await open(mode)
     await start()
     const code = `const [began, { nodeTiming }] = [Date.now(), performance]
-      const get = () => { while (Date.now() > began + 2000 && Date.now() < began + 3500); return nodeTiming }
+      const get = () => { while (Date.now() > began + 500 && Date.now() < began + 3500); return nodeTiming }
       Object.defineProperty(performance, "nodeTiming", { get })
       for (;;);`
     const spec = write(code, { options: { group: "g", startupMs: 20_000 } })
