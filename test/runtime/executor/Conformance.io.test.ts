@@ -69,7 +69,9 @@ describe.each(each("worker", "process", "command"))("A server in the %s runtime,
     assert.isFalse(await instance.isIdle(1000))
     hanging.cancel()
     await log.find("canceled")
-    await waitUntil("a load report", () => Calls.call(instance, "/busy").then(() => (instance.costMs ?? 0) > 1))
+    // A member's cost is capped, because a heavy one moves out of its group instead of scaling.
+    const isHeavy = () => instance.isShared === true ? instance.costMs === 1 : (instance.costMs ?? 0) > 1
+    await waitUntil("a load report", () => Calls.call(instance, "/busy").then(isHeavy))
     assert.isTrue(await instance.ping())
     await waitUntil("an idle instance", () => instance.isIdle(1000))
     await instance.stop("done")

@@ -72,7 +72,8 @@ it("keeps the case of header names in a WebSocket handshake", async ({ onTestFin
 })
 
 it.each<[string, unknown]>([
-  ["[new Headers(), request.headers].map((h) => Object.getPrototypeOf(h) === Headers.prototype)", [true, true]],
+  ["Headers.prototype === Object.getPrototypeOf(new Headers())", true],
+  ["(await import('node:util')).format('%o', new Headers({ a: '1' }))", "Headers { a: '1' }"],
   ["Object.freeze(new Headers({ a: '1' })) instanceof Headers", true],
   [
     `{

@@ -429,8 +429,7 @@ describe("LazyHeaders", () => {
       pick<Operation>([
         invoke(pick(["append", "set", "delete", "get", "has", "forEach"]), pair().slice(0, Prng.below(random, 2))),
         (headers) => inspect(headers),
-        // The message depends on the kind of object.
-        (headers) => Promise.try(() => structuredClone(headers)).catch((error: Error) => error.name)
+        (headers) => structuredClone(headers)
       ])
     const pairs = Array.from({ length: Prng.below(random, 5) }, pair)
     return {

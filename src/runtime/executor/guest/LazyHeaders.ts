@@ -8,32 +8,18 @@ import { HeaderList, keyOf } from "./HeaderList.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
 let isInstalled = false
+/** Set once the Fetch API has loaded. */
+let nativePrototype: object | undefined
 
-/** Gives an instance the native prototype when its prototype is first read. */
-const withNativePrototype: ProxyHandler<object> = {
-  getPrototypeOf: (target) => {
-    if (Object.getPrototypeOf(target) === LazyHeaders.prototype) {
-      Reflect.setPrototypeOf(target, FetchClasses.load().Headers.prototype)
-    }
-    return Object.getPrototypeOf(target)
-  }
-}
-
-/** Makes the instances of a subclass proxies, on which it can still define private fields. */
-class Proxied {
-  constructor() {
-    return new Proxy(this, withNativePrototype)
-  }
-}
-
-class LazyHeaders extends Proxied {
+class LazyHeaders {
   #state: HeaderList | Headers
   readonly #makeReal: (list: HeaderList) => Headers
 
   constructor(list: HeaderList, makeReal: (list: HeaderList) => Headers) {
-    super()
     this.#state = list
     this.#makeReal = makeReal
+    LazyPrototype.bind(this)
+    if (nativePrototype !== undefined) Object.setPrototypeOf(this, nativePrototype)
   }
 
   static of(this: void, value: unknown): LazyHeaders | undefined {
@@ -180,6 +166,7 @@ export const install = (): void => {
       [Symbol.iterator]: entries
     }
   })
+  FetchClasses.onLoad(({ Headers }) => nativePrototype = Headers.prototype)
   FetchClasses.replace("Headers", { construct: tryLazy, convert: ([init]) => [toNativeInit(init)] })
   FetchClasses.replace("WebSocket", {
     convert: (values) => values.map((value, index) => index === 1 ? convertOptions(value) : value)
