@@ -1,6 +1,6 @@
 /** Builds each exported layer from exactly the services that its type declares, and uses what it provides. */
 import { assert, describe, it } from "@effect/vitest"
-import { ConfigProvider, Context, Effect, Layer, Option, References, Schema, type Scope } from "effect"
+import { ConfigProvider, Context, Effect, Layer, Option, References, Schema, type Scope, Stream } from "effect"
 import { Rpc, RpcGroup } from "effect/rpc"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -20,28 +20,30 @@ const { Store } = Shoal.Store
 const { Transport } = Shoal.Transport
 const { PeerNetwork } = PeerRpc
 
-type Keys = ReadonlyArray<Context.Key<any, any>>
+type Keys = ReadonlyArray<Context.Key<unknown, unknown>>
 type Ids<K extends Keys> = K[number]["Identifier"]
 type Exactly<K extends Keys, R> = [Ids<K>] extends [R] ? [R] extends [Ids<K>] ? K : never : never
 
 /** `needs` and `provides` compile only if they match the layer's type. `source` may provide more than it needs. */
-const check = <A, E, R, const Needs extends Keys, const Provides extends Keys>(
+const check = <A, E, R, E2, const Needs extends Keys, const Provides extends Keys, E3 = never>(
   layer: Layer.Layer<A, E, R>,
   { needs, provides, source, use }: {
     needs: Exactly<Needs, R> & Needs
     provides: Exactly<Provides, A> & Provides
-    source: Layer.Layer<NoInfer<R>, unknown>
-    use?: Effect.Effect<unknown, unknown, NoInfer<A> | Scope.Scope>
+    source: Layer.Layer<NoInfer<R>, E2>
+    use?: Effect.Effect<unknown, E3, NoInfer<A> | Scope.Scope>
   }
-): Effect.Effect<void, unknown, Scope.Scope> =>
+): Effect.Effect<void, never, Scope.Scope> =>
   Effect.gen(function*() {
-    const available: Context.Context<any> = yield* Layer.build(Layer.fresh(source))
+    const available = yield* Layer.build(Layer.fresh(source))
     const given = Context.add(Context.pick(...needs)(available), References.MinimumLogLevel, "None")
     const scope = yield* Effect.scope
     const built = yield* Effect.setContext(Layer.buildWithScope(Layer.fresh(layer), scope), given as Context.Context<R>)
     assert.deepStrictEqual(provides.filter(({ key }) => !built.mapUnsafe.has(key)), [])
-    if (use !== undefined) yield* Effect.setContext(Effect.scoped(use), Context.pick(...provides)(built) as never)
-  }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "None"))
+    if (use !== undefined) {
+      yield* Effect.setContext(Effect.scoped(use), Context.pick(...provides)(built) as Context.Context<A>)
+    }
+  }).pipe(Effect.scoped, Effect.orDie, Effect.provideService(References.MinimumLogLevel, "None"))
 
 const free = "127.0.0.1:0"
 const nothing = { needs: [], source: Layer.empty } as const
@@ -91,7 +93,7 @@ const Pings = RpcGroup.make(Rpc.make("Ping"))
 
 const pingServer = PeerRpc.layerServer("ping", Pings).pipe(Layer.provide(Pings.toLayer({ Ping: () => Effect.void })))
 
-const cases: Record<string, Effect.Effect<void, unknown, Scope.Scope>> = {
+const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
   "Catalog.layer": check(Catalog.layer, {
     needs: [CatalogNode, ClusterManager],
     provides: [Catalog.Catalog],
@@ -225,4 +227,50 @@ describe("An exported layer", () => {
   })
 
   for (const [name, test] of Object.entries(cases)) it.live(`${name} needs only what it declares`, () => test)
+})
+
+describe("A layer above the cluster manager", () => {
+  const quiet = Effect.provideService(References.MinimumLogLevel, "None")
+  const firstFence = Effect.flip(Leader.run("work", ({ fence }) => Effect.fail(fence)))
+
+  it.live("issues the same fences if a program wraps Roles, or passes on only that service", () =>
+    Effect.gen(function*() {
+      const wrapped = Layer.effect(Roles, Effect.map(Roles, ({ changes, current }) => ({ changes, current })))
+      const alone = Layer.effectContext(Effect.map(Layer.build(Layer.fresh(roles)), Context.pick(Roles)))
+      for (const source of [Layer.provideMerge(wrapped, roles), alone]) {
+        const fence = yield* Effect.provide(firstFence, Layer.fresh(Layer.provide(Leader.layerNode, source)))
+        assert.isAbove(fence, 1e15, "the epoch starts at the current time")
+      }
+    }).pipe(quiet))
+
+  it.live("accepts a mock of Roles", () =>
+    Effect.scoped(Layer.build(Layer.provide(Leader.layerNode, Layer.mock(Roles, { changes: Stream.never })))))
+
+  it.live("keeps a program's own Handover and ClusterManager", () =>
+    Effect.gen(function*() {
+      const own = Handover.Handover.of({ transfer: () => Effect.never, retire: Effect.void })
+      const wrapped = Layer.effect(
+        ClusterManager,
+        Effect.map(ClusterManager, (_) => Object.fromEntries(Object.entries(_)) as never)
+      )
+      const built = yield* Layer.build(
+        Layer.merge(Handover.layer, Handover.layerState(Count, { schema: Schema.Int, initial: 7 })).pipe(
+          Layer.provide([wrapped, Layer.succeed(Handover.Handover, own)]),
+          Layer.provide(roles),
+          Layer.fresh
+        )
+      )
+      assert.strictEqual(Context.get(built, Handover.Handover), own)
+    }).pipe(quiet))
+
+  it.live("finds a node's own roles from its Membership alone", () =>
+    Effect.gen(function*() {
+      const settings = { name: "a", bind: free, http: free, dataDir: yield* dataDir, lingerMs: 0, spares: 0 }
+      const node = yield* Layer.build(Shoal.Node.layer(settings))
+      const built = yield* Effect.provideContext(
+        Layer.build(Shoal.Roles.layer),
+        Context.pick(Membership, Transport)(node)
+      )
+      assert.strictEqual(Context.get(built, Roles), Context.get(node, Roles))
+    }).pipe(quiet))
 })

@@ -16,6 +16,7 @@ import * as ClusterActor from "./ClusterActor.ts"
 import { type HandoverRefused, LowerReign, Malformed, NoMaster, NotMaster } from "./ClusterError.ts"
 import type { Found } from "./ClusterRpc.ts"
 import * as ClusterServer from "./ClusterServer.ts"
+import * as Control from "./Control.ts"
 import * as ElectionState from "./election/ElectionState.ts"
 import * as Reign from "./election/Reign.ts"
 import * as Roles from "./election/RolesService.ts"
@@ -52,9 +53,6 @@ export interface Located {
  * @example
  * const role = ClusterManager.ClusterManager.use(({ view }) => Effect.map(view, ({ role }) => role)) */
 export class ClusterManager extends Context.Service<ClusterManager, {
-  /** Lets other layers build on this service alone. A manager that a test provides has none.
-   * @internal */
-  readonly control?: Handover.Control
   /** The members with their roles, and the reign that this node follows. */
   readonly view: Effect.Effect<ClusterView.ClusterView>
   /** Emits the current view, then each change. A slow consumer receives only the latest view. */
@@ -144,8 +142,7 @@ const make = Effect.gen(function*() {
     if (found.home !== undefined) Bounded.set(homes, version, found.home, maxHomes)
     return { nodes: [], lease: "granted" }
   }
-  return ClusterManager.of({
-    control: { actor, handover: own },
+  const manager = ClusterManager.of({
     view: actor.view,
     views: actor.views,
     register: (version) =>
@@ -176,6 +173,7 @@ const make = Effect.gen(function*() {
     observeEpoch: (epoch) => actor.post({ _tag: "EpochSeen", epoch, written: true }),
     masterCall: (call, options) => Effect.withSpan(masterCall(actor, call, options), "ClusterManager.masterCall")
   })
+  return Control.attach(new Control.Control(actor, own), manager)
 })
 
 /** Builds the manager on top of an existing actor, so that `ClusterServer` can use the same actor.

@@ -1,11 +1,30 @@
-/** Gives the layers that build on `ClusterManager` access to its actor. */
+/** Finds the running cluster manager, for the layers that build on it. */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import type { Membership } from "../membership/Membership.ts"
+import { PeerNetwork } from "../peers/PeerNetwork.ts"
+import { ClusterActor } from "./ClusterActor.ts"
 import { ClusterManager } from "./ClusterManager.ts"
-import type { Control } from "./handover/HandoverService.ts"
+import * as Control from "./Control.ts"
+import { Roles } from "./election/RolesService.ts"
+import { Handover } from "./handover/HandoverService.ts"
+import * as Shared from "./leader/Shared.ts"
 
 /** Dies if the manager is a test double. */
-export const get: Effect.Effect<Control, never, ClusterManager> = ClusterManager.use(({ control }) =>
-  control?.actor === undefined
-    ? Effect.die(new Error("Handover needs a running cluster manager; provide Roles.layer or Node.layer"))
-    : Effect.succeed(control)
+export const get: Effect.Effect<Control.Control, never, ClusterManager> = Effect.flatMap(
+  ClusterManager.use(Control.find),
+  (control) =>
+    control === undefined
+      ? Effect.die(new Error("Handover needs a running cluster manager; provide Roles.layer or Node.layer"))
+      : Effect.succeed(control)
 )
+
+export type Services = ClusterActor | ClusterManager | Handover | PeerNetwork | Roles
+
+export const pick = Context.pick(ClusterActor, ClusterManager, Handover, PeerNetwork, Roles)
+
+/** Returns the member's one manager, and runs `start` if it has none yet. */
+export const share = <E, R>(
+  start: Effect.Effect<Context.Context<Services>, E, R>
+): Effect.Effect<Context.Context<Services>, E, R | Membership | Scope.Scope> => Shared.part("roles", start)

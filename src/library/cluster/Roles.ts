@@ -15,14 +15,14 @@ import * as PeerMeta from "../peers/PeerMeta.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
 import * as StateHost from "../replicated/StateHost.ts"
 import * as StatePart from "../replicated/StatePart.ts"
+import { ClusterActor } from "./ClusterActor.ts"
 import * as ClusterManager from "./ClusterManager.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
 import * as ClusterServer from "./ClusterServer.ts"
 import * as ControlServer from "./ControlServer.ts"
 import * as MemberTiers from "./election/MemberTiers.ts"
-import { Roles } from "./election/RolesService.ts"
-import { Handover } from "./handover/HandoverService.ts"
-import * as Shared from "./leader/Shared.ts"
+import type { Roles } from "./election/RolesService.ts"
+import * as ManagerControl from "./ManagerControl.ts"
 import * as Store from "./Store.ts"
 
 export { type ClusterRoles, Roles } from "./election/RolesService.ts"
@@ -44,21 +44,6 @@ export type Services = Roles | ClusterManager.ClusterManager | PeerNetwork.PeerN
 export type LayerError = PeerNetwork.NotAnnounced | TransportError | InvalidAddress | Store.StoreError
 
 const maxItemKeyBytes = 64
-
-const pickServices = Context.pick(Handover, Roles, ClusterManager.ClusterManager, PeerNetwork.PeerNetwork)
-
-/** The services of a cluster manager that is already running in this context, such as a function node's. */
-const running: Effect.Effect<Context.Context<Services> | undefined> = Effect.map(Effect.context<never>(), (context) => {
-  const manager = Context.getOrUndefined(context, ClusterManager.ClusterManager)
-  const roles = Context.getOrUndefined(context, Roles)
-  const network = Context.getOrUndefined(context, PeerNetwork.PeerNetwork)
-  if (manager?.control?.actor === undefined || roles === undefined || network === undefined) return undefined
-  return Context.make(ClusterManager.ClusterManager, manager).pipe(
-    Context.add(Roles, roles),
-    Context.add(PeerNetwork.PeerNetwork, network),
-    Context.add(Handover, manager.control.handover)
-  )
-})
 
 const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener }: Options) {
   const tiers = MemberTiers.make(group)
@@ -90,16 +75,20 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
     Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
     () => Effect.andThen(LibraryLog.at(level, retire), Effect.orDie(announce(undefined)))
   )
-  return pickServices(context)
+  return ManagerControl.pick(context)
 })
 
 /** Like `layer`, with options. If a member builds this layer more than once, the first options apply. */
 export const layerWith = (options: Options): Layer.Layer<Services, LayerError, Membership | Transport> =>
   Layer.effectContext(Effect.gen(function*() {
-    const services: Context.Context<Services> = (yield* running) ?? (yield* Shared.part("roles", start(options)))
+    const context = yield* Effect.context<never>()
+    // A manager's layer provides these services together.
+    const services = Option.isSome(Context.getOption(context, ClusterActor))
+      ? context as Context.Context<ManagerControl.Services>
+      : yield* ManagerControl.share(start(options))
     const { group } = options
-    const { control } = Context.get(services, ClusterManager.ClusterManager)
-    if (group === undefined || control?.actor.tiers.itemKey === MemberTiers.itemKeyOf(group)) return services
+    const { itemKey } = Context.get(services, ClusterActor).tiers
+    if (group === undefined || itemKey === MemberTiers.itemKeyOf(group)) return services
     return yield* Effect.die(
       new Error(`cannot join the group "${group}": this member already elects a master; run one member for each group`)
     )

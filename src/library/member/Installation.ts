@@ -41,7 +41,7 @@ export const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
   )
 }
 
-export const nodeSocket = fromImport(import("@effect/platform-node/NodeSocket"))
+export const nodeSocket = fromImport(import("./DuplexSocket.ts"))
 
 let warned = false
 

@@ -5,8 +5,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import type { MemberId, Run } from "../../swim/Member.ts"
-import { ClusterActor } from "../ClusterActor.ts"
-import * as Handover from "../handover/HandoverService.ts"
+import type { ClusterActor } from "../ClusterActor.ts"
+import * as Control from "../Control.ts"
 import * as ClusterView from "../state/ClusterView.ts"
 import * as Rendezvous from "../state/Rendezvous.ts"
 import * as Reign from "./Reign.ts"
@@ -29,9 +29,6 @@ export interface ClusterRoles {
 
 /** The roles in the cluster, as this node sees them. */
 export class Roles extends Context.Service<Roles, {
-  /** Lets `Leader.layerNode` build on this service alone. Roles that a test provides have none.
-   * @internal */
-  readonly control?: Handover.Control
   readonly current: Effect.Effect<ClusterRoles>
   /** Emits the current roles, then each change. A slow consumer receives only the latest value. */
   readonly changes: Stream.Stream<ClusterRoles>
@@ -55,12 +52,12 @@ const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>
 /** Derives roles from the cluster manager. */
 export const layerActor: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
   Roles,
-  Effect.gen(function*() {
-    const actor = yield* ClusterActor
-    return Roles.of({
-      control: { actor, handover: yield* Handover.current },
-      current: Effect.map(actor.view, rolesOf),
-      changes: Stream.changesWith(Stream.map(actor.views, rolesOf), equals)
-    })
-  })
+  Effect.map(Control.current, (control) =>
+    Control.attach(
+      control,
+      Roles.of({
+        current: Effect.map(control.actor.view, rolesOf),
+        changes: Stream.changesWith(Stream.map(control.actor.views, rolesOf), equals)
+      })
+    ))
 )

@@ -38,13 +38,6 @@ export class Handover extends Context.Service<Handover, {
 }>()("shoal/cluster/Handover") {}
 
 type Actor = ClusterActor["Service"]
-
-/** The parts of a running cluster manager that its public services carry. */
-export interface Control {
-  readonly actor: Actor
-  readonly handover: Handover["Service"]
-}
-
 type Replace = (own: Handover["Service"]) => Handover["Service"]
 
 const Replacement: Context.Reference<Replace> = Context.Reference<Replace>("shoal/cluster/Replacement", {

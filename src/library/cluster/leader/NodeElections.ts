@@ -5,9 +5,9 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
+import * as Control from "../Control.ts"
 import * as Reign from "../election/Reign.ts"
 import { type ClusterRoles, Roles } from "../election/RolesService.ts"
-import type { Control } from "../handover/HandoverService.ts"
 import * as Elections from "./Elections.ts"
 import * as Fence from "./Fence.ts"
 import type { Leadership } from "./Leadership.ts"
@@ -30,7 +30,7 @@ const maxSuccessors = 3
 
 /** Hands the master role to the next member by age, wrapping around, so that every member gets a turn at work that keeps
  * failing. */
-const handOver = Effect.fnUntraced(function*({ actor, handover }: Control) {
+const handOver = Effect.fnUntraced(function*({ actor, handover }: Control.Control) {
   const members = actor.peek(({ topology }) => topology.active)
   const own = members.findIndex(({ id }) => id === actor.self.id)
   const successors = [...members.slice(own + 1), ...members.slice(0, own)]
@@ -54,8 +54,9 @@ export const make: Effect.Effect<
   Roles | Scope.Scope
 > = Effect.gen(function*() {
   const roles = yield* Roles
+  const found = yield* Control.find(roles)
   // Function nodes keep their epochs on disk, and their successors may not run this program.
-  const control = roles.control?.actor.tiers.itemKey === nodeItemKey ? undefined : roles.control
+  const control = found?.actor.tiers.itemKey === nodeItemKey ? undefined : found
   const actor = control?.actor
   /** The epoch of this member's latest term. */
   let issued: number | undefined
