@@ -243,6 +243,16 @@ describe("A layer above the cluster manager", () => {
       }
     }).pipe(quiet))
 
+  it.live("leads under roles that a test has copied and replaced", () =>
+    Effect.gen(function*() {
+      const real = Context.get(yield* Layer.build(Layer.fresh(roles)), Roles)
+      const seen = yield* Stream.runHead(Stream.filter(real.changes, ({ role }) => role === "master"))
+      const now = Option.getOrThrow(seen)
+      const fake = Layer.succeed(Roles, { ...real, current: Effect.succeed(now), changes: Stream.never })
+      yield* Effect.provide(firstFence, Layer.provide(Leader.layerNode, fake))
+      assert.deepStrictEqual((yield* real.current).reign, now.reign)
+    }).pipe(quiet))
+
   it.live("accepts a mock of Roles", () =>
     Effect.scoped(Layer.build(Layer.provide(Leader.layerNode, Layer.mock(Roles, { changes: Stream.never })))))
 

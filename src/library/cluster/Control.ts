@@ -25,8 +25,9 @@ export const current: Effect.Effect<Control, never, ClusterActor> = Effect.zipWi
   (actor, handover) => new Control(actor, handover)
 )
 
+/** A copy of the service does not get the property, because it may be a test double. */
 export const attach = <Service extends object>(control: Control, service: Service): Service =>
-  Object.assign(service, { [key]: control })
+  Object.defineProperty(service, key, { value: control })
 
 /** Returns undefined for a test double with no cluster manager in the context. */
 export const find = (service: object): Effect.Effect<Control | undefined> =>
