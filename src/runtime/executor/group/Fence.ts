@@ -3,7 +3,7 @@
  *
  * Each thread writes its own cell before it reads the other's, so at least one of them sees the other's write. */
 
-const cells = { isClosed: 0, stream: 1, isLoading: 2, evaluatingSince: 3 }
+const cells = { isClosed: 0, stream: 1, isLoading: 2, evaluatingSince: 3, evaluated: 4 }
 
 /** Members may replace `Date.now`. The result wraps around, and is never 0. */
 const { now } = Date
@@ -13,7 +13,7 @@ export class Fence {
   readonly buffer: SharedArrayBuffer
   readonly #cells: Int32Array
 
-  constructor(buffer = new SharedArrayBuffer(16)) {
+  constructor(buffer = new SharedArrayBuffer(20)) {
     this.buffer = buffer
     this.#cells = new Int32Array(buffer)
   }
@@ -33,7 +33,14 @@ export class Fence {
     return since === 0 ? 0 : (stamp() - since) | 0
   }
 
-  evaluate<A>(job: () => A): A {
+  /** The member whose top-level code is running, if there is one. */
+  get evaluatingMember(): number | undefined {
+    const isRunning = Atomics.load(this.#cells, cells.evaluatingSince) !== 0
+    return isRunning ? Atomics.load(this.#cells, cells.evaluated) : undefined
+  }
+
+  evaluate<A>(member: number, job: () => A): A {
+    Atomics.store(this.#cells, cells.evaluated, member)
     Atomics.store(this.#cells, cells.evaluatingSince, stamp())
     try {
       return job()

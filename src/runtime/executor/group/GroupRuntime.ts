@@ -45,7 +45,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
       probe.enter(member)
       marker.update(member.id)
     },
-    measure: (member, job) => probe.measure(member, () => fence.evaluate(job)),
+    measure: (member, job) => probe.measure(member, () => fence.evaluate(member.id, job)),
     onWeighed: (member) => probe.weigh(member),
     onResize: (mb) => probe.resize(mb),
     // The process leads its own group, which includes the members' child processes.

@@ -143,7 +143,7 @@ export class Watchdog {
    * running. */
   #onProbeError(error: unknown): undefined {
     if (!String(error).includes("Execution was terminated")) throw error
-    this.#act({ _tag: "Stalled", member: this.#running, isOutOfMemory: false })
+    this.#act({ _tag: "Stalled", member: this.#fence.evaluatingMember ?? this.#running, isOutOfMemory: false })
   }
 
   #act(verdict: StallDetector.Verdict): void {
