@@ -12,12 +12,10 @@ import { Handover } from "./handover/HandoverService.ts"
 import * as Shared from "./leader/Shared.ts"
 
 /** Dies if the manager is a test double. */
-export const get: Effect.Effect<Control.Control, never, ClusterManager> = Effect.flatMap(
+export const get: Effect.Effect<Control.Control, never, ClusterManager> = Effect.filterOrElse(
   ClusterManager.use(Control.find),
-  (control) =>
-    control === undefined
-      ? Effect.die(new Error("Handover needs a running cluster manager; provide Roles.layer or Node.layer"))
-      : Effect.succeed(control)
+  (control) => control !== undefined,
+  () => Effect.die(new Error("Handover needs a running cluster manager; provide Roles.layer or Node.layer"))
 )
 
 export type Services = ClusterActor | ClusterManager | Handover | PeerNetwork | Roles
