@@ -33,7 +33,10 @@ if (values.help) {
 const isNamed = (mutant: Mutant.Mutant, name: string): boolean => name === mutant.name || name === mutant.simulation
 const firstSeed = Number(values.from)
 const lastSeed = firstSeed + Number(values.seeds) - 1
-if (![values.from, values.seeds].every((text) => /^[1-9]\d*$/.test(text)) || !names.every((name) => Mutants.all.some((_) => isNamed(_, name)))) {
+if (
+  ![values.from, values.seeds].every((text) => /^[1-9]\d*$/.test(text)) ||
+  !names.every((name) => Mutants.all.some((_) => isNamed(_, name)))
+) {
   console.error(`${usage}\n\nThe mutants are ${Mutants.all.map(({ name }) => name).join(", ")}.`)
   process.exit(2)
 }
@@ -71,7 +74,9 @@ const checkSimulated = async (mutant: Mutant.Mutant): Promise<void> => {
   let found = seed === undefined ? undefined : await detect(mutant, [seed])
   if (found === undefined && values.record) {
     found = await search(mutant, firstSeed)
-    if (found === undefined) return fail(mutant, `no seed from ${firstSeed} to ${lastSeed} violates [${mutant.violates}]`)
+    if (found === undefined) {
+      return fail(mutant, `no seed from ${firstSeed} to ${lastSeed} violates [${mutant.violates}]`)
+    }
     Mutants.recordSeed(mutant, found)
   }
   if (found === undefined) {
