@@ -8,7 +8,7 @@ import { fork } from "node:child_process"
 import { once } from "node:events"
 import process from "node:process"
 import { FairScheduler, Mailbox, Membership, NodeMember, Roles, Transport } from "../../src/index.ts"
-import * as ManagerControl from "../../src/library/cluster/ManagerControl.ts"
+import * as RunningManager from "../../src/library/cluster/RunningManager.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const fibers = 10_000
@@ -56,7 +56,7 @@ const measure = Effect.fnUntraced(function*(name: keyof typeof loads) {
   )
   yield* Effect.promise(() => once(peers, "message"))
   const { ask } = Context.get(yield* Layer.build(Layer.fresh(control)), Control)
-  const { read } = (yield* Effect.provideContext(ManagerControl.get, context)).actor
+  const { read } = (yield* Effect.provideContext(RunningManager.get, context)).actor
   const waits: Array<number> = []
   const controls: Array<number> = []
   yield* Effect.scoped(Effect.gen(function*() {

@@ -16,13 +16,13 @@ import * as ClusterActor from "./ClusterActor.ts"
 import { type HandoverRefused, LowerReign, Malformed, NoMaster, NotMaster } from "./ClusterError.ts"
 import type { Found } from "./ClusterRpc.ts"
 import * as ClusterServer from "./ClusterServer.ts"
-import * as Control from "./Control.ts"
 import * as ElectionState from "./election/ElectionState.ts"
 import * as Reign from "./election/Reign.ts"
 import * as Roles from "./election/RolesService.ts"
 import * as HandoverDriver from "./handover/HandoverDriver.ts"
 import * as HandoverParts from "./handover/HandoverParts.ts"
 import * as Handover from "./handover/HandoverService.ts"
+import * as ManagerInternals from "./ManagerInternals.ts"
 import * as PeerCalls from "./PeerCalls.ts"
 import * as LookupTimes from "./routing/LookupTimes.ts"
 import * as RouteLookup from "./routing/RouteLookup.ts"
@@ -173,7 +173,7 @@ const make = Effect.gen(function*() {
     observeEpoch: (epoch) => actor.post({ _tag: "EpochSeen", epoch, written: true }),
     masterCall: (call, options) => Effect.withSpan(masterCall(actor, call, options), "ClusterManager.masterCall")
   })
-  return Control.attach(new Control.Control(actor, own), manager)
+  return ManagerInternals.attach(new ManagerInternals.ManagerInternals(actor, own), manager)
 })
 
 /** Builds the manager on top of an existing actor, so that `ClusterServer` can use the same actor.

@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { ClusterManager } from "./ClusterManager.ts"
 import { Handover } from "./handover/HandoverService.ts"
-import * as ManagerControl from "./ManagerControl.ts"
+import * as RunningManager from "./RunningManager.ts"
 
 export type { Loss } from "../replicated/Holder.ts"
 export { NoCopy } from "../replicated/Reader.ts"
@@ -38,5 +38,5 @@ export {
  * @example Layer.provideMerge(Handover.layer, Roles.layer) */
 export const layer: Layer.Layer<Handover, never, ClusterManager> = Layer.effect(
   Handover,
-  Effect.map(ManagerControl.get, ({ handover }) => handover)
+  Effect.map(RunningManager.get, ({ handover }) => handover)
 )

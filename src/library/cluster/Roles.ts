@@ -22,7 +22,7 @@ import * as ClusterServer from "./ClusterServer.ts"
 import * as ControlServer from "./ControlServer.ts"
 import * as MemberTiers from "./election/MemberTiers.ts"
 import type { Roles } from "./election/RolesService.ts"
-import * as ManagerControl from "./ManagerControl.ts"
+import * as RunningManager from "./RunningManager.ts"
 import * as Store from "./Store.ts"
 
 export { type ClusterRoles, Roles } from "./election/RolesService.ts"
@@ -75,7 +75,7 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
     Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
     () => Effect.andThen(LibraryLog.at(level, retire), Effect.orDie(announce(undefined)))
   )
-  return ManagerControl.pick(context)
+  return RunningManager.pick(context)
 })
 
 /** Like `layer`, with options. If a member builds this layer more than once, the first options apply. */
@@ -84,8 +84,8 @@ export const layerWith = (options: Options): Layer.Layer<Services, LayerError, M
     const context = yield* Effect.context<never>()
     // A manager's layer provides these services together.
     const services = Option.isSome(Context.getOption(context, ClusterActor))
-      ? context as Context.Context<ManagerControl.Services>
-      : yield* ManagerControl.share(start(options))
+      ? context as Context.Context<RunningManager.Services>
+      : yield* RunningManager.share(start(options))
     const { group } = options
     const { itemKey } = Context.get(services, ClusterActor).tiers
     if (group === undefined || itemKey === MemberTiers.itemKeyOf(group)) return services

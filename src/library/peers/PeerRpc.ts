@@ -138,7 +138,7 @@ export interface Router<Rpcs extends Rpc.Any> {
   /** Returns a client that sends each call to the current owner of `key` on a hash ring. Calls never fall back to
    * another server. If the owner is unreachable, they fail with `NoPeer` until it recovers or is declared dead. */
   readonly forKey: (key: string) => RpcClient.RpcClient<Rpcs, Failure>
-  /** Runs `call` for every server, 64 at a time, and collects each result or error. */
+  /** Calls all servers, with at most 64 calls in flight. Returns a result or an error for each server. */
   readonly all: <A, E, R>(
     call: (client: RpcClient.RpcClient<Rpcs, Failure>, peer: Peer) => Effect.Effect<A, E, R>
   ) => Effect.Effect<ReadonlyArray<Reply<A, E>>, never, R>

@@ -10,7 +10,7 @@ import type * as Stream from "effect/Stream"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { NoMaster, NotMaster } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
-import * as ManagerControl from "../cluster/ManagerControl.ts"
+import * as RunningManager from "../cluster/RunningManager.ts"
 import { defaults, type Loss, type Settings } from "./Holder.ts"
 import type { NoCopy } from "./Reader.ts"
 import * as Maps from "./SharedMap.ts"
@@ -136,7 +136,7 @@ type Services = ClusterActor | ClusterManager | Scope.Scope
 const withActor = <A>(
   effect: Effect.Effect<A, never, Services>
 ): Effect.Effect<A, never, ClusterManager | Scope.Scope> =>
-  Effect.flatMap(ManagerControl.get, ({ actor }) => Effect.provideService(effect, ClusterActor, actor))
+  Effect.flatMap(RunningManager.get, ({ actor }) => Effect.provideService(effect, ClusterActor, actor))
 
 const minStaleness = 1000
 

@@ -4,11 +4,11 @@ import * as Result from "effect/Result"
 import { readFile } from "node:fs/promises"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
+import * as ConfigurationParser from "./ConfigurationParser.ts"
 import { SettingsError } from "./SettingsError.ts"
-import * as SettingsFile from "./SettingsFile.ts"
 
 /** Reads and parses the file. Returns undefined if no path is given. */
-export const read = (path: string | undefined): Effect.Effect<SettingsFile.File | undefined, SettingsError> =>
+export const read = (path: string | undefined): Effect.Effect<ConfigurationParser.File | undefined, SettingsError> =>
   Effect.gen(function*() {
     if (path === undefined || path === "") return undefined
     const bytes = yield* Effect.tryPromise({
@@ -20,7 +20,7 @@ export const read = (path: string | undefined): Effect.Effect<SettingsFile.File 
     if (text === undefined) {
       return yield* new SettingsError({ reason: "usage", message: `${path} is not UTF-8 text: save it as UTF-8` })
     }
-    const file = SettingsFile.parse(path, text)
+    const file = ConfigurationParser.parse(path, text)
     return Result.isSuccess(file)
       ? file.success
       : yield* new SettingsError({ reason: "usage", message: file.failure })

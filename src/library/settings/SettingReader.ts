@@ -2,8 +2,8 @@
  * Errors say where the invalid value came from. PURE. */
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
+import type { File } from "./ConfigurationParser.ts"
 import { type Context, namesOf, type Row } from "./Setting.ts"
-import type { File } from "./SettingsFile.ts"
 
 export interface Sources<Key extends string> {
   /** An omitted flag is undefined, or an empty array if it is repeatable. */

@@ -87,8 +87,8 @@ export class Catalog extends Context.Service<Catalog, {
      * @internal */
     readonly asOf?: number
   }) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
-  /** Waits up to 2 seconds for every gateway to apply this node's records for `name`. Returns the nodes that did not
-   * confirm. */
+  /** Waits until this node's changes to `name` have reached all gateways. Times out after 2 seconds, and returns the
+   * nodes that have not acknowledged them. */
   readonly follow: (name: string) => Effect.Effect<ReadonlyArray<string>>
   /** Pulls the latest records from the master. Does nothing if the master is unreachable. */
   readonly refresh: Effect.Effect<void>

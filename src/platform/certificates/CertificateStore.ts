@@ -39,7 +39,7 @@ export interface CertificateStore {
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
   /** Like `list`, for a cluster in which no node has ACME settings, so that its unfinished orders are leftovers. */
   readonly listWithoutOrders: Effect.Effect<ReadonlyArray<Listed>>
-  /** Installs a certificate for every host name that it covers, replacing any existing certificates for those hosts.
+  /** Installs a certificate. It replaces the current certificate of each host that it covers.
    * Retrying is safe. */
   readonly add: (pem: Add) => Effect.Effect<Added, Invalid | SealError>
   /** Removes a host's certificate and returns the canonical host name. */

@@ -10,9 +10,9 @@ import * as PublicSettings from "./PublicSettings.ts"
 import { type Key, rows } from "./SettingTable.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
+export { type File, parse as parseFile } from "../../library/settings/ConfigurationParser.ts"
 export { severities } from "../../library/settings/MemberConfig.ts"
 export { logLevels } from "../../library/settings/MemberTable.ts"
-export { type File, parse as parseFile } from "../../library/settings/SettingsFile.ts"
 
 export interface UpConfig extends NodeConfig {
   readonly logLevel: MemberConfig.LogLevel

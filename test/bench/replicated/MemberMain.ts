@@ -3,7 +3,7 @@ import { Context, Effect, Fiber, Layer, Logger, ManagedRuntime, Option, Schema, 
 import { constants, monitorEventLoopDelay, PerformanceObserver } from "node:perf_hooks"
 import process from "node:process"
 import { Handover, Member, Membership, NodeMember, Roles } from "../../../src/index.ts"
-import * as ManagerControl from "../../../src/library/cluster/ManagerControl.ts"
+import * as RunningManager from "../../../src/library/cluster/RunningManager.ts"
 
 /** Each value is the time of its write. */
 class Times extends Context.Service<Times, Handover.SharedMap<number>>()("Times") {}
@@ -21,7 +21,7 @@ const now = () => performance.timeOrigin + performance.now()
 const role = Roles.Roles.use(({ current }) => Effect.map(current, ({ role }) => role))
 
 /** Counts the reads that other members send to this one. */
-const countReads = Effect.map(ManagerControl.get, ({ actor }) => {
+const countReads = Effect.map(RunningManager.get, ({ actor }) => {
   const state = actor.parts.get("Times[]")?.state
   const served = { asMaster: 0, asReplica: 0 }
   const { get } = state ?? {}

@@ -6,7 +6,7 @@ import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import type { MemberId, Run } from "../../swim/Member.ts"
 import type { ClusterActor } from "../ClusterActor.ts"
-import * as Control from "../Control.ts"
+import * as ManagerInternals from "../ManagerInternals.ts"
 import * as ClusterView from "../state/ClusterView.ts"
 import * as Rendezvous from "../state/Rendezvous.ts"
 import * as Reign from "./Reign.ts"
@@ -52,12 +52,12 @@ const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>
 /** Derives roles from the cluster manager. */
 export const layerActor: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
   Roles,
-  Effect.map(Control.current, (control) =>
-    Control.attach(
-      control,
+  Effect.map(ManagerInternals.current, (internals) =>
+    ManagerInternals.attach(
+      internals,
       Roles.of({
-        current: Effect.map(control.actor.view, rolesOf),
-        changes: Stream.changesWith(Stream.map(control.actor.views, rolesOf), equals)
+        current: Effect.map(internals.actor.view, rolesOf),
+        changes: Stream.changesWith(Stream.map(internals.actor.views, rolesOf), equals)
       })
     ))
 )

@@ -5,9 +5,9 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
-import * as Control from "../Control.ts"
 import * as Reign from "../election/Reign.ts"
 import { type ClusterRoles, Roles } from "../election/RolesService.ts"
+import * as ManagerInternals from "../ManagerInternals.ts"
 import * as Elections from "./Elections.ts"
 import * as Fence from "./Fence.ts"
 import type { Leadership } from "./Leadership.ts"
@@ -30,7 +30,7 @@ const maxSuccessors = 3
 
 /** Hands the master role to the next member by age, wrapping around, so that every member gets a turn at work that keeps
  * failing. */
-const handOver = Effect.fnUntraced(function*({ actor, handover }: Control.Control) {
+const handOver = Effect.fnUntraced(function*({ actor, handover }: ManagerInternals.ManagerInternals) {
   const members = actor.peek(({ topology }) => topology.active)
   const own = members.findIndex(({ id }) => id === actor.self.id)
   const successors = [...members.slice(own + 1), ...members.slice(0, own)]
@@ -54,10 +54,10 @@ export const make: Effect.Effect<
   Roles | Scope.Scope
 > = Effect.gen(function*() {
   const roles = yield* Roles
-  const found = yield* Control.find(roles)
+  const found = yield* ManagerInternals.find(roles)
   // Function nodes keep their epochs on disk, and their successors may not run this program.
-  const control = found?.actor.tiers.itemKey === nodeItemKey ? undefined : found
-  const actor = control?.actor
+  const internals = found?.actor.tiers.itemKey === nodeItemKey ? undefined : found
+  const actor = internals?.actor
   /** The epoch of this member's latest term. */
   let issued: number | undefined
   /** `Roles.layer` loses its epoch when every member stops. Before the first term, the master therefore starts a new
@@ -92,7 +92,7 @@ export const make: Effect.Effect<
   yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
   // A handover ends every term on this member, so work that is still running keeps the role here.
   const stepDown = Effect.suspend(() =>
-    control !== undefined && campaigns.get(control.actor) === 0 ? handOver(control) : Effect.void
+    internals !== undefined && campaigns.get(internals.actor) === 0 ? handOver(internals) : Effect.void
   )
   return { ...elections, stepDown }
 })

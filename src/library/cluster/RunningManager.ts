@@ -6,15 +6,15 @@ import type { Membership } from "../membership/Membership.ts"
 import { PeerNetwork } from "../peers/PeerNetwork.ts"
 import { ClusterActor } from "./ClusterActor.ts"
 import { ClusterManager } from "./ClusterManager.ts"
-import * as Control from "./Control.ts"
 import { Roles } from "./election/RolesService.ts"
 import { Handover } from "./handover/HandoverService.ts"
 import * as Shared from "./leader/Shared.ts"
+import * as ManagerInternals from "./ManagerInternals.ts"
 
 /** Dies if the manager is a test double. */
-export const get: Effect.Effect<Control.Control, never, ClusterManager> = Effect.filterOrElse(
-  ClusterManager.use(Control.find),
-  (control) => control !== undefined,
+export const get: Effect.Effect<ManagerInternals.ManagerInternals, never, ClusterManager> = Effect.filterOrElse(
+  ClusterManager.use(ManagerInternals.find),
+  (internals) => internals !== undefined,
   () => Effect.die(new Error("Handover needs a running cluster manager; provide Roles.layer or Node.layer"))
 )
 

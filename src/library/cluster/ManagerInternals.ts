@@ -7,34 +7,36 @@ import * as Effect from "effect/Effect"
 import { ClusterActor } from "./ClusterActor.ts"
 import * as Handover from "./handover/HandoverService.ts"
 
-export class Control {
+export class ManagerInternals {
   readonly actor: ClusterActor["Service"]
   readonly handover: Handover.Handover["Service"]
 
-  constructor(actor: Control["actor"], handover: Control["handover"]) {
+  constructor(actor: ManagerInternals["actor"], handover: ManagerInternals["handover"]) {
     this.actor = actor
     this.handover = handover
   }
 }
 
-const key = Symbol("shoal/cluster/Control")
+const key = Symbol("shoal/cluster/ManagerInternals")
 
-export const current: Effect.Effect<Control, never, ClusterActor> = Effect.zipWith(
+export const current: Effect.Effect<ManagerInternals, never, ClusterActor> = Effect.zipWith(
   ClusterActor,
   Handover.current,
-  (actor, handover) => new Control(actor, handover)
+  (actor, handover) => new ManagerInternals(actor, handover)
 )
 
 /** A copy of the service does not get the property, because it may be a test double. */
-export const attach = <Service extends object>(control: Control, service: Service): Service =>
-  Object.defineProperty(service, key, { value: control })
+export const attach = <Service extends object>(internals: ManagerInternals, service: Service): Service =>
+  Object.defineProperty(service, key, { value: internals })
 
 /** Returns undefined for a test double with no cluster manager in the context. */
-export const find = (service: object): Effect.Effect<Control | undefined> =>
+export const find = (service: object): Effect.Effect<ManagerInternals | undefined> =>
   Effect.flatMap(Effect.context<never>(), (context) => {
     const actor = Context.getOrUndefined(context, ClusterActor)
     if (actor !== undefined) return Effect.provideService(current, ClusterActor, actor)
     const own: unknown = Reflect.get(service, key)
-    if (!(own instanceof Control)) return Effect.undefined
-    return Effect.succeed(new Control(own.actor, Context.getOrUndefined(context, Handover.Handover) ?? own.handover))
+    if (!(own instanceof ManagerInternals)) return Effect.undefined
+    return Effect.succeed(
+      new ManagerInternals(own.actor, Context.getOrUndefined(context, Handover.Handover) ?? own.handover)
+    )
   })
