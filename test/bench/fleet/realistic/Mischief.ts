@@ -2,6 +2,7 @@
 import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Fleet from "../Fleet.ts"
+import type { Call } from "./Traffic.ts"
 
 interface Misfit {
   readonly name: string
@@ -31,9 +32,23 @@ const callMs = 1000
 let round = 0
 const crashPeriods: Array<{ readonly from: number; readonly to: number }> = []
 
-/** Whether a call that was sent at this time may have been running when a member crashed or stalled the process. */
-export const isBesideCrash = (sentAt: number): boolean =>
-  crashPeriods.some(({ from, to }) => sentAt >= from - callMs && sentAt <= to)
+/** Whether a POST failed because a member crashed or stalled the process. A crash ends a call at once, however long it
+ * had waited for a start. A stall makes a call that was sent at that time exceed its timeout. */
+export const isBesideCrash = ({ endedAt, order, problem = "", sentAt }: Call): boolean =>
+  order !== undefined &&
+  crashPeriods.some(({ from, to }) =>
+    problem.includes("host-crash")
+      ? endedAt >= from && endedAt <= to
+      : problem.includes("timeout") && sentAt >= from - callMs && sentAt <= to
+  )
+
+/** Describes a failed call, with its times relative to the latest crash. */
+export const describe = ({ endedAt, name, order, problem, sentAt }: Call): string => {
+  const { from = 0, to = 0 } = crashPeriods.findLast(({ from }) => from <= endedAt) ?? {}
+  const [sent, ended, over] = [sentAt, endedAt, to].map((time) => Math.round(time - from))
+  return `${order === undefined ? "GET" : "POST"} ${name} ran from ${sent} to ${ended} ms, beside a bad member ` +
+    `from 0 to ${over} ms: ${problem}`
+}
 
 const countMoves = (name: string): number =>
   Fs.readFileSync(`${Fleet.scratch}/n0.log`, "utf8").split("\n").filter((line) =>

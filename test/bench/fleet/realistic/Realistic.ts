@@ -124,12 +124,11 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     const posts = calls.filter(({ order }) => order !== undefined).length
     console.log(`of ${members.length} functions, ${failed} of ${calls.length} calls failed (${posts} were POSTs)`)
     if (!steps.includes("misbehave")) return failed === 0
-    // A POST cannot be repeated if it may have started in a process that died or stalled. Only a call that had started
-    // gets `host-crash`, but a timeout has other causes too.
-    const crashed = calls.filter(({ order, problem = "", sentAt }) =>
-      order !== undefined &&
-      (problem.includes("host-crash") || (problem.includes("timeout") && Mischief.isBesideCrash(sentAt)))
-    ).length
+    // A POST cannot be repeated if it may have started in a process that died or stalled.
+    const crashed = calls.filter(Mischief.isBesideCrash).length
+    for (const call of calls.filter(({ problem }) => problem !== undefined).slice(0, 20)) {
+      console.log(`  ${Mischief.describe(call)}`)
+    }
     console.log(`${crashed} of those were POSTs beside a crash; ${redeploys} redeploys; ${tally(parts.problems)}`)
     return failed === crashed && parts.problems.length === 0
   } finally {

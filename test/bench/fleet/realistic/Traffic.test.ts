@@ -33,6 +33,7 @@ describe("the realistic scenario's checks", () => {
       name: "shop",
       order,
       sentAt: 0,
+      endedAt: 0,
       hasWaited: false,
       problem: undefined
     }))

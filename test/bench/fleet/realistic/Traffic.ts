@@ -10,6 +10,7 @@ export interface Call {
   /** The ID of the order, if the call was a POST. */
   readonly order: number | undefined
   readonly sentAt: number
+  readonly endedAt: number
   readonly hasWaited: boolean
   readonly problem: string | undefined
 }
@@ -96,6 +97,6 @@ export class Traffic {
       ? "used a revoked key"
       : undefined
     const hasWaited = "x-shoal-start-wait" in reply.headers
-    return { name, order: isPost ? id : undefined, sentAt, hasWaited, problem }
+    return { name, order: isPost ? id : undefined, sentAt, endedAt: performance.now(), hasWaited, problem }
   }
 }
