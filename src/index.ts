@@ -45,6 +45,8 @@ export * as Leader from "./library/cluster/Leader.ts"
 export * as LeaderCron from "./library/cluster/LeaderCron.ts"
 /** Elects a master, and sorts the other members into replicas and workers. */
 export * as Roles from "./library/cluster/Roles.ts"
+/** A replicated in-memory map with lifetimes and atomic updates. */
+export * as SharedMap from "./library/cluster/SharedMap.ts"
 /** A snapshot of the members and their roles. */
 export * as ClusterView from "./library/cluster/state/ClusterView.ts"
 /** Durable storage for epochs and keys. */

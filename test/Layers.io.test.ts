@@ -84,7 +84,7 @@ const withVariables = <A, E>(layer: Layer.Layer<A, E>, more = {}): Layer.Layer<A
   Layer.provide(layer, ConfigProvider.layer(ConfigProvider.fromUnknown({ SHOAL_NAME: "a", SHOAL_BIND: free, ...more })))
 
 class Count extends Context.Service<Count, Shoal.Handover.SharedState<number>>()("Count") {}
-class Prices extends Context.Service<Prices, Shoal.Handover.SharedMap<number>>()("Prices") {}
+class Prices extends Context.Service<Prices, Shoal.SharedMap.SharedMap<number>>()("Prices") {}
 class Echo extends Context.Service<Echo, Shoal.Mailbox.Mailbox<Shoal.Mailbox.Reply<number>>>()("Echo") {}
 const expect = <A, E, R>(effect: Effect.Effect<A, E, R>, expected: A) =>
   Effect.map(effect, (found) => assert.deepStrictEqual(found, expected))
@@ -212,6 +212,13 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
   "Roles.layerWith": check(Shoal.Roles.layerWith({ group: "g" }), {
     ...onMember,
     provides: [Roles, ClusterManager, PeerNetwork]
+  }),
+  "SharedMap.layer": check(Shoal.SharedMap.layer(Prices, { schema: Schema.Int }), {
+    ...onManager,
+    provides: [Prices],
+    use: Prices.use(({ ready, transact }) =>
+      Effect.andThen(ready, expect(transact("a", () => ["stored", Shoal.SharedMap.set(1)]), "stored"))
+    )
   }),
   "Store.layerMemory": check(Shoal.Store.layerMemory, { ...nothing, provides: [Store] })
 }

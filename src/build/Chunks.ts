@@ -34,7 +34,12 @@ export const parts: Uses = {
     "library/events/Query.ts",
     "library/events/UserEvent.ts"
   ],
-  roles: ["library/member/NodeMember.ts", "library/cluster/Roles.ts", "library/cluster/Handover.ts"]
+  roles: [
+    "library/member/NodeMember.ts",
+    "library/cluster/Roles.ts",
+    "library/cluster/Handover.ts",
+    "library/cluster/SharedMap.ts"
+  ]
 }
 
 /** Returns `roots` and everything that can be reached from them. */

@@ -38,7 +38,7 @@ const platformFolders = [
 ].join(" ").split(" ")
 
 /** The public modules that add replicated state to the cluster manager. */
-const clusterModules = new Set(["src/library/cluster/Roles.ts", "src/library/cluster/Handover.ts"])
+const clusterModules = new Set(["Roles", "Handover", "SharedMap"].map((name) => `src/library/cluster/${name}.ts`))
 
 const longestFile = 600
 const longestFunction = 69

@@ -8,6 +8,9 @@ import { Handover } from "./handover/HandoverService.ts"
 import * as RunningManager from "./RunningManager.ts"
 
 export type { Loss } from "../replicated/Holder.ts"
+export { InvalidEntry } from "../replicated/MapCodec.ts"
+export type { Change, MapEvent } from "../replicated/MapReads.ts"
+export type { WriteOptions } from "../replicated/MapWrites.ts"
 export { NoCopy } from "../replicated/Reader.ts"
 export {
   layerMap,
@@ -22,7 +25,6 @@ export {
   type State,
   type StateOptions
 } from "../replicated/Replicated.ts"
-export { type Change, InvalidEntry, type MapEvent, type WriteOptions } from "../replicated/SharedMap.ts"
 export {
   Busy,
   current,

@@ -77,14 +77,20 @@ const Follow = Schema.Struct({
 })
 export type Follow = typeof Follow.Type
 
+/** Identifies a write by its master and its sequence number. */
+const Stamp = Schema.Struct({ writer: Schema.String, sequence: Schema.Finite })
+
 const Write = Schema.Struct({
   key: Schema.String,
   text: Text,
   ttl,
   /** Makes the write conditional on the key's current text. Without `ttl`, such a write keeps the entry's lifetime. */
   expected: Schema.optionalKey(Text),
+  /** Replaces `expected`, so that a change to the lifetime counts too. Null expects an absent key. A master on 0.6.0
+   * ignores it, so `expected` must be a text that never matches. */
+  expectedStamp: Schema.optional(Schema.NullOr(Stamp)),
   /** Repeats a write that a former master acknowledged, unless the key has a later one. */
-  restores: Schema.optional(Schema.Struct({ writer: Schema.String, sequence: Schema.Finite }))
+  restores: Schema.optional(Stamp)
 })
 export type Write = typeof Write.Type
 
@@ -99,8 +105,8 @@ export type Sender = typeof Sender.Type
 
 const Outcome = Schema.Union([
   Schema.TaggedStruct("Written", { writer: Schema.String, sequence: Schema.Finite, ttl }),
-  /** A conditional write was not applied. */
-  Schema.TaggedStruct("Changed", { text: Text }),
+  /** A conditional write was not applied. A master on 0.6.0 sends only `text`. */
+  Schema.TaggedStruct("Changed", { text: Text, stamp: Schema.optionalKey(Schema.NullOr(Stamp)), ttl }),
   Schema.TaggedStruct("Rejected", { detail: Schema.String })
 ])
 export type Outcome = typeof Outcome.Type

@@ -23,6 +23,9 @@ export const make = (key: string, text: string | null, { sequence, writer }: Dot
   decoded: undefined
 })
 
+/** The lifetime of an entry that never expires, in a write that would otherwise keep the current one. */
+export const forever = Number.MAX_SAFE_INTEGER
+
 /** An absent key. As a change, it deletes the key without leaving a tombstone, so it never wins a conflict. */
 export const absent = (key: string): Entry => make(key, null, { writer: "", sequence: 0 })
 

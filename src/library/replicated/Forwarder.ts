@@ -8,13 +8,21 @@ import type { Outcome, Write } from "../cluster/StateRpc.ts"
 import * as Peers from "../peers/Peers.ts"
 import type { BootId, Run } from "../swim/Member.ts"
 import * as Entries from "./Entries.ts"
+import type { Holder } from "./Holder.ts"
+import type { Master } from "./Master.ts"
 import type { OwnWrite } from "./OwnWrites.ts"
 import type { Reader } from "./Reader.ts"
-import type { StatePart } from "./StatePart.ts"
 import * as WriteBatcher from "./WriteBatcher.ts"
 
 type Outcomes = ReadonlyArray<Outcome>
 type Failure = NoMaster | PartUnavailable
+
+/** The parts of a state that writes depend on. */
+interface Part {
+  readonly holder: Holder
+  readonly master: Master
+  readonly reader: Reader
+}
 
 /** A write acknowledgment from 0.5.0. It has no stamp to wait for. */
 const unstamped: Outcome = { _tag: "Written", writer: "", sequence: 0 }
@@ -24,25 +32,27 @@ export class Forwarder {
   private legacy: BootId | undefined
   /** The highest sequence number among this member's acknowledged writes. */
   private after = 0
-  private readonly part: StatePart
+  private readonly part: Part
   private readonly reader: Reader
   private readonly manager: ClusterManager["Service"]
-  private readonly batches: Readonly<
-    Record<"plain" | "expiring" | "conditional", (write: Write) => Effect.Effect<Outcome, Failure>>
-  >
+  private readonly batches: Readonly<Record<"plain" | "expiring" | "conditional", WriteBatcher.Batcher<Outcome>>>
 
-  constructor(part: StatePart, reader: Reader, manager: ClusterManager["Service"]) {
+  constructor(part: Part, manager: ClusterManager["Service"]) {
     this.part = part
-    this.reader = reader
+    this.reader = part.reader
     this.manager = manager
     const batch = (isRepeatable: boolean) => WriteBatcher.make((take) => this.sendAll(take, isRepeatable))
     // A master on 0.5.0 refuses a whole batch if it needs anything new, so plain writes travel by themselves.
     this.batches = { plain: batch(true), expiring: batch(true), conditional: batch(false) }
   }
 
-  send(write: Write): Effect.Effect<Outcome, Failure> {
-    return this.batches[write.expected !== undefined ? "conditional" : write.ttl !== undefined ? "expiring" : "plain"](
-      write
+  /** With `latest`, each attempt sends the write that this returns instead. */
+  send(write: Write, latest?: () => Write): Effect.Effect<Outcome, NoMaster> {
+    const kind = write.expected !== undefined ? "conditional" : write.ttl !== undefined ? "expiring" : "plain"
+    return Effect.catchTag(
+      this.batches[kind](write, latest),
+      "PartUnavailable",
+      ({ detail }) => Effect.succeed<Outcome>({ _tag: "Rejected", detail })
     )
   }
 

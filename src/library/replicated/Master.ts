@@ -133,23 +133,35 @@ export class Master {
   }
 
   /** Call it only from `whenOpen`. */
-  write(from: Run, { expected, key, restores, text, ttl }: Write, conflicts: Array<string> = []): Outcome {
+  write(
+    from: Run,
+    { expected, expectedStamp, key, restores, text, ttl }: Write,
+    conflicts: Array<string> = []
+  ): Outcome {
     const { holder, writer } = this
     const [now, current] = [holder.now(), writer.get(key)]
     const known = Entries.textAt(current, now)
-    if (expected !== undefined && !this.turns.take(key, from.bootId, expected === known, now)) {
-      return { _tag: "Changed", text: known }
-    }
-    if (expected === text && ttl === undefined) {
-      // Nothing changes, so this is a read. Its sender waits for the current position before it trusts its own copy again.
-      return { _tag: "Written", ...writer.position, ttl: current && Entries.ttlAt(current, now) }
+    if (expected !== undefined) {
+      const live = known === null ? undefined : current
+      const isMatch = expectedStamp === undefined
+        ? expected === known
+        : expectedStamp?.writer === live?.writer && expectedStamp?.sequence === live?.sequence
+      if (isMatch && text === known && ttl === undefined) {
+        this.turns.leave(key, from.bootId, now)
+        // Nothing changes, so this is a read. Its sender waits for the current position before it trusts its own copy again.
+        return { _tag: "Written", ...writer.position, ttl: current && Entries.ttlAt(current, now) }
+      }
+      if (!this.turns.take(key, from.bootId, isMatch, now)) {
+        const stamp = live === undefined ? null : { writer: live.writer, sequence: live.sequence }
+        return { _tag: "Changed", text: known, stamp, ttl: live && Entries.ttlAt(live, now) }
+      }
     }
     const added = text === null ? 0 : Entries.sizeOf({ key, text }) - Entries.liveSizeOf(current)
     if (added > 0 && writer.size + added > maxMapSize) {
       return { _tag: "Rejected", detail: holder.describe("would be larger than 256 MiB; remove some keys") }
     }
     const expiresAt = ttl !== undefined
-      ? now + ttl
+      ? ttl < Entries.forever ? now + ttl : undefined
       : expected !== undefined && known !== null
       ? current?.expiresAt
       : undefined

@@ -9,8 +9,11 @@ import * as Version from "../cluster/state/Version.ts"
 import type { Run } from "../swim/Member.ts"
 import { type Chunk, Cursor } from "./Cursor.ts"
 import * as Entries from "./Entries.ts"
+import type { Follower } from "./Follower.ts"
+import type { Holder } from "./Holder.ts"
+import type { Master } from "./Master.ts"
 import { OwnWrites } from "./OwnWrites.ts"
-import type { StatePart } from "./StatePart.ts"
+import type { Writer } from "./Writer.ts"
 
 /** A read has no trustworthy answer. Nothing changed. */
 export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
@@ -30,11 +33,19 @@ const getTimeout = "1 second"
 /** Decoding this many characters blocks the event loop for only a few milliseconds. */
 const chunkSize = 32 * 1024
 
+/** The parts of a state that reads depend on. */
+interface Part {
+  readonly holder: Holder
+  readonly writer: Writer
+  readonly master: Master
+  readonly follower: Follower
+}
+
 export class Reader {
   readonly own = new OwnWrites()
-  private readonly part: StatePart
+  private readonly part: Part
 
-  constructor(part: StatePart) {
+  constructor(part: Part) {
     this.part = part
   }
 

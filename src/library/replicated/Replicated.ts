@@ -1,4 +1,5 @@
-/** Maps and values that the master owns and its replicas copy. The public `Handover` module exports them. */
+/** Maps and values that the master owns and its replicas copy. The public `Handover` and `SharedMap` modules export
+ * them. */
 import type * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -12,8 +13,11 @@ import type { NoMaster, NotMaster } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as RunningManager from "../cluster/RunningManager.ts"
 import { defaults, type Loss, type Settings } from "./Holder.ts"
+import type { InvalidEntry } from "./MapCodec.ts"
+import type { Change, MapEvent } from "./MapReads.ts"
+import * as MapService from "./MapService.ts"
+import type { WriteOptions } from "./MapWrites.ts"
 import type { NoCopy } from "./Reader.ts"
-import * as Maps from "./SharedMap.ts"
 import * as Values from "./SharedValue.ts"
 
 /** A value that the master owns. `get`, `update` and `modify` wait during a handover and while a new master looks for
@@ -46,21 +50,21 @@ export interface ReplicatedMap<A> {
    * writes, is at most `maxStaleness` old, and is never older than one that this member has read before. */
   readonly get: (key: string) => Effect.Effect<Option.Option<A>, NoCopy>
   /** Sends a write to the master, and retries for five seconds. After `NoMaster`, the write may have taken effect. */
-  readonly set: (key: string, value: A) => Effect.Effect<void, Maps.InvalidEntry | NoMaster>
-  readonly remove: (key: string) => Effect.Effect<void, Maps.InvalidEntry | NoMaster>
+  readonly set: (key: string, value: A) => Effect.Effect<void, InvalidEntry | NoMaster>
+  readonly remove: (key: string) => Effect.Effect<void, InvalidEntry | NoMaster>
   /** Atomically replaces or removes a value and returns a result. It keeps the entry's lifetime, and works only on the
    * master. */
   readonly modify: <B>(
     key: string,
     f: (value: Option.Option<A>) => readonly [result: B, value: Option.Option<A>]
-  ) => Effect.Effect<B, Maps.InvalidEntry | NotMaster>
+  ) => Effect.Effect<B, InvalidEntry | NotMaster>
   /** Every entry, if this member holds a full copy. It may be stale, and leaves out the values that this member
    * cannot decode. */
   readonly copy: Effect.Effect<Option.Option<ReadonlyMap<string, A>>>
   /** Emits later changes as they reach this member. Changes to one key may be combined. It emits `Reset` when this
    * member first loads the map, if the member or the consumer falls too far behind, and in place of a value that this
    * member cannot decode. */
-  readonly changes: Stream.Stream<Maps.Change<A>>
+  readonly changes: Stream.Stream<Change<A>>
   /** Emits the losses that this member detects, starting with the last 16. */
   readonly losses: Stream.Stream<Loss>
 }
@@ -76,25 +80,26 @@ export interface Readiness {
 /** Everything that `layerState` provides. */
 export interface SharedState<A> extends ReplicatedState<A>, Readiness {}
 
-/** Everything that `layerMap` provides. */
+/** The calls of a map, except `transact`, which `SharedMap.SharedMap` adds. */
 export interface SharedMap<A> extends ReplicatedMap<A>, Readiness {
   /** Like `ReplicatedMap`'s. Without `ttl`, the entry never expires. */
   readonly set: (
     key: string,
     value: A,
-    options?: Maps.WriteOptions
-  ) => Effect.Effect<void, Maps.InvalidEntry | NoMaster>
+    options?: WriteOptions
+  ) => Effect.Effect<void, InvalidEntry | NoMaster>
   /** Atomically replaces or removes a value from any member, and returns the new one. `f` runs again whenever another write
    * got there first, so it must have no side effects. Without `ttl`, the entry keeps its lifetime. The update is applied
-   * at most once, and after `NoMaster` it may have been. If it changes nothing, it is a read from the master. */
+   * at most once, and after `NoMaster` it may have been. If it changes nothing and has no `ttl`, it is a read from
+   * the master. If `f` throws, the call fails with `InvalidEntry`. */
   readonly update: (
     key: string,
     f: (value: Option.Option<A>) => Option.Option<A>,
-    options?: Maps.WriteOptions
-  ) => Effect.Effect<Option.Option<A>, Maps.InvalidEntry | NoMaster>
+    options?: WriteOptions
+  ) => Effect.Effect<Option.Option<A>, InvalidEntry | NoMaster>
   /** Emits `Reset`, every entry and `Synced`, and then each change. The member holds a full copy while the stream runs. The
    * stream fails whenever a read would. */
-  readonly entries: Stream.Stream<Maps.MapEvent<A>, NoCopy>
+  readonly entries: Stream.Stream<MapEvent<A>, NoCopy>
 }
 
 /** The options that `layerMap` and `layerState` share. */
@@ -203,7 +208,7 @@ export const layerMap = <Id, A, I>(
     withActor(
       Effect.flatMap(
         settingsOf(options, options.replicateEvery ?? defaults.interval),
-        (settings): Effect.Effect<SharedMap<A>, never, Services> => Maps.make(key.key, options.schema, settings)
+        (settings): Effect.Effect<SharedMap<A>, never, Services> => MapService.make(key.key, options.schema, settings)
       )
     )
   )

@@ -11,7 +11,7 @@ import { Codec } from "./Codec.ts"
 import type { Entry } from "./Entries.ts"
 import { type Draft, type Settings, summary, wholeKey } from "./Holder.ts"
 import * as Outlook from "./Outlook.ts"
-import { NoCopy, Reader } from "./Reader.ts"
+import { NoCopy } from "./Reader.ts"
 import * as StatePart from "./StatePart.ts"
 
 /** Leaves room for the rest of the RPC frame. */
@@ -122,8 +122,8 @@ class Value<A> implements Draft {
 export const make = Effect.fnUntraced(
   function*<A, I>(name: string, schema: Schema.Codec<A, I>, initial: A, settings: Settings) {
     const part = yield* StatePart.open(name, name)
-    const { holder, master, writer } = part
-    const [value, reader] = [new Value(part, new Codec(schema), initial), new Reader(part)]
+    const { holder, master, reader, writer } = part
+    const value = new Value(part, new Codec(schema), initial)
     holder.provide(settings, value)
     yield* Effect.forkScoped(value.stepAside)
     const onMaster = <B>(f: (value: A) => B): Effect.Effect<B, NotMaster> =>

@@ -21,6 +21,7 @@ import { Follower } from "./Follower.ts"
 import { Holder, type Loss, wholeKey } from "./Holder.ts"
 import { Master } from "./Master.ts"
 import * as Metrics from "./Metrics.ts"
+import { Reader } from "./Reader.ts"
 import { Recovery } from "./Recovery.ts"
 import { Writer } from "./Writer.ts"
 
@@ -41,6 +42,7 @@ export class StatePart {
   readonly recovery: Recovery
   readonly master: Master
   readonly follower: Follower
+  readonly reader: Reader
 
   constructor(holder: Holder) {
     this.holder = holder
@@ -48,6 +50,7 @@ export class StatePart {
     this.recovery = new Recovery(holder, this.writer, () => holder.actor.membership.isStranded?.() === true)
     this.master = new Master(holder, this.writer, this.recovery)
     this.follower = new Follower(holder)
+    this.reader = new Reader(this)
   }
 }
 

@@ -1,6 +1,7 @@
 /** A member's entries of one state, with a log of the latest changes. PURE.
  *
  * A table is either a full copy or a cache, which holds only the keys that the member has read. */
+import * as Bounded from "../../os/Bounded.ts"
 import * as Version from "../cluster/state/Version.ts"
 import { type Entries, type Entry, sizeOf } from "./Entries.ts"
 
@@ -79,7 +80,7 @@ export class Table {
   cache(entry: Entry, mark: string): void {
     if (this.entries !== undefined || mark !== this.mark) return
     this.cached.set(entry.key, entry)
-    if (this.cached.size > maxCached) this.cached.delete(this.cached.keys().next().value ?? entry.key)
+    Bounded.trim(this.cached, maxCached)
   }
 
   /** Returns the next changes after `mark`, combining batches up to about `maxStep` entries. Returns undefined if the log

@@ -1,5 +1,6 @@
 /** Lets the members that compete to update a key take turns, so that the one nearest to the master cannot starve the
  * others. PURE. */
+import * as Bounded from "../../os/Bounded.ts"
 import type { BootId } from "../swim/Member.ts"
 
 /** A member that does not use its turn in this many milliseconds loses it. */
@@ -24,7 +25,17 @@ export class Turns {
     else members.add(member)
     if (members.size === 0) this.queues.delete(key)
     else this.queues.set(key, queue)
-    if (this.queues.size > maxKeys) this.queues.delete(this.queues.keys().next().value ?? key)
+    Bounded.trim(this.queues, maxKeys)
     return proceeds
+  }
+
+  /** Takes a member that has nothing more to write out of the key's queue. */
+  leave(key: string, member: BootId, now: number): void {
+    const queue = this.queues.get(key)
+    if (queue === undefined) return
+    const [first] = queue.members
+    if (first === member) queue.since = now
+    queue.members.delete(member)
+    if (queue.members.size === 0) this.queues.delete(key)
   }
 }

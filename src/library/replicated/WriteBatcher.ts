@@ -17,14 +17,19 @@ const maxSharedSize = 4096
 
 type Failure = NoMaster | PartUnavailable
 
-class Queued<A> extends Request.Class<{ readonly write: Write }, A, Failure> {
+class Queued<A>
+  extends Request.Class<{ readonly write: Write; readonly latest: (() => Write) | undefined }, A, Failure>
+{
   isAwaited = true
 }
 
 /** Sends a batch. It calls `take` for each attempt, and returns the master's response to the last one. */
 export type Send<A> = (take: () => ReadonlyArray<Write>) => Effect.Effect<ReadonlyArray<A>, Failure>
 
-export const make = <A>(send: Send<A>): (write: Write) => Effect.Effect<A, Failure> => {
+/** Queues a write. With `latest`, each attempt sends the write that this returns instead. */
+export type Batcher<A> = (write: Write, latest?: () => Write) => Effect.Effect<A, Failure>
+
+export const make = <A>(send: Send<A>): Batcher<A> => {
   const idle = Latch.makeUnsafe(true)
   let inFlight = 0
   const runAll = Effect.fnUntraced(function*(queued: ReadonlyArray<Request.Entry<Queued<A>>>) {
@@ -33,7 +38,7 @@ export const make = <A>(send: Send<A>): (write: Write) => Effect.Effect<A, Failu
     const outcomes = yield* send(() => {
       // Retrying an interrupted write could overwrite its caller's next one.
       queued = queued.filter(({ request }) => request.isAwaited)
-      return queued.map(({ request }) => request.write)
+      return queued.map(({ request }) => request.latest?.() ?? request.write)
     }).pipe(Effect.ensuring(Effect.sync(() => --inFlight === 0 && idle.openUnsafe())))
     for (const [at, entry] of queued.entries()) {
       const outcome = outcomes[at]
@@ -50,9 +55,9 @@ export const make = <A>(send: Send<A>): (write: Write) => Effect.Effect<A, Failu
     collectWhile: ({ size }) => size < maxWrites,
     runAll
   })
-  return (write) =>
+  return (write, latest) =>
     Effect.suspend(() => {
-      const queued = new Queued<A>({ write })
+      const queued = new Queued<A>({ write, latest })
       return Effect.onInterrupt(Effect.request(queued, resolver), () => Effect.sync(() => queued.isAwaited = false))
     })
 }

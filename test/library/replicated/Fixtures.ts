@@ -1,15 +1,18 @@
 /** A small map on a simulated cluster, for tests of single scenarios. */
 import { Context, Effect, Layer, Logger, Option, Schema } from "effect"
 import { TestClock } from "effect/testing"
-import { Handover, Member, Roles } from "../../../src/index.ts"
+import { Handover, Member, Roles, SharedMap } from "../../../src/index.ts"
 import { TestCluster } from "../../../src/testing/index.ts"
 
-export class Stock extends Context.Service<Stock, Handover.SharedMap<string>>()("Stock") {}
+export class Stock extends Context.Service<Stock, SharedMap.SharedMap<string>>()("Stock") {}
 
 export const get = (key: string) => Stock.use(({ get }) => Effect.map(get(key), Option.getOrUndefined))
 export const set = (key: string, value: string, options?: Handover.WriteOptions) =>
   Stock.use(({ set }) => set(key, value, options))
 export const remove = (key: string) => Stock.use(({ remove }) => remove(key))
+export const increment = Stock.use(({ update }) =>
+  update("count", (count) => Option.some(`${Number(Option.getOrNull(count)) + 1}`))
+).pipe(Effect.map((count) => Number(Option.getOrNull(count))))
 export const size = Stock.use(({ copy }) => Effect.map(copy, (copy) => Option.getOrUndefined(copy)?.size))
 export const fill = (prefix: string, count: number, value = "full") =>
   Effect.forEach(Array(count).keys(), (i) => set(`${prefix} ${i}`, value), { concurrency: 256, discard: true })
@@ -26,7 +29,7 @@ export const start = Effect.fnUntraced(function*(names: string, options: Options
     seeds: ["a"],
     membership: ({ name }) => ({ metadata: new TextEncoder().encode(`{"release":"${name < "x" ? 1 : 2}"}`) }),
     layer: ({ name }) =>
-      Handover.layerMap(Stock, {
+      SharedMap.layer(Stock, {
         schema: Schema.String,
         onLoss,
         ...(typeof options === "function" ? options(name) : options)

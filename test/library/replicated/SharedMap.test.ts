@@ -3,11 +3,7 @@ import { Effect, identity, Metric, Option, Schema, Stream } from "effect"
 import { TestClock } from "effect/testing"
 import type { Handover } from "../../../src/index.ts"
 import * as Metrics from "../../../src/library/replicated/Metrics.ts"
-import { fill, get, remove, set, size, start, Stock, transfer } from "./Fixtures.ts"
-
-const increment = Stock.use(({ update }) =>
-  update("count", (count) => Option.some(`${Number(Option.getOrNull(count)) + 1}`))
-)
+import { fill, get, increment, remove, set, size, start, Stock, transfer } from "./Fixtures.ts"
 
 describe("a shared map", () => {
   it.effect("shows every member its own writes, and lets it confirm another's", () =>
@@ -30,7 +26,7 @@ describe("a shared map", () => {
       cluster.net.conditions.latency = [10, 10]
       const results: Array<readonly [string, number]> = []
       for (const name of "abd") {
-        const record = Effect.map(increment, (count) => results.push([name, Number(Option.getOrNull(count))]))
+        const record = Effect.map(increment, (count) => results.push([name, count]))
         yield* on(name).fork(Effect.repeat(Effect.delay(record, 1), { times: name === "a" ? 99 : 9 }))
       }
       yield* TestClock.adjust("3 seconds")

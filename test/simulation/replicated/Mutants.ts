@@ -204,7 +204,7 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   "stream-skips-removals": mutant(
     "rolling",
     "stream",
-    "replicated/SharedMap",
+    "replicated/MapReads",
     "for (const entry of entries) {",
     "for (const entry of entries.filter(({ text }) => text)) {"
   )

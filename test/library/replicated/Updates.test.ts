@@ -1,0 +1,113 @@
+import { assert, describe, it } from "@effect/vitest"
+import { Clock, Duration, Effect, Fiber, Option, Schema } from "effect"
+import { TestClock } from "effect/testing"
+import { SharedMap } from "../../../src/index.ts"
+import { get, increment, set, start, Stock } from "./Fixtures.ts"
+
+const transact = <B>(
+  key: string,
+  f: (entry: Option.Option<SharedMap.Entry<string>>) => readonly [B, SharedMap.Action<string>]
+) => Stock.use(({ transact }) => transact(key, f))
+const acquire = (name: string) =>
+  transact(
+    "job",
+    (entry) => Option.isSome(entry) ? [false, SharedMap.keep] : [true, SharedMap.set(name, { ttl: 10_000 })]
+  )
+const secondsLeft = (key: string) =>
+  transact(key, (entry) => [
+    Option.getOrUndefined(Option.map(entry, ({ ttl }) => Math.round(Duration.toSeconds(ttl)))),
+    SharedMap.keep
+  ])
+const timed = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
+  Effect.gen(function*() {
+    const began = yield* Clock.currentTimeMillis
+    yield* effect
+    return (yield* Clock.currentTimeMillis) - began
+  })
+
+describe("the updates of a shared map", () => {
+  it.effect("let a lease expire while other members try to take it", () =>
+    Effect.gen(function*() {
+      const { on } = yield* start("abcd")
+      assert.isTrue(yield* on("c").run(acquire("c")))
+      const attempts = yield* on("d").run(Effect.replicateEffect(Effect.delay(acquire("d"), "3 seconds"), 5))
+      assert.deepStrictEqual(attempts, [false, false, false, true, false])
+      assert.strictEqual(yield* on("a").run(secondsLeft("job")), 7)
+    }))
+
+  it.effect("keep, replace or remove a lifetime, also within one batch", () =>
+    Effect.gen(function*() {
+      const { on } = yield* start("ab")
+      const brief = SharedMap.set("1", { ttl: "5 seconds" })
+      const cases = [
+        [[SharedMap.set("2")], 60],
+        [[brief, SharedMap.set("2"), SharedMap.keep], 5],
+        [[SharedMap.set("1", { ttl: Duration.infinity })], Infinity],
+        [[SharedMap.remove, SharedMap.set("1")], Infinity],
+        [[brief, SharedMap.remove], undefined]
+      ] as const
+      for (const [actions, expected] of cases) {
+        yield* on("b").run(set("k", "1", { ttl: "1 minute" }))
+        const calls = [...actions.map((action) => transact("k", () => [undefined, action])), secondsLeft("k")]
+        assert.strictEqual((yield* on("b").run(Effect.all(calls, { concurrency: "unbounded" }))).at(-1), expected)
+        assert.strictEqual(yield* on("a").run(secondsLeft("k")), expected)
+      }
+    }))
+
+  it.effect("notice a renewal that left the value unchanged", () =>
+    Effect.gen(function*() {
+      const { on } = yield* start("ab", { replicateEvery: "1 minute" })
+      yield* on("b").run(set("job", "a", { ttl: "2 seconds" }))
+      yield* on("a").run(set("job", "a", { ttl: "30 seconds" }))
+      assert.strictEqual(yield* on("b").run(secondsLeft("job")), 30)
+    }))
+
+  it.effect("share a round trip, and fail only the calls that are invalid", () =>
+    Effect.gen(function*() {
+      const { cluster, on } = yield* start("ab", { schema: Schema.NonEmptyString })
+      cluster.net.conditions.latency = [10, 10]
+      const invalid = [
+        transact("count", () => [0, SharedMap.set("")]),
+        transact("count", () => [0, SharedMap.set("1", { ttl: 0 })]),
+        Stock.use(({ update }) => update("count", () => JSON.parse("{") as never))
+      ].map((call: Effect.Effect<unknown, Error, Stock>) => Effect.map(Effect.flip(call), String))
+      const calls = [increment, ...invalid, ...Array<typeof increment>(99).fill(increment)]
+      const began = yield* Clock.currentTimeMillis
+      const [first, ...rest] = yield* on("b").run(Effect.all(calls, { concurrency: "unbounded" }))
+      assert.isBelow((yield* Clock.currentTimeMillis) - began, 200)
+      assert.match(rest.slice(0, 3).join("\n"), /^InvalidEntry.*length.*\n.*positive duration\n.*threw SyntaxError/)
+      assert.deepStrictEqual([first, ...rest.slice(3)], Array.from({ length: 100 }, (_, i) => i + 1))
+    }))
+
+  it.effect("give up their turn if they fail, decline or are interrupted", () =>
+    Effect.gen(function*() {
+      const { cluster, on } = yield* start("abcd", { schema: Schema.NonEmptyString, replicateEvery: "1 minute" })
+      cluster.net.conditions.latency = [10, 10]
+      const endings: ReadonlyArray<Effect.Effect<unknown, unknown, Stock>> = [
+        Effect.flip(transact("count", () => [0, SharedMap.set("")])),
+        secondsLeft("count"),
+        Effect.timeoutOption(increment, 5)
+      ]
+      for (const ending of endings) {
+        yield* on("b").run(increment)
+        yield* on("d").run(ending)
+        yield* TestClock.adjust(20)
+        assert.isBelow(yield* on("b").run(timed(increment)), 150)
+      }
+      assert.strictEqual(yield* on("a").run(get("count")), "6")
+    }))
+
+  it.effect("leave out a call that was interrupted while its batch waited for the master", () =>
+    Effect.gen(function*() {
+      const { on } = yield* start("abc", { minMembers: 2 })
+      yield* on("a").run(increment)
+      yield* Effect.forEach("bc", (name) => on(name).pause)
+      yield* TestClock.adjust(1600)
+      const both = Effect.all([Effect.timeoutOption(increment, 50), increment], { concurrency: 2 })
+      const waiting = yield* on("a").fork(both)
+      yield* TestClock.adjust(100)
+      yield* Effect.forEach("bc", (name) => on(name).resume)
+      yield* TestClock.adjust("3 seconds")
+      assert.deepStrictEqual(yield* Fiber.join(waiting), [Option.none(), 2])
+    }))
+})
