@@ -20,6 +20,10 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/replicated/main.ts",
     nodeFlags
   },
+  "hot-key": {
+    summary: "Updates per second to one key of a replicated map, from three members",
+    file: "simulation/replicated/HotKeyMain.ts"
+  },
   mutants: {
     summary: "Known bugs, each replayed with the seed that detects it; --record finds new seeds",
     file: "simulation/mutants/main.ts"

@@ -9,6 +9,7 @@ export const files: ReadonlyArray<string> = [
   "library/cluster/leader/Promises",
   "library/cluster/state/ClusterState",
   "library/membership/Membership",
+  "library/replicated/Crashes",
   "library/replicated/Handover",
   "library/replicated/Replication",
   "platform/admin/LimitedToken",

@@ -19,7 +19,8 @@ const ttl = Schema.optional(Schema.Finite)
 const Usage = Schema.Struct({
   /** The time since a member last provided the state to its application, in milliseconds. */
   idle: Schema.Finite,
-  minMembers: Schema.optional(Schema.Finite)
+  minMembers: Schema.optional(Schema.Finite),
+  spreadBy: Schema.optional(Schema.String)
 })
 export type Usage = typeof Usage.Type
 
@@ -40,7 +41,11 @@ export const Status = Schema.Struct({
     reign: Schema.NullOr(Schema.Struct({ epoch: Schema.Finite, bootId: Schema.Finite })),
     /** The member's clock, in Unix milliseconds, and its monotonic clock. */
     time: Schema.Finite,
-    sentAt: Schema.Finite
+    sentAt: Schema.Finite,
+    /** How many of its acknowledged writes the member has yet to restore on the caller. 0.6.0 does not say. */
+    unrestored: Schema.optionalKey(Schema.Finite),
+    /** Whether it is waiting for the caller to acknowledge a write. 0.6.0 does not say. */
+    isWriting: Schema.optionalKey(Schema.Boolean)
   }))
 })
 export type Status = typeof Status.Type
@@ -90,7 +95,9 @@ const Write = Schema.Struct({
    * ignores it, so `expected` must be a text that never matches. */
   expectedStamp: Schema.optional(Schema.NullOr(Stamp)),
   /** Repeats a write that a former master acknowledged, unless the key has a later one. */
-  restores: Schema.optional(Stamp)
+  restores: Schema.optional(Stamp),
+  /** The point in its history at which another master has already restored the write. */
+  restoredAt: Schema.optional(Stamp)
 })
 export type Write = typeof Write.Type
 
@@ -104,7 +111,9 @@ const Sender = Schema.Struct({
 export type Sender = typeof Sender.Type
 
 const Outcome = Schema.Union([
-  Schema.TaggedStruct("Written", { writer: Schema.String, sequence: Schema.Finite, ttl }),
+  /** A copy that covers the stamp has the write. `isRead` means that a conditional write changed nothing, which a
+   * master on 0.6.0 does not say. */
+  Schema.TaggedStruct("Written", { ...Stamp.fields, ttl, isRead: Schema.optionalKey(Schema.Boolean) }),
   /** A conditional write was not applied. A master on 0.6.0 sends only `text`. */
   Schema.TaggedStruct("Changed", { text: Text, stamp: Schema.optionalKey(Schema.NullOr(Stamp)), ttl }),
   Schema.TaggedStruct("Rejected", { detail: Schema.String })

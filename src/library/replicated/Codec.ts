@@ -55,10 +55,19 @@ export class Codec<A> {
     )
   }
 
+  /** The entry's value, if this codec has decoded it. */
+  cached({ decoded }: Entry): { readonly value: A } | undefined {
+    return decoded?.codec === this ? decoded as { readonly value: A } : undefined
+  }
+
   /** Decodes an entry that has a value, once. */
   decode(entry: Entry): Effect.Effect<A, string> {
-    if (entry.decoded !== undefined) return Effect.succeed(entry.decoded.value as A)
-    return Effect.map(this.decodeText(entry.text ?? ""), (value) => (entry.decoded ??= { value }).value as A)
+    const known = this.cached(entry)
+    if (known !== undefined) return Effect.succeed(known.value)
+    return Effect.map(
+      this.decodeText(entry.text ?? ""),
+      (value) => (this.cached(entry) ?? (entry.decoded = { value, codec: this })).value
+    )
   }
 
   /** Returns the function that carries the fields that this schema does not know, which another release wrote, from
@@ -68,6 +77,8 @@ export class Codec<A> {
     if (known === undefined || known === stored) return undefined
     const meaningOf = (text: string) => attempt(() => Result.flatMap(this.parseNow(text), this.encodeNow))
     return (next) => {
+      // An unchanged value keeps its text, so that a read does not turn into a write.
+      if (next === known) return stored
       const grafted = JSON.stringify(graft(JSON.parse(stored), JSON.parse(known), JSON.parse(next)))
       // The extra fields must not change what this schema reads, as they could by selecting another member of a union.
       const meaning = meaningOf(grafted)

@@ -14,14 +14,16 @@ export interface Chunk extends Batch {
 }
 
 /** `copy` reads everything. `merge` also combines all the changes so far into one batch. `cache` gets empty snapshots.
- * `legacy` is `merge` for a member on 0.5.0, which cannot handle removals in a snapshot. */
-export type Mode = "copy" | "merge" | "cache" | "legacy"
+ * `list` leaves out the keys that were removed or had expired before the snapshot. `legacy` is `merge` for a member on
+ * 0.5.0, which cannot handle removals in a snapshot. */
+export type Mode = "copy" | "merge" | "cache" | "list" | "legacy"
 
 const nothing: Iterator<Entry, void> = [].values()
 
 export class Cursor {
   private readonly table: Table
   private readonly mode: Mode
+  private readonly isLive: (entry: Entry) => boolean
   private mark: string | undefined
   private position: Position | undefined
   private changes = nothing
@@ -30,10 +32,11 @@ export class Cursor {
     | { readonly isSnapshot: boolean; readonly of: Entries | undefined; readonly scan: typeof nothing }
     | undefined
 
-  constructor(table: Table, mark: string | undefined, mode: Mode) {
+  constructor(table: Table, mark: string | undefined, mode: Mode, isLive: (entry: Entry) => boolean = () => true) {
     this.table = table
     this.mark = mark
     this.mode = mode
+    this.isLive = isLive
   }
 
   /** Whether `next` has anything new. */
@@ -78,6 +81,7 @@ export class Cursor {
     if (this.advance(table.since(this.mark))) return { isSnapshot: false, of, scan: nothing }
     this.advance(table.since(table.mark))
     if (of === undefined || mode === "cache") return { isSnapshot: true, of, scan: nothing }
+    if (mode === "list") return { isSnapshot: true, of, scan: of.live().filter(this.isLive) }
     return { isSnapshot: true, of, scan: mode === "legacy" ? [...of.live()].values() : of.all() }
   }
 

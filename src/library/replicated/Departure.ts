@@ -1,5 +1,6 @@
 /** Keeps a stopping member running until a member that is staying has its copy. Invariants: S2, S3, S4. */
 import * as Effect from "effect/Effect"
+import * as Reign from "../cluster/election/Reign.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { BootId, Run } from "../swim/Member.ts"
 import type { Holder } from "./Holder.ts"
@@ -14,6 +15,8 @@ const patience = { recruit: 25_000, anyone: 2000 }
 const maxWait = 10 * 60_000
 const pollInterval = { min: 20, max: 250 }
 const reportInterval = 10_000
+/** How long a member keeps trying to send a write. */
+const retryTime = 5000
 
 export class Departure {
   private prepared: ReadonlyArray<Run> = []
@@ -40,8 +43,10 @@ export class Departure {
     if (outcome._tag === "Copied") this.prepared = outcome.by
   })
 
+  readonly retire: Effect.Effect<void> = Effect.suspend(() => Effect.andThen(this.passOn, this.awaitWriters))
+
   /** Stops accepting writes, and waits until another member has everything that this member holds. */
-  readonly retire: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
+  private readonly passOn: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { holder } = this
     const [wasMaster, leftAsMaster] = [this.master.hasRole, holder.state.retired === "master"]
     holder.dispatch({ _tag: "Retired" })
@@ -71,6 +76,21 @@ export class Departure {
       Effect.asVoid
     )
   )
+
+  /** Closing a connection with an update in flight would leave it in doubt. So a map's former master keeps responding until
+   * the other members have their responses, and have turned to its successor. */
+  private readonly awaitWriters: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
+    const { holder, holder: { actor } } = this
+    if (!holder.isMap || holder.now() - this.master.servedAt > retryTime || Reign.isHeldBy(holder.reign, actor.self)) {
+      return
+    }
+    let members: ReadonlyArray<Run> = actor.peek(Outlook.heirs)
+    while (true) {
+      members = Survey.writersOf(yield* Inquiry.askAll(holder, members), actor.self)
+      if (members.length === 0) return
+      yield* Effect.sleep(pollInterval.min)
+    }
+  }).pipe(Effect.interruptible, Effect.timeoutOption(patience.anyone), Effect.asVoid)
 
   /** With `forHandover`, it considers only eligible members, and does not wait for one to appear. */
   private transfer(held: Version.Version, forHandover: boolean): Effect.Effect<Survey.Departure> {

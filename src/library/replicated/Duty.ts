@@ -14,7 +14,8 @@ export interface View {
   readonly rival: Reign.Reign | undefined
   /** Whether this member is a replica, or the target of a handover. */
   readonly followsMaster: boolean
-  /** Whether this member is likely to hold the state once a deploy has stopped the older release. */
+  /** Whether this member holds a spare copy: for `minMembers` or `spreadBy`, or because it is likely to hold the state once
+   * a deploy has stopped the older release. */
   readonly isStandby: boolean
   /** The other replicas, in the order in which this member reads from them. */
   readonly replicas: ReadonlyArray<Run>
@@ -147,7 +148,9 @@ const apply = (self: State, event: Event, now: number): State => {
         return isServing(self, now) ? { ...self, duty: { ...duty, tickAt: now } } : recoverAgain(self, duty)
       }
       const donors = self.donors.filter(({ at }) => event.isLoading || now - at < donorTime)
-      const isSpare = !needsCopy(self) && event.isFresh && now - self.neededAt >= lingerTime
+      // Without a replica, this may be the only copy besides the master's.
+      const isSpare = !needsCopy(self) && self.view.replicas.length > 0 && event.isFresh &&
+        now - self.neededAt >= lingerTime
       return { ...self, donors, hasCopy: self.hasCopy && !isSpare }
     }
     case "Recovered":

@@ -10,8 +10,8 @@ export interface Entry extends Dot {
   readonly text: string | null
   /** On this member's monotonic clock. */
   readonly expiresAt: number | undefined
-  /** Set by the first read. */
-  decoded: { readonly value: unknown } | undefined
+  /** Set by the first read. A layer that is built again has another codec, and maybe another schema. */
+  decoded: { readonly value: unknown; readonly codec: object } | undefined
 }
 
 export const make = (key: string, text: string | null, { sequence, writer }: Dot, expiresAt?: number): Entry => ({

@@ -1,4 +1,5 @@
-/** Sends a member's writes to whichever member is master, and remembers them until they come back. */
+/** Sends a member's writes to whichever member is master, and remembers them until they come back.
+ * Invariants: S7. */
 import * as Effect from "effect/Effect"
 import { NoMaster, type NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
@@ -27,7 +28,26 @@ interface Part {
 /** A write acknowledgment from 0.5.0. It has no stamp to wait for. */
 const unstamped: Outcome = { _tag: "Written", writer: "", sequence: 0 }
 
+const pruneInterval = "250 millis"
+
+/** Each kind of write has its own batches. A master on 0.5.0 refuses a whole batch if it needs anything new, a conditional
+ * write cannot be repeated, and a new master accepts restored writes first. */
+type Kind = "plain" | "expiring" | "conditional" | "restored"
+
+const kindOf = ({ expected, restores, ttl }: Write): Kind =>
+  restores !== undefined
+    ? "restored"
+    : expected !== undefined
+    ? "conditional"
+    : ttl !== undefined
+    ? "expiring"
+    : "plain"
+
 export class Forwarder {
+  /** The reign whose orphaned writes have been sent. */
+  private checkedReign: Reign.Reign | undefined
+  /** The requests that are waiting for a response, and the master that each went to. */
+  private readonly inFlight = new Set<{ readonly to: BootId }>()
   /** The latest master that turned out to run 0.5.0. */
   private legacy: BootId | undefined
   /** The highest sequence number among this member's acknowledged writes. */
@@ -35,54 +55,78 @@ export class Forwarder {
   private readonly part: Part
   private readonly reader: Reader
   private readonly manager: ClusterManager["Service"]
-  private readonly batches: Readonly<Record<"plain" | "expiring" | "conditional", WriteBatcher.Batcher<Outcome>>>
+  private readonly batches: Readonly<Record<Kind, WriteBatcher.Batcher<Outcome>>>
 
   constructor(part: Part, manager: ClusterManager["Service"]) {
     this.part = part
     this.reader = part.reader
     this.manager = manager
-    const batch = (isRepeatable: boolean) => WriteBatcher.make((take) => this.sendAll(take, isRepeatable))
-    // A master on 0.5.0 refuses a whole batch if it needs anything new, so plain writes travel by themselves.
-    this.batches = { plain: batch(true), expiring: batch(true), conditional: batch(false) }
+    const batch = (kind: Kind) => WriteBatcher.make((take) => this.sendAll(take, kind))
+    this.batches = {
+      plain: batch("plain"),
+      expiring: batch("expiring"),
+      conditional: batch("conditional"),
+      restored: batch("restored")
+    }
+  }
+
+  isWritingTo({ bootId }: Run): boolean {
+    return this.inFlight.values().some(({ to }) => to === bootId)
   }
 
   /** With `latest`, each attempt sends the write that this returns instead. */
   send(write: Write, latest?: () => Write): Effect.Effect<Outcome, NoMaster> {
-    const kind = write.expected !== undefined ? "conditional" : write.ttl !== undefined ? "expiring" : "plain"
     return Effect.catchTag(
-      this.batches[kind](write, latest),
+      this.batches[kindOf(write)](write, latest),
       "PartUnavailable",
       ({ detail }) => Effect.succeed<Outcome>({ _tag: "Rejected", detail })
     )
   }
 
   /** A local master calls `take` only once it accepts writes, so that those interrupted during the wait are left out.
-   * Unless the writes are repeatable, they are sent again only if the last master is known to have refused them. */
-  private sendAll(take: () => ReadonlyArray<Write>, isRepeatable: boolean): Effect.Effect<Outcomes, Failure> {
+   * Conditional writes are sent again only if the last master is known to have refused them. */
+  private sendAll(take: () => ReadonlyArray<Write>, kind: Kind): Effect.Effect<Outcomes, Failure> {
     const { holder, master } = this.part
     let isInDoubt = false
+    const attempt = (to: Run & { readonly reign: Reign.Reign }): Effect.Effect<Outcomes, Failure | NotMaster> => {
+      let writes: ReadonlyArray<Write> = []
+      const began = holder.now()
+      const request = { to: to.bootId }
+      const sent = to.id === holder.actor.self.id
+        ? master.writeAll(to, () => writes = take(), { after: this.after, isRestoring: kind === "restored" })
+        : holder.call(to, undefined, (client) => {
+          isInDoubt = true
+          return Effect.tapError(
+            this.call(client, to, writes = take()),
+            ({ _tag }) => Effect.sync(() => isInDoubt = _tag === "RpcClientError")
+          )
+        })
+      return Effect.acquireUseRelease(
+        Effect.sync(() => this.inFlight.add(request)),
+        () => Effect.tap(sent, (outcomes) => Effect.sync(() => this.remember(writes, outcomes, to.reign, began))),
+        () => Effect.sync(() => this.inFlight.delete(request))
+      )
+    }
     this.reader.start()
     return this.manager.masterCall(
       (to): Effect.Effect<Outcomes, Failure | NotMaster> => {
-        if (isInDoubt && !isRepeatable) {
-          const lastError = holder.describe("lost its master during an update, which may have taken effect")
-          return Effect.fail(new NoMaster({ reign: to.reign, lastError }))
-        }
-        let writes: ReadonlyArray<Write> = []
-        const began = holder.now()
-        const sent = to.id === holder.actor.self.id
-          ? master.writeAll(to, () => writes = take(), this.after)
-          : holder.call(to, undefined, (client) => {
-            isInDoubt = true
-            return Effect.tapError(
-              this.call(client, to, writes = take()),
-              ({ _tag }) => Effect.sync(() => isInDoubt = _tag === "RpcClientError")
-            )
-          })
-        return Effect.tap(sent, (outcomes) => Effect.sync(() => this.remember(writes, outcomes, to.reign, began)))
+        if (kind !== "conditional") return attempt(to)
+        if (!isInDoubt) return Effect.flatMap(this.awaitRestored(take()), () => attempt(to))
+        const lastError = holder.describe("lost its master during an update, which may have taken effect")
+        return Effect.fail(new NoMaster({ reign: to.reign, lastError }))
       },
       { retryOn: (error) => error._tag === "PartUnavailable" && error.isTransient }
     )
+  }
+
+  /** An update must follow this member's earlier writes to its key, even if the master did not wait for them. */
+  private awaitRestored(writes: ReadonlyArray<Write>): Effect.Effect<void> {
+    const { holder } = this.part
+    const isRestored = ({ key }: Write) => {
+      const known = this.reader.own.get(key, holder.table.version)
+      return known === undefined || Reign.equals(known.by, holder.reign)
+    }
+    return holder.until(() => writes.every(isRestored))
   }
 
   private call(client: Client, to: Run, writes: ReadonlyArray<Write>) {
@@ -90,7 +134,7 @@ export class Forwarder {
     const { name, usage } = holder
     const callLegacy = () => {
       this.legacy = to.bootId
-      if (writes.some(({ expected, ttl }) => expected !== undefined || ttl !== undefined)) {
+      if (writes.some((write) => kindOf(write) === "conditional" || kindOf(write) === "expiring")) {
         return Effect.fail(
           holder.fail(`supports lifetimes and updates only once its master, ${to.id}, is upgraded`, true)
         )
@@ -116,42 +160,72 @@ export class Forwarder {
 
   private remember(writes: ReadonlyArray<Write>, outcomes: Outcomes, by: Reign.Reign, began: number): void {
     const { holder } = this.part
-    const { own } = this.reader
+    const { own, seen } = this.reader
     const at = holder.now()
-    writes.forEach(({ key, restores, text }, i) => {
-      const [outcome, known] = [outcomes[i], own.get(key, undefined)]
+    writes.forEach(({ expected, key, restores, text, ttl }, i) => {
+      const outcome = outcomes[i]
       if (restores !== undefined) {
+        const known = own.get(key, undefined)
         if (known?.entry.sequence !== restores.sequence) return
         if (outcome?._tag === "Written" && outcome !== unstamped) own.add({ ...known, until: outcome, by })
         else own.delete(key)
-      } else if (outcome === unstamped) own.delete(key)
-      else if (outcome?._tag === "Written") {
+      } else if (outcome === unstamped) {
+        own.delete(key)
+        seen.delete(key)
+      } else if (outcome?._tag === "Written") {
         this.after = Math.max(this.after, outcome.sequence)
         const expiresAt = outcome.ttl === undefined ? undefined : began + outcome.ttl
-        own.add({ entry: Entries.make(key, text, outcome, expiresAt), until: outcome, by, at })
+        const isRead = outcome.isRead ?? (expected === text && ttl === undefined)
+        const list = isRead ? seen : own
+        list.add({ entry: Entries.make(key, text, outcome, expiresAt), until: outcome, by, at })
       }
     })
+    if (!Reign.equals(by, holder.reign)) this.checkedReign = undefined
     holder.notify()
   }
 
-  /** Forgets the writes that have come back, and repeats those that a former master never passed on. */
+  private restore({ entry, until }: OwnWrite): Effect.Effect<void> {
+    const { key, sequence, text, writer } = entry
+    const restoredAt = until.sequence === sequence ? undefined : { writer: until.writer, sequence: until.sequence }
+    return Effect.suspend(() => {
+      const ttl = Entries.ttlAt(entry, this.part.holder.now())
+      // The write stays in the list if this fails, and reads of its key fail once it is older than `maxStaleness`.
+      return Effect.ignore(this.send({ key, text, ttl, restores: { writer, sequence }, restoredAt }), { log: "Debug" })
+    })
+  }
+
+  /** Forgets the reads from a former master that the table will not catch up with. It reports a loss first, unless the
+   * table is known to have the same values. */
+  private writeOffReads(since: number): Effect.Effect<void> {
+    const { holder, holder: { table } } = this.part
+    const { own, seen } = this.reader
+    const lost = seen.orphans(holder.reign, table.version).filter(({ at }) => table.confirmedAt > Math.max(at, since))
+    const isKept = ({ entry: { key, text } }: OwnWrite) =>
+      (own.get(key, table.version)?.entry ?? table.get(key) ?? (table.entries && Entries.absent(key)))?.text === text
+    const report = lost.every(isKept) ? Effect.void : holder.lose("failover", "lacks updates that this member has read")
+    return Effect.map(report, () => {
+      for (const read of lost) if (seen.get(read.entry.key, undefined) === read) seen.delete(read.entry.key)
+      if (lost.length > 0) holder.notify()
+    })
+  }
+
+  /** Forgets the writes that have come back, and restores those that a former master never passed on. */
   readonly run: Effect.Effect<never> = Effect.suspend(() => {
-    const { holder } = this.part
-    const { own } = this.reader
-    const restore = ({ entry }: OwnWrite) => {
-      const { key, sequence, text, writer } = entry
-      return Effect.suspend(() =>
-        // The write stays in the list if this fails, and reads of its key fail once it is older than `maxStaleness`.
-        Effect.ignore(this.send({ key, text, ttl: Entries.ttlAt(entry, holder.now()), restores: { writer, sequence } }))
-      )
-    }
-    return Effect.forever(Effect.gen(function*() {
-      yield* holder.until(() => own.count > 0)
-      yield* Effect.sleep(250)
-      own.prune(holder.table.version)
-      const { reign } = holder.state.view
-      const orphans = own.all().filter(({ by }) => !Reign.equals(by, reign))
-      yield* Effect.forEach(orphans, restore, { concurrency: 256, discard: true })
+    const { holder, holder: { table } } = this.part
+    const { own, seen } = this.reader
+    let current = { reign: holder.reign, since: holder.now() }
+    return Effect.forever(Effect.gen({ self: this }, function*() {
+      yield* holder.until(() => own.count + seen.count > 0)
+      // A new master is waiting for these writes, so a change of reign ends the pause.
+      const hasChanged = () => holder.reign !== undefined && !Reign.equals(this.checkedReign, holder.reign)
+      yield* Effect.timeoutOption(holder.until(hasChanged), pruneInterval)
+      const reign = this.checkedReign = holder.reign
+      if (!Reign.equals(current.reign, reign)) current = { reign, since: holder.now() }
+      own.prune(table.version)
+      seen.prune(table.version)
+      yield* this.writeOffReads(current.since)
+      const orphans = own.orphans(reign, table.version)
+      yield* Effect.forEach(orphans, (write) => this.restore(write), { concurrency: 256, discard: true })
     }))
   })
 }

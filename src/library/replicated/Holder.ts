@@ -7,8 +7,10 @@ import * as Metric from "effect/Metric"
 import * as PubSub from "effect/PubSub"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
 import type { ClusterActor } from "../cluster/ClusterActor.ts"
 import { PartUnavailable } from "../cluster/ClusterError.ts"
+import type { Reign } from "../cluster/election/Reign.ts"
 import * as PeerCalls from "../cluster/PeerCalls.ts"
 import * as Problems from "../cluster/Problems.ts"
 import * as HybridClock from "../cluster/state/HybridClock.ts"
@@ -38,12 +40,11 @@ export interface Loss {
 }
 
 /** Durations are in milliseconds. */
-export interface Settings {
+export interface Settings extends Outlook.Placement {
   /** The minimum time between batches. */
   readonly interval: number
   /** How long a copy stays readable, beyond `interval`, after it was last known to be current. */
   readonly maxStaleness: number
-  readonly minMembers: number | undefined
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
 
@@ -72,7 +73,7 @@ export interface Resources {
 export const wholeKey = ""
 /** Ends the name of a map on the wire. */
 export const mapSuffix = "[]"
-export const defaults: Settings = { interval: 100, maxStaleness: 5000, minMembers: undefined }
+export const defaults: Settings = { interval: 100, maxStaleness: 5000, minMembers: undefined, spreadBy: undefined }
 /** A state that no member has provided for this long is no longer passed on. */
 const maxIdle = 24 * 60 * 60_000
 /** A master that has had the role for this long has finished replacing its predecessor. */
@@ -90,10 +91,11 @@ export class Holder {
   readonly isMap: boolean
   /** The name in messages. */
   readonly label: string
-  /** Undefined unless this member provides the state to its application. */
+  /** From the layer that last provided the state. They outlast it, because its member hands the state over afterwards. */
   private own: Settings | undefined
+  private isOpen = false
   private draftOf: Draft | undefined
-  private heard: { readonly usedAt: number; readonly minMembers: number | undefined }
+  private heard: { readonly usedAt: number } & Outlook.Placement
   private machine: Duty.State
   /** A version that reads may have seen, and that the table has since fallen behind. */
   private floor: { readonly version: Version.Version; readonly since: number } | undefined
@@ -109,9 +111,9 @@ export class Holder {
     this.isMap = name.endsWith(mapSuffix)
     this.label = this.isMap ? name.slice(0, -mapSuffix.length) : name
     const now = this.now()
-    this.heard = { usedAt: -Infinity, minMembers: undefined }
+    this.heard = { usedAt: -Infinity, minMembers: undefined, spreadBy: undefined }
     const isSettled = isAdopted && now - this.actor.peek(({ election }) => election.reignSince) > settleTime
-    this.machine = Duty.make(this.actor.peek(Outlook.viewOf), now, isSettled)
+    this.machine = Duty.make(this.view(), now, isSettled)
     Queue.offerUnsafe(resources.duties, this.machine.duty)
   }
 
@@ -124,11 +126,21 @@ export class Holder {
   }
 
   get settings(): Settings {
-    return this.own ?? { ...defaults, minMembers: this.heard.minMembers }
+    return this.own ?? { ...defaults, minMembers: this.heard.minMembers, spreadBy: this.heard.spreadBy }
   }
 
+  /** Whether a layer provides the state to this member's application. */
   get isProvided(): boolean {
-    return this.own !== undefined
+    return this.isOpen
+  }
+
+  /** The election's reign, which the duty may not have seen yet. */
+  get reign(): Reign | undefined {
+    return this.actor.peek(({ election }) => election.reign)
+  }
+
+  private view(): Duty.View {
+    return this.actor.peek((cluster) => Outlook.viewOf(cluster, this.settings))
   }
 
   /** Whether the state has been dropped from the application for good. */
@@ -138,19 +150,29 @@ export class Holder {
 
   get usage(): Usage {
     const idle = this.isProvided ? 0 : Math.min(maxIdle, Math.max(1, this.now() - this.heard.usedAt))
-    return { idle, minMembers: this.settings.minMembers }
+    const { minMembers, spreadBy } = this.settings
+    return { idle, minMembers, spreadBy }
   }
 
-  provide(settings: Settings, draft?: Draft): void {
-    this.own = settings
-    this.draftOf = draft
-    this.notify()
+  /** Provides the state until the scope closes. The member then keeps holding it, like a state that only others use. */
+  provide(settings: Settings, draft?: Draft): Effect.Effect<void, never, Scope.Scope> {
+    const open = Effect.sync(() => {
+      this.own = settings
+      this.draftOf = draft
+      this.isOpen = true
+      this.dispatch()
+    })
+    return Effect.acquireRelease(open, () =>
+      Effect.sync(() => {
+        this.hear(this.usage)
+        this.isOpen = false
+      }))
   }
 
   /** Learns how another member uses the state. A member on 0.5.0 does not say, but always provides it. */
-  hear({ idle, minMembers }: Usage = { idle: 0 }): void {
+  hear({ idle, minMembers, spreadBy }: Usage = { idle: 0 }): void {
     const usedAt = this.now() - idle
-    if (usedAt >= this.heard.usedAt) this.heard = { usedAt, minMembers }
+    if (usedAt >= this.heard.usedAt) this.heard = { usedAt, minMembers, spreadBy }
   }
 
   now(): number {
@@ -171,7 +193,7 @@ export class Holder {
   /** Runs the state machine on the cluster as it is now, and then on `event`. */
   dispatch(event?: Duty.Event): void {
     const hasCopy = this.table.entries !== undefined
-    const observed: Duty.Event = { _tag: "Observed", view: this.actor.peek(Outlook.viewOf), hasCopy }
+    const observed: Duty.Event = { _tag: "Observed", view: this.view(), hasCopy }
     for (const input of event === undefined ? [observed] : [observed, event]) {
       const [next, outputs] = Duty.step(this.machine, input, this.now())
       this.machine = next
@@ -246,7 +268,7 @@ export class Holder {
 
   /** Reports an ongoing problem of the given kind, or that it is over. */
   track(
-    kind: "unavailable" | "undecodable" | "stale",
+    kind: "unavailable" | "undecodable" | "stale" | "untagged",
     report?: { readonly problem: string; readonly remedy: string }
   ): Effect.Effect<void> {
     const key = `state/${this.name}/${this.actor.self.bootId}/${kind}`
@@ -254,7 +276,7 @@ export class Holder {
       check: "handover",
       message: this.describe(report.problem),
       remedy: report.remedy,
-      isWarning: kind === "stale"
+      isWarning: kind === "stale" || kind === "untagged"
     })
   }
 

@@ -20,6 +20,8 @@ const unknown = {
   isLeaving: false,
   progress: 0,
   sentAt: 0,
+  unrestored: 0,
+  isWriting: false,
   reign: undefined
 }
 
@@ -50,7 +52,9 @@ const toAnswer = ({ detail, ...status }: Status): Answer => ({
       isLeaving: detail.isLeaving,
       progress: detail.progress,
       reign: detail.reign,
-      sentAt: detail.sentAt
+      sentAt: detail.sentAt,
+      unrestored: detail.unrestored ?? 0,
+      isWriting: detail.isWriting ?? false
     }),
   protocol: detail === undefined ? "0.5.0" : "current"
 })

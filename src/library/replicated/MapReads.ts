@@ -40,7 +40,9 @@ export class MapReads<A> {
   private decode(entry: Entries.Entry, isListing = false): Effect.Effect<A, NoCopy> {
     const { holder } = this.part
     return Effect.mapError(
-      isListing && entry.decoded === undefined ? this.codec.decodeText(entry.text ?? "") : this.codec.decode(entry),
+      isListing && this.codec.cached(entry) === undefined
+        ? this.codec.decodeText(entry.text ?? "")
+        : this.codec.decode(entry),
       (why) =>
         new NoCopy({
           detail: holder.describe(`has a value that does not match the schema on ${holder.actor.self.id}: ${why}`),
@@ -110,7 +112,7 @@ export class MapReads<A> {
     yield* Effect.andThen(master.settled, writer.flush)
     const all = new Map<string, A>()
     const collect = Stream.runForEachWhile(
-      this.reader.chunks(undefined, "copy"),
+      this.reader.chunks(undefined, "list"),
       (chunk) =>
         Effect.flatMap(this.eventsOf(chunk), (events) => {
           for (const event of events) {

@@ -12,15 +12,21 @@ import { MapReads } from "./MapReads.ts"
 import { MapWrites, type WriteOptions } from "./MapWrites.ts"
 import * as StatePart from "./StatePart.ts"
 
+/** The forwarder outlives the layer, because it may still have writes to restore. */
+const startForwarder = Effect.fnUntraced(function*(part: StatePart.StatePart) {
+  const forwarder = part.forwarder = new Forwarder(part, yield* ClusterManager)
+  yield* Effect.forkIn(forwarder.run, part.holder.actor.scope)
+  return forwarder
+}, Effect.uninterruptible)
+
 export const make = Effect.fnUntraced(function*<A, I>(label: string, schema: Schema.Codec<A, I>, settings: Settings) {
   const part = yield* StatePart.open(label + mapSuffix, label)
   const { holder, reader } = part
-  holder.provide(settings)
+  yield* holder.provide(settings)
   const codec = new Codec(schema)
-  const forwarder = new Forwarder(part, yield* ClusterManager)
+  const forwarder = part.forwarder ?? (yield* startForwarder(part))
   const reads = new MapReads(part, codec)
   const writes = new MapWrites(part, new MapCodec(holder, codec), forwarder)
-  yield* Effect.forkScoped(forwarder.run)
   return {
     get: (key: string) => reads.get(key),
     set: (key: string, value: A, options?: WriteOptions) => writes.put(key, Option.some(value), options),

@@ -12,9 +12,9 @@ import * as Duty from "./Duty.ts"
 import * as Entries from "./Entries.ts"
 import type { Holder } from "./Holder.ts"
 import * as Inquiry from "./Inquiry.ts"
-import * as Merge from "./Merge.ts"
 import * as Outlook from "./Outlook.ts"
 import { type Recovery, reportConflicts } from "./Recovery.ts"
+import type { Restoration } from "./Restoration.ts"
 import * as Survey from "./Survey.ts"
 import { Turns } from "./Turns.ts"
 import { maxMapSize, type Writer } from "./Writer.ts"
@@ -28,6 +28,8 @@ const maxBlocked = 4000
 const sweepSize = 5000
 
 export class Master {
+  /** When this member was last known to be serving. */
+  servedAt = -Infinity
   /** The members whose copies have writes that this one lacks. */
   private readonly offers = new Map<BootId, Run>()
   private readonly turns = new Turns()
@@ -36,11 +38,13 @@ export class Master {
   private readonly holder: Holder
   private readonly writer: Writer
   private readonly recovery: Recovery
+  private readonly restoration: Restoration
 
-  constructor(holder: Holder, writer: Writer, recovery: Recovery) {
+  constructor(holder: Holder, writer: Writer, recovery: Recovery, restoration: Restoration) {
     this.holder = holder
     this.writer = writer
     this.recovery = recovery
+    this.restoration = restoration
   }
 
   /** Whether this member is master and has not left. It reads the election itself, which the duty may not have seen yet. */
@@ -52,7 +56,7 @@ export class Master {
   get isServing(): boolean {
     const { holder } = this
     const { duty } = holder.state
-    return duty._tag === "Serving" && duty.reign === holder.actor.peek(({ election }) => election.reign) &&
+    return duty._tag === "Serving" && duty.reign === holder.reign &&
       Duty.isServing(holder.state, holder.now())
   }
 
@@ -77,15 +81,19 @@ export class Master {
     this.holder.until(() => !this.hasRole || this.isServing || this.obstacle !== undefined)
   )
 
-  /** Calls `run` in the same synchronous step that finds writes allowed. */
-  whenOpen<B, E>(run: () => Effect.Effect<B, E>, since?: number): Effect.Effect<B, E | NotMaster | PartUnavailable> {
+  /** Calls `run` in the same synchronous step that finds writes allowed. Restored writes are allowed before others. */
+  whenOpen<B, E>(
+    run: () => Effect.Effect<B, E>,
+    isRestoring = false,
+    since?: number
+  ): Effect.Effect<B, E | NotMaster | PartUnavailable> {
     const { holder } = this
     return Effect.suspend((): Effect.Effect<B, E | NotMaster | PartUnavailable> => {
-      const isReady = () => this.isServing && this.hasLease
+      const isReady = () => this.isServing && this.hasLease && (isRestoring || !this.restoration.isPending)
       if (isReady()) {
         if (this.isOpen) return run()
         const resumed = Effect.catch(holder.actor.ask({ _tag: "WriteAsked" }), () => Effect.sleep("10 millis"))
-        return Effect.andThen(resumed, this.whenOpen(run))
+        return Effect.andThen(resumed, this.whenOpen(run, isRestoring))
       }
       if (!this.hasRole) return Effect.fail(this.notMaster())
       const began = since ?? holder.now()
@@ -94,19 +102,20 @@ export class Master {
       const problem = obstacle()
       if (problem !== undefined) return Effect.fail(holder.fail(problem, true))
       const changed = holder.until(() => isReady() || !this.hasRole || obstacle() !== undefined)
-      return Effect.andThen(changed, this.whenOpen(run, began))
+      return Effect.andThen(changed, this.whenOpen(run, isRestoring, began))
     })
   }
 
   notMaster(): NotMaster {
-    return new NotMaster({ reign: this.holder.actor.peek(({ election }) => election.reign) })
+    return new NotMaster({ reign: this.holder.reign })
   }
 
   /** Applies another member's writes. If they were held up, their sender may have given up and written the same keys
    * through another master since. So it must first confirm its master, which also gives its interrupt time to arrive. */
   receive(from: Run, writes: ReadonlyArray<Write>, sender: Sender | undefined): ReturnType<Master["writeAll"]> {
     const { holder } = this
-    const apply = this.writeAll(from, () => writes, sender?.after ?? 0)
+    const isRestoring = writes.every(({ restores }) => restores !== undefined)
+    const apply = this.writeAll(from, () => writes, { after: sender?.after ?? 0, isRestoring })
     if (sender === undefined || !this.hasRole || !this.delays.isLate(from.bootId, sender.sentAt, holder.now())) {
       return apply
     }
@@ -122,60 +131,50 @@ export class Master {
   writeAll(
     from: Run,
     writes: () => ReadonlyArray<Write>,
-    after: number
+    { after, isRestoring }: { readonly after: number; readonly isRestoring: boolean }
   ): Effect.Effect<ReadonlyArray<Outcome>, NotMaster | PartUnavailable> {
     return this.whenOpen(() => {
       const conflicts: Array<string> = []
       this.writer.observe(after)
       const outcomes = writes().map((write) => this.write(from, write, conflicts))
       return Effect.as(reportConflicts(this.holder, conflicts, conflicts.length), outcomes)
-    })
+    }, isRestoring)
   }
 
   /** Call it only from `whenOpen`. */
-  write(
-    from: Run,
-    { expected, expectedStamp, key, restores, text, ttl }: Write,
-    conflicts: Array<string> = []
-  ): Outcome {
+  write(from: Run, write: Write, conflicts: Array<string> = []): Outcome {
     const { holder, writer } = this
-    const [now, current] = [holder.now(), writer.get(key)]
-    const known = Entries.textAt(current, now)
-    if (expected !== undefined) {
-      const live = known === null ? undefined : current
-      const isMatch = expectedStamp === undefined
-        ? expected === known
-        : expectedStamp?.writer === live?.writer && expectedStamp?.sequence === live?.sequence
-      if (isMatch && text === known && ttl === undefined) {
-        this.turns.leave(key, from.bootId, now)
-        // Nothing changes, so this is a read. Its sender waits for the current position before it trusts its own copy again.
-        return { _tag: "Written", ...writer.position, ttl: current && Entries.ttlAt(current, now) }
-      }
-      if (!this.turns.take(key, from.bootId, isMatch, now)) {
-        const stamp = live === undefined ? null : { writer: live.writer, sequence: live.sequence }
-        return { _tag: "Changed", text: known, stamp, ttl: live && Entries.ttlAt(live, now) }
-      }
-    }
+    const { expected, key, restores, text, ttl } = write
+    if (restores !== undefined) return { _tag: "Written", ...this.restoration.apply(write, restores, conflicts) }
+    const now = holder.now()
+    const current = writer.get(key)
+    const live = Entries.textAt(current, now) === null ? undefined : current
+    const unapplied = expected === undefined ? undefined : this.compare(from, write, live, now)
+    if (unapplied !== undefined) return unapplied
     const added = text === null ? 0 : Entries.sizeOf({ key, text }) - Entries.liveSizeOf(current)
     if (added > 0 && writer.size + added > maxMapSize) {
       return { _tag: "Rejected", detail: holder.describe("would be larger than 256 MiB; remove some keys") }
     }
-    const expiresAt = ttl !== undefined
-      ? ttl < Entries.forever ? now + ttl : undefined
-      : expected !== undefined && known !== null
-      ? current?.expiresAt
-      : undefined
-    if (restores === undefined) {
-      const entry = writer.write(key, text, expiresAt)
-      return { _tag: "Written", writer: entry.writer, sequence: entry.sequence, ttl: Entries.ttlAt(entry, now) }
+    const kept = expected === undefined ? undefined : live?.expiresAt
+    const entry = writer.write(key, text, ttl === undefined ? kept : ttl < Entries.forever ? now + ttl : undefined)
+    return { _tag: "Written", writer: entry.writer, sequence: entry.sequence, ttl: Entries.ttlAt(entry, now) }
+  }
+
+  /** Returns the outcome of a conditional write that must not be applied, or that changes nothing and so is a read. */
+  private compare(from: Run, write: Write, live: Entries.Entry | undefined, now: number): Outcome | undefined {
+    const { expected, expectedStamp, key } = write
+    const text = live?.text ?? null
+    const ttl = live && Entries.ttlAt(live, now)
+    const isMatch = expectedStamp === undefined
+      ? expected === text
+      : expectedStamp?.writer === live?.writer && expectedStamp?.sequence === live?.sequence
+    if (isMatch && write.text === text && write.ttl === undefined) {
+      this.turns.leave(key, from.bootId, now)
+      return { _tag: "Written", ...this.writer.positionOf(key), ttl, isRead: true }
     }
-    const { held = Version.initial } = holder.table
-    const isLost = !Version.covers(held, restores) && (current === undefined || Merge.isLater(restores, current))
-    if (!isLost) return { _tag: "Written", ...writer.stamp() }
-    const isConcurrent = current !== undefined && current.writer !== restores.writer &&
-      current.sequence > Version.sequenceOf(held, restores.writer)
-    if (isConcurrent && known !== text) conflicts.push(key)
-    return { _tag: "Written", ...writer.put(Entries.make(key, text, restores, expiresAt)) }
+    if (this.turns.take(key, from.bootId, isMatch, now)) return undefined
+    const stamp = live === undefined ? null : { writer: live.writer, sequence: live.sequence }
+    return { _tag: "Changed", text, stamp, ttl }
   }
 
   /** Takes in a follower's copy. Returns whether the follower may then replace it with this master's. */
@@ -198,11 +197,16 @@ export class Master {
 
   /** The work of a master that is serving. */
   readonly serve: Effect.Effect<void> = Effect.suspend(() =>
-    Effect.all([this.tick(), this.mergeOffers(), this.renewLease(), this.introduce()], {
+    Effect.all([this.tick(), this.mergeOffers(), this.renewLease(), this.awaitRestored(), this.introduce()], {
       concurrency: "unbounded",
       discard: true
     })
   )
+
+  /** Members can restore their writes only once this master has its lease. */
+  private awaitRestored(): Effect.Effect<void> {
+    return Effect.andThen(this.holder.until(() => this.hasLease), this.restoration.finish)
+  }
 
   private confirm(): void {
     const { holder } = this
@@ -228,9 +232,11 @@ export class Master {
     }
     return Effect.forever(Effect.suspend(() => {
       holder.dispatch({ _tag: "Tick", isFresh: true, isLoading: false })
+      this.servedAt = holder.now()
       this.confirm()
       const { entries } = holder.table
-      if (entries?.expiring && this.isServing && this.hasLease && this.isOpen) sweep(entries, holder.now())
+      const isWritable = this.isServing && this.hasLease && this.isOpen && !this.restoration.isPending
+      if (entries?.expiring && isWritable) sweep(entries, holder.now())
       return Effect.sleep(Duty.tickInterval)
     }))
   }
@@ -290,13 +296,14 @@ export class Master {
       yield* holder.until(() => topology().revision !== revision)
       revision = topology().revision
       const members = holder.actor.peek((cluster) => Outlook.others(cluster, new Set()))
-      const [met, strangers] = [true, false].map((is) => members.filter(({ bootId }) => known.has(bootId) === is))
+      const met = members.filter(({ bootId }) => known.has(bootId))
+      const strangers = members.filter(({ bootId }) => !known.has(bootId))
       // Only the other members know whether a state that this one does not use is still wanted.
-      if (holder.isAbandoned) yield* Inquiry.askAll(holder, met ?? [])
+      if (holder.isAbandoned) yield* Inquiry.askAll(holder, met)
       if (holder.isAbandoned && known.size > 0) return
-      const replies = yield* Inquiry.askAll(holder, strangers ?? [])
+      const replies = yield* Inquiry.askAll(holder, strangers)
       known = new Set(
-        [...met ?? [], ...replies.filter(Survey.hasResponded).map(({ member }) => member)].map(({ bootId }) => bootId)
+        [...met, ...replies.filter(Survey.hasResponded).map(({ member }) => member)].map(({ bootId }) => bootId)
       )
       if (known.size < members.length) yield* Effect.map(Effect.sleep("5 seconds"), () => revision = -1)
     }))

@@ -6,7 +6,7 @@ export const entries = Metric.gauge("shoal_state_entries", {
 })
 
 export const size = Metric.gauge("shoal_state_bytes", {
-  description: "Length of the keys and values in this member's full copy of a replicated state"
+  description: "Length of the keys and values in this member's full copy of a replicated state, in UTF-16 code units"
 })
 
 /** An idle master confirms its version about once per second, so a healthy member lags by up to two seconds. */

@@ -21,13 +21,40 @@ const isStandby = (topology: Topology.Topology, self: Run): boolean => {
   return topology.active.filter(({ meta }) => meta?.release === own.meta?.release).indexOf(own) < keepers.length
 }
 
-export const viewOf = ({ election, role, self, succession, topology }: ClusterState): View => ({
+/** The options that call for copies on workers. */
+export interface Placement {
+  readonly minMembers: number | undefined
+  readonly spreadBy: string | undefined
+}
+
+/** The workers that hold a copy. Fewer than `minMembers` members are left without one, and the copies cover as many values
+ * of the tag `spreadBy` as the master and replicas could. */
+const extraHolders = (
+  topology: Topology.Topology,
+  { minMembers = 1, spreadBy }: Placement
+): ReadonlyArray<Topology.Node> => {
+  const { workers } = topology.assignment
+  const extra = minMembers > 1 ? workers.slice(0, 1 - minMembers) : []
+  if (spreadBy === undefined) return extra
+  const keepers = Topology.keepers(topology)
+  const covered = new Set([...keepers, ...extra].flatMap(({ meta }) => meta?.tags[spreadBy] ?? []))
+  for (const worker of workers) {
+    if (covered.size >= keepers.length) break
+    const value = worker.meta?.tags[spreadBy]
+    if (value === undefined || covered.has(value)) continue
+    covered.add(value)
+    extra.push(worker)
+  }
+  return extra
+}
+
+export const viewOf = ({ election, role, self, succession, topology }: ClusterState, placement: Placement): View => ({
   self,
   reign: election.reign,
   tenure: election.masterSince,
   rival: election.rival,
   followsMaster: role === "replica" || HandoverDriver.isFollowing(succession),
-  isStandby: isStandby(topology, self),
+  isStandby: isStandby(topology, self) || extraHolders(topology, placement).some(({ id }) => id === self.id),
   replicas: Rendezvous.order(self.id, topology.assignment.replicas.filter(({ id }) => id !== self.id), maxReplicas)
 })
 
@@ -48,8 +75,14 @@ export const heirs = ({ self, topology }: ClusterState): ReadonlyArray<Topology.
 
 /** Updates the set of members that may hold a copy. A member stays in it when it fails, and until it leaves, restarts or
  * is forgotten. A master adds none, because its replicas have only what it gave them. */
-export const keepers = ({ role, self, topology }: ClusterState, known: ReadonlyArray<Run>): ReadonlyArray<Run> => {
-  const current = role === "master" || topology.assignment.master === undefined ? [] : Topology.keepers(topology)
+export const keepers = (
+  { role, self, topology }: ClusterState,
+  placement: Placement,
+  known: ReadonlyArray<Run>
+): ReadonlyArray<Run> => {
+  const current = role === "master" || topology.assignment.master === undefined
+    ? []
+    : [...Topology.keepers(topology), ...extraHolders(topology, placement)]
   const byBoot = new Map([...known, ...current].map(({ bootId, id }) => [bootId, { bootId, id }]))
   return [...byBoot.values()].filter(({ bootId, id }) => {
     const node = topology.nodes.get(id)

@@ -1,6 +1,6 @@
-/** Remembers a member's acknowledged writes until they come back through replication, so that it can read them, and
- * repeat those that a failed master took with it. PURE. */
-import type { Reign } from "../cluster/election/Reign.ts"
+/** Remembers the entries that a master has acknowledged to this member, until they come back through replication. A member
+ * has one such list for its writes, and one for its reads from the master. PURE. */
+import * as Reign from "../cluster/election/Reign.ts"
 import * as Version from "../cluster/state/Version.ts"
 import { type Entry, sizeOf } from "./Entries.ts"
 
@@ -9,7 +9,7 @@ export interface OwnWrite {
   /** A table that covers this has the write, or a later one. */
   readonly until: Version.Dot
   /** The reign in which it was last acknowledged. */
-  readonly by: Reign
+  readonly by: Reign.Reign
   readonly at: number
 }
 
@@ -33,6 +33,13 @@ export class OwnWrites {
 
   all(): ReadonlyArray<OwnWrite> {
     return [...this.writes.values()]
+  }
+
+  /** The writes that `version` lacks, and that were acknowledged in another reign than `reign`. */
+  orphans(reign: Reign.Reign | undefined, version: Version.Version | undefined): ReadonlyArray<OwnWrite> {
+    return [
+      ...this.writes.values().filter(({ by, until }) => !Reign.equals(by, reign) && !Version.covers(version, until))
+    ]
   }
 
   /** Keeps the later write if acknowledgments arrive out of order. */

@@ -12,7 +12,7 @@ import * as Entries from "./Entries.ts"
 import type { Follower } from "./Follower.ts"
 import type { Holder } from "./Holder.ts"
 import type { Master } from "./Master.ts"
-import { OwnWrites } from "./OwnWrites.ts"
+import { type OwnWrite, OwnWrites } from "./OwnWrites.ts"
 import type { Writer } from "./Writer.ts"
 
 /** A read has no trustworthy answer. Nothing changed. */
@@ -43,6 +43,8 @@ interface Part {
 
 export class Reader {
   readonly own = new OwnWrites()
+  /** The results of reads from the master. They keep later reads from going back, and are never restored. */
+  readonly seen = new OwnWrites()
   private readonly part: Part
 
   constructor(part: Part) {
@@ -60,7 +62,17 @@ export class Reader {
     const { settings: { interval, maxStaleness }, table: { confirmedAt, version } } = holder
     if (master.hasRole && !master.isServing) return false
     return version !== undefined && now - confirmedAt <= maxStaleness && holder.behindSince === undefined &&
-      confirmedAt >= this.own.overflowedAt + interval
+      confirmedAt >= Math.max(this.own.overflowedAt, this.seen.overflowedAt) + interval
+  }
+
+  /** The key's latest write or read that the table has yet to catch up with. */
+  private ahead(key: string): OwnWrite | undefined {
+    const { version } = this.part.holder.table
+    const written = this.own.get(key, version)
+    const read = this.seen.get(key, version)
+    return written === undefined || (read !== undefined && read.entry.sequence >= written.entry.sequence)
+      ? read
+      : written
   }
 
   /** Whether this member can serve reads, and has loaded its copy if it is meant to hold one. */
@@ -76,7 +88,8 @@ export class Reader {
     const { settings, table } = holder
     const now = holder.now()
     if (!this.isReadable(now)) return undefined
-    const [own, local] = [this.own.get(key, table.version), writer.get(key)]
+    const own = this.ahead(key)
+    const local = writer.get(key)
     if (own === undefined) return local ?? (table.entries && Entries.absent(key))
     if (table.entries !== undefined && local !== undefined && local.sequence > own.entry.sequence) return local
     return now - own.at > settings.maxStaleness + settings.interval ? undefined : own.entry
@@ -84,7 +97,7 @@ export class Reader {
 
   read(key: string): Effect.Effect<Entries.Entry, NoCopy> {
     const { follower, holder } = this.part
-    const isMiss = () => this.isReadable(holder.now()) && this.own.get(key, holder.table.version) === undefined
+    const isMiss = () => this.isReadable(holder.now()) && this.ahead(key) === undefined
     const attempt: Effect.Effect<Entries.Entry> = Effect.suspend(() => {
       const [entry, source] = [this.peek(key), follower.cacheSource]
       if (entry !== undefined) return Effect.succeed(entry)
@@ -138,16 +151,17 @@ export class Reader {
 
   /** Emits the batches after `mark`, or every entry first if `mark` is unknown to the log. It starts over with a snapshot
    * if its consumer falls too far behind. */
-  chunks(mark: string | undefined, mode: "copy" | "cache"): Stream.Stream<Chunk> {
+  chunks(mark: string | undefined, mode: "list" | "cache"): Stream.Stream<Chunk> {
     const { holder } = this.part
     const { table } = holder
-    let cursor = new Cursor(table, mark, mode)
+    const isLive = (entry: Entries.Entry) => Entries.textAt(entry, holder.now()) !== null
+    let cursor = new Cursor(table, mark, mode, isLive)
     const next: Effect.Effect<Chunk> = Effect.flatMap(
-      holder.until(() => cursor.isDue && (mode === "copy" ? table.held : table.version) !== undefined),
+      holder.until(() => cursor.isDue && (mode === "list" ? table.held : table.version) !== undefined),
       () => {
         const chunk = cursor.next(chunkSize)
         if (chunk !== undefined) return Effect.as(PriorityLane.yieldToEventLoop, chunk)
-        cursor = new Cursor(table, undefined, mode)
+        cursor = new Cursor(table, undefined, mode, isLive)
         return next
       }
     )
@@ -161,7 +175,7 @@ export class Reader {
     const { table } = holder
     const watch = (change: 1 | -1) => Effect.sync(() => holder.dispatch({ _tag: "Watched", change }))
     yield* Effect.acquireRelease(watch(1), () => watch(-1))
-    const own = this.own.all()
+    const own = [...this.own.all(), ...this.seen.all()]
     const isCurrent = () => table.entries !== undefined && this.isReadable(holder.now())
     let workedAt = holder.now()
     const failure = Effect.flatMap(
@@ -171,10 +185,10 @@ export class Reader {
       }),
       () => Effect.fail(this.unavailable())
     )
-    const hasOwn = () => own.every(({ entry: { key } }) => (this.own.get(key, table.version)?.at ?? Infinity) > began)
+    const hasOwn = () => own.every(({ entry: { key } }) => (this.ahead(key)?.at ?? Infinity) > began)
     const began = holder.now()
     yield* Effect.raceFirst(holder.until(() => isCurrent() && hasOwn()), failure)
     yield* writer.flush
-    return Stream.interruptWhen(this.chunks(undefined, "copy"), failure)
+    return Stream.interruptWhen(this.chunks(undefined, "list"), failure)
   }))
 }

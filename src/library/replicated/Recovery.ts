@@ -13,6 +13,7 @@ import type { Holder } from "./Holder.ts"
 import * as Inquiry from "./Inquiry.ts"
 import * as Merge from "./Merge.ts"
 import * as Outlook from "./Outlook.ts"
+import type { Restoration } from "./Restoration.ts"
 import * as Survey from "./Survey.ts"
 import { maxStep } from "./Table.ts"
 import * as WholeValue from "./WholeValue.ts"
@@ -34,19 +35,21 @@ export class Recovery {
   private keepers: ReadonlyArray<Run> = []
   private readonly holder: Holder
   private readonly writer: Writer
+  private readonly restoration: Restoration
   private readonly isStranded: () => boolean
   private readonly startedAt: number
 
-  constructor(holder: Holder, writer: Writer, isStranded: () => boolean) {
+  constructor(holder: Holder, writer: Writer, restoration: Restoration, isStranded: () => boolean) {
     this.holder = holder
     this.writer = writer
+    this.restoration = restoration
     this.isStranded = isStranded
     this.startedAt = holder.actor.peek(({ election }) => election.masterSince)
   }
 
   /** Notes which members may hold a copy. Call it whenever the roles change. */
   observe(): void {
-    this.keepers = this.holder.actor.peek((cluster) => Outlook.keepers(cluster, this.keepers))
+    this.keepers = this.holder.actor.peek((cluster) => Outlook.keepers(cluster, this.holder.settings, this.keepers))
   }
 
   private readonly askAll: Effect.Effect<ReadonlyArray<Survey.Reply>> = Effect.suspend(() => {
@@ -94,6 +97,7 @@ export class Recovery {
         if (!(yield* Grace.sleep(verdict._tag === "Blocked" && !isEarly ? 500 : 100))) mayBeFound = false
         replies = yield* this.askAll
       }
+      this.restoration.expect(replies)
       yield* this.finish(duty, isInDoubt)
     }).pipe(Effect.ensuring(holder.track("unavailable")), Effect.annotateLogs({ epoch: duty.reign.epoch }))
   }

@@ -97,7 +97,7 @@ export interface SharedMap<A> extends ReplicatedMap<A>, Readiness {
     f: (value: Option.Option<A>) => Option.Option<A>,
     options?: WriteOptions
   ) => Effect.Effect<Option.Option<A>, InvalidEntry | NoMaster>
-  /** Emits `Reset`, every entry and `Synced`, and then each change. The member holds a full copy while the stream runs. The
+  /** Emits `Reset`, every live entry and `Synced`, and then each change. The member holds a full copy while the stream runs. The
    * stream fails whenever a read would. */
   readonly entries: Stream.Stream<MapEvent<A>, NoCopy>
 }
@@ -109,16 +109,20 @@ export interface ReplicationOptions {
    * seconds. */
   readonly maxStaleness?: Duration.Input | undefined
   /** How many members, including itself, a master must reach in order to accept writes or to start empty. Set it to a
-   * majority, and the smaller side of a partition rejects writes within two seconds. This is not consensus. Default: no
-   * minimum. */
+   * majority, and the smaller side of a partition rejects writes within two seconds. From 2 up, every group of that many
+   * members holds a copy, so all but `minMembers - 1` members do. This is not consensus. Default: no minimum. */
   readonly minMembers?: number | undefined
+  /** The name of a member tag, such as `zone`. Workers hold further copies, until the copies cover every value of the tag,
+   * or as many values as there are replicas plus one. Default: only the oldest members hold copies. */
+  readonly spreadBy?: string | undefined
   /** Runs for each loss, for up to 10 seconds. Unlike a consumer of `losses`, it also sees a loss during shutdown. */
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
 
 /** Options for `layerMap`. */
 export interface MapOptions<A, I> extends ReplicationOptions {
-  /** Encodes each value, synchronously. A key and its JSON may be up to 1 MiB, and the whole map up to 256 MiB. */
+  /** Encodes each value, synchronously. A key and its JSON may be up to 1 MiB, and the whole map up to 256 MiB, where
+   * each UTF-16 code unit counts as one byte. */
   readonly schema: Schema.Codec<A, I>
   /** The minimum time between batches of changes. A crash can lose the changes since the last batch. Default: 100 ms. */
   readonly replicateEvery?: Duration.Input | undefined
@@ -146,7 +150,7 @@ const withActor = <A>(
 const minStaleness = 1000
 
 const settingsOf = Effect.fnUntraced(function*(
-  { maxStaleness = defaults.maxStaleness, minMembers, onLoss }: ReplicationOptions,
+  { maxStaleness = defaults.maxStaleness, minMembers, onLoss, spreadBy }: ReplicationOptions,
   interval: Duration.Input
 ): Effect.fn.Return<Settings> {
   if (minMembers !== undefined && !(Number.isInteger(minMembers) && minMembers >= 1)) {
@@ -159,6 +163,7 @@ const settingsOf = Effect.fnUntraced(function*(
     interval: Duration.toMillis(interval),
     maxStaleness: Duration.toMillis(maxStaleness),
     minMembers,
+    spreadBy,
     onLoss: onLoss &&
       ((loss) =>
         Effect.catchDefect(

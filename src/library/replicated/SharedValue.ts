@@ -52,7 +52,7 @@ class Value<A> implements Draft {
     if (this.pending !== undefined) return this.pending
     return entry === undefined || entry.text === null
       ? { value: this.initial }
-      : entry.decoded as { value: A } | undefined
+      : this.codec.cached(entry)
   }
 
   /** Fails with the problem. */
@@ -77,8 +77,9 @@ class Value<A> implements Draft {
     const { codec, part: { holder, writer }, pending } = this
     if (pending === undefined) return
     const stored = writer.get(wholeKey)
-    const keep = stored?.text && stored.decoded && stored !== this.plain
-      ? codec.unknownFields(stored.text, stored.decoded.value as A)
+    const decoded = stored && codec.cached(stored)
+    const keep = stored?.text && decoded && stored !== this.plain
+      ? codec.unknownFields(stored.text, decoded.value)
       : undefined
     const text = yield* codec.encode(pending.value).pipe(
       Effect.mapError((why) => `does not match the master's schema: ${why}`),
@@ -96,7 +97,7 @@ class Value<A> implements Draft {
     }
     if (this.pending === pending) this.pending = undefined
     const entry = writer.write(wholeKey, text.success)
-    entry.decoded = pending
+    entry.decoded = { value: pending.value, codec }
     this.plain = keep === undefined ? entry : undefined
   })
 
@@ -124,10 +125,12 @@ export const make = Effect.fnUntraced(
     const part = yield* StatePart.open(name, name)
     const { holder, master, reader, writer } = part
     const value = new Value(part, new Codec(schema), initial)
-    holder.provide(settings, value)
+    yield* holder.provide(settings, value)
     yield* Effect.forkScoped(value.stepAside)
     const onMaster = <B>(f: (value: A) => B): Effect.Effect<B, NotMaster> =>
       master.whenOpen((): Effect.Effect<B, string | NotMaster> => {
+        // Once the layer has been built again, an update through this service would never be stored.
+        if (holder.draft !== value) return Effect.fail(master.notMaster())
         const known = value.peek()
         return known === undefined ? Effect.andThen(value.decode(), onMaster(f)) : Effect.succeed(f(known.value))
       }).pipe(Effect.mapError(() => master.notMaster()))

@@ -9,6 +9,7 @@ import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { PartUnavailable } from "../cluster/ClusterError.ts"
+import * as Reign from "../cluster/election/Reign.ts"
 import type { Part } from "../cluster/handover/HandoverParts.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Handlers } from "../cluster/StateRpc.ts"
@@ -18,11 +19,13 @@ import type * as Duty from "./Duty.ts"
 import * as Entries from "./Entries.ts"
 import * as Feed from "./Feed.ts"
 import { Follower } from "./Follower.ts"
-import { Holder, type Loss, wholeKey } from "./Holder.ts"
+import type { Forwarder } from "./Forwarder.ts"
+import { Holder, type Loss, mapSuffix, wholeKey } from "./Holder.ts"
 import { Master } from "./Master.ts"
 import * as Metrics from "./Metrics.ts"
 import { Reader } from "./Reader.ts"
 import { Recovery } from "./Recovery.ts"
+import { Restoration } from "./Restoration.ts"
 import { Writer } from "./Writer.ts"
 
 /** A handover message carries at most 16 marks, and one belongs to a node's catalog. */
@@ -34,6 +37,8 @@ const maxLosses = 16
 const unreachableMark = "invalid:1"
 /** A table that was confirmed this recently counts as current, in milliseconds. */
 const freshTime = 2500
+/** How long an application has to set its tags, in milliseconds. */
+const tagTime = 5000
 const encoder = new TextEncoder()
 
 export class StatePart {
@@ -43,14 +48,19 @@ export class StatePart {
   readonly master: Master
   readonly follower: Follower
   readonly reader: Reader
+  readonly restoration: Restoration
+  /** Set once the application has provided a map. */
+  forwarder: Forwarder | undefined
 
   constructor(holder: Holder) {
+    const isStranded = () => holder.actor.membership.isStranded?.() === true
     this.holder = holder
     this.writer = new Writer(holder)
-    this.recovery = new Recovery(holder, this.writer, () => holder.actor.membership.isStranded?.() === true)
-    this.master = new Master(holder, this.writer, this.recovery)
-    this.follower = new Follower(holder)
     this.reader = new Reader(this)
+    this.restoration = new Restoration(holder, this.writer, this.reader.own)
+    this.recovery = new Recovery(holder, this.writer, this.restoration, isStranded)
+    this.master = new Master(holder, this.writer, this.recovery, this.restoration)
+    this.follower = new Follower(holder)
   }
 }
 
@@ -69,12 +79,26 @@ const workOf = ({ follower, master, recovery }: StatePart, duty: Duty.Duty): Eff
   }
 }
 
+/** Warns while this member lacks the tag that its copies are spread by. */
+const checkTag = (holder: Holder): Effect.Effect<void> => {
+  const { actor, settings: { spreadBy } } = holder
+  const tags = actor.peek(({ topology }) => topology.nodes.get(actor.self.id)?.meta?.tags)
+  return holder.track(
+    "untagged",
+    spreadBy === undefined || tags?.[spreadBy] !== undefined ? undefined : {
+      problem: `is spread by the tag "${spreadBy}", which ${actor.self.id} does not have`,
+      remedy: "Give every member that tag. Without it, all copies may be in one place."
+    }
+  )
+}
+
 /** Advances the duty, updates the metrics and reports a table that is out of date. */
 const tick = ({ follower, holder, master }: StatePart): Effect.Effect<never> => {
   const { table } = holder
   const labeled = (gauge: Metric.Gauge<number>) => Metric.withAttributes(gauge, { state: holder.label })
   const [entries, size, lag] = [labeled(Metrics.entries), labeled(Metrics.size), labeled(Metrics.lag)]
-  let idleAt = holder.now()
+  const startedAt = holder.now()
+  let idleAt = startedAt
   return Effect.forever(Effect.gen(function*() {
     const now = holder.now()
     holder.dispatch({
@@ -98,6 +122,7 @@ const tick = ({ follower, holder, master }: StatePart): Effect.Effect<never> => 
           "Check the network between this member, the master and the replicas. Reads here fail after `maxStaleness`."
       }
     )
+    if (now - startedAt > tagTime) yield* checkTag(holder)
     if (table.confirmedAt - (holder.behindSince ?? Infinity) > 0) {
       holder.writeOff()
       yield* holder.lose("failover", "lacks updates that this member has read")
@@ -113,7 +138,7 @@ const run = Effect.fnUntraced(function*(part: StatePart, left: Effect.Effect<voi
     recovery.observe()
     holder.dispatch()
   })
-  yield* Effect.addFinalizer(() => holder.track("stale"))
+  yield* Effect.addFinalizer(() => Effect.andThen(holder.track("stale"), holder.track("untagged")))
   yield* Effect.forkScoped(Stream.runForEach(holder.actor.views, () => observe))
   yield* Effect.forkScoped(writer.publish)
   yield* Effect.forkScoped(tick(part))
@@ -130,8 +155,9 @@ const run = Effect.fnUntraced(function*(part: StatePart, left: Effect.Effect<voi
   }
 }, Effect.scoped)
 
-const statusOf = ({ holder, master, writer }: StatePart): Handlers["status"] =>
+const statusOf = (part: StatePart): Handlers["status"] =>
   Effect.fnUntraced(function*(from, { offers, usage }) {
+    const { holder, master, reader, writer } = part
     holder.hear(usage)
     const isLeaving = holder.actor.peek(({ succession }) => succession.retiring) || holder.state.retired !== undefined
     if (offers !== undefined && !isLeaving) {
@@ -140,6 +166,8 @@ const statusOf = ({ holder, master, writer }: StatePart): Handlers["status"] =>
     }
     const { duty, view: { reign } } = holder.state
     if (!holder.isMap || duty._tag !== "Serving" || duty.isSealed || !master.isServing) yield* writer.flush
+    // A master that this member has yet to hear of has acknowledged none of its writes.
+    const callerReign = Reign.isHeldBy(holder.reign, from) ? holder.reign : undefined
     return {
       version: holder.table.held ?? null,
       isMaster: master.hasRole,
@@ -151,7 +179,9 @@ const statusOf = ({ holder, master, writer }: StatePart): Handlers["status"] =>
         progress: holder.transfers.received,
         reign: reign === undefined ? null : { epoch: reign.epoch, bootId: reign.bootId },
         time: yield* Clock.currentTimeMillis,
-        sentAt: holder.now()
+        sentAt: holder.now(),
+        unrestored: reader.own.orphans(callerReign, holder.table.version).length,
+        isWriting: part.forwarder?.isWritingTo(from) ?? false
       }
     }
   })
@@ -199,7 +229,7 @@ const readWhole = Effect.fnUntraced(function*({ holder, master, writer }: StateP
 })
 
 const toPart = (part: StatePart, level: typeof LibraryLog.Level.Service): Part => {
-  const { follower, holder, master, writer } = part
+  const { follower, holder, master, restoration, writer } = part
   const departure = new Departure(holder, writer, master)
   const isWanted = () => holder.isProvided || !holder.isAbandoned
   const mark = Effect.sync(() => isWanted() ? Version.mark(holder.table.held ?? Version.initial) : "")
@@ -209,6 +239,10 @@ const toPart = (part: StatePart, level: typeof LibraryLog.Level.Service): Part =
     close: Effect.suspend(() =>
       Effect.flatMap(writer.flush, () => {
         holder.dispatch({ _tag: "Sealed", isSealed: true })
+        // Without a mark, the successor recovers the map, and so collects the writes that this master still lacks.
+        if (holder.isMap && (restoration.isPending || holder.state.duty._tag === "Recovering")) {
+          return Effect.succeed("")
+        }
         return holder.draft?.problem() ? Effect.succeed(unreachableMark) : mark
       })
     ),
@@ -256,15 +290,29 @@ export const adopt = (name: string): Effect.Effect<void, never, ClusterActor> =>
     statesOf(actor).length >= maxHeld || name.length > maxNameLength ? Effect.void : Effect.asVoid(hold(name, true))
   )
 
-/** Returns a state for this member's application. The caller then calls its holder's `provide`. */
+/** Why this member's application cannot provide the state. */
+const obstacleTo = (actor: ClusterActor["Service"], name: string): string | undefined => {
+  const states = statesOf(actor)
+  const known = find(actor, name)
+  if (name.length > maxNameLength) {
+    return `its service key is too long; use at most ${maxNameLength - mapSuffix.length} characters`
+  }
+  if (known === undefined && actor.parts.has(name)) return "its service key is reserved; use another one"
+  if (known?.holder.isProvided) return "this member already provides it; share one layer, or use another service key"
+  if (states.filter(({ holder }) => holder.isProvided).length >= maxProvided) {
+    return `a member can provide ${maxProvided} states at a time; keep related data in one map`
+  }
+  return known === undefined && states.length >= maxHeld + maxProvided
+    ? `this member already holds ${states.length} states, including those whose layers have closed; reuse their keys`
+    : undefined
+}
+
+/** Returns a state for this member's application. The caller then runs its holder's `provide`. */
 export const open = Effect.fnUntraced(function*(name: string, label: string) {
   const actor = yield* ClusterActor
-  const provided = statesOf(actor).filter(({ holder }) => holder.isProvided)
-  const isTaken = find(actor, name)?.holder.isProvided ?? actor.parts.has(name)
-  if (!isTaken && provided.length < maxProvided && name.length <= maxNameLength) return yield* hold(name, false)
-  return yield* Effect.die(
-    new Error(
-      `cannot provide the state "${label}": a member can have ${maxProvided} states, each provided once under its own short key`
-    )
-  )
+  // The last value of a layer that has closed may not have been encoded yet.
+  yield* find(actor, name)?.writer.flush ?? Effect.void
+  const obstacle = obstacleTo(actor, name)
+  if (obstacle === undefined) return yield* hold(name, false)
+  return yield* Effect.die(new Error(`cannot provide the state "${label}": ${obstacle}`))
 })

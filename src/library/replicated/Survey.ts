@@ -20,6 +20,10 @@ export interface Answer {
   readonly progress: number
   /** On its monotonic clock. */
   readonly sentAt: number
+  /** How many of its acknowledged writes it has yet to restore on this member. */
+  readonly unrestored: number
+  /** Whether it is waiting for this member to acknowledge a write. */
+  readonly isWriting: boolean
   /** The reign that it follows, if it says. */
   readonly reign: { readonly epoch: number; readonly bootId: BootId } | null | undefined
 }
@@ -44,6 +48,12 @@ export const copiesOf = (replies: ReadonlyArray<Reply>): ReadonlyArray<Copy> =>
 export const supportersOf = (replies: ReadonlyArray<Reply>, master: Run): ReadonlyArray<Run> =>
   answersOf(replies).filter(({ isMaster, reign }) => reign === undefined ? !isMaster : reign?.bootId === master.bootId)
     .map(({ member }) => member)
+
+/** The members that may still send a write to a former master, or wait for its response. */
+export const writersOf = (replies: ReadonlyArray<Reply>, former: Run): ReadonlyArray<Run> =>
+  replies.filter((reply) =>
+    reply._tag === "Answer" ? reply.isWriting || reply.reign?.bootId === former.bootId : reply._tag === "Silent"
+  ).map(({ member }) => member)
 
 /** How long a new master waits for a rival to step down, or for silent members if no other member has a copy. All
  * durations are in milliseconds. */

@@ -2,6 +2,7 @@
  * and sends the result as one conditional write. If the entry has changed, it starts over from the master's.
  *
  * No caller gets a result or an `InvalidEntry` until the master has confirmed the entry that it was computed from. */
+import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -40,6 +41,7 @@ export interface Update<A, B> {
 type Failure = InvalidEntry | NoMaster
 
 interface Call<A> {
+  readonly context: Context.Context<never>
   readonly readsTtl: boolean
   /** Returns the action, and the function that gives the caller its result. */
   readonly run: (entry: Option.Option<Entry<A>>) => readonly [succeed: () => void, action: Action<A>]
@@ -98,27 +100,29 @@ export class Updates<A> {
 
   submit<B>(key: string, { readsTtl, run }: Update<A, B>): Effect.Effect<B, Failure> {
     const { queues } = this
-    const enqueue = Effect.uninterruptibleMask((restore) => {
-      const done = Deferred.makeUnsafe<B, Failure>()
-      const known = queues.get(key)
-      const queue = known ?? new Set()
-      const complete = (exit: Exit.Exit<B, Failure>) => void (queue.delete(call) && Deferred.doneUnsafe(done, exit))
-      const call: Call<A> = {
-        readsTtl,
-        run: (entry) => {
-          const [result, action] = run(entry)
-          return [() => complete(Exit.succeed(result)), action]
-        },
-        fail: complete
-      }
-      queues.set(key, queue.add(call))
-      const start = known === undefined ? Effect.forkDetach(this.drain(key, queue)) : Effect.void
-      return Effect.ensuring(
-        Effect.andThen(start, restore(Deferred.await(done))),
-        Effect.sync(() => queue.delete(call))
-      )
-    })
-    return Effect.timeoutOrElse(enqueue, {
+    const enqueue = (context: Context.Context<never>) =>
+      Effect.uninterruptibleMask((restore) => {
+        const done = Deferred.makeUnsafe<B, Failure>()
+        const known = queues.get(key)
+        const queue = known ?? new Set()
+        const complete = (exit: Exit.Exit<B, Failure>) => void (queue.delete(call) && Deferred.doneUnsafe(done, exit))
+        const call: Call<A> = {
+          context,
+          readsTtl,
+          run: (entry) => {
+            const [result, action] = run(entry)
+            return [() => complete(Exit.succeed(result)), action]
+          },
+          fail: complete
+        }
+        queues.set(key, queue.add(call))
+        const start = known === undefined ? Effect.forkDetach(this.drain(key, queue)) : Effect.void
+        return Effect.ensuring(
+          Effect.andThen(start, restore(Deferred.await(done))),
+          Effect.sync(() => queue.delete(call))
+        )
+      })
+    return Effect.timeoutOrElse(Effect.contextWith(enqueue), {
       duration: timeout,
       orElse: () => this.noMaster("has too many updates waiting for one key")
     })
@@ -128,14 +132,17 @@ export class Updates<A> {
     return new NoMaster({ reign: this.holder.state.view.reign, lastError: this.holder.describe(problem) })
   }
 
-  /** Sends batches until no call is waiting. It outlives the caller that started it, and no other. */
+  /** Sends batches until no call is waiting. Each runs in its first caller's context, and so appears in that trace. */
   private drain(key: string, queue: Set<Call<A>>): Effect.Effect<void> {
     const failAll = (exit: Exit.Exit<never, Failure>) => [...queue].forEach((call) => call.fail(exit))
-    const next: Effect.Effect<void> = Effect.suspend(() =>
-      queue.size === 0 && this.queues.delete(key)
-        ? Effect.void
-        : Effect.andThen(this.commit(key, queue, maxBatch), next)
-    )
+    const next: Effect.Effect<void> = Effect.suspend(() => {
+      const [first] = queue
+      if (first !== undefined) {
+        return Effect.andThen(Effect.setContext(this.commit(key, queue, maxBatch), first.context), next)
+      }
+      this.queues.delete(key)
+      return Effect.void
+    })
     return Effect.onError(next, (cause) =>
       Effect.sync(() => {
         this.queues.delete(key)

@@ -46,9 +46,15 @@ export class Writer {
     return this.last.sequence > this.published || this.holder.draft?.isPending() === true
   }
 
-  /** A version that covers this has every write so far. */
-  get position(): Version.Dot {
-    const [writer, sequence] = this.holder.table.held?.writers[0] ?? ["", 0]
+  /** A version that covers this has the key's latest write. That is the write's own stamp, unless it was restored or has
+   * left no entry. */
+  positionOf(key: string): Version.Dot {
+    const { held } = this.holder.table
+    const entry = this.get(key)
+    const isTracked = entry !== undefined && !Entries.isAbsent(entry) &&
+      (entry.writer === this.last.writer || Version.covers(held, entry))
+    if (isTracked) return { writer: entry.writer, sequence: entry.sequence }
+    const [writer, sequence] = held?.writers[0] ?? ["", 0]
     return this.last.sequence > this.published ? this.last : { writer, sequence }
   }
 

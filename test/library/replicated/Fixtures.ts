@@ -20,14 +20,18 @@ export const transfer = (to: string) => Handover.Handover.use(({ transfer }) => 
 
 export type Options = Partial<Handover.MapOptions<string, string>>
 
-/** Starts the members one after another, with `a` as their seed. Members from `x` on run a second release. */
+/** Starts the members one after another, with `a` as their seed. Members from `x` on run a second release, and
+ * those from `e` on are in a second zone. */
 export const start = Effect.fnUntraced(function*(names: string, options: Options | ((name: string) => Options) = {}) {
   const losses: Array<Handover.Loss> = []
   const logs: Array<string> = []
   const onLoss = (loss: Handover.Loss) => Effect.sync(() => void losses.push(loss))
   const cluster = yield* TestCluster.make({
     seeds: ["a"],
-    membership: ({ name }) => ({ metadata: new TextEncoder().encode(`{"release":"${name < "x" ? 1 : 2}"}`) }),
+    membership: ({ name }) => {
+      const metadata = { release: name < "x" ? "1" : "2", tags: { zone: name < "e" ? "east" : "west" } }
+      return { metadata: new TextEncoder().encode(JSON.stringify(metadata)) }
+    },
     layer: ({ name }) =>
       SharedMap.layer(Stock, {
         schema: Schema.String,

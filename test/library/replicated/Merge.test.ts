@@ -113,6 +113,11 @@ describe("a snapshot", () => {
 })
 
 describe("the fields that a schema does not know", () => {
+  it("keep their order if the value is unchanged, so that a read writes nothing", () => {
+    const stored = `{"mfa":true,"n":1}`
+    assert.strictEqual(new Codec(Schema.Struct({ n: Schema.Int })).unknownFields(stored, { n: 1 })?.(`{"n":1}`), stored)
+  })
+
   const item = Schema.Struct({ id: Schema.Int })
   const shape = Schema.Union([Schema.TaggedStruct("A", {}), Schema.TaggedStruct("B", {})])
   const codec = new Codec(Schema.Struct({ items: Schema.Array(item), shape, note: Schema.optionalKey(Schema.String) }))

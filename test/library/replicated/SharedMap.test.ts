@@ -74,6 +74,21 @@ describe("a shared map", () => {
       )
     }))
 
+  it.effect("lists only the live entries", () =>
+    Effect.gen(function*() {
+      const { on } = yield* start("ab", { replicateEvery: "1 minute" })
+      yield* on("a").run(Effect.all([set("removed", "1"), set("kept", "1"), set("expired", "1", { ttl: 10 })]))
+      yield* on("a").run(Effect.all([remove("removed"), size, Effect.sleep(11)]))
+      const listing = Stock.use(({ entries }) =>
+        Stream.runCollect(Stream.takeUntil(entries, ({ _tag }) => _tag === "Synced"))
+      )
+      assert.deepStrictEqual(yield* on("a").run(listing), [
+        { _tag: "Reset" },
+        { _tag: "Set", key: "kept", value: "1" },
+        { _tag: "Synced" }
+      ])
+    }))
+
   it.effect("keeps the writes made while its master was frozen, and names the key that conflicted", () =>
     Effect.gen(function*() {
       const { logs, losses, on } = yield* start("ab", { replicateEvery: "1 second" })

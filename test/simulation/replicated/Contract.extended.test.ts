@@ -33,7 +33,9 @@ describe.concurrent("the contract of replicated state", () => {
 })
 
 describe.concurrent("the histories of a replicated map", () => {
-  it("hold through a deploy from 0.5.0, and back", () => holds("--maps --seeds 100 --release upgrade"))
+  for (const old of ["0.5.0", "0.6.0"]) {
+    it(`hold through a deploy from ${old}, and back`, () => holds(`--maps --seeds 100 --release upgrade --old ${old}`))
+  }
 
   for (let from = 1; from < 2000; from += 100) {
     it(`hold for 100 seeds from ${from}`, () => holds(`--maps --seeds 100 --from ${from}`))
@@ -50,6 +52,15 @@ describe.concurrent("the histories of a replicated map", () => {
   ]
   for (const [step, violates] of faults) {
     it(`fail on 0.5.0 in ${step}`, async () =>
-      assert.include(await sweep(`--maps --seeds 20 --release old --only ${step}`), `[${violates}]`))
+      assert.include(await sweep(`--maps --seeds 20 --release old --old 0.5.0 --only ${step}`), `[${violates}]`))
+  }
+
+  const crashes = [["busy-crash", "survives"], ["split-crash", "removed"], ["mass-crash", "copies"], [
+    "lossy-stop",
+    "certain"
+  ]]
+  for (const [step, violates] of crashes) {
+    it(`fail on 0.6.0 in ${step}`, async () =>
+      assert.include(await sweep(`--maps --seeds 30 --release old --only ${step}`), `[${violates}]`))
   }
 })

@@ -41,9 +41,11 @@ describe("the history of a replicated map", () => {
 
   it.live("ignores a write that arrives after its sender has moved to another master", () => holds({ seed: 35 }))
 
-  it.live("holds through a rolling deploy from 0.5.0, and back", () =>
-    Effect.flatMap(
-      Effect.promise(() => Previous.load("0.5.0")),
-      (library) => holds({ seed: 3, library, releases: [Trial.current, library] })
-    ))
+  for (const release of ["0.5.0", "0.6.0"] as const) {
+    it.live(`holds through a rolling deploy from ${release}, and back`, () =>
+      Effect.flatMap(
+        Effect.promise(() => Previous.load(release)),
+        (library) => holds({ seed: 3, library, releases: [Trial.current, library] })
+      ))
+  }
 })

@@ -170,7 +170,58 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "if (own === undefined) return local",
     "if (true) return local"
   ),
-  "own-writes-not-restored": mutant("crash", "converges", "replicated/Forwarder", "!Reign.equals(by, reign)", "false"),
+  "own-writes-not-restored": mutant(
+    "busy-crash",
+    "survives",
+    "replicated/OwnWrites",
+    "!Reign.equals(by, reign)",
+    "false"
+  ),
+  "serves-before-restoring": mutant(
+    "busy-crash",
+    "survives",
+    "replicated/Recovery",
+    "this.restoration.expect(replies)",
+    ""
+  ),
+  "late-restore-loses-silently": mutant(
+    "mixed-crash",
+    "survives",
+    "replicated/Restoration",
+    "conflicts.push(key)",
+    "void 0"
+  ),
+  "read-becomes-write": {
+    only: "split-crash",
+    violates: "removed",
+    edits: [
+      { file: "src/library/replicated/Forwarder.ts", original: "isRead ? seen : own", replacement: "own" },
+      { file: "src/library/replicated/Writer.ts", original: "if (isTracked)", replacement: "if (false)" }
+    ]
+  },
+  "group-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "minMembers > 1 ?", "false ?"),
+  "zone-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "if (spreadBy === undefined)", "if (true)"),
+  "stop-abandons-writers": mutant(
+    "lossy-stop",
+    "certain",
+    "replicated/Departure",
+    "this.passOn, this.awaitWriters",
+    "this.passOn, Effect.void"
+  ),
+  "refusal-renews-lease": mutant(
+    "rolling",
+    "lease",
+    "replicated/Updates",
+    `"Keep" ? draft :`,
+    `"Keep" ? { ...draft, ttl: 1500 } :`
+  ),
+  "batch-skips-updates": mutant(
+    "busy-crash",
+    "survives",
+    "replicated/Updates",
+    "this.apply(key, call, draft,",
+    "this.apply(key, call, { text: base.text },"
+  ),
   "late-write-applied": mutant(
     "link",
     "kept",
@@ -193,7 +244,7 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "isStandby: false"
   ),
   "unknown-fields-dropped": mutant("rollback", "readable", "replicated/Codec", "? grafted : next", "? next : next"),
-  "update-ignores-changes": mutant("rolling", "atomic", "replicated/Master", "expected === known", `expected !== ""`),
+  "update-ignores-changes": mutant("rolling", "atomic", "replicated/Master", "expected === text", `expected !== ""`),
   "lifetimes-not-copied": mutant(
     "rolling",
     "expiry",

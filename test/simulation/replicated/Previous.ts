@@ -7,13 +7,13 @@ import type { Library } from "./Trial.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
 
-export const load = async (release: "0.4.0" | "0.5.0"): Promise<Library> => {
+export const load = async (release: Exclude<Library["release"], "current">): Promise<Library> => {
   const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), `shoal-${release}-`))
   try {
     execFileSync("tar", ["-xzf", Path.join(root, `test/compat/${release}/recorded/shoal-${release}.tgz`), "-C", folder])
     Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(folder, "node_modules"))
     const dist = Path.join(folder, "package/dist")
-    return { ...await import(`${dist}/index.js`), ...await import(`${dist}/testing/index.js`) }
+    return { release, ...await import(`${dist}/index.js`), ...await import(`${dist}/testing/index.js`) }
   } finally {
     Fs.rmSync(folder, { recursive: true })
   }

@@ -15,12 +15,13 @@ export class Violation extends Schema.TaggedError<Violation>()("Violation", {
 }) {}
 
 export interface Library {
+  readonly release: "0.4.0" | "0.5.0" | "0.6.0" | "current"
   readonly Handover: typeof Handover
   readonly Roles: typeof Roles
   readonly TestCluster: typeof TestCluster
 }
 
-export const current: Library = { Handover, Roles, TestCluster }
+export const current: Library = { release: "current", Handover, Roles, TestCluster }
 
 /** How a member is configured the next time that it starts. */
 export interface Setup {

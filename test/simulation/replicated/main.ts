@@ -1,8 +1,8 @@
 /** Checks replicated state over many seeds: its contract, or with `--maps`, the histories of a map's clients.
  *
  * Usage: npm run sim -- replicated [--maps] [--seeds 2000] [--from 1] [--only STEP,...] [--first] [--verbose]
- * [--release old|upgrade|rollback]. The old release is 0.4.0, or 0.5.0 with `--maps`, where `upgrade` also rolls back.
- * `--first` stops at the first violation. */
+ * [--release old|upgrade|rollback] [--old VERSION]. The old release defaults to 0.4.0, or to 0.6.0 with `--maps`, where
+ * `upgrade` also rolls back. `--first` stops at the first violation. */
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import { parseArgs } from "node:util"
@@ -18,6 +18,7 @@ const { values } = parseArgs({
     from: { type: "string", default: "1" },
     only: { type: "string" },
     release: { type: "string" },
+    old: { type: "string" },
     first: { type: "boolean" },
     verbose: { type: "boolean" }
   }
@@ -26,7 +27,8 @@ const { values } = parseArgs({
 // Many calls fail, and their stack traces are costly.
 if (!values.verbose) Error.stackTraceLimit = 0
 
-const old = values.release === undefined ? current : await Previous.load(values.maps ? "0.5.0" : "0.4.0")
+const version = values.old as "0.5.0" | undefined ?? (values.maps ? "0.6.0" : "0.4.0")
+const old = values.release === undefined ? current : await Previous.load(version)
 const release = values.release as "old" | "upgrade" | "rollback"
 const options = { only: values.only?.split(",") as Array<never> | undefined, verbose: values.verbose }
 

@@ -1,49 +1,28 @@
 /** Generates a schedule of deploys and faults from a seed, and checks the `History` of a map that lives through it. */
 import { Clock, Effect, Option, Schema } from "effect"
 import { TestClock } from "effect/testing"
-import { Roles } from "../../../../src/index.ts"
-import { current, type Library, violate, Violation } from "../Trial.ts"
+import { current, type Library, Violation } from "../Trial.ts"
+import {
+  all,
+  awaitReady,
+  copy,
+  freeze,
+  get,
+  others,
+  pass,
+  pick,
+  set,
+  settle,
+  split,
+  type Step,
+  thaw,
+  together,
+  workersOf
+} from "./Control.ts"
+import * as Crashes from "./Crashes.ts"
 import * as Shop from "./Shop.ts"
 
-const { Extra, Stock } = Shop
-
-/** Returns true if the step was graceful. */
-type Step = (shop: Shop.Shop, master: string) => Effect.Effect<boolean, Error>
-
-const all = ({ running }: Shop.Shop) => [...running.keys()].sort()
-const others = (shop: Shop.Shop, ...names: ReadonlyArray<string>) => all(shop).filter((name) => !names.includes(name))
-const pick = ({ below }: Shop.Shop, names: ReadonlyArray<string>) => names[below(names.length)] ?? ""
-const together = <E>(names: ReadonlyArray<string>, f: (name: string) => Effect.Effect<unknown, E>) =>
-  Effect.forEach(names, f, { concurrency: "unbounded", discard: true })
-const rolesOf = (shop: Shop.Shop, name: string) => shop.member(name).run(Roles.Roles.use(({ current }) => current))
-const workersOf = (shop: Shop.Shop) =>
-  Effect.filter(all(shop), (name) => Effect.map(rolesOf(shop, name), ({ role }) => role === "worker"))
-const get = (key: string) => Stock.use(({ get }) => Effect.map(get(key), Option.getOrUndefined))
-const set = (key: string, value: Shop.Value) => Stock.use(({ set }) => set(key, value))
-const copy = Stock.use(({ copy }) => copy)
-
-/** Lets time pass, and notes whether the members agree on a master. Returns that master. */
-const pass = Effect.fnUntraced(function*(shop: Shop.Shop, millis: number) {
-  let master: string | undefined
-  for (let left = millis; left > 0; left -= 500) {
-    yield* TestClock.adjust(Math.min(500, left))
-    const views = yield* Effect.forEach(others(shop, ...shop.frozen), (name) => rolesOf(shop, name))
-    const masters = new Set(views.map(({ master }) => master))
-    master = masters.size === 1 && shop.frozen.size === 0 ? [...masters][0] : undefined
-    if (master === undefined) shop.history.splitAt = yield* Clock.currentTimeMillis
-  }
-  return master
-})
-
-const freeze = (shop: Shop.Shop, name: string) => Effect.suspend(() => (shop.frozen.add(name), shop.member(name).pause))
-const thaw = (shop: Shop.Shop, name: string) =>
-  Effect.suspend(() => (shop.frozen.delete(name), shop.member(name).resume))
-const split = (shop: Shop.Shop, side: ReadonlyArray<string>) =>
-  shop.cluster.partition(side.map((name) => ({ name, ip: Shop.ipOf(name) })), others(shop, ...side).map(shop.member))
-
-/** A release on 0.5.0 has no readiness, so a deploy can only wait. */
-const awaitReady = (shop: Shop.Shop, name: string) =>
-  shop.member(name).run(Stock.use(({ ready }) => shop.setupOf(name).library === current ? ready : Effect.sleep(1500)))
+const { Extra } = Shop
 
 const roll = Effect.fnUntraced(function*(shop: Shop.Shop, change: Partial<Shop.Setup>) {
   const release = Math.max(...all(shop).map((name) => shop.setupOf(name).release)) + shop.below(2)
@@ -107,7 +86,7 @@ export const steps = {
   "blue-frozen": Effect.fnUntraced(function*(shop, master) {
     const blue = yield* startGreen(shop, shop.below(2) === 0)
     yield* freeze(shop, master)
-    shop.history.crashedAt = yield* Clock.currentTimeMillis
+    shop.history.crashes.push(yield* Clock.currentTimeMillis)
     yield* together(blue.filter((name) => name !== master), shop.stop)
     yield* shop.kill(master)
     shop.frozen.clear()
@@ -166,7 +145,8 @@ export const steps = {
     return false
   }),
   crash: Effect.fnUntraced(function*(shop, master) {
-    shop.history.crashedAt = yield* Clock.currentTimeMillis
+    shop.history.crash = "alone"
+    shop.history.crashes.push(yield* Clock.currentTimeMillis)
     yield* (shop.below(3) === 0 ? shop.vanish : shop.kill)(master)
     yield* pass(shop, shop.below(2500))
     yield* shop.start(master)
@@ -182,25 +162,11 @@ export const steps = {
     yield* pass(shop, 7000)
     yield* shop.cluster.heal
     return true
-  })
+  }),
+  ...Crashes.steps
 } satisfies Record<string, Step>
 
 export type Name = keyof typeof steps
-
-/** Waits until the members have agreed on a master for long enough to merge their copies. */
-const settle = Effect.fnUntraced(function*(shop: Shop.Shop) {
-  for (let [waited, calm] = [0, 0]; waited < 240; waited++) {
-    const master = yield* pass(shop, 500)
-    const views = Object.values(yield* shop.cluster.views)
-    const isWhole = views.every((view) => all(shop).every((name) => view[name] === "alive"))
-    const isCalm = master !== undefined && shop.running.has(master) && isWhole
-    calm = isCalm ? calm + 1 : 0
-    if (master !== undefined && calm >= 3 && (yield* shop.member(master).run(Effect.isSuccess(get("counter"))))) {
-      return master
-    }
-  }
-  return yield* violate("converges", "no single master serves the map after two minutes")
-})
 
 /** Stops the clients, lets the cluster settle and checks it. Returns the master. */
 const check = Effect.fnUntraced(function*(shop: Shop.Shop, isGraceful: boolean) {
@@ -257,7 +223,9 @@ const play = Effect.fnUntraced(
     const seeds = names.slice(0, 1 + shop.below(2))
     const skewed = shop.below(5) === 0 ? pick(shop, names) : undefined
     done.push(
-      `${names.join("")} with the seeds ${seeds.join("")}, minMembers ${shop.minMembers}, wrong clock on ${skewed}`
+      `${names.join("")} with the seeds ${
+        seeds.join("")
+      }, minMembers ${shop.minMembers}, spreadBy ${shop.spreadBy}, wrong clock on ${skewed}`
     )
     for (const name of names) {
       yield* shop.start(name, { seeds, skew: name === skewed ? [-3_600_000, 3_600_000][shop.below(2)] ?? 0 : 0 })
@@ -293,10 +261,12 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
     yield* TestClock.setTime(Date.UTC(2030, 0))
     const size = [2, 3, 2, 4, 3, 5, 4][seed % 7] ?? 2
     const isMixed = releases !== undefined
-    const minMembers = seed % 4 === 0 && size > 2 && library === current && !isMixed
-      ? Math.floor(size / 2) + 1
-      : undefined
-    const shop = yield* Shop.make({ seed, library, isMixed, minMembers, verbose })
+    const hasOptions = library.release !== "0.5.0" && !isMixed
+    // Only a cluster of five has enough workers to form a group or a zone without a replica.
+    const minimums = [Math.floor(size / 2) + 1, undefined, size === 5 ? 2 : undefined, undefined]
+    const minMembers = hasOptions && size > 2 ? minimums[seed % 4] : undefined
+    const spreadBy = hasOptions && size === 5 && seed % 4 === 1 ? "zone" : undefined
+    const shop = yield* Shop.make({ seed, library, isMixed, minMembers, spreadBy, verbose })
     const done: Array<string> = []
     yield* Effect.catch(play(shop, size, options, done), (error) =>
       Effect.sync(() =>
@@ -304,7 +274,7 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
       ))
     yield* together(all(shop), shop.kill)
     // Members on 0.5.0 make no promises about reads.
-    for (const property of isMixed ? ["own-write", "monotonic", "stale"] as const : []) {
+    for (const property of isMixed && library.release === "0.5.0" ? ["own-write", "monotonic", "stale"] as const : []) {
       shop.history.violations.delete(property)
     }
     if (shop.history.reads === 0) shop.history.violate("converges", "no read succeeded")

@@ -1,9 +1,9 @@
 /** A simulated cluster whose members all keep using one map, and record what they see in a `History`. */
-import { Clock, Context, Effect, Layer, Logger, Option, Schedule, Schema, Stream } from "effect"
-import type { Handover } from "../../../../src/index.ts"
+import { Clock, Context, Effect, identity, Layer, Logger, Option, Schedule, Schema, type Scope, Stream } from "effect"
+import { type Handover, SharedMap } from "../../../../src/index.ts"
 import * as Prng from "../../../../src/library/swim/Prng.ts"
 import { current, type Library } from "../Trial.ts"
-import { type Client, History } from "./History.ts"
+import { type Client, History, leaseTime } from "./History.ts"
 
 export interface Value {
   readonly n: number
@@ -11,7 +11,7 @@ export interface Value {
   readonly mfa?: boolean
 }
 
-export class Stock extends Context.Service<Stock, Handover.SharedMap<Value>>()("Stock") {}
+export class Stock extends Context.Service<Stock, SharedMap.SharedMap<Value>>()("Stock") {}
 export class Extra extends Context.Service<Extra, Handover.SharedMap<Value>>()("Extra") {}
 
 const schemas: Record<"wide" | "narrow", Schema.Codec<Value>> = {
@@ -36,7 +36,11 @@ export interface Setup {
 
 export const names = Array.from("abcdefghijklmnopqrstuvwxyz")
 export const ipOf = (name: string) => `10.0.0.${names.indexOf(name) + 1}`
+/** The first three members, which start as the master and its replicas, share a zone. */
+export const zoneOf = (name: string) => name < "d" ? "east" : "west"
 const lifetime = 2000
+/** Picked from an empty list. */
+const noKey = "none"
 
 const skewed = (skew: number) =>
   Layer.effect(
@@ -51,18 +55,19 @@ const skewed = (skew: number) =>
 interface Workload {
   readonly history: History
   readonly below: (bound: number) => number
-  /** Whether every member runs this release, which the later calls need. */
-  readonly isCurrent: boolean
+  /** The oldest release that any member runs, which decides the calls that are available. */
+  readonly release: Library["release"]
   isRunning: boolean
   busy: Set<Client>
   last: number
 }
 
-/** The calls that a client chooses from. A call that fails says nothing, except where noted. */
+/** The calls that a client makes. A call that fails says nothing, except where noted. */
 const callsOf = (load: Workload, client: Client, map: Stock["Service"]) => {
   const { below, history } = load
   const now = Clock.currentTimeMillis
-  const pick = (keys: Iterable<string>) => ((all) => all[below(all.length)] ?? "none")([...keys])
+  const receipt = Effect.map(now, (at) => ({ at, by: client }))
+  const pick = (keys: Iterable<string>) => ((all) => all[below(all.length)] ?? noKey)([...keys])
   const read = Effect.fnUntraced(function*(key: string) {
     const began = yield* now
     history.read(client, key, Option.getOrUndefined(yield* map.get(key))?.n ?? 0, began)
@@ -70,27 +75,48 @@ const callsOf = (load: Workload, client: Client, map: Stock["Service"]) => {
   const write = Effect.gen(function*() {
     const n = ++load.last
     yield* map.set(client.key, { n })
-    history.registers.set(client.key, [...history.registers.get(client.key) ?? [], { n, at: yield* now }])
+    history.registers.set(client.key, [...history.registers.get(client.key) ?? [], { n, ...yield* receipt }])
     yield* read(client.key)
   })
   const readAny = Effect.suspend(() => read(pick(history.registers.keys())))
   const add = Effect.gen(function*() {
     const key = `key ${++load.last}`
     yield* map.set(key, { n: 1 })
-    history.present.set(key, { at: yield* now })
+    history.present.set(key, yield* receipt)
   })
-  const remove = Effect.gen(function*() {
-    const key = pick(history.present.keys().filter((key) => history.settled.has(key) && !history.unsure.has(key)))
+  const removable = () =>
+    pick(history.present.keys().filter((key) => history.settled.has(key) && !history.unsure.has(key)))
+  const remove = Effect.fnUntraced(function*(key: string) {
+    if (key === noKey) return
     history.unsure.add(key)
     yield* map.remove(key)
-    history.removed.set(key, { at: yield* now })
+    history.removed.set(key, yield* receipt)
+  })
+  const confirm = Effect.gen(function*() {
+    const key = pick(history.registers.keys())
+    const began = yield* now
+    history.confirm(client, key, Option.getOrUndefined(yield* map.update(key, identity))?.n ?? 0, began)
+    yield* read(key)
   })
   const count = Effect.gen(function*() {
     const { counter } = history
     counter.failed++
     const result = yield* map.update("counter", Option.map((value) => ({ ...value, n: value.n + 1 })))
     counter.failed--
-    counter.results.push(Option.getOrUndefined(result)?.n ?? 0)
+    counter.results.push({ n: Option.getOrUndefined(result)?.n ?? 0, by: client })
+  })
+  const lease = Effect.gen(function*() {
+    const began = yield* now
+    const take = SharedMap.set({ n: 1 }, { ttl: leaseTime })
+    history.lease.pending++
+    const isGranted = yield* map.transact(
+      "brief lease",
+      (entry) => Option.isSome(entry) ? [false, SharedMap.keep] : [true, take]
+    ).pipe(
+      Effect.onError(() => Effect.map(now, (at) => void (history.lease.latest = at))),
+      Effect.ensuring(Effect.sync(() => history.lease.pending--))
+    )
+    history.attempt(isGranted, began, yield* now)
   })
   const expire = Effect.gen(function*() {
     const [key, began] = [`brief ${++load.last}`, yield* now]
@@ -107,17 +133,33 @@ const callsOf = (load: Workload, client: Client, map: Stock["Service"]) => {
       }
     })))
   })
-  return [write, write, readAny, readAny, readAny, add, remove, ...(load.isCurrent ? [count, expire] : [])]
+  const routine: Array<Effect.Effect<void, Error, Scope.Scope>> = [
+    write,
+    write,
+    readAny,
+    readAny,
+    readAny,
+    add,
+    Effect.suspend(() => remove(removable()))
+  ]
+  if (load.release !== "0.5.0") routine.push(count, confirm, expire)
+  if (load.release === "current") routine.push(lease, lease)
+  return { add, count, remove, removable, routine, write }
 }
 
-const follow = (client: Client, { entries }: Stock["Service"]) => {
+export class Calls extends Context.Service<Calls, ReturnType<typeof callsOf>>()("Calls") {}
+
+const follow = (history: History, client: Client, { entries }: Stock["Service"]) => {
   let all = new Map<string, number | undefined>()
   return Stream.runForEach(entries, (event) =>
     Effect.sync(() => {
       if (event._tag === "Reset") [all, client.mirror] = [new Map(), undefined]
       else if (event._tag === "Synced") client.mirror = all
-      else if (event._tag === "Remove") all.delete(event.key)
-      else all.set(event.key, event._tag === "Set" ? event.value.n : undefined)
+      else if (event._tag === "Remove") {
+        const isOld = client.mirror === undefined && history.buried.has(event.key)
+        if (isOld) history.violate("stream", `${client.name} listed the earlier removal of ${event.key}`)
+        all.delete(event.key)
+      } else all.set(event.key, event._tag === "Set" ? event.value.n : undefined)
     })).pipe(Effect.retry(Schedule.spaced(500)))
 }
 
@@ -128,15 +170,15 @@ export interface Options {
   /** Set if members of two releases will meet. */
   readonly isMixed: boolean
   readonly minMembers: number | undefined
+  readonly spreadBy: "zone" | undefined
   readonly verbose: boolean
 }
 
-export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, seed, verbose }: Options) {
+export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, seed, spreadBy, verbose }: Options) {
   const random = Prng.make(seed + 1e6)
   const below = (bound: number) => Prng.below(random, bound)
   const history = new History()
-  const isCurrent = library === current && !isMixed
-  const load: Workload = { history, below, isCurrent, isRunning: false, busy: new Set(), last: 0 }
+  const load: Workload = { history, below, release: library.release, isRunning: false, busy: new Set(), last: 0 }
   const setups = new Map<string, Setup>()
   const setupOf = (name: string) => setups.get(name) as Setup
   const clients = new Map<string, Client & { readonly follows: boolean }>()
@@ -147,8 +189,9 @@ export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, 
       key: `${name}${++load.last}`,
       seen: new Map(),
       lostAt: -Infinity,
+      hasEnded: false,
       mirror: undefined,
-      follows: isCurrent && below(4) === 0
+      follows: library.release !== "0.5.0" && below(4) === 0
     }
     clients.set(name, client)
     const onLoss = (loss: Handover.Loss) =>
@@ -159,26 +202,32 @@ export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, 
     const work = Effect.gen(function*() {
       const map = yield* Stock
       const calls = callsOf(load, client, map)
-      if (setupOf(name).library !== current) yield* Effect.forkScoped(Stream.runForEach(map.losses, onLoss))
+      if (setupOf(name).library.release === "0.5.0") yield* Effect.forkScoped(Stream.runForEach(map.losses, onLoss))
       yield* (yield* Roles.Roles).changes.pipe(
         Stream.changesWith((a, b) => a.master === b.master),
         Stream.drop(1),
         Stream.filter(({ reign }) => reign?.kind !== "granted"),
-        Stream.runForEach(() => Effect.map(Clock.currentTimeMillis, (now) => history.splitAt = now)),
+        Stream.runForEach(() =>
+          Effect.map(Clock.currentTimeMillis, (now) => history.splitAt = history.electedAt = now)
+        ),
         Effect.forkScoped
       )
-      if (client.follows) yield* Effect.forkScoped(follow(client, map))
+      if (client.follows) yield* Effect.forkScoped(follow(history, client, map))
       const call = Effect.suspend(() => {
         if (!load.isRunning) return Effect.void
         load.busy.add(client)
-        return Effect.map(Effect.ignore(calls[below(calls.length)] ?? Effect.void), () => load.busy.delete(client))
+        return Effect.map(
+          Effect.ignore(calls.routine[below(calls.routine.length)] ?? Effect.void),
+          () => load.busy.delete(client)
+        )
       })
       yield* Effect.forkScoped(Effect.forever(Effect.flatMap(call, () => Effect.sleep(50 + below(900)))))
+      return calls
     })
-    const options = { schema: schemas[schema], minMembers, onLoss }
+    const options = { schema: schemas[schema], minMembers, onLoss, spreadBy }
     const extra = hasExtra ? Handover.layerMap(Extra, options) : Layer.succeed(Extra, undefined as never)
     return Layer.provideMerge(
-      Layer.effectDiscard(work),
+      Layer.effect(Calls, work),
       Layer.merge(Handover.layerMap(Stock, options), extra).pipe(
         Layer.provideMerge(Roles.layer),
         Layer.provide(skewed(skew))
@@ -193,7 +242,9 @@ export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, 
     seeds: [], // Each member has its own list.
     membership: ({ name }) => ({
       join: setupOf(name).seeds.map((seed) => `${ipOf(seed)}:7946`),
-      metadata: new TextEncoder().encode(`{"release":"${setupOf(name).release}"}`)
+      metadata: new TextEncoder().encode(
+        JSON.stringify({ release: `${setupOf(name).release}`, tags: { zone: zoneOf(name) } })
+      )
     }),
     layer
   }).pipe(Effect.provide(Logger.layer(verbose ? [Logger.consoleLogFmt] : [])))
@@ -203,6 +254,7 @@ export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, 
     Effect.suspend(() => {
       const ending = member(name)
       running.delete(name)
+      Object.assign(clients.get(name) ?? {}, { hasEnded: true })
       return ending[how]
     })
   return {
@@ -215,6 +267,7 @@ export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, 
     member,
     setupOf,
     minMembers,
+    spreadBy,
     frozen: new Set<string>(),
     /** The next names that have not been used. */
     unused: (count: number) => names.slice(setups.size, setups.size + count),
