@@ -290,7 +290,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "state updates may be lost",
-      "The `reason` field names one of the [losses](../library/layers.md#losses) of an application's state."
+      "The `reason` field names one of the [losses](../library/shared-map.md#losses) of an application's state."
     ],
     ["state replication failed", "This is a bug. Restart the member, and report the logged error."],
     [
