@@ -70,7 +70,7 @@ describe("the updates of a shared map", () => {
         transact("count", () => [0, SharedMap.set("")]),
         transact("count", () => [0, SharedMap.set("1", { ttl: 0 })]),
         Stock.use(({ update }) => update("count", () => JSON.parse("{") as never))
-      ].map((call: Effect.Effect<unknown, Error, Stock>) => Effect.map(Effect.flip(call), String))
+      ].map((call: Effect.Effect<unknown, Error, Stock>) => Effect.map(Effect.flip(Effect.asVoid(call)), String))
       const calls = [increment, ...invalid, ...Array<typeof increment>(99).fill(increment)]
       const began = yield* Clock.currentTimeMillis
       const [first, ...rest] = yield* on("b").run(Effect.all(calls, { concurrency: "unbounded" }))
@@ -83,8 +83,8 @@ describe("the updates of a shared map", () => {
     Effect.gen(function*() {
       const { cluster, on } = yield* start("abcd", { schema: Schema.NonEmptyString, replicateEvery: "1 minute" })
       cluster.net.conditions.latency = [10, 10]
-      const endings: ReadonlyArray<Effect.Effect<unknown, unknown, Stock>> = [
-        Effect.flip(transact("count", () => [0, SharedMap.set("")])),
+      const endings: ReadonlyArray<Effect.Effect<unknown, Error, Stock>> = [
+        Effect.ignore(transact("count", () => [0, SharedMap.set("")])),
         secondsLeft("count"),
         Effect.timeoutOption(increment, 5)
       ]
