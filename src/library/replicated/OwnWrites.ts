@@ -37,9 +37,7 @@ export class OwnWrites {
 
   /** The writes that `version` lacks, and that were acknowledged in another reign than `reign`. */
   orphans(reign: Reign.Reign | undefined, version: Version.Version | undefined): ReadonlyArray<OwnWrite> {
-    return [
-      ...this.writes.values().filter(({ by, until }) => !Reign.equals(by, reign) && !Version.covers(version, until))
-    ]
+    return this.all().filter(({ by, until }) => !Reign.equals(by, reign) && !Version.covers(version, until))
   }
 
   /** Keeps the later write if acknowledgments arrive out of order. */
