@@ -20,6 +20,7 @@ import * as VolumeRecord from "../platform/volumes/VolumeRecord.ts"
 export const withoutRules: ReadonlyArray<string> = [
   "alerts",
   "baselines",
+  "dismissals",
   "incidents",
   "machine",
   "offsite",

@@ -18,11 +18,14 @@ type Flags = Inspect.Flags & { readonly off: boolean }
 const connect = (flags: Inspect.Flags) =>
   Effect.tap(AdminClient.server(flags), (server) => OldNodes.reject(server, "shoal alerts", FeatureLevel.v4))
 
-const describe = ({ hasHeartbeat, open, webhook }: Status): string =>
+const describe = ({ hasHeartbeat, open, warnings, webhook }: Status): string =>
   [
     `webhook    ${webhook === null ? "off" : `on (${webhook})`}`,
     `heartbeat  ${hasHeartbeat ? "on" : "off"}`,
-    ...open.map(({ check, text }) => Table.clean(`failing    ${check}: ${text}`))
+    ...warnings === undefined ? [] : [`warnings   ${warnings ? "on" : "off"}`],
+    ...open.map(({ check, isWarning, text }) =>
+      Table.clean(`${isWarning === true ? "warning" : "failing"}    ${check}: ${text}`)
+    )
   ].join("\n")
 
 const readUrl = Effect.fnUntraced(function*(server: URL, label: string) {
@@ -47,6 +50,17 @@ export const webhook = Effect.fn("Alerts.webhook")(function*(flags: Flags & { re
 export const heartbeat = Effect.fn("Alerts.heartbeat")((flags: Flags) =>
   change(flags, "Heartbeat URL", (heartbeat) => ({ heartbeat }))
 )
+
+export const warnings = Effect.fn("Alerts.warnings")(function*(flags: Flags) {
+  const server = yield* AdminClient.server(flags)
+  yield* OldNodes.reject(server, "shoal alerts warnings", FeatureLevel.v5)
+  const found = yield* AdminClient.call(server, "PUT /system/alerts", {
+    payload: { warnings: !flags.off },
+    reads: Status
+  })
+  const hint = flags.off || found.webhook !== null ? "" : "\nNothing is sent until you run `shoal alerts webhook`."
+  yield* Inspect.report(flags, found, `${describe(found)}${hint}`)
+})
 
 export const status = Effect.fn("Alerts.status")(function*(flags: Inspect.Flags) {
   const found = yield* AdminClient.call(yield* connect(flags), "GET /system/alerts", { reads: Status })

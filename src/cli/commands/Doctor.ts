@@ -3,7 +3,7 @@
 import * as Effect from "effect/Effect"
 import { formatList } from "../../platform/api/NameList.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
-import { pluralize } from "../../platform/health/doctor/Findings.ts"
+import { pluralize } from "../../platform/health/doctor/CoreChecks.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Connection from "../client/Connection.ts"
 import * as Contexts from "../client/Contexts.ts"

@@ -1,4 +1,4 @@
-/** `shoal members`, `shoal status` and `shoal functions`. Also prints the output of other commands. */
+/** `shoal members` and `shoal status`. Also prints the output of other commands. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
@@ -49,8 +49,3 @@ export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.F
 })
 
 export const status = (flags: Flags) => show(flags, "GET /system/status", { reads: Report.Status }, Report.status)
-
-export const functions = ({ name, ...flags }: Flags & { readonly name?: string | undefined }) =>
-  name === undefined
-    ? show(flags, "GET /system/functions", { reads: Report.Functions }, Report.functions)
-    : show(flags, "GET /system/functions/:name", { params: { name }, reads: Report.Load }, Report.load)

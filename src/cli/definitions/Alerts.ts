@@ -27,6 +27,13 @@ const heartbeat = Command.make(
 )
   .pipe(Command.withDescription("Request a URL every minute while the cluster runs; it is read from a prompt or stdin"))
 
+const warnings = Command.make(
+  "warnings",
+  { off: toggle("off", "Send only failures"), ...client },
+  (flags) => runClient(flags, load, (_) => _.warnings(flags))
+)
+  .pipe(Command.withDescription("Also send warnings, such as a slowdown or a partial failure, to the webhook"))
+
 const test = Command.make("test", client, (flags) => runClient(flags, load, (_) => _.test(flags)))
   .pipe(Command.withDescription("Send a test notification and a heartbeat"))
 
@@ -35,5 +42,5 @@ const status = Command.make("status", client, (flags) => runClient(flags, load, 
 
 export const alerts = Command.make("alerts", client, (flags) => runClient(flags, load, (_) => _.status(flags))).pipe(
   Command.withDescription("Get notified when a check fails"),
-  Command.withSubcommands([webhook, heartbeat, test, status])
+  Command.withSubcommands([webhook, heartbeat, warnings, test, status])
 )

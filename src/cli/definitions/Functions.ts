@@ -5,9 +5,26 @@ import { client, loadAndRun, runAnonymous, runClient } from "./Shared.ts"
 
 export const functions = Command.make(
   "functions",
-  { name: optionalArgument("name", "Show the instances and load of this function"), ...client },
-  (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.functions(flags))
-).pipe(Command.withDescription("List the deployed functions, or show one function's load"))
+  {
+    name: optionalArgument("name", "Show the instances, last hour and last calls of this function"),
+    sort: text({
+      flag: "sort",
+      metavar: "ORDER",
+      description: "List by name, or with the highest first by health, calls, errors, abandoned, latency or memory",
+      default: "name"
+    }),
+    filter: text({
+      flag: "filter",
+      metavar: "TEXT",
+      description: "List the functions whose name contains this text, or that are failing, degraded or slow"
+    }),
+    ...client
+  },
+  (flags) => runClient(flags, () => import("../commands/Functions.ts"), (_) => _.functions(flags))
+).pipe(
+  Command.withDescription("List the deployed functions with their recent calls, or show one function"),
+  Command.withExamples([{ command: "shoal functions --sort latency" }, { command: "shoal functions --filter failing" }])
+)
 
 export const envFlags = {
   env: texts({

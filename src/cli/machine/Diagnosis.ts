@@ -33,7 +33,10 @@ export const examine = (machines: ReadonlyArray<Machine>): Effect.Effect<Readonl
         onSuccess: (output) => explain(String(output)),
         onFailure: ({ message }) => `is down: ${message}`
       }),
-      Effect.map((state) => MachineCheck.down(name, state, destination)),
+      Effect.map((state): Schemas.Finding => {
+        const { check, message, remedy } = MachineCheck.down(name, state, destination)
+        return { check, isWell: false, text: message, remedy }
+      }),
       Effect.scoped
     ), { concurrency: 8 })
 

@@ -4,6 +4,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import { pick } from "../client/Responses.ts"
+import * as ActivityReport from "./ActivityReport.ts"
 import * as Table from "./Table.ts"
 
 export const Member = Schema.Struct({
@@ -29,7 +30,10 @@ export const Status = Schema.Struct({
 })
 export type Status = typeof Status.Type
 
-export const Function = pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls", "options")
+export const Function = Schema.Struct({
+  ...pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls", "options").fields,
+  activity: Schema.optionalKey(ActivityReport.Activity)
+})
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 
@@ -88,24 +92,39 @@ export const status = (value: Status, style: Table.Style): string => {
   return lines.map(([name, text]) => `${Table.paint(name.padEnd(10), "dim", style)}${Table.clean(text)}`).join("\n")
 }
 
+/** A function that has been called has run somewhere. */
+const warmCell = ({ activity, calls, stopped, warm }: Function): Table.Cell => {
+  if (stopped === true) return { text: "stopped", color: "yellow" }
+  const hasRun = (calls?.total ?? 0) + (calls?.evictions ?? 0) > 0 || (activity?.lastCallAt ?? null) !== null
+  return warm.length > 0 ? warm.toSorted().join(", ") : { text: hasRun ? "nowhere now" : "nowhere yet", color: "dim" }
+}
+
+/** Lists the functions in the given order. */
 export const functions = (list: ReadonlyArray<Function>, style: Table.Style): string => {
+  if (list.length === 0) return "no functions; deploy one with `shoal deploy FILE`"
   // Nodes older than 0.6.0 do not count these events.
-  const hasEvents = list.some(({ calls }) => calls?.coldStarts !== undefined)
+  const events = list.some(({ calls }) => calls?.coldStarts !== undefined) ? ["COLD STARTS", "EVICTIONS"] : []
   const hasGroups = list.some(({ options }) => options?.group !== undefined)
-  return list.length === 0 ? "no functions; deploy one with `shoal deploy FILE`" : Table.render(
-    ["FUNCTION", "VERSION", ...hasGroups ? ["GROUP"] : [], "WARM ON", ...hasEvents ? ["COLD STARTS", "EVICTIONS"] : []],
-    [...list].sort((a, b) => a.name < b.name ? -1 : 1).map((fn) => [
+  const { activity } = list.find((each) => each.activity !== undefined) ?? {}
+  return Table.render(
+    [
+      "FUNCTION",
+      "VERSION",
+      ...hasGroups ? ["GROUP"] : [],
+      "WARM ON",
+      ...events,
+      ...activity ? ActivityReport.columns : []
+    ],
+    list.map((fn) => [
       fn.name,
       shortVersion(fn.version ?? "-"),
       ...hasGroups ? [fn.options?.group ?? "-"] : [],
-      fn.stopped === true
-        ? { text: "stopped", color: "yellow" }
-        : fn.warm.length === 0
-        ? { text: "nowhere yet", color: "dim" }
-        : fn.warm.toSorted().join(", "),
-      ...hasEvents ? [`${fn.calls?.coldStarts ?? 0}`, `${fn.calls?.evictions ?? 0}`] : []
+      warmCell(fn),
+      ...events.length > 0 ? [`${fn.calls?.coldStarts ?? 0}`, `${fn.calls?.evictions ?? 0}`] : [],
+      ...activity ? ActivityReport.cells(fn.activity) : []
     ]),
-    style
+    style,
+    activity ? [...ActivityReport.dispensable, ...events.toReversed(), "VERSION"] : []
   )
 }
 

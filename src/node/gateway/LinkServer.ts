@@ -26,6 +26,7 @@ import * as Manifest from "../../platform/functions/Manifest.ts"
 import { StartupChecks } from "../../platform/functions/StartupCheck.ts"
 import * as CrashLoops from "../../platform/health/CrashLoops.ts"
 import * as DiscardedData from "../../platform/health/DiscardedData.ts"
+import * as VersionsInUse from "../../platform/health/doctor/VersionsInUse.ts"
 import * as MemoryShortages from "../../platform/health/MemoryShortages.ts"
 import { LocalGateway } from "../../platform/placement/LocalGateway.ts"
 import { Placer } from "../../platform/placement/Placer.ts"
@@ -142,15 +143,17 @@ const makeHandlers = (
     const handled = Effect.suspend(() => administration.handle(request, starter))
     fork("admin", Effect.flatMap(handled, (response) => ResponseStreams.send(reply, response, leaving)))
   },
-  started: (version) =>
-    enqueue("started", Effect.andThen(gateway.warmSetChanged.open, () => cluster.register(version))),
+  started: (version) => {
+    enqueue("started", Effect.andThen(gateway.warmSetChanged.open, () => cluster.register(version)))
+    enqueue("started", record.crash.started(version))
+  },
   stopped: (version) =>
     enqueue("stopped", Effect.andThen(gateway.warmSetChanged.open, () => cluster.deregister(version))),
   // These two begin in order, but then wait for another node, which must not delay registrations.
   leaseRenew: (version) => enqueue("leaseRenew", Effect.sync(() => fork("leaseRenew", cluster.renewLease(version)))),
   leaseEnd: (version) => enqueue("leaseEnd", Effect.sync(() => fork("leaseEnd", cluster.endLease(version)))),
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
-  crashed: (crash) => enqueue("crashed", record.crash(crash)),
+  crashed: (crash) => enqueue("crashed", record.crash.crashed(crash)),
   shortage: (shortage) => enqueue("shortage", record.memory.shortage(shortage)),
   thrashing: (thrashing) =>
     enqueue("thrashing", Effect.flatMap(catalog.list, (all) => record.memory.thrashing(thrashing, all))),
@@ -170,7 +173,13 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
         )
     )
   const record = {
-    crash: yield* CrashLoops.make((name) => Effect.map(findLive(name), (live) => live?.version)),
+    crash: yield* CrashLoops.make({
+      filterInUse: (all) => Effect.provideService(VersionsInUse.filter(all), Catalog, catalog),
+      running: Effect.map(
+        catalog.warm,
+        (all) => all.filter(({ nodes }) => nodes.length > 0).map(({ version }) => version)
+      )
+    }),
     memory: yield* MemoryShortages.make,
     discarded: yield* DiscardedData.make(findLive)
   }

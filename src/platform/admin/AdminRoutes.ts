@@ -12,7 +12,9 @@ import * as CertificateMetrics from "../certificates/CertificateMetrics.ts"
 import { Certificates } from "../certificates/Certificates.ts"
 import type { Deployer } from "../deploy/Deployer.ts"
 import type { AdminDomain } from "../domains/AdminDomain.ts"
+import type { Activity } from "../health/activity/Activity.ts"
 import * as AlertRoutes from "../health/alerts/AlertRoutes.ts"
+import * as Dismissals from "../health/Dismissals.ts"
 import type { Doctor } from "../health/Health.ts"
 import * as Machines from "../health/Machines.ts"
 import type * as ReignRecorder from "../health/ReignRecorder.ts"
@@ -25,11 +27,12 @@ import { RolloutController } from "../rollout/RolloutController.ts"
 import type { Sealing } from "../secrets/Sealing.ts"
 import { Secrets } from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
-import { Stats } from "../telemetry/stats/CallStats.ts"
+import type { Stats } from "../telemetry/stats/CallStats.ts"
 import { Tokens } from "../tokens/Tokens.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"
 import { Upgrades } from "../upgrade/Upgrades.ts"
 import type * as Volumes from "../volumes/Volumes.ts"
+import * as ActivityRoutes from "./ActivityRoutes.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
@@ -60,6 +63,7 @@ export interface Parts {
 }
 
 export type Services =
+  | Activity
   | AdminDomain
   | Cipher
   | Examiner
@@ -96,16 +100,24 @@ export const make = Effect.fnUntraced(function*(
   // Only a node with a release source has this service.
   const upgrades = Option.getOrUndefined(yield* Effect.serviceOption(Upgrades))
   const context = yield* Effect.context<Services>()
-  const afterForget = (name: string) => Effect.provideContext(Machines.remove(name), context)
+  const afterForget = (name: string) =>
+    Effect.provideContext(Effect.andThen(Machines.remove(name), Dismissals.add(name)), context)
+  const dismissSelf = Effect.provideContext(Effect.flatMap(view, ({ self }) => Dismissals.add(self)), context)
   const beforeScrape = Effect.all([
     JobMetrics.makeRefresh(jobs),
     Effect.flatMap(certificates.list, CertificateMetrics.update)
   ])
   return yield* AdminRouter.make<Services>({
-    ...MemberRoutes.make({ view, leave, membership, afterForget }),
+    ...MemberRoutes.make({
+      view,
+      leave: Effect.all([dismissSelf, leave], { concurrency: 2, discard: true }),
+      membership,
+      afterForget
+    }),
     ...ClusterRoutes.make(reigns, upgrades !== undefined),
     ...DomainRoutes.handlers,
-    ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController, stats: yield* Stats }),
+    ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController }),
+    ...ActivityRoutes.handlers,
     ...GossipRoutes.make(membership),
     ...SecretRoutes.make(yield* Secrets, placer.survey),
     ...TokenRoutes.make(yield* Tokens),

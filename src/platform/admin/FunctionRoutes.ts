@@ -1,4 +1,4 @@
-/** The admin routes for deploying, listing and removing functions. */
+/** The admin routes for deploying, describing and removing functions. */
 import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -29,7 +29,6 @@ import type { Placer } from "../placement/Placer.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import * as Rollback from "../rollout/Rollback.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
-import type { Stats } from "../telemetry/stats/CallStats.ts"
 import * as Listings from "./Listings.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
@@ -45,7 +44,6 @@ export interface Options {
   readonly deployer: Deployer["Service"]
   readonly placer: Placer["Service"]
   readonly rollouts: RolloutController["Service"]
-  readonly stats: Stats["Service"]
   /** The version of Node.js that runs this node's functions. */
   readonly nodeVersion: string
 }
@@ -132,11 +130,10 @@ const rejectFailedStart = Effect.fnUntraced(
 )
 
 export const make = (options: Options): Handlers<Services> => {
-  const { stats, placer, rollouts } = options
+  const { placer, rollouts } = options
   return {
     ...TaskRoutes.make(placer),
     ...RolloutRoutes.make(rollouts),
-    "functions.list": (request) => Listings.functions(request, stats),
     "functions.describe": ({ params }) => Listings.describe(params.name, placer),
     "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
     "functions.start": Effect.fnUntraced(function*({ params: { name } }) {

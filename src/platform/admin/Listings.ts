@@ -5,9 +5,6 @@ import * as Result from "effect/Result"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../library/cluster/state/ClusterView.ts"
 import { notFound } from "../api/AdminError.ts"
-import * as AdminResponse from "../api/AdminResponse.ts"
-import type { RouteRequest } from "../api/AdminRouter.ts"
-import * as Pagination from "../api/Pagination.ts"
 import { iso } from "../api/RolloutView.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -130,16 +127,15 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
   }
 })
 
-export const functions = Effect.fnUntraced(
-  function*({ grant, query }: RouteRequest<"functions.list">, stats: Stats["Service"]) {
-    const records = (yield* (yield* Catalog).list).filter(({ name }) => Grant.covers(grant, "functions", name))
+/** Returns a function that describes one of `records`, with its calls since the nodes started. */
+export const makeListing = Effect.fnUntraced(
+  function*(records: ReadonlyArray<CatalogState.FunctionRecord>, stats: Stats["Service"]) {
     const known = yield* readRuntimeState
-    const page = yield* Pagination.of(query, records, ({ name }) => name)
-    const calls = yield* stats.of(page.items.map(({ name }) => name))
-    return yield* AdminResponse.page(page, (record): Schemas.Listed => ({
+    const calls = yield* stats.of(records.map(({ name }) => name))
+    return (record: CatalogState.FunctionRecord): Schemas.Listed => ({
       ...toListed(record, known),
       calls: { ...calls.get(record.name) ?? noCalls }
-    }))
+    })
   }
 )
 

@@ -16,6 +16,8 @@ import * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as Baseline from "../upgrade/Baseline.ts"
+import * as ActivityOrder from "./ActivityOrder.ts"
+import * as ActivitySchemas from "./ActivitySchemas.ts"
 import * as AlertSchemas from "./AlertSchemas.ts"
 import * as BackupSchemas from "./BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
@@ -150,8 +152,29 @@ const describe = { params: name, success: Schemas.Described, error }
 
 /** Endpoints for deploying and managing functions. */
 export class FunctionsGroup extends HttpApiGroup.make("functions").add(
-  HttpApiEndpoint.get("list", "/system/functions", { query, success: paged(Schemas.Listed), error })
-    .annotateMerge(summary("List the functions", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("list", "/system/functions", {
+    query: { ...query, activity: Schema.optionalKey(Schema.Literals(["true", "false"])) },
+    success: paged(Schemas.Listed),
+    error
+  }).annotateMerge(summary("List the functions", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("ranking", "/system/activity", {
+    query: {
+      sort: Schema.optionalKey(Schema.Literals(ActivityOrder.keys)),
+      filter: Schema.optionalKey(Schema.String),
+      limit: query.limit,
+      offset: Schema.optionalKey(Schema.Finite)
+    },
+    success: Schemas.Ranking,
+    error
+  }).annotateMerge(summary("Get the cluster's recent calls, and the functions that need attention first", {
+    access: ["read", "inHandler"]
+  })),
+  HttpApiEndpoint.get("activity", "/system/functions/:name/activity", {
+    params: name,
+    success: ActivitySchemas.History,
+    error
+  })
+    .annotateMerge(summary("Get a function's last hour and its last calls", { access: ["read", "functionInPath"] })),
   HttpApiEndpoint.get("describe", "/system/functions/:name", describe)
     .annotateMerge(summary("Describe a function and its versions", { access: ["read", "functionInPath"] })),
   HttpApiEndpoint.get("describeAsOpenFaas", "/system/function/:name", describe)

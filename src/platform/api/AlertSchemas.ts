@@ -13,7 +13,9 @@ export const Change = Schema.Struct({
   webhook: Schema.optionalKey(Schema.NullOr(Url)),
   /** The body of the webhook's requests. Default: `text` if its host name contains `ntfy`, and otherwise `json`. */
   format: Schema.optionalKey(Format),
-  heartbeat: Schema.optionalKey(Schema.NullOr(Url))
+  heartbeat: Schema.optionalKey(Schema.NullOr(Url)),
+  /** Whether the webhook also gets warnings. Default: false. */
+  warnings: Schema.optionalKey(Schema.Boolean)
 })
 export type Change = typeof Change.Type
 
@@ -21,7 +23,11 @@ export const Status = Schema.Struct({
   /** The webhook's format, or null if there is no webhook. */
   webhook: Schema.NullOr(Format),
   hasHeartbeat: Schema.Boolean,
-  /** The failures that have been announced, and have not recovered yet. */
-  open: Schema.Array(Schema.Struct({ check: Schema.String, text: Schema.String }))
+  /** Whether the webhook also gets warnings. Added in 0.7.0. */
+  warnings: Schema.optionalKey(Schema.Boolean),
+  /** The problems that have been announced, and have not recovered yet. */
+  open: Schema.Array(
+    Schema.Struct({ check: Schema.String, text: Schema.String, isWarning: Schema.optionalKey(Schema.Boolean) })
+  )
 })
 export type Status = typeof Status.Type

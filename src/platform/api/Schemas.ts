@@ -8,6 +8,7 @@ import * as RolloutState from "../rollout/RolloutState.ts"
 import * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
 import { Names } from "../upgrade/Baseline.ts"
+import * as ActivitySchemas from "./ActivitySchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 
 // Destructuring the module would prevent tree shaking.
@@ -134,10 +135,26 @@ export const Listed = Struct({
   /** An ISO 8601 timestamp. */
   createdAt: String,
   calls: optionalKey(Calls),
+  /** Present if it was requested. Added in 0.7.0. */
+  activity: optionalKey(ActivitySchemas.Activity),
   /** Present while a rollout is in progress. */
   rollout: optionalKey(Share)
 })
 export type Listed = typeof Listed.Type
+
+/** The cluster's recent calls, and one page of its functions. */
+export const Ranking = Struct({
+  totals: ActivitySchemas.Totals,
+  /** The number of functions that match the filter. */
+  matching: Finite,
+  functions: Array(Struct({
+    ...Listed.fields,
+    activity: ActivitySchemas.Activity,
+    /** The calls in each of up to 30 completed minutes, oldest first. */
+    trend: Array(Finite)
+  }))
+})
+export type Ranking = typeof Ranking.Type
 
 /** A function with its versions and alias history. */
 export const Described = Struct({
@@ -414,7 +431,9 @@ export const Finding = Struct({
   isWell: Boolean,
   text: String,
   /** How to fix the problem, or null if no action is needed. */
-  remedy: NullOr(String)
+  remedy: NullOr(String),
+  /** The function that the finding is about, if there is one. Added in 0.7.0. */
+  function: optionalKey(String)
 })
 export type Finding = typeof Finding.Type
 /** The results of all diagnostic checks. */

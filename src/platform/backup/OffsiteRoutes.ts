@@ -13,7 +13,6 @@ import * as AdminError from "../api/AdminError.ts"
 import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
 import type * as OffsiteSchemas from "../api/OffsiteSchemas.ts"
 import { iso } from "../api/RolloutView.ts"
-import type * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import type { Sealing } from "../secrets/Sealing.ts"
@@ -101,12 +100,8 @@ export const examine = Effect.gen(function*() {
     ? "scheduled ones are overdue"
     : undefined
   const remedy = `${plan.node === undefined ? "Fix the cause" : `Check ${plan.node}`}, and run \`shoal offsite run\`.`
-  return [
-    {
-      check: "backups",
-      isWell: problem === undefined,
-      text: [good, ...problem === undefined ? warnings : [problem]].join("; "),
-      remedy: problem === undefined && warnings.length === 0 ? null : remedy
-    } satisfies Schemas.Finding
-  ]
+  const message = [good, ...problem === undefined ? warnings : [problem]].join("; ")
+  return problem === undefined && warnings.length === 0
+    ? [{ check: "backups", summary: message }]
+    : [{ check: "backups", subject: "off-site", message, remedy, isWarning: problem === undefined }]
 })

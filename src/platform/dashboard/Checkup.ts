@@ -6,6 +6,8 @@ import { changed, type Cluster, state } from "./State.ts"
 import * as Text from "./Text.ts"
 
 const intervalMs = 10_000
+/** More failures would push the functions off the first screen. */
+const maxShown = 3
 
 let last: { readonly at: number; readonly members: string } | undefined
 let isPolling = false
@@ -28,19 +30,19 @@ export const refresh = async (cluster: Cluster): Promise<void> => {
   changed()
 }
 
-const withCode = (text: string): ReadonlyArray<Child> =>
+export const withCode = (text: string): ReadonlyArray<Child> =>
   Text.sanitize(text).split("`").map((part, at) => at % 2 === 1 ? h("code", {}, part) : part)
 
 const list = (findings: ReadonlyArray<Schemas.Finding>): Element =>
   h(
     "ul",
     {},
-    ...findings.map(({ check, isWell, remedy, text }) =>
+    ...findings.map(({ check, function: name, isWell, remedy, text }) =>
       h(
         "li",
         {},
         h("strong", { class: isWell ? "trouble" : "bad" }, `${check}: `),
-        ...withCode(text),
+        ...name === undefined ? withCode(text) : [h("a", { href: `#/apps/${name}` }, ...withCode(text))],
         h("p", { class: "quiet" }, ...withCode(remedy ?? ""))
       )
     )
@@ -54,7 +56,9 @@ export const view = (): Child => {
   return findings.length > 0 && h(
     "section",
     { key: "problems", class: "problems", "aria-label": "Problems" },
-    list(failures),
+    list(failures.slice(0, maxShown)),
+    failures.length > maxShown &&
+      h("details", {}, h("summary", {}, `${failures.length - maxShown} more`), list(failures.slice(maxShown))),
     warnings.length > 0 &&
       h(
         "details",

@@ -13,7 +13,7 @@ import * as Jobs from "./Jobs.ts"
 import * as Log from "./Log.ts"
 import * as Nodes from "./Nodes.ts"
 import * as Polling from "./Polling.ts"
-import { changed, type Cluster, onChanged, rates, state } from "./State.ts"
+import { changed, type Cluster, onChanged, state } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 import * as Upgrade from "./Upgrade.ts"
@@ -80,12 +80,12 @@ const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "
   status: "alive"
 }))
 
-const renderTotals = (cluster: Cluster, rate: number): Element => {
-  const errors = cluster.functions.reduce((sum, { calls }) => sum + (calls?.errors ?? 0), 0)
+const renderTotals = ({ ranking: { totals: { abandoned, errors, perSecond } } }: Cluster): Element => {
   const stats = [
-    [rate < 10 ? rate.toFixed(1) : Text.amount(Math.round(rate)), "calls per second"],
-    [Text.amount(errors), errors === 1 ? "error" : "errors"]
-  ] as const
+    [perSecond < 10 ? perSecond.toFixed(1) : Text.amount(Math.round(perSecond)), "calls per second"],
+    [Text.amount(errors), `${errors === 1 ? "error" : "errors"} in 5 min`],
+    ...abandoned > 0 ? [[Text.amount(abandoned), "abandoned"]] : []
+  ]
   return h(
     "dl",
     { class: "sums" },
@@ -99,7 +99,7 @@ const banner = (): ReadonlyArray<Child> => {
   const { members, status } = cluster
   const health = trouble === undefined ? Text.health(members, state.checkup) : { isWell: false, text: "Disconnected." }
   const [current] = status.reigns ?? []
-  const calls = [...rates.values()].reduce((sum, values) => sum + (values.at(-1) ?? 0), 0)
+  const { partial, perSecond } = cluster.ranking.totals
   return [
     h(
       "div",
@@ -116,9 +116,10 @@ const banner = (): ReadonlyArray<Child> => {
       ),
       trouble !== undefined &&
         h("p", { class: "trouble", role: "alert" }, `${trouble} Showing the last known state while reconnecting.`),
-      status.functions > 0 && renderTotals(cluster, calls)
+      status.functions > 0 && renderTotals(cluster),
+      status.functions > 0 && partial !== null && h("p", { class: "quiet" }, `Partial figures: ${partial}.`)
     ),
-    ClusterDiagram.view(members, calls >= busy, Upgrade.arriving(cluster))
+    ClusterDiagram.view(members, perSecond >= busy, Upgrade.arriving(cluster))
   ]
 }
 

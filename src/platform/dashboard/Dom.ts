@@ -24,7 +24,7 @@ export interface Props {
   readonly [attribute: string]: unknown
 }
 
-const svg = new Set(["svg", "path", "circle", "g", "polyline"])
+const svg = new Set(["svg", "path", "circle", "g", "polyline", "rect", "title"])
 const special = new Set(["key", "style", "on", "made"])
 
 export const h = (tag: string, props: Props = {}, ...children: ReadonlyArray<Child>): Element => ({

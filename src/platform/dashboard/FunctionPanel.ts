@@ -3,6 +3,7 @@ import type * as Schemas from "../api/Schemas.ts"
 import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
+import * as History from "./History.ts"
 import * as Log from "./Log.ts"
 import * as Overview from "./Overview.ts"
 import * as Polling from "./Polling.ts"
@@ -21,7 +22,7 @@ let isPending = false
 const select = (name: string | undefined, tab: Tab): void => {
   if (name !== state.chosen) {
     CallForm.reset()
-    state.described = state.details = undefined
+    state.described = state.details = state.history = undefined
   }
   Object.assign(state, { chosen: name, tab })
   isPending = state.phase !== "open"
@@ -175,10 +176,11 @@ export const view = (one: Schemas.Listed): Element =>
   h(
     "div",
     { class: "panel" },
+    History.view(state.history, state.described),
     Overview.view(one),
     h(
       "div",
-      { class: "tabs", role: "tablist", "aria-label": one.name, on: { keydown: move } },
+      { key: "tabs", class: "tabs", role: "tablist", "aria-label": one.name, on: { keydown: move } },
       ...tabs.map(([tab, name]) =>
         h("button", {
           type: "button",

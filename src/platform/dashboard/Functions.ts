@@ -1,21 +1,25 @@
-/** The function list, showing call rates, latencies and warm instances. */
+/** The function list, with the failing, slow and busy functions first. */
+import * as ActivityOrder from "../api/ActivityOrder.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h } from "./Dom.ts"
 import * as FunctionPanel from "./FunctionPanel.ts"
 import * as Polling from "./Polling.ts"
-import { type Cluster, maxRates, rates, state } from "./State.ts"
+import { type Cluster, state } from "./State.ts"
 import * as Text from "./Text.ts"
 
-/** The search box appears when there are more functions than this. */
+/** The search box and the sort order appear when there are more functions than this. */
 const searchThreshold = 12
 
-/** Draws a sparkline of calls per second. */
-const renderSparkline = (name: string): Element => {
-  const values = rates.get(name) ?? []
+const trendMinutes = 30
+
+type Item = Schemas.Listed & { readonly trend?: ReadonlyArray<number> }
+
+/** Draws a sparkline of calls per minute. */
+const renderSparkline = ({ trend: values = [] }: Item): Element => {
   const top = Math.max(1, ...values)
   const points = values.map((value, at) =>
-    `${(100 - (values.length - 1 - at) * 100 / (maxRates - 1)).toFixed(1)},${(23 - value * 21 / top).toFixed(1)}`
+    `${(100 - (values.length - 1 - at) * 100 / (trendMinutes - 1)).toFixed(1)},${(23 - value * 21 / top).toFixed(1)}`
   )
   return h(
     "svg",
@@ -27,14 +31,17 @@ const renderSparkline = (name: string): Element => {
 const figure = (value: string, name: string, kind?: string): Element =>
   h("span", { class: kind === undefined ? "figure" : `figure ${kind}` }, h("b", {}, value), ` ${name}`)
 
-const stats = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
-  if (calls === undefined) return []
-  const { coldStarts = 0, errors, evictions = 0, p50Ms, p99Ms, total } = calls
+const stats = ({ activity, calls: lifetime }: Item): ReadonlyArray<Child> => {
+  if (activity === undefined) return []
+  const { abandoned, calls, errors, memoryMb, p50Ms, p99Ms } = activity
+  const { coldStarts = 0, evictions = 0 } = lifetime ?? {}
   return [
-    figure(Text.amount(total), total === 1 ? "call" : "calls"),
+    figure(Text.amount(calls), calls === 1 ? "call" : "calls"),
     figure(Text.amount(errors), errors === 1 ? "error" : "errors", errors > 0 ? "bad" : "none"),
     figure(p50Ms === null ? "–" : Text.duration(p50Ms), "median"),
     figure(p99Ms === null ? "–" : Text.duration(p99Ms), "p99"),
+    figure(memoryMb === null ? "–" : Text.memory(memoryMb), "memory"),
+    abandoned > 0 && figure(Text.amount(abandoned), "abandoned", "bad"),
     coldStarts > 0 && figure(Text.amount(coldStarts), coldStarts === 1 ? "cold start" : "cold starts"),
     evictions > 0 && figure(Text.amount(evictions), evictions === 1 ? "eviction" : "evictions")
   ]
@@ -59,7 +66,8 @@ const renderWarmNodes = ({ options, stopped, warm }: Schemas.Listed, nodes: Read
   )
 }
 
-const row = (one: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
+const row = (one: Item, nodes: ReadonlyArray<string>): Element => {
+  const { health = "ok" } = one.activity ?? {}
   const isOpen = state.chosen === one.name
   return h(
     "li",
@@ -76,9 +84,10 @@ const row = (one: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
         "span",
         { class: "name" },
         one.name,
+        health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
         one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
       ),
-      renderSparkline(one.name),
+      renderSparkline(one),
       h("span", { class: "stats" }, ...stats(one)),
       renderWarmNodes(one, nodes)
     ),
@@ -89,17 +98,45 @@ const row = (one: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
 const find = h("input", {
   class: "find",
   type: "search",
-  placeholder: "Find by prefix",
-  "aria-label": "Find functions by prefix",
+  placeholder: "Find by name",
+  "aria-label": "Find functions by name",
   autocomplete: "off",
   spellcheck: "false",
   on: {
-    input: ({ target }: { readonly target: HTMLInputElement }) => {
-      state.from = target.value.trim().toLowerCase()
-      void Polling.refresh()
-    }
+    input: ({ target }: { readonly target: HTMLInputElement }) =>
+      Polling.select({ filter: target.value.trim().toLowerCase() })
   }
 })
+
+const order = h("select", {
+  class: "order",
+  "aria-label": "Sort functions",
+  on: {
+    change: ({ target: { value } }: { readonly target: HTMLSelectElement }) =>
+      ActivityOrder.isKey(value) && Polling.select({ sort: value })
+  }
+}, ...ActivityOrder.keys.map((key) => h("option", { value: key, selected: key === state.query.sort }, `By ${key}`)))
+
+const renderPager = ({ functions, matching }: Schemas.Ranking): Child => {
+  const { offset } = state.query
+  const link = (label: string, to: number) =>
+    h(
+      "button",
+      { key: label, type: "button", class: "link", on: { click: () => Polling.select({ offset: to }) } },
+      label
+    )
+  return (offset > 0 || matching > Polling.pageSize) && h(
+    "nav",
+    { class: "pager", "aria-label": "Pages of functions" },
+    h(
+      "span",
+      { class: "quiet" },
+      `${Math.min(matching, offset + 1)} to ${Math.min(matching, offset + functions.length)} of ${matching}`
+    ),
+    offset > 0 && link("Previous", Math.max(0, offset - Polling.pageSize)),
+    offset + Polling.pageSize < matching && link("Next", offset + Polling.pageSize)
+  )
+}
 
 const empty = (): Element =>
   h(
@@ -119,28 +156,31 @@ const empty = (): Element =>
     )
   )
 
-export const view = ({ functions, members, next, status }: Cluster): Element => {
+export const view = ({ members, ranking, status }: Cluster): Element => {
   const nodes = members.filter((one) => one.status === "alive" && one.metadata !== null).map(({ id }) => id).sort()
-  const { described } = state
+  const { described, history, query: { filter } } = state
+  const { functions } = ranking
   // An address can name an app that is not on this page of the list.
-  const linked = described === undefined || functions.some(({ name }) => name === described.name) ? [] : [described]
-  const shown = [...linked, ...functions].filter(({ name }) => name.startsWith(state.from))
+  const linked = described === undefined || functions.some(({ name }) => name === described.name)
+    ? []
+    : [{ ...described, ...history && { activity: history } }]
+  const shown = [...linked, ...functions].filter(({ name }) => name.includes(filter))
   return h(
     "section",
     { class: "functions", "aria-labelledby": "functions" },
     h(
       "header",
       {},
-      h("h2", { id: "functions" }, "Functions"),
+      h("h2", { id: "functions" }, "Functions ", status.functions > 0 && h("small", {}, "last 5 min")),
       status.functions > searchThreshold && find,
+      status.functions > searchThreshold && order,
       Deployment.renderFilePicker()
     ),
     status.functions === 0
       ? empty()
       : h("ul", {}, ...shown.map((one) => row(one, nodes))),
-    status.functions > 0 && shown.length === 0 &&
-      h("p", { class: "quiet" }, `No functions start with “${state.from}”.`),
-    next !== null && shown.length >= functions.length &&
-      h("p", { class: "quiet" }, `Showing the first ${shown.length} of ${Text.amount(status.functions)} functions.`)
+    status.functions > 0 && ranking.matching === 0 &&
+      h("p", { class: "quiet" }, `No function's name contains “${filter}”.`),
+    renderPager(ranking)
   )
 }

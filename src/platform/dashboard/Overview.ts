@@ -97,7 +97,7 @@ const fact = (name: string, ...items: ReadonlyArray<Child>): Child =>
   items.some(Boolean) && h("div", { key: name }, h("dt", {}, name), h("dd", {}, h("ul", {}, ...items)))
 
 export const view = ({ domains = [], limits, name, options = {}, stopped = false, warm }: Schemas.Listed): Element => {
-  const runtime = options.static ? "static site" : `${options.runtime ?? "worker thread"}, ${limits.memoryMb} MB`
+  const runtime = options.static ? "static site" : `${options.runtime ?? "handler"}, ${limits.memoryMb} MB`
   const health = stopped
     ? "stopped; visitors see the maintenance page"
     : warm.length === 0
@@ -106,7 +106,7 @@ export const view = ({ domains = [], limits, name, options = {}, stopped = false
   const [label, action] = stopped ? ["Start", resume] : ["Restart", restart]
   return h(
     "div",
-    { class: "overview" },
+    { key: "overview", class: "overview" },
     h(
       "dl",
       {},

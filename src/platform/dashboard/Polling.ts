@@ -3,49 +3,34 @@ import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
 import * as Details from "./Details.ts"
 import * as JobPolling from "./JobPolling.ts"
-import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
+import { changed, type Cluster, state } from "./State.ts"
 
 const interval = 2000
 const maxBackoffMs = 15_000
-/** Maximum number of functions to list. */
-export const maxListed = 100
+export const pageSize = 50
 
 let timer: ReturnType<typeof setTimeout> | undefined
 let isPolling = false
 let failures = 0
-
-/** Builds a pagination cursor that sorts just before all names with this prefix. `~` sorts after every valid name
- * character. */
-const after = (from: string): string | undefined =>
-  from === "" ? undefined : `${from.slice(0, -1)}${String.fromCharCode(from.charCodeAt(from.length - 1) - 1)}~`
+let shownQuery: typeof state.query | undefined
 
 const load = async (): Promise<Cluster> => {
-  const [status, members, functions] = await Promise.all([
+  const [status, members, ranking] = await Promise.all([
     Client.fetchJson("GET /system/status", {}),
     Client.fetchJson("GET /system/members", {}),
-    Client.fetchJson("GET /system/functions", { query: { limit: maxListed, after: after(state.from) } })
+    Client.fetchJson("GET /system/activity", { query: { ...state.query, limit: pageSize } })
   ])
-  const { next, value } = functions
-  const release = status.value.releases === true
-    ? (await Client.fetchJson("GET /system/release", {})).value
-    : undefined
-  return { status: status.value, members: members.value, functions: value, release, next, at: performance.now() }
+  const release = status.value.releases === true ? await Client.fetchJson("GET /system/release", {}) : undefined
+  return { status: status.value, members: members.value, ranking: ranking.value, release: release?.value }
 }
 
-/** Computes call rates from two consecutive snapshots. */
-const updateRates = (before: Cluster | undefined, now: Cluster): void => {
-  const totals = new Map(before?.functions.map(({ calls, name }) => [name, calls?.total]))
-  const names = new Set(now.functions.map(({ name }) => name))
-  for (const name of rates.keys()) if (!names.has(name)) rates.delete(name)
-  for (const { calls, name } of now.functions) {
-    const former = totals.get(name)
-    if (before === undefined || calls === undefined || former === undefined) continue
-    const known = rates.get(name) ?? []
-    // The cluster-wide call count drops when a node leaves. Repeat the previous rate in that case, instead of showing a
-    // negative rate.
-    const rate = calls.total < former ? known.at(-1) ?? 0 : (calls.total - former) * 1000 / (now.at - before.at)
-    rates.set(name, [...known, rate].slice(-maxRates))
-  }
+/** Keeps the rows in place while one is open, because moving it would take the focus from its form. */
+const holdOrder = (cluster: Cluster): Cluster => {
+  const names = state.cluster?.ranking.functions.map(({ name }) => name) ?? []
+  const place = ({ name }: { readonly name: string }): number =>
+    names.includes(name) ? names.indexOf(name) : names.length
+  const functions = cluster.ranking.functions.toSorted((a, b) => place(a) - place(b))
+  return { ...cluster, ranking: { ...cluster.ranking, functions } }
 }
 
 const onError = (error: unknown): void => {
@@ -67,11 +52,15 @@ const onError = (error: unknown): void => {
 export const describe = async (): Promise<void> => {
   const { chosen } = state
   if (chosen === undefined) return
-  const response = await Client.fetchJson("GET /system/functions/:name", { params: { name: chosen } })
-    .catch(() => undefined)
-  if (response === undefined || state.chosen !== chosen) return
-  state.described = response.value
-  void Details.refresh(response.value)
+  const params = { name: chosen }
+  const [described, history] = await Promise.all([
+    Client.fetchJson("GET /system/functions/:name", { params }).catch(() => undefined),
+    Client.fetchJson("GET /system/functions/:name/activity", { params }).catch(() => undefined)
+  ])
+  if (described === undefined || state.chosen !== chosen) return
+  state.described = described.value
+  state.history = history?.value
+  void Details.refresh(described.value)
   changed()
 }
 
@@ -80,9 +69,11 @@ export const refresh = async (): Promise<void> => {
   if (isPolling || state.phase === "locked" || document.hidden) return
   clearTimeout(timer)
   isPolling = true
+  const { query } = state
   try {
-    const cluster = await load()
-    updateRates(state.cluster, cluster)
+    const loaded = await load()
+    const cluster = state.chosen !== undefined && shownQuery === query ? holdOrder(loaded) : loaded
+    shownQuery = query
     Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
     failures = 0
     void JobPolling.refresh()
@@ -94,7 +85,14 @@ export const refresh = async (): Promise<void> => {
   }
   isPolling = false
   changed()
-  timer = setTimeout(() => void refresh(), Math.min(maxBackoffMs, interval * 2 ** Math.min(failures, 3)))
+  const delayMs = state.query === query ? Math.min(maxBackoffMs, interval * 2 ** Math.min(failures, 3)) : 0
+  timer = setTimeout(() => void refresh(), delayMs)
+}
+
+/** Shows another part of the function list. */
+export const select = (change: Partial<typeof state.query>): void => {
+  state.query = { ...state.query, offset: 0, ...change }
+  void refresh()
 }
 
 export const start = (): void => document.addEventListener("visibilitychange", () => void refresh())

@@ -1,6 +1,8 @@
 /** The dashboard's shared state. Call `changed` after modifying it; changes are batched into one render per frame.
  *
  * Invariants: M5 (all lists are bounded, so the page can stay open indefinitely). */
+import type * as ActivityOrder from "../api/ActivityOrder.ts"
+import type * as ActivitySchemas from "../api/ActivitySchemas.ts"
 import type * as Endpoints from "../api/Endpoints.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import type { Volume } from "../api/VolumeSchemas.ts"
@@ -10,13 +12,9 @@ import type { Checkup } from "./Text.ts"
 export interface Cluster {
   readonly status: Schemas.Status
   readonly members: ReadonlyArray<Schemas.Member>
-  readonly functions: ReadonlyArray<Schemas.Listed>
+  readonly ranking: Schemas.Ranking
   /** Undefined if upgrades are disabled on the node. */
   readonly release: Schemas.ReleaseStatus | undefined
-  /** The cursor for the next page of functions. */
-  readonly next: string | null
-  /** When this snapshot was fetched, from `performance.now()`. */
-  readonly at: number
 }
 
 /** More about the selected function. A string is the reason why a list could not be loaded. */
@@ -50,16 +48,13 @@ export const state = {
   tab: "call" as Tab,
   described: undefined as Schemas.Described | undefined,
   details: undefined as Details | undefined,
-  /** The prefix entered in the search box. */
-  from: "",
+  history: undefined as ActivitySchemas.History | undefined,
+  /** The part of the function list to show. `filter` is the text in the search box. */
+  query: { filter: "", sort: "health" as ActivityOrder.Key, offset: 0 },
   /** Whether a file is being dragged over the page. */
   isDropping: false,
   notices: [] as ReadonlyArray<Notice>
 }
-
-/** Recent calls per second for each function, oldest first. */
-export const rates = new Map<string, Array<number>>()
-export const maxRates = 30
 
 let draw = (): void => {}
 let isDue = false

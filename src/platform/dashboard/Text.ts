@@ -119,6 +119,8 @@ export const age = (milliseconds: number): string => {
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`
 }
 
+export const memory = (mb: number): string => `${mb.toFixed(mb < 10 ? 1 : 0)} MiB`
+
 export const size = (bytes: number): string =>
   bytes < 1024
     ? `${bytes} B`

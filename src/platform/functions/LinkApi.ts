@@ -1,6 +1,7 @@
 /** The methods that a node's gateway and its control plane offer each other. Admin bodies may contain secrets. */
 import type { Channel, Notification, Request } from "../../os/Channel.ts"
 import type { CallHistogram } from "./protocol/CallHistogram.ts"
+import type { CallSample } from "./protocol/CallSample.ts"
 import type * as Executor from "./protocol/Executor.ts"
 import type * as JobLink from "./protocol/JobLink.ts"
 import type * as Link from "./protocol/Link.ts"
@@ -41,7 +42,14 @@ export interface ControlApi {
   /** The version's last instance on this node was stopped to make room for another function. */
   readonly evicted: Notification<Warm.Version>
   /** An instance of a deployed version crashed or failed to start. */
-  readonly crashed: Notification<{ readonly name: string; readonly reason: Executor.StartReason }>
+  readonly crashed: Notification<
+    {
+      readonly name: string
+      readonly version: string
+      readonly reason: Executor.StartReason
+      readonly hadStarted: boolean
+    }
+  >
   /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
   readonly discarded: Notification<UnsavedData & { readonly name: string; readonly isLost: boolean }>
   readonly shortage: Notification<Executor.Shortage>
@@ -68,6 +76,8 @@ export interface GatewayApi {
    * then stays warm if the version went live. */
   readonly startupCheck: Request<Link.StartupRequest, never, Link.StartupResult, "live">
   readonly measure: Request<void, Link.NodeLoad>
+  /** Returns the calls since the previous request, with times relative to the response. */
+  readonly samples: Request<void, ReadonlyArray<CallSample>>
   /** Sets how many instances of each function this node must keep running. */
   readonly reserve: Notification<Link.NodeLoad["reserved"]>
   /** Starts a version somewhere in the cluster, because it is about to be called. */

@@ -1,52 +1,101 @@
-/** Reports a function whose instances keep crashing or failing to start on this node.
+/** Reports a version whose instances keep crashing or failing to start on this node, until it works or is out of use.
  *
- * Invariants: M5 (a function's entry and its fiber end once the crashes stop, and the table is bounded). */
-import * as Clock from "effect/Clock"
+ * Invariants: M5 (a version's entry ends once the crashes stop, and the table is bounded). */
 import * as Effect from "effect/Effect"
+import * as FiberHandle from "effect/FiberHandle"
 import * as Metric from "effect/Metric"
 import * as Problems from "../../library/cluster/Problems.ts"
+import { monotonicTime } from "../../library/membership/Alarm.ts"
+import type { ControlApi } from "../functions/LinkApi.ts"
+import type * as VersionsInUse from "./doctor/VersionsInUse.ts"
 
 /** This many crashes within `windowMs` are a crash loop. */
 const threshold = 3
 const windowMs = 300_000
-const pollMs = 1000
-const maxFunctions = 256
+/** An instance ends the loop by running for this long, and for longer than the last ones took to crash. */
+const provenMs = 30_000
+const pollMs = 2000
+/** Leaves room in the node's table of problems. The `calls` check covers any number of functions. */
+const maxVersions = 128
 
 export const crashes = Metric.counter("shoal_function_crashes_total", {
   description: "Instances that crashed, failed to start or failed their health checks, by function",
   incremental: true
 })
 
-export type Recorder = (crash: { readonly name: string; readonly reason: string }) => Effect.Effect<void>
+type Crash = ControlApi["crashed"]["input"]
 
-/** `liveVersion` returns undefined for a function that has been deleted. */
-export const make = Effect.fnUntraced(function*(liveVersion: (name: string) => Effect.Effect<string | undefined>) {
-  const scope = yield* Effect.scope
-  const recent = new Map<string, ReadonlyArray<number>>()
-  const forget = Effect.fnUntraced(function*(name: string, version: string | undefined) {
-    while (
-      (yield* Clock.currentTimeMillis) - (recent.get(name)?.at(-1) ?? 0) < windowMs &&
-      (yield* liveVersion(name)) === version
-    ) yield* Effect.sleep(pollMs)
-    recent.delete(name)
-    yield* Problems.resolve(`crashes ${name}`)
+export interface Recorder {
+  readonly crashed: (crash: Crash) => Effect.Effect<void>
+  readonly started: (version: string) => Effect.Effect<void>
+}
+
+interface Loop extends VersionsInUse.Version {
+  readonly since: number
+  readonly times: ReadonlyArray<number>
+  /** When the loop ends, unless there is another crash. */
+  readonly until: number
+  /** Whether the last instance failed before it was ready. */
+  readonly isUnstarted: boolean
+}
+
+const keyOf = (version: string): string => `crashes ${version}`
+
+export interface Options {
+  /** Keeps the versions that calls can still reach. */
+  readonly filterInUse: <V extends VersionsInUse.Version>(all: ReadonlyArray<V>) => Effect.Effect<ReadonlyArray<V>>
+  /** Lists the versions that have an instance on any node. */
+  readonly running: Effect.Effect<ReadonlyArray<string>>
+}
+
+export const make = Effect.fnUntraced(function*({ filterInUse, running }: Options) {
+  const watcher = yield* FiberHandle.make()
+  const loops = new Map<string, Loop>()
+  const end = (version: string): Effect.Effect<void> =>
+    Effect.suspend(() => loops.delete(version) ? Problems.resolve(keyOf(version)) : Effect.void)
+  const watch = Effect.gen(function*() {
+    while (loops.size > 0) {
+      yield* Effect.sleep(pollMs)
+      const watched = [...loops.values()]
+      const inUse = new Set(yield* filterInUse(watched))
+      const now = yield* monotonicTime
+      // A node stops trying to start a version once another node serves its calls.
+      const givenUp = watched.filter(({ isUnstarted, times }) =>
+        isUnstarted && times.length === threshold && now - (times.at(-1) ?? now) >= provenMs
+      )
+      const served = new Set(givenUp.length === 0 ? [] : yield* running)
+      for (const loop of watched) {
+        const isOver = now >= loop.until || !inUse.has(loop) || (givenUp.includes(loop) && served.has(loop.version))
+        if (isOver && loops.get(loop.version) === loop) yield* end(loop.version)
+      }
+    }
   })
-  const record: Recorder = Effect.fnUntraced(function*({ name, reason }) {
+  const crashed: Recorder["crashed"] = Effect.fnUntraced(function*({ hadStarted, name, reason, version }) {
     yield* Metric.update(Metric.withAttributes(crashes, { function: name }), 1)
-    const now = yield* Clock.currentTimeMillis
-    const known = recent.get(name)
-    if (known === undefined && recent.size >= maxFunctions) return
-    const times = [...known ?? [], now].filter((at) => now - at < windowMs).slice(-threshold)
-    recent.set(name, times)
-    if (known === undefined) yield* Effect.forkIn(forget(name, yield* liveVersion(name)), scope)
-    if (times.length < threshold) return
-    yield* Problems.report(`crashes ${name}`, {
+    const now = yield* monotonicTime
+    const known = loops.get(version)
+    if (known === undefined && loops.size >= maxVersions) return
+    const times = [...known?.times ?? [], now].filter((at) => now - at < windowMs).slice(-threshold)
+    const since = known !== undefined && known.times.length === threshold ? known.since : times[0] ?? now
+    loops.set(version, { name, version, since, times, until: now + windowMs, isUnstarted: !hadStarted })
+    yield* FiberHandle.run(watcher, watch, { onlyIfMissing: true })
+    yield* times.length < threshold ? Problems.resolve(keyOf(version)) : Problems.report(keyOf(version), {
       check: "functions",
-      message: `${name} is in a crash loop: ${threshold} instances failed within ${
+      subject: name,
+      message: `${name} is in a crash loop: ${threshold} instances of version ${version.slice(0, 12)} failed within ${
         windowMs / 60_000
       } minutes (${reason})`,
-      remedy: `Find the cause with \`shoal logs ${name}\`, then deploy a fix or run \`shoal rollback ${name}\`.`
+      remedy: `Find the cause with \`shoal logs ${name}\`, then deploy a fix or run \`shoal rollback ${name}\`.`,
+      lastedMs: now - since
     })
   })
-  return record
+  const started: Recorder["started"] = Effect.fnUntraced(function*(version) {
+    const loop = loops.get(version)
+    if (loop === undefined) return
+    if (loop.isUnstarted) return yield* end(version)
+    if (loop.times.length < threshold) return
+    const spanMs = (loop.times.at(-1) ?? 0) - (loop.times[0] ?? 0)
+    loops.set(version, { ...loop, until: Math.min(loop.until, (yield* monotonicTime) + Math.max(provenMs, spanMs)) })
+  })
+  return { crashed, started } satisfies Recorder
 })

@@ -6,6 +6,7 @@ import * as Layer from "effect/Layer"
 import type * as Schemas from "../api/Schemas.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"
+import * as Activity from "./activity/Activity.ts"
 import type { Options } from "./doctor/Doctor.ts"
 import * as Inbox from "./doctor/Inbox.ts"
 import * as SelfCheck from "./doctor/SelfCheck.ts"
@@ -20,12 +21,12 @@ const withDoctor = Lazy.fromImport(() => import("./doctor/Doctor.ts"))
 const withWatch = Lazy.fromImport(() => import("./doctor/Watch.ts"))
 const withEvaluation = Lazy.fromImport(() => import("./doctor/Evaluation.ts"))
 
-/** Provides the checks of this node and of rolling changes, and the inbox for other nodes' reports. */
+/** Provides the checks of this node and of rolling changes, the functions' records, and the inbox for other nodes' reports. */
 export const layer = Layer.mergeAll(
   Layer.effect(SelfCheck.SelfCheck, SelfCheck.make),
   Inbox.layer,
   Lazy.layer(Examiner, withChangeCheck((_) => _.make), (use) => use(Effect.succeed))
-)
+).pipe(Layer.provideMerge(Activity.layer))
 
 export const layerDoctor = (options: Options) =>
   Lazy.layer(Doctor, withDoctor((_) => _.make(options)), (use) => ({ checkup: use((_) => _.checkup) }))

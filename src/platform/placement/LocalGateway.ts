@@ -8,6 +8,7 @@ import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import { isActive } from "../../library/swim/Member.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import type { CallSample } from "../functions/protocol/CallSample.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import type * as Warm from "../functions/protocol/Warm.ts"
@@ -63,6 +64,13 @@ export class Connection {
     const call = this.#channel.request("warmSet", { isLeaving: this.#isClosed }, {}, (_) => resume(Effect.succeed(_)))
     return Effect.sync(() => call.cancel())
   }).pipe(Effect.timeoutOrElse({ duration: warmSetMs, orElse: () => Effect.undefined }))
+
+  /** Takes the calls since the previous request from the gateway. They are lost if this effect is interrupted. */
+  readonly samples: Effect.Effect<ReadonlyArray<CallSample>> = Effect.callback((resume) => {
+    if (this.#channel === undefined) return resume(Effect.succeed([]))
+    const call = this.#channel.request("samples", undefined, {}, (samples) => resume(Effect.succeed(samples ?? [])))
+    return Effect.sync(() => call.cancel())
+  })
 
   connect(channel: GatewayLink, checks: StartupChecks): void {
     this.#channel = channel

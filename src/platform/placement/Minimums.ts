@@ -85,6 +85,7 @@ export const maintain = Effect.fnUntraced(function*(parts: Parts) {
     for (const [name, missing] of unmet) {
       yield* Problems.report(`minimum ${name}`, {
         check: "functions",
+        subject: `${name} minimum`,
         message: `the cluster has no room for ${missing} of the minimum instances of ${name}`,
         remedy: `To run them, ${remedy}.`,
         isWarning: true,

@@ -295,7 +295,7 @@ interface ControlState {
   canaries?: Link.Canaries | undefined
 }
 
-const makeHandlers = ({ dispatcher, known, masks, peers, router }: Parts): Channel.Handlers<GatewayApi> => {
+const makeHandlers = ({ dispatcher, known, masks, metrics, peers, router }: Parts): Channel.Handlers<GatewayApi> => {
   const { moves } = dispatcher
   const isKnown = (version: string) => router.directory.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
@@ -310,6 +310,7 @@ const makeHandlers = ({ dispatcher, known, masks, peers, router }: Parts): Chann
   return {
     sync: (_, reply) => reply.end(true),
     measure: (_, reply) => reply.end(capacity.measure()),
+    samples: (_, reply) => reply.end(metrics.sampler.take(dispatcher.pools.values(), dispatcher.now())),
     reserve: (reserved) => capacity.reserve(reserved),
     prewarm: (manifest) => dispatcher.prewarm(manifest),
     warmSet: ({ isLeaving }, { end }) => end(moves.list(isLeaving)),
@@ -403,6 +404,7 @@ const gauges = (
     queued,
     instances,
     pools: measurePools(of.dispatcher),
+    instancePools: of.dispatcher.pools.values(),
     spares: of.executor.spares,
     routes: RouteCache.size(of.routes),
     peers: of.peers.connections,

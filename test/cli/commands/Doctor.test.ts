@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Doctor from "../../../src/cli/commands/Doctor.ts"
+import * as CoreChecks from "../../../src/platform/health/doctor/CoreChecks.ts"
 import type { Facts, Peer } from "../../../src/platform/health/doctor/Facts.ts"
 import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 
@@ -38,7 +39,10 @@ describe("shoal doctor", () => {
   it("matches the documented output", () => {
     const page = Fs.readFileSync(new URL("../../../docs/operations/troubleshooting.md", import.meta.url), "utf8")
     const shown = /```\n\$ shoal doctor\n([^]*?)\n```/.exec(page)?.[1]
-    assert.strictEqual(Doctor.render({ node: "n1", findings: Findings.of(facts) }, { color: false }), shown)
+    assert.strictEqual(
+      Doctor.render({ node: "n1", findings: Findings.of(CoreChecks.of(facts)) }, { color: false }),
+      shown
+    )
   })
 
   const passed = { check: "disk", isWell: true, text: "", remedy: null }

@@ -17,6 +17,9 @@ import * as Deployer from "../../../src/platform/deploy/Deployer.ts"
 import { AdminDomain } from "../../../src/platform/domains/AdminDomain.ts"
 import * as DomainRecord from "../../../src/platform/domains/DomainRecord.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
+import { Activity } from "../../../src/platform/health/activity/Activity.ts"
+import { Ledger, type Reading } from "../../../src/platform/health/activity/Ledger.ts"
+import { Outbox } from "../../../src/platform/health/activity/Outbox.ts"
 import { Listeners } from "../../../src/platform/health/doctor/ProbeRpc.ts"
 import { Doctor } from "../../../src/platform/health/Health.ts"
 import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
@@ -85,8 +88,11 @@ const whole = (body: Uint8Array | Stream.Stream<Uint8Array>): Effect.Effect<Uint
     ? Effect.succeed(body)
     : Effect.map(Stream.runCollect(body), (parts) => Buffer.concat(parts))
 
+const noActivity: Reading = { ledger: new Ledger("", 0), now: 0, shortfall: undefined }
+
 /** Replaces the services that a test is about. */
 export interface Overrides {
+  readonly activity?: Reading
   readonly certificates?: Layer.Layer<Certificates>
   readonly granted?: ReadonlyArray<string>
   readonly jobs?: Layer.Layer<JobStore>
@@ -112,6 +118,7 @@ export const layer = (
       IdleExaminer.layer,
       NodeCipher.layer,
       NodeCrypto.layerDigest,
+      Layer.mock(Activity)({ outbox: new Outbox(), read: () => Effect.succeed(overrides.activity ?? noActivity) }),
       Layer.mock(Jobs)({}),
       Layer.mock(Keys)({}),
       Layer.mock(Sealing)({}),

@@ -4,6 +4,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as JobRoutes from "../../../src/platform/admin/JobRoutes.ts"
 import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
+import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 import * as JobCheck from "../../../src/platform/health/doctor/JobCheck.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
@@ -73,11 +74,11 @@ describe("the doctor's job check", () => {
   it.effect("is silent without jobs, and reports jobs that fall behind", () =>
     Effect.gen(function*() {
       const { add, store } = yield* setUp
-      expect(yield* JobCheck.examine(store)).toEqual([])
+      expect(Findings.of(yield* JobCheck.examine(store))).toEqual([])
       yield* add("a")
-      expect(yield* JobCheck.examine(store)).toMatchObject([{ isWell: true }])
+      expect(Findings.of(yield* JobCheck.examine(store))).toMatchObject([{ isWell: true }])
       yield* TestClock.adjust("6 minutes")
-      expect(yield* JobCheck.examine(store)).toMatchObject([{
+      expect(Findings.of(yield* JobCheck.examine(store))).toMatchObject([{
         isWell: false,
         text: "the jobs of work are 6 minutes behind"
       }])
@@ -85,6 +86,6 @@ describe("the doctor's job check", () => {
 
   it("reports dead letters", () => {
     const queue = { function: "work", waiting: 0, running: 0, succeeded: 5, dead: 2, cancelled: 0, lagMs: 0 }
-    expect(JobCheck.evaluate([queue])).toMatchObject([{ isWell: false, text: "work has 2 dead jobs" }])
+    expect(Findings.of(JobCheck.evaluate([queue]))).toMatchObject([{ isWell: false, text: "work has 2 dead jobs" }])
   })
 })

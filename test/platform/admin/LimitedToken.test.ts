@@ -55,6 +55,8 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
 
   "GET /system/status": readable,
   "GET /system/functions": readable,
+  "GET /system/activity": readable,
+  "GET /system/functions/:name/activity": denied,
   "GET /system/domains": readable,
   "GET /system/certificates": readable,
   "GET /system/secrets": [...readable, { status: 200, path: "/system/secrets?rotations=true" }],

@@ -21,6 +21,8 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "GET /system/tags": ["read", "never"],
   "GET /system/functions": ["read", "always"],
   "GET /system/functions/:name": ["read", "own"],
+  "GET /system/activity": ["read", "always"],
+  "GET /system/functions/:name/activity": ["read", "own"],
   "GET /system/function/:name": ["read", "own"],
   "GET /system/functions/:name/rollout": ["read", "own"],
   "GET /system/functions/:name/start": ["read", "own"],

@@ -9,6 +9,7 @@ import * as EpochOrder from "../../../src/platform/catalog/EpochOrder.ts"
 import * as Stamp from "../../../src/platform/catalog/Stamp.ts"
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import * as ConflictCheck from "../../../src/platform/health/doctor/ConflictCheck.ts"
+import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 
 type FunctionRecord = CatalogState.FunctionRecord
 
@@ -96,12 +97,12 @@ describe("concurrent deploys", () => {
     main.deploy(4, 400)
     heal(main, cut)
     assert.deepStrictEqual([cut.live, cut.versions, cut.lost], [4, [4, 3, 2, 1], [2]])
-    const finding = () => Effect.runSync(ConflictCheck.examine([cut.record]))
-    assert.isFalse(finding().isWell)
-    assert.include(finding().remedy, "shoal rollback hello@")
+    const finding = () => Findings.of(Effect.runSync(ConflictCheck.examine([cut.record])))[0]
+    assert.isFalse(finding()?.isWell)
+    assert.include(finding()?.remedy, "shoal rollback hello@")
     main.deploy(4, 500)
     heal(main, cut)
-    assert.isTrue(finding().isWell)
+    assert.isTrue(finding()?.isWell)
     assert.deepStrictEqual(cut.lost, [])
   })
 

@@ -5,6 +5,7 @@ import * as CertificateStatus from "../../../src/platform/certificates/Certifica
 import type * as OrderRecord from "../../../src/platform/certificates/OrderRecord.ts"
 import * as Renewal from "../../../src/platform/certificates/Renewal.ts"
 import * as CertificateCheck from "../../../src/platform/health/doctor/CertificateCheck.ts"
+import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 
 const hour = 3_600_000
 const day = 24 * hour
@@ -115,7 +116,7 @@ describe("CertificateStatus", () => {
   ])("reports %s", (status, state, now, remedy) => {
     const own = list(state, now).filter((each) => each.host === host)
     expect(own).toMatchObject([{ status }])
-    expect(CertificateCheck.examine(own)).toMatchObject([
+    expect(Findings.of(CertificateCheck.examine(own))).toMatchObject([
       remedy === undefined ? { isWell: true } : { isWell: false, remedy: expect.stringContaining(remedy) }
     ])
   })

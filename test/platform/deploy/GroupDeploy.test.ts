@@ -11,7 +11,7 @@ import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import * as Snapshot from "../../../src/platform/catalog/Snapshot.ts"
 import type { Options } from "../../../src/platform/functions/options/Options.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
-import * as Separations from "../../../src/platform/health/doctor/Separations.ts"
+import * as VersionsInUse from "../../../src/platform/health/doctor/VersionsInUse.ts"
 import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
 import { type Asked, type Overrides, started } from "../admin/AdminWorld.ts"
 
@@ -214,7 +214,7 @@ describe("a separated version", () => {
     const versions = [{}, {}, { alias: "next" }, { rollout: { shares: [10], byHand: true } }]
       .map((more) => read(deploy("shop", { group }, undefined, more)).version)
     const all = versions.map((version) => ({ name: "shop", version, group, cause: "exit", detail: "" } as const))
-    const inUse = () => cluster.get(Effect.provideService(Separations.inUse(all), Catalog, cluster.catalog("b")))
+    const inUse = () => cluster.get(Effect.provideService(VersionsInUse.filter(all), Catalog, cluster.catalog("b")))
     expect(inUse()).toEqual(all.slice(1))
     post("shop/rollback", {})
     expect(inUse()).toEqual(all.slice(1, 3))

@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import * as Kind from "../../../src/platform/catalog/Kind.ts"
 import type { FunctionName } from "../../../src/platform/functions/Manifest.ts"
+import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 import * as TokenCheck from "../../../src/platform/health/doctor/TokenCheck.ts"
 import { kind, type TokenRecord } from "../../../src/platform/tokens/TokenRecord.ts"
 import type { Created, Listed } from "../../../src/platform/tokens/TokenSchemas.ts"
@@ -102,7 +103,9 @@ describe("the token routes", () => {
 
 it("shoal doctor warns only about long-lived tokens that are about to expire", () => {
   const isWell = (status: Listed["status"], lifetime: number, left: number) =>
-    TokenCheck.examine([{ ...active.grant, status, createdAt: 0, expiresAt: lifetime }], lifetime - left)[0]?.isWell
+    Findings.of(
+      TokenCheck.examine([{ ...active.grant, status, createdAt: 0, expiresAt: lifetime }], lifetime - left)
+    )[0]?.isWell
   assert.isFalse(isWell("active", 90 * day, 6 * day))
   assert.isTrue(isWell("active", 90 * day, 8 * day))
   assert.isTrue(isWell("active", day, day))

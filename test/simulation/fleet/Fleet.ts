@@ -22,6 +22,7 @@ export class Fleet {
   readonly releases: Array<string> = []
   /** The latest log lines, apart from those that every node writes about every other. */
   readonly log: Array<string> = []
+  readonly notifications: Array<string> = []
   isFull: (machine: number) => boolean = () => false
   /** How long a new machine may take to become ready. It first writes each function's record to its slow disk. */
   joinTimeoutMs = timeoutMs
@@ -42,7 +43,8 @@ export class Fleet {
       servers: new Map(),
       clockOffset: 0,
       log: { push: (line) => this.#record(line) },
-      runs: []
+      runs: [],
+      webhook: this.notifications
     }
   }
 
@@ -121,13 +123,13 @@ export class Fleet {
     this.net.partition(some.map((machine) => addressesOf(machine)[0]), others.map((machine) => addressesOf(machine)[0]))
   }
 
-  send(machine: number, path: string, body?: object): Fiber.Fiber<Response> | undefined {
-    const method: Request["method"] = body === undefined ? "GET" : "POST"
+  send(machine: number, path: string, body?: object, verb?: Request["method"]): Fiber.Fiber<Response> | undefined {
+    const method = verb ?? (body === undefined ? "GET" : "POST")
     return this.machines.get(machine)?.request({ method, path, body: body && JSON.stringify(body), token: key.token })
   }
 
-  request(machine: number, path: string, body?: object): Response {
-    return this.#await(this.send(machine, path, body))
+  request(machine: number, path: string, body?: object, method?: Request["method"]): Response {
+    return this.#await(this.send(machine, path, body, method))
   }
 
   /** Sends a request to each machine at once. One after another, a thousand would take minutes of virtual time. */

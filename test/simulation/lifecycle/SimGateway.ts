@@ -9,6 +9,7 @@ import * as Random from "effect/Random"
 import * as Redacted from "effect/Redacted"
 import { hash } from "node:crypto"
 import { Store } from "../../../src/library/cluster/Store.ts"
+import { monotonicTime } from "../../../src/library/membership/Alarm.ts"
 import { Keyring, type Ring } from "../../../src/library/membership/Keyring.ts"
 import * as Channel from "../../../src/os/Channel.ts"
 import { AdminHandler } from "../../../src/platform/api/AdminHandler.ts"
@@ -24,6 +25,7 @@ import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
 import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
 import type { Credential } from "../../../src/platform/tokens/TokenRecord.ts"
 import * as TokenText from "../../../src/platform/tokens/TokenText.ts"
+import { CallSampler } from "../../../src/runtime/gateway/metrics/CallSampler.ts"
 import { ValueFeed } from "../../../src/runtime/gateway/ValueFeed.ts"
 import { warmOf } from "../../runtime/gateway/Fakes.ts"
 import type { Image, Request, Response } from "./Driver.ts"
@@ -42,6 +44,7 @@ const enqueue = Effect.fnUntraced(function*(name: string, { body = "", delay = "
 
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
+  readonly #sampler = new CallSampler()
   readonly #values = new ValueFeed()
   readonly #app: ReturnType<typeof SimVolumes.makeApp>
   readonly #link: ControlLink
@@ -78,6 +81,7 @@ export class SimGateway {
           end("warm")
         }
       },
+      samples: (_, { end }) => fork(Effect.map(monotonicTime, (now) => end(this.#sampler.take([], now)))),
       warmSet: (_, { end }) =>
         end(placement ? Array.from(this.#warm, ([version, name]) => warmOf({ name, version })) : []),
       view: () => this.#hasView = true,
@@ -129,6 +133,7 @@ export class SimGateway {
       const [name = "", version = ""] = path.split("/").slice(2)
       return Effect.as(Effect.sync(() => this.#start({ name, version })), { status: 200, body: "" })
     }
+    if (path.startsWith("/count/")) return this.#count(path.split("/").slice(2))
     if (path === "/function-count") return Effect.succeed({ status: 200, body: `${this.#splits.size}` })
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     if (host !== undefined) {
@@ -178,6 +183,24 @@ export class SimGateway {
       this.#start({ name, version })
       return { status: 200, body: "here" }
     }).pipe(Effect.catch(({ _tag }) => Effect.succeed({ status: 502, body: _tag })))
+  }
+
+  /** Counts a call to each of the functions, as if it had ended with `result`. Some results are also crashes. */
+  #count([names = "", result = "", ms = "5"]: ReadonlyArray<string>): Effect.Effect<Response, never, Catalog> {
+    return Effect.gen({ self: this }, function*() {
+      for (const name of names.split(",")) {
+        const manifest = yield* Effect.orDie((yield* Catalog).resolve(name, undefined))
+        this.#sampler.record(
+          manifest,
+          result,
+          { totalMs: Number(ms), startMs: 0, execMs: Number(ms) },
+          yield* monotonicTime
+        )
+        if (result !== "crashed") continue
+        this.#link.notify("crashed", { name, version: manifest.version, reason: result, hadStarted: true })
+      }
+      return { status: 200, body: "" }
+    })
   }
 
   #evict(evicted: string): Effect.Effect<Response> {

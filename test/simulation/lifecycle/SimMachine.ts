@@ -13,6 +13,8 @@ import * as References from "effect/References"
 import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
 import { Store } from "../../../src/library/cluster/Store.ts"
 import { Transport } from "../../../src/library/membership/Transport.ts"
+import * as Notifier from "../../../src/platform/health/alerts/Notifier.ts"
+import type * as Facts from "../../../src/platform/health/doctor/Facts.ts"
 import { type Probes, Probing } from "../../../src/platform/health/doctor/LinkProbe.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../../src/platform/upgrade/Infrastructure.ts"
 import { ReleaseSource } from "../../../src/platform/upgrade/ReleaseSource.ts"
@@ -41,6 +43,8 @@ export interface Environment {
   clockOffset: number
   readonly log: { push(line: string): void }
   readonly runs: Array<Run>
+  /** Receives the notifications. */
+  readonly webhook?: Array<string>
 }
 
 interface Process {
@@ -67,12 +71,13 @@ export const addressesOf = (machine: number): readonly [string, string] => [
   `10.${machine >> 8}.1.${machine & 255}`
 ]
 
-const probesOf = (storage: SimStorage): Probes => ({
-  accepts: () => Effect.succeed(true),
+const probesOf = (storage: SimStorage, machine: SimMachine): Probes => ({
+  accepts: () => Effect.sync(() => machine.reachesPorts),
   machine: Effect.sync(() => ({
     disk: { folder: "data", free: storage.freeBytes },
     descriptors: { limit: Infinity, open: undefined },
-    memory: 2 ** 32
+    memory: 2 ** 32,
+    ...machine.readings
   }))
 })
 
@@ -81,6 +86,10 @@ export class SimMachine {
   /** Both slots use the same volumes. */
   readonly volumes: SimStorage
   reachesDatabase = true
+  /** Whether new connections to other nodes get through. */
+  reachesPorts = true
+  /** Replaces what the operating system reports. */
+  readings: Partial<Facts.Machine> = {}
   readonly #environment: Environment
   readonly #machine: number
   #image: Image
@@ -212,7 +221,12 @@ export class SimMachine {
       Effect.provideContext(
         Context.make(Store, store).pipe(
           Context.add(Transport, net.transport(ip)),
-          Context.add(Probing, probesOf(storage)),
+          Context.add(Probing, probesOf(storage, this)),
+          Context.add(
+            Notifier.Http,
+            ({ body }) =>
+              Effect.sync(() => (this.#environment.webhook?.push(body as string), { status: 200, body: "" }))
+          ),
           Context.add(ReleaseSource, source),
           Context.add(Infrastructure, this.#infrastructure(slot)),
           Context.add(Logger.CurrentLoggers, new Set([logger])),

@@ -138,7 +138,7 @@ describe("the dashboard", () => {
     await page.look({ width: 360, height: 740, phone: true })
     await page.open(`${node.http}/ui#/apps/shop/versions`)
     await Visit.enter(page, await Visit.tokenOf(node))
-    await page.shows(/Runtime\s+worker thread[^]*Health\s+running on n\d[^]*\blive\s+deployed/)
+    await page.shows(/Runtime\s+handler[^]*Health\s+running on n\d[^]*\blive\s+deployed/)
     assert.strictEqual(await page.run("document.querySelector('.overview a').href"), "http://shop.example.com/")
     assert.isBelow(
       await page.run<number>("document.querySelector('.function').getBoundingClientRect().bottom + scrollY"),

@@ -5,6 +5,13 @@ import * as Schema from "effect/Schema"
 export const Problem = Schema.Struct({
   /** The name of the `shoal doctor` check that the problem belongs to, such as `jobs`. It is also a metric label. */
   check: Schema.String,
+  /** The function, node, volume or other thing that has the problem. With `check`, it identifies the problem. Nodes
+   * older than 0.7.0 omit it. */
+  subject: Schema.optionalKey(Schema.String),
+  /** The function version that caused the problem. */
+  version: Schema.optionalKey(Schema.String),
+  /** For a problem that is known only from events, such as failed calls: the time from the first to the latest. */
+  lastedMs: Schema.optionalKey(Schema.Finite),
   /** The failure and its cause, in lower case. `shoal doctor` adds the node's name. */
   message: Schema.String,
   /** The suggested fix, written as a full sentence. */

@@ -13,14 +13,17 @@ export const maxFunctions = 10_000
 
 export type InstanceEvent = "coldStarts" | "evictions"
 
-/** Nodes older than 0.6.0 do not count instance events. */
-export interface CallHistogram extends Partial<Readonly<Record<InstanceEvent, number>>> {
-  readonly name: string
-  readonly errors: number
+export interface Buckets {
   /** The bucket index of `counts[0]`. */
   readonly first: number
   /** Number of calls in each latency bucket. */
   readonly counts: ReadonlyArray<number>
+}
+
+/** Nodes older than 0.6.0 do not count instance events. */
+export interface CallHistogram extends Buckets, Partial<Readonly<Record<InstanceEvent, number>>> {
+  readonly name: string
+  readonly errors: number
 }
 
 export interface Sum extends Pick<CallHistogram, InstanceEvent> {
@@ -35,11 +38,33 @@ interface Counted extends Record<InstanceEvent, number> {
   readonly counts: Array<number>
 }
 
-const bucketOf = (ms: number): number =>
+export const noBuckets: Buckets = { first: 0, counts: [] }
+
+export const makeCounts = (): Array<number> => noCounts.slice()
+
+export const bucketOf = (ms: number): number =>
   ms <= minMs ? 0 : Math.min(bucketCount - 1, Math.ceil(Math.log2(ms / minMs) / log2Growth))
 
 /** Returns a bucket's upper bound, rounded to three significant digits. */
 const boundOf = (at: number): number => Number((minMs * 2 ** (at * log2Growth)).toPrecision(3))
+
+/** Leaves out the empty buckets at both ends. */
+export const trim = (counts: ReadonlyArray<number>): Buckets => {
+  const first = Math.max(0, counts.findIndex((count) => count > 0))
+  return { first, counts: counts.slice(first, counts.findLastIndex((count) => count > 0) + 1) }
+}
+
+const addTo = (sums: Array<number>, { counts, first }: Buckets): void =>
+  counts.slice(0, bucketCount).forEach((count, at) => {
+    const own = Math.min(bucketCount - 1, Math.max(0, first + at))
+    sums[own] = (sums[own] ?? 0) + count
+  })
+
+export const addBuckets = (...all: ReadonlyArray<Buckets>): Buckets => {
+  const sums = makeCounts()
+  for (const each of all) addTo(sums, each)
+  return trim(sums)
+}
 
 export class Histograms {
   readonly #all = new Map<string, Counted>()
@@ -69,10 +94,7 @@ export class Histograms {
     counted.errors += errors
     counted.coldStarts += coldStarts
     counted.evictions += evictions
-    counts.slice(0, bucketCount).forEach((count, at) => {
-      const own = Math.min(bucketCount - 1, Math.max(0, first + at))
-      counted.counts[own] = (counted.counts[own] ?? 0) + count
-    })
+    addTo(counted.counts, { first, counts })
   }
 
   read(names: Iterable<string> = this.#all.keys()): ReadonlyArray<CallHistogram> {
@@ -81,10 +103,8 @@ export class Histograms {
       const counted = this.#all.get(name)
       if (counted === undefined) continue
       const { coldStarts, counts, errors, evictions } = counted
-      const first = Math.max(0, counts.findIndex((count) => count > 0))
-      const last = counts.findLastIndex((count) => count > 0)
       const events = coldStarts + evictions > 0 && { coldStarts, evictions }
-      tallies.push({ name, errors, first, counts: counts.slice(first, last + 1), ...events })
+      tallies.push({ name, errors, ...trim(counts), ...events })
     }
     return tallies
   }
@@ -99,7 +119,7 @@ export class Histograms {
       errors: 0,
       coldStarts: 0,
       evictions: 0,
-      counts: noCounts.slice()
+      counts: makeCounts()
     }
     this.#all.set(name, counted)
     return counted
@@ -107,14 +127,17 @@ export class Histograms {
 }
 
 /** Returns the latency at a quantile between 0 and 1, or null if there were no calls. */
-const quantile = ({ counts, first }: CallHistogram, total: number, share: number): number | null => {
-  let left = total * share
+const quantile = ({ counts, first }: Buckets, share: number, offset = 0): number | null => {
+  let left = counts.reduce((all, count) => all + count, 0) * share
   for (const [at, count] of counts.entries()) {
     left -= count
-    if (left <= 0 && count > 0) return boundOf(first + at)
+    if (left <= 0 && count > 0) return boundOf(first + at + offset)
   }
   return null
 }
+
+/** Returns the middle of the quantile's bucket, which is within 12% of the true value. */
+export const estimate = (buckets: Buckets, share: number): number | null => quantile(buckets, share, -0.5)
 
 export const sum = (tally: CallHistogram): Sum => {
   const total = tally.counts.reduce((all, count) => all + count, 0)
@@ -124,7 +147,7 @@ export const sum = (tally: CallHistogram): Sum => {
     errors,
     coldStarts,
     evictions,
-    p50Ms: quantile(tally, total, 0.5),
-    p99Ms: quantile(tally, total, 0.99)
+    p50Ms: quantile(tally, 0.5),
+    p99Ms: quantile(tally, 0.99)
   }
 }

@@ -15,18 +15,26 @@ const clean = (text: string): string =>
   text.slice(0, maxLine).toWellFormed().replace(/[\p{Cc}\p{Cf}\s]+/gu, " ").replaceAll("`", "'")
     .replace(/(?<![a-z\d])@|@(?=everyone|here|channel|all)/gi, "@\u200b")
 
+const labelOf = ({ entry, phase }: Incident): "FAILED" | "WARNING" | "RECOVERED" =>
+  phase === "recovered" ? "RECOVERED" : entry.isWarning === true ? "WARNING" : "FAILED"
+
 export const describe = (node: string, incidents: ReadonlyArray<Incident>): string => {
-  const { failed = [], recovered = [] } = Object.groupBy(incidents, ({ phase }) => phase)
-  const counts = [...count(failed.length, "failure", "failures"), ...count(recovered.length, "recovery", "recoveries")]
-  const groups = [...Map.groupBy([...failed, ...recovered], ({ check, phase }) => `${phase} ${check}`).values()]
+  const { FAILED = [], RECOVERED = [], WARNING = [] } = Object.groupBy(incidents, labelOf)
+  const counts = [
+    ...count(FAILED.length, "failure", "failures"),
+    ...count(WARNING.length, "warning", "warnings"),
+    ...count(RECOVERED.length, "recovery", "recoveries")
+  ]
+  const groups = Map.groupBy([...FAILED, ...WARNING, ...RECOVERED], (each) => `${labelOf(each)} ${each.entry.check}`)
   // Each check gets a line before any gets a second one.
-  const ordered = groups.flatMap((group) => group.map((each, rank) => ({ ...each, rank }))).sort((a, b) =>
-    a.rank - b.rank
-  )
+  const ordered = [...groups.values()].flatMap((group) => [...group.entries()]).sort(([a], [b]) => a - b)
   let text = `Shoal (${clean(node)}): ${counts.join(", ")}`
-  for (const [at, { check, phase, remedy, text: cause }] of ordered.entries()) {
+  for (const [at, [, incident]] of ordered.entries()) {
+    const { entry: { check, text: cause }, phase, remedy } = incident
     const lines = phase === "failed"
-      ? `\nFAILED ${clean(`${check}: ${cause}`)}${text.includes(clean(remedy)) ? "" : `\n  ${clean(remedy)}`}`
+      ? `\n${labelOf(incident)} ${clean(`${check}: ${cause}`)}${
+        text.includes(clean(remedy)) ? "" : `\n  ${clean(remedy)}`
+      }`
       : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}`
     if (text.length + lines.length > maxLength) return `${text}\nand ${ordered.length - at} more; run 'shoal doctor'`
     text += lines

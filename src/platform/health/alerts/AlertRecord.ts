@@ -5,7 +5,7 @@ import * as Schema from "effect/Schema"
 import { Format } from "../../api/AlertSchemas.ts"
 import * as Kind from "../../catalog/Kind.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import { Announced } from "./Incidents.ts"
+import { Announced } from "./Announced.ts"
 
 export const name = Manifest.FunctionName.make("cluster")
 
@@ -13,7 +13,8 @@ export const name = Manifest.FunctionName.make("cluster")
 const Settings = Schema.Struct({
   webhook: Schema.NullOr(Schema.String),
   format: Format,
-  heartbeat: Schema.NullOr(Schema.String)
+  heartbeat: Schema.NullOr(Schema.String),
+  warnings: Schema.optionalKey(Schema.Boolean)
 })
 export type Settings = typeof Settings.Type
 

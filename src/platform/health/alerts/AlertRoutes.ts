@@ -16,12 +16,17 @@ import * as Notifier from "./Notifier.ts"
 
 const status = Effect.gen(function*() {
   yield* (yield* Catalog).refresh
-  const { format, heartbeat, webhook } = yield* Notifier.readSettings
-  const open = (yield* Notifier.readAnnounced).map(({ check, text }) => ({ check, text }))
-  return { webhook: webhook === null ? null : format, hasHeartbeat: heartbeat !== null, open }
+  const { format, heartbeat, warnings = false, webhook } = yield* Notifier.readSettings
+  const open = (yield* Notifier.readAnnounced).map(({ check, isWarning, text }) => ({
+    check,
+    text,
+    ...isWarning && { isWarning }
+  }))
+  return { webhook: webhook === null ? null : format, hasHeartbeat: heartbeat !== null, warnings, open }
 })
 
-const change = Effect.fnUntraced(function*({ format, heartbeat, webhook }: AlertSchemas.Change) {
+const change = Effect.fnUntraced(function*({ format, heartbeat, warnings, webhook }: AlertSchemas.Change) {
+  if (warnings === true) yield* FeatureCheck.ensure(FeatureLevel.v5, "sending warnings")
   if (webhook || heartbeat) yield* FeatureCheck.ensure(FeatureLevel.v4, "sending alerts")
   const sealing = yield* Sealing
   const seal = (url: string | null) => url === null ? Effect.succeed(null) : sealing.seal(Redacted.make(url))
@@ -29,6 +34,7 @@ const change = Effect.fnUntraced(function*({ format, heartbeat, webhook }: Alert
     ...webhook !== undefined && { webhook: yield* seal(webhook) },
     ...webhook && { format: new URL(webhook).hostname.includes("ntfy") ? "text" as const : "json" as const },
     ...format && { format },
+    ...warnings !== undefined && { warnings },
     ...heartbeat !== undefined && { heartbeat: yield* seal(heartbeat) }
   }
   yield* (yield* Catalog).update(

@@ -2,6 +2,7 @@
  *
  * A notification is recorded in the catalog once it has been delivered, so a new master neither repeats nor forgets it.
  * If the master fails in between, it is sent twice. Invariants: M5 (one request to each URL at a time, and no queue). */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
@@ -18,6 +19,7 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
 import * as AlertMessage from "./AlertMessage.ts"
 import * as AlertRecord from "./AlertRecord.ts"
+import type { Announced } from "./Announced.ts"
 import * as Incidents from "./Incidents.ts"
 
 const check = "alerts"
@@ -45,9 +47,23 @@ export const readSettings = Catalog.use(({ value }) =>
 export const readAnnounced = Catalog.use(({ value }) =>
   Effect.map(
     value(AlertRecord.announced, AlertRecord.name),
-    Option.getOrElse((): ReadonlyArray<Incidents.Announced> => [])
+    Option.getOrElse((): ReadonlyArray<Announced> => [])
   )
 )
+
+type Send = (request: HttpRequest.Request) => Effect.Effect<{ readonly status: number; readonly body: string }, string>
+
+const sendOverNetwork: Send = Effect.fnUntraced(function*(request) {
+  const response = yield* HttpRequest.open(request).pipe(
+    Effect.mapError(({ cause }) => `the request failed (${SystemError.codeOf(cause) ?? "no error code"})`),
+    Effect.timeoutOrElse({ duration: "10 seconds", orElse: () => Effect.fail("it did not respond within 10 seconds") })
+  )
+  const read = yield* Effect.option(Effect.timeout(HttpRequest.read(response, 64), "2 seconds"))
+  return { status: response.statusCode ?? 0, body: String(Option.getOrUndefined(read)?.body ?? "") }
+})
+
+/** Makes a request, and returns the body only if it is short. A simulation replaces the network. */
+export const Http = Context.Reference<Send>("shoal/health/alerts/Http", { defaultValue: () => sendOverNetwork })
 
 /** Posts `message` to an encrypted URL, or else sends a GET request. */
 export const send = Effect.fnUntraced(function*(sealed: string, message?: ReturnType<typeof AlertMessage.encode>) {
@@ -61,12 +77,12 @@ export const send = Effect.fnUntraced(function*(sealed: string, message?: Return
     body: message?.body,
     agent: false
   }
-  const status = yield* HttpRequest.open(request).pipe(
-    Effect.map((response) => response.destroy().statusCode ?? 0),
-    Effect.mapError(({ cause }) => failed(`the request failed (${SystemError.codeOf(cause) ?? "no error code"})`)),
-    Effect.timeoutOrElse({ duration: "10 seconds", orElse: () => failed("it did not respond within 10 seconds") })
-  )
+  const { body, status } = yield* Effect.mapError((yield* Http)(request), failed)
   if (status < 200 || status >= 300) return yield* failed(`it responded with status ${status}`)
+  // Healthchecks.io answers with status 200 even if the check does not exist.
+  if (body.trim() === "OK (not found)") {
+    return yield* failed("it responded with \"OK (not found)\", so its ID is mistyped or its check was deleted")
+  }
 })
 
 const track = (what: string, command: string) =>
@@ -100,7 +116,8 @@ export const make = Effect.gen(function*() {
     }
   })
   const hasUnsaved = Effect.map(readAnnounced, (stored) => {
-    const keysOf = (list: ReadonlyArray<Incidents.Announced>) => list.map(({ key }) => key).sort().join()
+    const keysOf = (list: ReadonlyArray<Announced>) =>
+      list.map(({ hashes = "", key }) => `${key} ${hashes}`).sort().join()
     return keysOf(stored) !== keysOf(Incidents.toStored(state))
   })
   const save = catalog.update(AlertRecord.announced, AlertRecord.name, () => Result.succeed(Incidents.toStored(state)))
@@ -117,15 +134,19 @@ export const make = Effect.gen(function*() {
   })))
 
   const observe = Effect.fnUntraced(function*(observation: Incidents.Observation) {
-    const [now, { webhook }] = [yield* monotonicTime, yield* readSettings]
-    const failed = observation.failures.filter((each) => each.check !== check)
+    const now = yield* monotonicTime
+    const { warnings = false, webhook } = yield* readSettings
+    const problems = observation.problems.filter((each) =>
+      each.check !== check && (warnings || each.isWarning !== true)
+    )
+    const known = warnings ? state : Incidents.withoutWarnings(state)
     const elapsedMs = Math.min(maxStepMs, now - observedAt)
-    state = webhook === null ? new Map() : Incidents.observe(state, { ...observation, failures: failed }, elapsedMs)
+    state = webhook === null ? new Map() : Incidents.observe(known, { ...observation, problems }, elapsedMs)
     observedAt = now
     yield* hasEvaluated.open
     if (Incidents.due(state).length > 0 || failures > 0 || (yield* hasUnsaved)) yield* isDue.open
     return Incidents.isImminent(state)
   }, Effect.provideService(Catalog, catalog))
-  /** `observe` takes an evaluation's failures, and returns whether a notification is about to become due. */
+  /** `observe` takes an evaluation's problems, and returns whether a notification is about to become due. */
   return { observe }
 })

@@ -1,82 +1,149 @@
-/** Finds the functions whose calls mostly fail, from the totals of the calls that entered through this node. PURE.
- *
- * Invariants: M5 (one entry for each function in the totals, and a bounded number of problems). */
-import type { Problem } from "../../../library/cluster/state/Problem.ts"
-import { formatList } from "../../api/NameList.ts"
+/** Judges a version's record: whether its calls fail, hang or have become slow. PURE. */
+import * as Manifest from "../../functions/Manifest.ts"
+import * as CallSample from "../../functions/protocol/CallSample.ts"
+import type { Ledger } from "../activity/Ledger.ts"
+import * as Minutes from "../activity/Minutes.ts"
+import * as Slowdown from "../activity/Slowdown.ts"
+import * as VersionRecord from "../activity/VersionRecord.ts"
+import * as Check from "./Check.ts"
 
 export const check = "calls"
 
-/** A verdict needs this many errors, or twice as many calls. */
+/** Failures count at once if there are this many, or twice as many among calls that work. */
 const minErrors = 5
-/** A function that is not called for this long is no longer known to fail. */
-const forgetMs = 300_000
-const maxNamed = 10
+/** Such a burst is forgotten after this long. */
+const burstMs = 300_000
+/** This many failures in a row count however rare the calls are, once they span `lastingMs`. */
+const minStreak = 3
+const lastingMs = 60_000
+/** A partial failure has at least this share of the calls, in this many minutes. */
+const partial = { share: 0.05, minutes: 3 }
+/** Calls that usually take this share of their timeout are about to fail. */
+const nearTimeout = 0.8
 
 export interface Counts {
   readonly total: number
   readonly errors: number
 }
 
-interface Entry {
-  readonly seen: Counts
-  /** The calls since the last verdict. It is undefined unless one of them failed. */
-  readonly open?: Counts | undefined
-  /** The calls that showed the function to be failing. */
-  readonly failing?: Counts | undefined
-  readonly version?: string | undefined
-  readonly calledAt: number
-}
-
-export type State = ReadonlyMap<string, Entry>
-
-const none: Counts = { total: 0, errors: 0 }
-
 export const since = (before: Counts, after: Counts): Counts =>
   after.total < before.total ? after : { total: after.total - before.total, errors: after.errors - before.errors }
 
 export const isFailing = ({ errors, total }: Counts): boolean => errors >= minErrors && 2 * errors > total
 
-const step = (entry: Entry, seen: Counts, now: number, findVersion: () => string | undefined): Entry => {
-  const added = since(entry.seen, seen)
-  const calledAt = added.total > 0 ? now : entry.calledAt
-  if (added.errors === 0 && entry.version === undefined) return { seen, calledAt }
-  const version = findVersion()
-  const isReplaced = version === undefined || version !== (entry.version ?? version)
-  if (isReplaced || now - calledAt >= forgetMs) return { seen, calledAt }
-  const { errors, total } = entry.open ?? none
-  const open = { total: total + added.total, errors: errors + added.errors }
-  if (isFailing(open)) return { seen, calledAt, version, failing: open }
-  if (open.total === 0) return entry
-  return open.errors === 0 || open.total >= 2 * minErrors
-    ? { seen, calledAt }
-    : { ...entry, seen, calledAt, version, open }
+type Subject = VersionRecord.VersionRecord
+
+/** Returns the manifest of a live, aliased or canary version, unless its function is stopped. */
+export type FindInUse = (version: Pick<Subject, "name" | "version">) => Manifest.Manifest | undefined
+
+const formatMs = (ms: number): string => ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`
+
+const inLogs = (name: string): string =>
+  `Find the cause with \`shoal logs ${name} --status 5xx\` and \`shoal logs ${name} --level error\`.`
+
+const isError = (call: CallSample.LastCall): boolean => VersionRecord.isFailure(call) && call[2] !== "abandoned"
+
+const findFailure = (record: Subject, { options }: Manifest.Manifest, now: number): Check.Problem | undefined => {
+  const { failingSince, name } = record
+  if (failingSince === null) return undefined
+  const { calls, errors, isMostlyFailing, streak, total, unanswered } = VersionRecord.evidenceOf(record, now)
+  const failed = calls.filter(VersionRecord.isFailure)
+  const [failedAt = failingSince] = failed.at(-1) ?? []
+  const lastedMs = Math.max(0, failedAt - failingSince)
+  const isMost = isMostlyFailing && errors + unanswered >= 2 * minErrors
+  const isLasting = lastedMs >= lastingMs && (streak.length >= minStreak || isMost)
+  const inRow = streak.filter(isError).length
+  const isBurst = now - failedAt < burstMs &&
+    (inRow >= (errors === total ? minErrors : 2 * minErrors) || (isMostlyFailing && errors >= 2 * minErrors))
+  if (!isLasting && !isBurst) return undefined
+  const waits = failed.filter((call) => !isError(call)).map(([, ms]) => ms)
+  const hangs = 2 * waits.length > failed.length
+  // Its owner has declared that the function's calls stay open.
+  if (hangs && options?.connections?.streams === true) return undefined
+  const count = isMostlyFailing && errors + unanswered >= streak.length
+    ? `${errors + unanswered} of the last ${total}`
+    : `${streak.length} of the last ${streak.length}`
+  const problem = hangs
+    ? Check.failure(
+      check,
+      name,
+      `${count} calls to ${name} got no response, and their callers left after up to ${formatMs(Math.max(...waits))}`,
+      `See where they wait with \`shoal functions ${name}\`, and look for a request or a promise that never ends.`
+    )
+    : Check.failure(check, name, `${count} calls to ${name} failed`, inLogs(name))
+  return { ...problem, lastedMs }
 }
 
-/** `liveVersion` returns undefined for a function that is not serving, and for a name that is not a function's. */
-export const update = (
-  state: State,
-  totals: ReadonlyMap<string, Counts>,
-  { liveVersion, now }: { readonly now: number; readonly liveVersion: (name: string) => string | undefined }
-): State =>
-  new Map(Array.from(totals, ([name, seen]) => [
+const findPartialFailure = (record: Subject, now: number): Check.Problem | undefined => {
+  const { lastCalls, name } = record
+  const recent = VersionRecord.recent(record, now)
+  // A minute in which everything failed was an outage.
+  const affected = recent.filter(({ calls, errors }) => errors >= Math.max(1, partial.share * calls) && errors < calls)
+  const sum = affected.reduce<CallSample.Figures>(CallSample.addFigures, CallSample.noFigures)
+  const describe = (errors: number, total: number): Check.Problem =>
+    Check.warning(check, name, `${errors} of ${total} recent calls to ${name} failed`, inLogs(name))
+  const isCurrent = affected.some(({ minute }) => minute >= Minutes.numberOf(now) - 1)
+  if (isCurrent && affected.length >= partial.minutes && sum.errors >= minErrors) return describe(sum.errors, sum.calls)
+  // A rare function has too few calls in a minute.
+  const errors = lastCalls.filter(isError)
+  const spanMs = (errors.at(-1)?.[0] ?? 0) - (errors[0]?.[0] ?? 0)
+  const isRepeated = errors.length >= minStreak && spanMs >= partial.minutes * Minutes.minuteMs &&
+    VersionRecord.countRuns(lastCalls.filter(([, , result]) => result !== "abandoned")) > 1
+  return isRepeated && lastCalls.slice(-4).some(isError) ? describe(errors.length, lastCalls.length) : undefined
+}
+
+const adviseOn = (name: string, { execMs, queueMs, startMs }: CallSample.Figures): readonly [string, string] =>
+  execMs >= Math.max(queueMs, startMs)
+    ? ["in the function", `Check the services that it calls, and \`shoal logs ${name}\`.`]
+    : startMs >= queueMs
+    ? ["waiting for a start", `Add memory, or keep it running with \`shoal update ${name} --min-instances 1\`.`]
+    : ["waiting for a free instance", "Raise its --concurrency or --instances, or add a node."]
+
+const findSlowdown = (
+  record: Subject,
+  { limits, options }: Manifest.Manifest,
+  now: number
+): Check.Problem | undefined => {
+  const { lastCalls, name, speed } = record
+  const [at = -Infinity] = lastCalls.at(-1) ?? []
+  const row = Minutes.since(record.minutes, Minutes.numberOf(at)).findLast(({ calls }) => calls > 0)
+  if (row === undefined || now - at > Minutes.kept * Minutes.minuteMs) return undefined
+  const isTypical = (holds: (ms: number) => boolean): boolean =>
+    lastCalls.length >= minStreak &&
+    2 * lastCalls.slice(-5).filter(([, ms]) => holds(ms)).length > Math.min(5, lastCalls.length)
+  const [where, remedy] = adviseOn(name, row)
+  const message = `calls to ${name} take ${formatMs((row.startMs + row.queueMs + row.execMs) / row.calls)}`
+  if (Slowdown.isSustained(speed, row) && isTypical((ms) => Slowdown.isSlow(speed, ms))) {
+    return Check.warning("latency", name, `${message} instead of ${formatMs(speed.usualMs)}, mostly ${where}`, remedy)
+  }
+  // An app's default timeout allows for long polls.
+  const mayPoll = options?.connections?.streams === true ||
+    (options?.runtime === "process" && limits.timeoutMs === Manifest.defaults.timeoutMs)
+  const answered = lastCalls.filter((call) => !VersionRecord.isFailure(call))
+  const isNear = answered.length >= minStreak && answered.every(([, ms]) => ms >= nearTimeout * limits.timeoutMs) &&
+    at - (record.minutes[0] ?? 0) * Minutes.minuteMs >= lastingMs
+  return mayPoll || !isNear ? undefined : Check.warning(
+    "latency",
     name,
-    step(state.get(name) ?? { seen: none, calledAt: now }, seen, now, () => liveVersion(name))
-  ]))
-
-export const problemsOf = (state: State): ReadonlyArray<Problem> => {
-  const failing = [...state].flatMap(([name, { failing }]) => failing === undefined ? [] : [{ name, ...failing }])
-    .sort((a, b) => a.name < b.name ? -1 : 1)
-  const rest = failing.slice(maxNamed).map(({ name }) => name)
-  return [
-    ...failing.slice(0, maxNamed).map(({ errors, name, total }) => ({
-      check,
-      message: `${errors} of the last ${total} calls to ${name} failed`,
-      remedy: `Find the cause with \`shoal logs ${name} --status 5xx\` and \`shoal logs ${name} --level error\`.`
-    })),
-    ...rest.length === 0 ? [] : [{
-      check,
-      message: `most calls also fail for ${formatList(rest)}`,
-      remedy: "Look for a common cause with `shoal logs --status 5xx`."
-    }]
-  ]
+    `${message}, mostly ${where}, and time out after ${formatMs(limits.timeoutMs)}`,
+    `${remedy} If they are meant to take that long, raise its --timeout.`
+  )
 }
+
+/** A version that fails gets no warnings, because its latency is meaningless. */
+export const judge = (record: Subject, manifest: Manifest.Manifest, now: number): ReadonlyArray<Check.Problem> => {
+  const failure = findFailure(record, manifest, now)
+  const found = failure === undefined
+    ? [findPartialFailure(record, now), findSlowdown(record, manifest, now)]
+    : [failure]
+  const { version } = record
+  return found.filter((each) => each !== undefined)
+    .map((each) => ({ ...each, version, message: `${each.message} (version ${version.slice(0, 12)})` }))
+}
+
+/** Judges the versions that are in use, in the order of their names. */
+export const examine = (ledger: Ledger, now: number, find: FindInUse): ReadonlyArray<Check.Problem> =>
+  [...ledger.names()].sort().flatMap((name) => ledger.versionsOf(name)).flatMap((record) => {
+    const manifest = find(record)
+    return manifest === undefined ? [] : judge(record, manifest, now)
+  })

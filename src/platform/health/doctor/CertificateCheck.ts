@@ -1,6 +1,6 @@
 /** Reports hosts whose certificate is missing, expiring or failing to renew. */
-import type * as Schemas from "../../api/Schemas.ts"
 import { describeProblem, type Listed } from "../../certificates/CertificateSchemas.ts"
+import * as Check from "./Check.ts"
 import type { Report } from "./Facts.ts"
 
 const check = "certificates"
@@ -13,20 +13,20 @@ export const isAcmeOff = (nodes: ReadonlyArray<Pick<Report, "settings">>): boole
   nodes.some(({ settings }) => settings?.["acme-email"] === "") &&
   nodes.every(({ settings }) => settings !== undefined && !settings["acme-email"])
 
-/** Returns no finding if the cluster does not handle HTTPS. */
-export const examine = (all: ReadonlyArray<Listed>): ReadonlyArray<Schemas.Finding> => {
+/** Returns nothing if the cluster does not handle HTTPS. */
+export const examine = (all: ReadonlyArray<Listed>): Check.Results => {
   const used = all.filter(({ inUse }) => inUse)
   if (used.length === 0) return []
-  const [first, ...others] = used.filter((each) => describeProblem(each) !== undefined)
-    .sort((a, b) => isServing(a) - isServing(b))
-  if (first !== undefined) {
-    const more = others.length === 0 ? "" : ` (and ${others.length} more; see \`shoal cert list\`)`
-    return [{ check, isWell: false, text: `${describeProblem(first)}${more}`, remedy: first.remedy }]
-  }
+  const problems = used.toSorted((a, b) => isServing(a) - isServing(b)).flatMap((each) => {
+    const message = describeProblem(each)
+    return message === undefined
+      ? []
+      : [Check.failure(check, each.host, message, each.remedy ?? "See `shoal cert list`.")]
+  })
   const [expiry] = used.flatMap(({ expiresAt }) => expiresAt ?? []).sort()
   const pending = used.filter(({ status }) => status === "pending").length
   const text = pending > 0
     ? `waiting for the CA to issue ${pending} of ${used.length} certificates`
     : `all certificates are valid until at least ${expiry?.slice(0, 10)}`
-  return [{ check, isWell: true, text, remedy: null }]
+  return Check.orPass(problems, check, text)
 }

@@ -14,6 +14,7 @@ import { Secrets } from "../../secrets/Secrets.ts"
 import { Tokens } from "../../tokens/Tokens.ts"
 import { Upgrades } from "../../upgrade/Upgrades.ts"
 import { readSettings } from "../alerts/Notifier.ts"
+import * as Dismissals from "../Dismissals.ts"
 import * as Machines from "../Machines.ts"
 import * as CertificateCheck from "./CertificateCheck.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
@@ -23,6 +24,7 @@ import * as GroupCheck from "./GroupCheck.ts"
 import * as IsolationCheck from "./IsolationCheck.ts"
 import * as MachineCheck from "./MachineCheck.ts"
 import * as SecretCheck from "./SecretCheck.ts"
+import { SelfCheck } from "./SelfCheck.ts"
 import * as TokenCheck from "./TokenCheck.ts"
 import * as UpgradeCheck from "./UpgradeCheck.ts"
 import * as VolumeCheck from "./VolumeCheck.ts"
@@ -57,13 +59,18 @@ export const examine = Effect.fnUntraced(function*(
     yield* OffsiteRoutes.examine,
     yield* readSettings
   ]
+  const dismissed = yield* Dismissals.list
+  const absent = yield* (yield* SelfCheck).findAbsent(({ bootId, id }) =>
+    machines.includes(id) || dismissed.some((each) => each.id === id && each.bootId === bootId)
+  )
   return [
+    ...absent,
     ...MachineCheck.running(machines, members),
     ...MachineCheck.addresses(added, active.map(({ address, id }) => ({ id, address: formatAddress(address) }))),
     ...MachineCheck.settings(nodes, machines),
     ...MachineCheck.runtimes(nodes, machines),
     ...upgrades ? UpgradeCheck.examine(yield* upgrades.status, now) : [],
-    yield* ConflictCheck.examine(records),
+    ...yield* ConflictCheck.examine(records),
     ...CertificateCheck.examine(yield* hosts),
     ...SecretCheck.examine(yield* (yield* Secrets).list),
     ...TokenCheck.examine(listed, now),

@@ -1,14 +1,13 @@
 /** Reports deploys and removals that were overridden by a concurrent deploy. */
 import * as Effect from "effect/Effect"
-import type * as Schemas from "../../api/Schemas.ts"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
 import * as Conflicts from "../../catalog/Conflicts.ts"
 import * as Manifest from "../../functions/Manifest.ts"
+import * as Check from "./Check.ts"
 
 type Conflict = Conflicts.Conflict & { readonly name: string }
 
 const check = "conflicts"
-const maxListed = 3
 /** The number of records to examine before yielding to the event loop. */
 const batchSize = 256
 
@@ -30,15 +29,14 @@ const remedyFor = ({ alias, lost, name, serving }: Conflict): string => {
 
 export const examine = Effect.fnUntraced(function*(
   records: ReadonlyArray<FunctionRecord>
-): Effect.fn.Return<Schemas.Finding> {
+): Effect.fn.Return<Check.Results> {
   const conflicts: Array<Conflict> = []
   for (const [i, record] of records.entries()) {
     for (const conflict of Conflicts.of(record)) conflicts.push({ ...conflict, name: record.name })
     if (i % batchSize === 0) yield* Effect.yieldNow
   }
-  const [first] = conflicts
-  if (first === undefined) return { check, isWell: true, text: "no conflicting deploys", remedy: null }
-  const more = conflicts.length > maxListed ? [`and ${conflicts.length - maxListed} more`] : []
-  const text = [...conflicts.slice(0, maxListed).map(describe), ...more].join("; ")
-  return { check, isWell: false, text, remedy: remedyFor(first) }
+  const problems = conflicts.map((each) =>
+    Check.failure(check, `${each.name} ${each.alias}`, describe(each), remedyFor(each))
+  )
+  return Check.orPass(problems, check, "no conflicting deploys")
 })

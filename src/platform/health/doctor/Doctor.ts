@@ -8,7 +8,11 @@ import type * as Schemas from "../../api/Schemas.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { JobStore } from "../../jobs/store/JobStore.ts"
 import { Placer } from "../../placement/Placer.ts"
+import { Activity } from "../activity/Activity.ts"
+import * as CallCheck from "./CallCheck.ts"
+import * as Check from "./Check.ts"
 import * as ClusterCheck from "./ClusterCheck.ts"
+import * as CoreChecks from "./CoreChecks.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as GroupCheck from "./GroupCheck.ts"
@@ -16,15 +20,17 @@ import * as JobCheck from "./JobCheck.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as PeerProbe from "./PeerProbe.ts"
 import { Exposure, maxTargets, Settings } from "./ProbeRpc.ts"
-import * as ProblemCheck from "./ProblemCheck.ts"
 import { SelfCheck } from "./SelfCheck.ts"
-import * as Separations from "./Separations.ts"
+import * as VersionsInUse from "./VersionsInUse.ts"
+
+const readMs = 3000
 
 export interface Options {
   readonly requiresToken: boolean
 }
 
 export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
+  const activity = yield* Activity
   const jobs = yield* JobStore
   const keys = yield* Keys
   const membership = yield* Membership
@@ -37,12 +43,13 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
     const [ids, others] = [active.map(({ id }) => id), active.filter(({ id }) => id !== self)]
     // The number of links grows quadratically, so a large cluster tests only those of this node.
     const targets = active.length > maxTargets ? [self] : ids
-    const [own, reports, replication, held, joined] = yield* Effect.all([
+    const [own, reports, replication, held, joined, { ledger, now }] = yield* Effect.all([
       examine(ids),
       Effect.forEach(others, (member) => ask(member, targets), { concurrency: LinkProbe.concurrency }),
       catalog.inspect,
       Effect.option(keys.list),
-      Effect.timeoutOption(membership.ready, "2 seconds")
+      Effect.timeoutOption(membership.ready, "2 seconds"),
+      activity.read(readMs)
     ], { concurrency: "unbounded" })
     const hasJoined = Option.isSome(joined)
     const facts = { ...own.facts, ...roster, hasJoined, reports, requiresToken, replication }
@@ -62,19 +69,21 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
     const separated = (yield* placer.survey).flatMap(({ id, separations = [] }) =>
       separations.map((separation) => ({ ...separation, node: id }))
     )
-    const listeners = own.outcomes.length === 0 ? [] : [
-      { check: "public", isWell: true, text: "the domains answer on the public listeners", remedy: null }
-    ]
+    const listeners = own.outcomes.length === 0
+      ? []
+      : [Check.pass("public", "the domains answer on the public listeners")]
     return {
       node: self,
       nodes: nodes.filter(({ settings }) => settings !== undefined).map(({ id }) => id).sort(),
-      findings: ProblemCheck.merge([
-        ...Findings.of({ ...facts, keys: Option.getOrUndefined(held) }),
+      findings: Findings.of([
+        ...CoreChecks.of({ ...facts, keys: Option.getOrUndefined(held) }),
         ...yield* ClusterCheck.examine(roster, nodes),
-        ...GroupCheck.separations(yield* Separations.inUse(separated)),
+        ...GroupCheck.separations(yield* VersionsInUse.filter(separated)),
         ...yield* JobCheck.examine(jobs),
-        ...listeners
-      ], nodes)
+        ...listeners,
+        ...CallCheck.examine(ledger, now, yield* VersionsInUse.read),
+        ...nodes.flatMap(({ id, problems }) => Check.reportedBy(id, problems))
+      ])
     } satisfies Schemas.Checkup
   })
   const context = yield* Effect.context<Effect.Services<typeof checkup>>()

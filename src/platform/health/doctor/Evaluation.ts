@@ -1,81 +1,119 @@
-/** The master's part of `Watch`: evaluates the nodes' reports with the checks of `shoal doctor`, and hands the failures
- * to the notifier. */
+/** The master's part of `Watch`: evaluates the nodes' reports and the functions' records with the checks of
+ * `shoal doctor`, and hands the problems to the notifier. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import * as JobView from "../../api/JobView.ts"
-import { formatList } from "../../api/NameList.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as StoreRules from "../../jobs/store/StoreRules.ts"
-import type * as Incidents from "../alerts/Incidents.ts"
+import { Activity } from "../activity/Activity.ts"
+import type { Ledger } from "../activity/Ledger.ts"
+import * as VersionRecord from "../activity/VersionRecord.ts"
+import type { Announced } from "../alerts/Announced.ts"
 import * as Notifier from "../alerts/Notifier.ts"
 import * as CallCheck from "./CallCheck.ts"
+import * as Check from "./Check.ts"
 import * as ClusterCheck from "./ClusterCheck.ts"
+import * as CoreChecks from "./CoreChecks.ts"
 import * as Findings from "./Findings.ts"
 import { Inbox } from "./Inbox.ts"
 import * as JobCheck from "./JobCheck.ts"
-import type { Report } from "./ProbeRpc.ts"
-import * as ProblemCheck from "./ProblemCheck.ts"
+import * as VersionsInUse from "./VersionsInUse.ts"
 import { type Evaluator, staleMs } from "./Watch.ts"
 
 /** The pause between evaluations while a notification is about to become due. */
 const pendingMs = 3000
+/** The most problems and recoveries that one evaluation logs. */
+const maxLogged = 20
 
-/** A function's failure is one incident, however many nodes see it. */
-const failuresOf = ({ id, problems }: Report): ReadonlyArray<Incidents.Failure> =>
-  problems.map(({ check, message, remedy }) => ({
-    check,
-    remedy,
-    text: `${id}: ${message}`,
-    source: check === CallCheck.check || check === "functions" ? { _tag: "Function" } : { _tag: "Node", id }
-  }))
+/** Returns a function that logs the start and the end of the cluster's failures, and of its functions' warnings. */
+const makeLogger = () => {
+  let logged = new Map<string, Check.Problem>()
+  const keyOf = (problem: Check.Problem): string => `${Check.identityOf(problem)} ${problem.isWarning}`
+  return Effect.fnUntraced(function*(problems: ReadonlyArray<Check.Problem>) {
+    const present = new Map(
+      problems.filter((_) => Check.isFailure(_) || Check.isAboutFunction(_)).map((_) => [keyOf(_), _])
+    )
+    const ended = [...logged].filter(([key]) => !present.has(key)).slice(0, maxLogged)
+    const begun = [...present].filter(([key]) => !logged.has(key)).slice(0, maxLogged)
+    logged = new Map([...logged, ...begun])
+    for (const [key, { check, message: cause }] of ended) {
+      logged.delete(key)
+      yield* Effect.annotateLogs(Effect.logInfo("a check of the cluster has recovered"), { check, cause })
+    }
+    for (const [, { check, message: cause, remedy }] of begun) {
+      yield* Effect.annotateLogs(Effect.logInfo("a check of the cluster found a problem"), { check, cause, remedy })
+    }
+  })
+}
+
+const describeSilence = (id: string): Check.Problem =>
+  Check.failure(
+    "watch",
+    id,
+    `no health report has arrived from ${id} lately`,
+    "Check whether these nodes are overloaded, and whether they can reach the other nodes' --rpc ports."
+  )
+
+/** A version that failed has not recovered until one of its calls works, even if its record was lost. */
+const isUnproven = (ledger: Ledger, find: CallCheck.FindInUse, { check, isWarning, subject, version }: Announced) =>
+  check === CallCheck.check && isWarning !== true && subject !== undefined && version !== undefined &&
+  find({ name: subject, version }) !== undefined &&
+  (ledger.get(subject, version)?.lastCalls ?? []).every(VersionRecord.isFailure)
 
 export const make = Effect.gen(function*() {
-  const [{ reports }, catalog, notifier] = [yield* Inbox, yield* Catalog, yield* Notifier.make]
+  const { reports } = yield* Inbox
+  const activity = yield* Activity
+  const catalog = yield* Catalog
+  const notifier = yield* Notifier.make
+  const log = makeLogger()
   /** When each running process should have begun to report to this master. */
   let expected = new Map<string, number>()
 
   const evaluate = Effect.gen(function*() {
-    const [roster, now] = [yield* ClusterCheck.roster, yield* monotonicTime]
+    const roster = yield* ClusterCheck.roster
+    const time = yield* monotonicTime
     const running = new Set<string>(roster.active.map(({ id }) => id))
-    for (const [id, { at }] of reports) if (now - at > staleMs || !running.has(id)) reports.delete(id)
+    for (const [id, { at }] of reports) if (time - at > staleMs || !running.has(id)) reports.delete(id)
     const nodes = Array.from(reports.values(), ({ report }) => report)
     const able = roster.active.filter(({ meta }) => FeatureLevel.supports(meta, FeatureLevel.v4))
-    expected = new Map(able.map(({ bootId, id }) => [`${id} ${bootId}`, expected.get(`${id} ${bootId}`) ?? now]))
+    expected = new Map(able.map(({ bootId, id }) => [`${id} ${bootId}`, expected.get(`${id} ${bootId}`) ?? time]))
     const silent = able.filter(({ bootId, id }) =>
-      !reports.has(id) && now - (expected.get(`${id} ${bootId}`) ?? now) > staleMs
+      !reports.has(id) && time - (expected.get(`${id} ${bootId}`) ?? time) > staleMs
     )
-    yield* silent.length === 0 ? Problems.resolve("no reports") : Problems.report("no reports", {
-      check: "watch",
-      message: `no health report has arrived from ${formatList(silent.map(({ id }) => id))} lately`,
-      remedy: "Check whether these nodes are overloaded, and whether they can reach the other nodes' --rpc ports."
+    yield* Problems.replace("reports", silent.slice(0, maxLogged).map(({ id }) => describeSilence(id)), {
+      isListed: true
     })
+    activity.outbox.hasGap ||= silent.length > 0
+    const { ledger, now } = yield* activity.settle
+    const find = yield* VersionsInUse.read
+    ledger.clearUnused(find)
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), yield* Clock.currentTimeMillis)
-    const failed = [
-      ...Findings.ofCluster({ ...roster, hasJoined: true }, yield* catalog.redundancy),
+    const ofCluster = [
+      ...CoreChecks.ofCluster({ ...roster, hasJoined: true }, yield* catalog.redundancy),
       ...yield* ClusterCheck.examine(roster, nodes),
-      ...JobCheck.evaluate(queues)
-    ].filter(({ isWell }) => !isWell)
+      ...JobCheck.evaluate(queues),
+      ...CallCheck.examine(ledger, now, find)
+    ].filter(Check.isProblem)
+    const problems = [
+      ...ofCluster,
+      ...nodes.flatMap(({ id, problems, warnings = [] }) => Check.reportedBy(id, [...problems, ...warnings]))
+    ]
+    const unheard = new Set(
+      [...roster.machines, ...roster.members.flatMap(({ id, status }) => status === "left" ? [] : id)]
+        .filter((id) => !reports.has(id))
+    )
+    yield* log(ofCluster)
     const isPending = yield* notifier.observe({
-      failures: [
-        ...failed.map(({ check, remedy, text }): Incidents.Failure => ({
-          check,
-          text,
-          remedy: remedy ?? "",
-          source: { _tag: "Cluster" }
-        })),
-        ...nodes.flatMap(failuresOf)
-      ],
-      unheard: new Set(
-        [...roster.machines, ...roster.members.flatMap(({ id, status }) => status === "left" ? [] : id)]
-          .filter((id) => !reports.has(id))
-      )
+      problems,
+      isUnknown: (entry) =>
+        entry.source._tag === "Node" ? unheard.has(entry.source.id) : isUnproven(ledger, find, entry)
     })
-    return { failures: ProblemCheck.merge(failed, nodes).length, waitMs: isPending ? pendingMs : Infinity }
+    return { failures: Findings.of(problems.filter(Check.isFailure)).length, waitMs: isPending ? pendingMs : Infinity }
   })
   const context = yield* Effect.context<Effect.Services<typeof evaluate>>()
-  yield* Effect.addFinalizer(() => Problems.resolve("no reports"))
+  yield* Effect.addFinalizer(() => Problems.replace("reports", []))
   return { evaluate: Effect.provideContext(evaluate, context) } satisfies Evaluator
 })

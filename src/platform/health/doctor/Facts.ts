@@ -48,6 +48,7 @@ export interface Machine {
   readonly nodeVersion?: string
   /** Memory available to this process, in bytes. */
   readonly memory: number
+  readonly hasInstances?: boolean
 }
 
 export interface Keys {

@@ -1,306 +1,70 @@
-/** Turns the doctor's measurements into one finding per check, with a suggested fix for each problem. PURE. */
-import type { Problem } from "../../../library/cluster/state/Problem.ts"
-import * as Member from "../../../library/swim/Member.ts"
+/** Joins the results of the checks into the findings of the admin API. PURE.
+ *
+ * Invariants: M5 (each check has a bounded number of findings). */
 import { formatList } from "../../api/NameList.ts"
 import type * as Schemas from "../../api/Schemas.ts"
-import type { Facts, Local, Peer } from "./Facts.ts"
+import * as Check from "./Check.ts"
 
-type Finding = Schemas.Finding
-type Check<Key extends keyof Facts = keyof Facts> = (facts: Pick<Facts, Key>) => Finding
-type Roster = Pick<Facts, "hasJoined" | "machines" | "master" | "members" | "self">
-type LocalCheck = (facts: Local) => Finding
+/** The most problems that one finding describes, and the most findings for a check's failures or warnings. */
+const maxListed = 3
+const maxFindings: Readonly<Record<string, number>> = { calls: 10, latency: 10 }
+const defaultMaxFindings = 64
 
-/** The largest acceptable clock skew. Skew makes log lines and node start times appear in the wrong order. */
-const maxSkewMs = 1000
-const mib = 1024 * 1024
-export const minDiskBytes = 256 * mib
-/** A node may fill its memory with idle instances, but starts none that would leave less than this. */
-export const minMemoryBytes = 64 * mib
-export const minDescriptors = 1024
+/** These checks of the cluster give one finding for all their subjects, with the first one's remedy. */
+const joined = new Set(["certificates", "conflicts", "domains", "members", "secrets", "tokens"])
 
-const pass = (check: string, text: string): Finding => ({ check, isWell: true, text, remedy: null })
-const fail = (check: string, text: string, remedy: string): Finding => ({ check, isWell: false, text, remedy })
+const groupOf = ({ check, isWarning, node, remedy }: Check.Problem): string =>
+  `${check}\n${node === undefined && joined.has(check) ? isWarning === true : remedy}`
 
-const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
-export const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
-const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
-const seconds = (milliseconds: number): string => `${(Math.abs(milliseconds) / 1000).toFixed(1)} s`
-
-const members: Check<keyof Roster> = ({ hasJoined, machines = [], master, members, self }) => {
-  if (!hasJoined) {
-    return fail(
-      "members",
-      `${self} has been unable to contact any other member since startup`,
-      "Check --join, --label, the cluster key and the firewall; `shoal logs --level warn` shows why the join failed."
-    )
-  }
-  const dead = members.filter(({ status }) => status === "dead").map(({ id }) => id)
-  if (dead.length > 0) {
-    const command = machines.includes(dead[0] ?? "") ? `machine remove ${dead[0]} --force` : `forget ${dead[0]}`
-    return fail(
-      "members",
-      `${formatList(dead)} ${dead.length === 1 ? "has" : "have"} failed`,
-      `Restart ${dead.length === 1 ? "it" : "them"}, or run \`shoal ${command}\` if that node is permanently gone.`
-    )
-  }
-  if (master === undefined) {
-    return fail(
-      "members",
-      "there is no master: functions still run, but deploys are blocked",
-      "Try again in a few seconds. If there is still no master, start more nodes."
-    )
-  }
-  const alive = members.filter(({ status }) => status === "alive").length
-  return pass("members", `${pluralize(alive, "node")}, ${master} is master`)
-}
-
-const clock: Check<"peers" | "self"> = ({ peers, self }) => {
-  const measured = peers.filter(({ clock }) => clock !== undefined)
-  const isOff = ({ clock }: Peer) => clock !== undefined && Math.abs(clock.ahead) - clock.within > maxSkewMs
-  const off = measured.filter(isOff)
-  const remedy = (where: string) =>
-    `Synchronize the clock on ${where} with NTP, for example using chrony or systemd-timesyncd.`
-  if (off.length > 0 && off.length * 2 > measured.length && measured.length > 1) {
-    const ahead = off[0]?.clock?.ahead ?? 0
-    return fail(
-      "clock",
-      `the clock on ${self} is ${seconds(ahead)} ${ahead > 0 ? "behind" : "ahead of"} the others`,
-      remedy(self)
-    )
-  }
-  if (off.length > 0) {
-    const apart = off.map(({ clock, id }) => `${id} by ${seconds(clock?.ahead ?? 0)}`)
-    return fail("clock", `clocks are out of sync with ${self}: ${formatList(apart)}`, remedy(idsOf(off)))
-  }
-  const unknown = peers.length - measured.length
-  const rest = unknown === 0 ? "" : `, ${pluralize(unknown, "node")} unknown`
-  return pass(
-    "clock",
-    measured.length === 0
-      ? `no peer clocks to compare against${rest}`
-      : `within a second of ${pluralize(measured.length, "other node")}${rest}`
-  )
-}
-
-const streams: LocalCheck = ({ peers }) => {
-  const silent = peers.filter(({ silent }) => silent !== undefined)
-  if (silent.length > 0) {
-    const why = silent.map(({ id, silent }) => `${id} (${silent})`)
-    return fail(
-      "streams",
-      `no response on the control connection to ${formatList(why)}`,
-      silent.some(({ closed }) => closed.length > 0)
-        ? "Open the --rpc port between the machines, and check whether the other node is overloaded."
-        : "The port is open, so check whether the other node is overloaded, or the network drops full-size packets."
-    )
-  }
-  const closed = peers.flatMap((peer) => peer.closed.map((address) => `${peer.id} (${address})`))
-  return closed.length > 0
-    ? fail(
-      "streams",
-      `cannot connect to ${formatList(closed)}`,
-      "Allow TCP connections to these addresses in the firewall."
-    )
-    : pass("streams", `connected to ${pluralize(peers.length, "other node")}`)
-}
-
-const datagrams: LocalCheck = ({ peers }) => {
-  const lost = peers.filter(({ datagrams }) => !datagrams.short)
-  return lost.length > 0
-    ? fail(
-      "datagrams",
-      `UDP datagrams to ${idsOf(lost)} are not acknowledged`,
-      "Open the --bind port for UDP between the machines, in both directions."
-    )
-    : pass("datagrams", `acknowledged by ${pluralize(peers.length, "other node")}`)
-}
-
-const packetSize: LocalCheck = ({ long, peers }) => {
-  const stalled = peers.filter(({ dropsFullPackets, silent }) => silent === undefined && dropsFullPackets === true)
-  if (stalled.length > 0) {
-    return fail(
-      "packet size",
-      `full-size TCP packets to or from ${idsOf(stalled)} are being dropped, so function code cannot be replicated`,
-      "Lower the MTU on these machines to match the network, or allow ICMP \"fragmentation needed\" messages."
-    )
-  }
-  const lost = peers.filter(({ datagrams }) => datagrams.short && !datagrams.long)
-  return lost.length > 0
-    ? fail(
-      "packet size",
-      `${long}-byte datagrams to ${idsOf(lost)} are being dropped, but smaller ones get through`,
-      "Restart all nodes with a smaller --datagram-size, such as 1200, or allow IP fragments on the network."
-    )
-    : pass("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
-}
-
-const diskRemedy = "Free up disk space. A node with a full disk cannot store functions or act as master."
-
-const disk: LocalCheck = ({ machine: { disk, writeError } }) => {
-  if (writeError !== undefined && (disk === undefined || disk.free >= minDiskBytes)) {
-    return fail("disk", `cannot write a file: ${writeError}`, "Check the disk, its mount options and its permissions.")
-  }
-  if (disk === undefined) return pass("disk", "free space unknown")
-  const { folder, free, largest } = disk
-  const users = (largest ?? []).map(([name, bytes]) => `${name} (${formatSize(bytes)})`).join(", ")
-  const text = `only ${formatSize(free)} free in ${folder}${users === "" ? "" : `, whose largest entries are ${users}`}`
-  if (free < minDiskBytes) return fail("disk", text, diskRemedy)
-  return largest === undefined
-    ? pass("disk", `${formatSize(free)} free`)
-    : { ...pass("disk", text), remedy: "Free up disk space, or enlarge the disk, before it is full." }
-}
-
-/** Judges the free space of older nodes, which do not examine their own disks. */
-export const diskProblemsOf = (free: number): ReadonlyArray<Problem> =>
-  free < minDiskBytes ? [{ check: "disk", message: `only ${formatSize(free)} free`, remedy: diskRemedy }] : []
-
-const replication: Check<"replication"> = (
-  { replication: { examples, problems, target, unavailable, underReplicated, unverified } }
-) => {
-  const details = `${examples.join(", ")}${problems.length === 0 ? "" : ` (${formatList(problems)})`}`
-  if (unavailable > 0) {
-    return fail(
-      "replication",
-      `no reachable node has the code of ${pluralize(unavailable, "version")}, such as ${details}`,
-      "Start a node that has the code, redeploy the function, or erase the version with `shoal remove NAME@VERSION`."
-    )
-  }
-  if (underReplicated > 0) {
-    return fail(
-      "replication",
-      `fewer than ${target} copies of ${pluralize(underReplicated, "version")}, such as ${details}`,
-      `${
-        problems.length === 0 ? "Wait for replication to finish" : "Fix the listed nodes"
-      } before you remove a machine.`
-    )
-  }
-  return pass(
-    "replication",
-    unverified.length === 0
-      ? `every function version is stored on ${pluralize(target, "disk")}`
-      : `not verified on ${formatList(unverified)}: nodes older than 0.3.0 do not report which versions they store`
-  )
-}
-
-const descriptors: LocalCheck = ({ machine: { descriptors: { limit, open } } }) => {
-  const remedy =
-    "Raise the open file limit: run `ulimit -n 65536` before starting the node, or set LimitNOFILE=65536 in its systemd unit."
-  if (limit < minDescriptors) {
-    return fail("descriptors", `the open file limit is only ${limit}`, remedy)
-  }
-  if (open !== undefined && open > limit * 0.9) return fail("descriptors", `${open} of ${limit} are in use`, remedy)
-  const used = open === undefined ? "" : `${open} in use, `
-  return pass("descriptors", `${used}${limit === Infinity ? "no limit" : `${limit} allowed`}`)
-}
-
-const memory: LocalCheck = ({ machine: { memory } }) =>
-  memory < minMemoryBytes
-    ? fail(
-      "memory",
-      `only ${formatSize(memory)} available for function instances`,
-      "Give the machine or container more memory, or add a node."
-    )
-    : pass("memory", `${formatSize(memory)} available`)
-
-const key: Check = ({ keys }) => {
-  if (keys === undefined) return pass("key", "no cluster key is set; the node listens only on loopback")
-  const unknown = keys.filter(({ problem }) => problem !== undefined).map(({ node }) => node)
-  if (unknown.length > 0) {
-    return fail(
-      "key",
-      `could not list the keys on ${formatList(unknown)}`,
-      "Run `shoal key list` once these nodes are reachable."
-    )
-  }
-  const used = new Set(keys.flatMap(({ keys }) => keys.filter(({ primary }) => primary).map(({ id }) => id)))
-  const held = new Set(keys.flatMap(({ keys }) => keys.map(({ id }) => id)))
-  const [first = ""] = used
-  if (used.size > 1 || keys.some(({ keys }) => !keys.some(({ id }) => id === first))) {
-    return fail(
-      "key",
-      "nodes use different cluster keys",
-      `Run \`shoal key list\`, then \`shoal key use\` with the ID of the key that all nodes should use.`
-    )
-  }
-  const old = [...held].filter((id) => id !== first)
-  return old.length > 0
-    ? fail(
-      "key",
-      `${formatList(old)} is still installed alongside ${first}`,
-      `Finish the key rotation: run \`shoal key remove ${old[0]}\` if that is the old key, or \`shoal key use ${
-        old[0]
-      }\` if it is the new key.`
-    )
-    : pass("key", `all nodes use ${first}`)
-}
-
-/** Checks whether the admin API requires a token. A finding that passes but includes a remedy is displayed as a
- * warning. */
-const adminApi: Check = ({ keys, reports = [], requiresToken, self }) => {
-  const open = [
-    ...requiresToken === true ? [] : [self],
-    ...reports.filter(({ settings }) => settings?.["admin-auth"] === "").map(({ id }) => id)
-  ]
-  if (open.length === 0) return pass("admin API", "all requests require a token")
-  if (keys === undefined) return pass("admin API", "local programs do not need a token")
+const join = (first: Check.Problem, group: ReadonlyArray<Check.Problem>): Schemas.Finding => {
+  const more = group.length > maxListed ? [`and ${group.length - maxListed} more`] : []
   return {
-    ...pass("admin API", "loopback requests are not authenticated, so a local proxy could expose the API"),
-    remedy: `Start ${formatList(open)} with --admin-auth required.`
+    check: first.check,
+    isWell: !group.some(Check.isFailure),
+    text: [...group.slice(0, maxListed).map(Check.describe), ...more].join("; "),
+    remedy: first.remedy,
+    ...Check.isAboutFunction(first) && first.subject !== undefined && { function: first.subject.split(" ")[0] ?? "" }
   }
 }
 
-const versions: Check<"members"> = ({ members }) => {
-  const active = members.filter(({ status }) => Member.isActive(status))
-  const releases = Map.groupBy(active, ({ release }) => release ?? "unknown")
-  if (releases.size < 2) return pass("versions", `all nodes run ${[...releases.keys()][0] ?? "unknown"}`)
-  const groups = [...releases].map(([release, nodes]) => `${release} on ${formatList(nodes.map(({ id }) => id))}`)
-  return fail(
-    "versions",
-    `nodes run different releases: ${groups.join("; ")}`,
-    "Finish upgrading the remaining nodes."
+const summarize = ({ check, isWell }: Schemas.Finding, rest: ReadonlyArray<Check.Problem>): Schemas.Finding => ({
+  check,
+  isWell,
+  text: `also ${formatList([...new Set(rest.map(({ node, subject }) => subject ?? node ?? check))])}`,
+  remedy: rest.some(Check.isAboutFunction)
+    ? "List them with `shoal functions --sort health`, and look for a common cause with `shoal logs --status 5xx`."
+    : "Fix the others first, or look for a common cause with `shoal logs --level warn`."
+})
+
+/** Leaves out the warnings about a subject that has failed, and a node's view of a problem that the cluster has. */
+const withoutRepeats = (problems: ReadonlyArray<Check.Problem>): ReadonlyArray<Check.Problem> =>
+  [...Map.groupBy(problems, Check.identityOf).values()].flatMap((same) => {
+    const worst = same.some(Check.isFailure) ? same.filter(Check.isFailure) : same
+    return worst.some(({ node }) => node === undefined) ? worst.filter(({ node }) => node === undefined) : worst
+  })
+
+/** A check that has a problem on a node loses its summary, so that the findings do not contradict each other. */
+export const of = (results: Check.Results): ReadonlyArray<Schemas.Finding> => {
+  const problems = withoutRepeats(results.filter(Check.isProblem))
+  const affected = new Set(problems.filter(({ node }) => node !== undefined).map(({ check }) => check))
+  const groups = new Map<Check.Result | undefined, ReadonlyArray<Check.Problem>>(
+    Map.groupBy(problems, groupOf).values().map((group) => [group[0], group])
   )
-}
-
-const toProblems = (findings: ReadonlyArray<Finding>): ReadonlyArray<Problem> =>
-  findings.flatMap(({ check, isWell, remedy, text }) =>
-    remedy === null ? [] : [{ check, message: text, remedy, ...isWell && { isWarning: true } }]
-  )
-
-const sandboxes = ({ machine: { sandboxError } }: Local): ReadonlyArray<Finding> =>
-  sandboxError === undefined
-    ? []
-    : [fail("isolation", `no function can start: ${sandboxError}`, "Install bubblewrap again, and restart the node.")]
-
-const links = (facts: Local): ReadonlyArray<Finding> => [streams, datagrams, packetSize].map((check) => check(facts))
-
-const machine = (facts: Local): ReadonlyArray<Finding> => [
-  ...[disk, descriptors, memory].map((check) => check(facts)),
-  ...sandboxes(facts)
-]
-
-export const machineProblemsOf = (facts: Local): ReadonlyArray<Problem> => toProblems(machine(facts))
-
-export const linkProblemsOf = (facts: Local, self: string): ReadonlyArray<Problem> =>
-  toProblems([clock({ ...facts, self }), ...links(facts)])
-
-/** The problems in a node's own measurements, for a `shoal doctor` on another node, which compares the clocks itself. */
-export const problemsOf = (facts: Local): ReadonlyArray<Problem> => toProblems([...links(facts), ...machine(facts)])
-
-/** The checks that need no measurements. */
-export const ofCluster = (roster: Roster, copies: Facts["replication"] | undefined): ReadonlyArray<Finding> => [
-  members(roster),
-  versions(roster),
-  ...copies === undefined ? [] : [replication({ replication: copies })]
-]
-
-export const of = (facts: Facts): ReadonlyArray<Finding> => {
-  // A problem names this node, as `ProblemCheck` names the others.
-  const own = (finding: Finding): Finding =>
-    finding.remedy === null ? finding : { ...finding, text: `${facts.self}: ${finding.text}` }
-  return [
-    ...[members, versions, clock].map((check) => check(facts)),
-    ...links(facts).map(own),
-    ...[key, adminApi, replication].map((check) => check(facts)),
-    ...machine(facts).map(own)
-  ]
+  const sections = new Map<string, { readonly finding: Schemas.Finding; count: number; rest: Array<Check.Problem> }>()
+  const findings = results.flatMap((result): ReadonlyArray<Schemas.Finding> => {
+    const { check } = result
+    if (!Check.isProblem(result)) {
+      return affected.has(check) ? [] : [{ check, isWell: true, text: result.summary, remedy: null }]
+    }
+    const group = groups.get(result)
+    if (group === undefined) return []
+    const finding = join(result, group)
+    const section = sections.get(`${check} ${finding.isWell}`) ?? { finding, count: 0, rest: [] }
+    sections.set(`${check} ${finding.isWell}`, section)
+    if (++section.count <= (maxFindings[check] ?? defaultMaxFindings)) return [finding]
+    for (const problem of group) section.rest.push(problem)
+    return []
+  })
+  const summaries = sections.values().filter(({ rest }) => rest.length > 0).map((_) => summarize(_.finding, _.rest))
+  return [...findings, ...summaries]
 }

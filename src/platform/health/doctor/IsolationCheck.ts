@@ -1,7 +1,7 @@
 /** Warns about nodes on which one compromised function could take over the cluster. PURE. */
 import { formatList } from "../../api/NameList.ts"
-import type * as Schemas from "../../api/Schemas.ts"
 import type { Listed } from "../../tokens/TokenSchemas.ts"
+import * as Check from "./Check.ts"
 import type { Exposure } from "./Facts.ts"
 
 const check = "isolation"
@@ -12,15 +12,15 @@ interface Node {
   readonly exposure?: Exposure | undefined
 }
 
-/** Isolation is optional, so the finding is at most a warning. There is none if nothing calls for isolation. */
+/** Isolation is optional, so the result is at most a warning. There is none if nothing calls for isolation. */
 export const examine = (
   nodes: ReadonlyArray<Node>,
   tokens: ReadonlyArray<Pick<Listed, "scope" | "status">>
-): ReadonlyArray<Schemas.Finding> => {
+): Check.Results => {
   const namesOf = (isIsolated: boolean): string =>
     formatList(nodes.filter(({ exposure }) => exposure?.isIsolated === isIsolated).map(({ id }) => id))
   const [isolated, open] = [namesOf(true), namesOf(false)]
-  if (open === "") return [{ check, isWell: true, text: `functions are isolated on ${isolated}`, remedy: null }]
+  if (open === "") return [Check.pass(check, `functions are isolated on ${isolated}`)]
   const risk = isolated !== ""
     ? `any function can run there, so isolation on ${isolated} does not protect the cluster`
     : nodes.some(({ exposure }) => exposure?.isPublic === true)
@@ -28,10 +28,8 @@ export const examine = (
     : tokens.some(({ scope, status }) => scope === "deploy" && status === "active")
     ? "code that is deployed with a limited token can gain full access"
     : undefined
-  return risk === undefined ? [] : [{
-    check,
-    isWell: true,
-    text: `functions are not isolated on ${open}: ${risk}`,
-    remedy: "Install bubblewrap, and start every node with --isolation required (Linux only)."
-  }]
+  const remedy = "Install bubblewrap, and start every node with --isolation required (Linux only)."
+  return risk === undefined
+    ? []
+    : [Check.warning(check, "cluster", `functions are not isolated on ${open}: ${risk}`, remedy)]
 }

@@ -2,45 +2,44 @@
 import * as Effect from "effect/Effect"
 import type * as JobSchemas from "../../api/JobSchemas.ts"
 import * as JobView from "../../api/JobView.ts"
-import type * as Schemas from "../../api/Schemas.ts"
 import type { JobStore } from "../../jobs/store/JobStore.ts"
+import * as Check from "./Check.ts"
 
 const check = "jobs"
 const maxLagMs = 5 * 60_000
-const maxListed = 3
 
-type Findings = ReadonlyArray<Schemas.Finding>
+const describeDead = ({ dead, function: name }: JobSchemas.Queue): Check.Problem =>
+  Check.failure(
+    check,
+    `${name} dead`,
+    `${name} has ${dead} dead ${dead === 1 ? "job" : "jobs"}`,
+    "Run `shoal jobs list --state dead` to see the errors, then `shoal jobs retry ID` or `shoal jobs cancel ID`."
+  )
 
-const report = (problems: ReadonlyArray<string>, remedy: string): Findings => {
-  const more = problems.length > maxListed ? [`and ${problems.length - maxListed} more`] : []
-  const text = [...problems.slice(0, maxListed), ...more].join("; ")
-  return problems.length === 0 ? [] : [{ check, isWell: false, text, remedy }]
+const describeLag = ({ function: name, lagMs }: JobSchemas.Queue): Check.Problem =>
+  Check.failure(
+    check,
+    `${name} lag`,
+    `the jobs of ${name} are ${Math.floor(lagMs / 60_000)} minutes behind`,
+    "Raise --job-concurrency, or add a node if the function is busy with synchronous calls."
+  )
+
+/** Returns nothing if the cluster has no jobs. */
+export const evaluate = (queues: ReadonlyArray<JobSchemas.Queue>): Check.Results => {
+  const dead = queues.filter(({ dead }) => dead > 0).map(describeDead)
+  const late = queues.filter(({ lagMs }) => lagMs > maxLagMs).map(describeLag)
+  return queues.length === 0 ? [] : Check.orPass([...dead, ...late], check, "no jobs are dead or overdue")
 }
 
-/** Returns no finding if the cluster has no jobs. */
-export const evaluate = (queues: ReadonlyArray<JobSchemas.Queue>): Findings => {
-  const findings = [
-    ...report(
-      queues.filter(({ dead }) => dead > 0).map(({ dead, function: name }) =>
-        `${name} has ${dead} dead ${dead === 1 ? "job" : "jobs"}`
-      ),
-      "Run `shoal jobs list --state dead` to see the errors, then `shoal jobs retry ID` or `shoal jobs cancel ID`."
-    ),
-    ...report(
-      queues.filter(({ lagMs }) => lagMs > maxLagMs).map(({ function: name, lagMs }) =>
-        `the jobs of ${name} are ${Math.floor(lagMs / 60_000)} minutes behind`
-      ),
-      "Raise --job-concurrency, or add a node if the function is busy with synchronous calls."
-    )
-  ]
-  return findings.length > 0 || queues.length === 0
-    ? findings
-    : [{ check, isWell: true, text: "no jobs are dead or overdue", remedy: null }]
-}
-
-export const examine = (store: JobStore["Service"]): Effect.Effect<Findings> =>
+export const examine = (store: JobStore["Service"]): Effect.Effect<Check.Results> =>
   Effect.match(JobView.readQueues(store), {
     onSuccess: evaluate,
-    onFailure: ({ message }) =>
-      report([`cannot read the job queue: ${message}`], "Check this node's log, and the database if you use --queue.")
+    onFailure: ({ message }) => [
+      Check.failure(
+        check,
+        "queue",
+        `cannot read the job queue: ${message}`,
+        "Check this node's log, and the database if you use --queue."
+      )
+    ]
   })

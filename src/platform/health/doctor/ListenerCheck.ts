@@ -82,18 +82,21 @@ const describe = (verdict: Verdict, group: ReadonlyArray<{ visit: Visit; error: 
     case "down":
       return {
         check,
+        subject: verdict,
         message: `no answer for ${urls} at ${places}, even on the machine itself (${cause})`,
         remedy: "Check the machine's firewall, its --public and --public-tls settings, and `shoal cert list`."
       }
     case "blocked":
       return {
         check,
+        subject: verdict,
         message: `other machines no longer get an answer for ${urls} at ${places} (${cause})`,
         remedy: `Open these ports in the firewall. If it blocks only other machines, and on purpose, delete ${file}.`
       }
     case "unseen":
       return {
         check,
+        subject: verdict,
         message: `${places} could be checked only from the machine itself (${cause})`,
         remedy: "Let another machine reach these ports, or watch your domains with an external uptime service.",
         isWarning: true

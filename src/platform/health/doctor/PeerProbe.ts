@@ -6,8 +6,8 @@ import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type { Problem } from "../../../library/cluster/Problems.ts"
 import type { MemberView } from "../../../library/cluster/state/ClusterView.ts"
 import type * as Peers from "../../../library/peers/Peers.ts"
+import * as CoreChecks from "./CoreChecks.ts"
 import type * as Facts from "./Facts.ts"
-import * as Findings from "./Findings.ts"
 import { notExposed, ProbeRpc } from "./ProbeRpc.ts"
 
 const timeout = "3 seconds"
@@ -20,6 +20,7 @@ const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): bool
 
 const unreadable: Problem = {
   check: "streams",
+  subject: "checkup",
   message: "the node did not report its health",
   remedy: "Run `shoal doctor` on that node."
 }
@@ -47,7 +48,7 @@ export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = E
           ...Result.getOrElse(problems, () => []),
           ...own?.problems.some(({ check }) => check === "disk")
             ? []
-            : Findings.diskProblemsOf(Result.getOrUndefined(disk) ?? Infinity),
+            : CoreChecks.diskProblemsOf(Result.getOrUndefined(disk) ?? Infinity),
           ...own?.problems ?? (checkup === undefined || hasFailed(checkup) ? [unreadable] : [])
         ],
         exposure: Result.getOrElse(exposure, () => hasFailed(exposure) ? undefined : notExposed),

@@ -3,10 +3,12 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
+import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"
 import * as Volumes from "../../volumes/Volumes.ts"
-import * as Findings from "./Findings.ts"
+import { Activity } from "../activity/Activity.ts"
+import * as CoreChecks from "./CoreChecks.ts"
 import { Inbox } from "./Inbox.ts"
 import { Probing } from "./LinkProbe.ts"
 import * as ListenerCheck from "./ListenerCheck.ts"
@@ -41,6 +43,7 @@ const outcomes = Effect.gen(function*() {
 
 export const layer = ProbeRpc.toLayer(Effect.gen(function*() {
   const [{ examine }, inbox, settings] = [yield* SelfCheck, yield* Inbox, yield* Settings]
+  const { outbox } = yield* Activity
   const probes = yield* Probing
   const exposure = yield* Exposure
   const context = yield* Effect.context<Effect.Services<typeof outcomes>>()
@@ -53,13 +56,17 @@ export const layer = ProbeRpc.toLayer(Effect.gen(function*() {
       Effect.map(
         examine(targets),
         ({ facts, problems }) => ({
-          problems: [...Findings.problemsOf(facts), ...problems],
+          problems: [...CoreChecks.problemsOf(facts), ...problems],
           settings,
           nodeVersion: facts.machine.nodeVersion
         })
       ),
     ProbeVisit: ({ visits }) => ListenerCheck.requestAll(visits),
     ProbeOutcomes: () => Effect.provideContext(outcomes, context),
-    ProbeReports: ({ reports }) => Effect.map(inbox.add(reports), () => inbox.failures)
+    ProbeReports: Effect.fnUntraced(function*({ calls, reports }) {
+      if (calls !== undefined) outbox.add(calls, yield* monotonicTime)
+      yield* inbox.add(reports)
+      return inbox.failures
+    })
   })
 }))

@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import * as Job from "../../jobs/store/Job.ts"
 import { Outcome } from "../../upgrade/Baseline.ts"
+import { Batch } from "../activity/ActivityRpc.ts"
 import type * as Facts from "./Facts.ts"
 
 /** The size of the echo payload, which is large enough to fill several packets even on a network with jumbo frames. */
@@ -41,10 +42,12 @@ const Visit = Schema.Struct({
 })
 export type Visit = typeof Visit.Type
 
-/** A node's part in the continuous evaluation: its failures, its essential settings and its unfinished jobs. */
+/** A node's part in the continuous evaluation: its problems, its essential settings and its unfinished jobs. */
 const Report = Schema.Struct({
   id: Schema.String,
   problems: Schema.Array(Problems.Problem),
+  /** Apart from `problems`, all of which a master on 0.6.0 takes for failures. */
+  warnings: Schema.optionalKey(Schema.Array(Problems.Problem)),
   settings: Schema.Record(Schema.String, Schema.String),
   queues: Schema.Array(Job.Counts)
 })
@@ -80,9 +83,9 @@ export class ProbeRpc extends RpcGroup.make(
     success: Schema.Array(Schema.NullOr(Schema.String))
   }),
   Rpc.make("ProbeOutcomes", { success: Schema.Array(Outcome) }),
-  /** Passes reports towards the master. Returns the number of checks that fail in the cluster, if it is known. */
+  /** Passes reports towards the master, with the `calls` of those nodes. Returns the number of checks that fail in the cluster, if it is known. */
   Rpc.make("ProbeReports", {
-    payload: { reports: Schema.Array(Report).check(Schema.isMaxLength(maxReports)) },
+    payload: { reports: Schema.Array(Report).check(Schema.isMaxLength(maxReports)), calls: Schema.optionalKey(Batch) },
     success: Schema.NullOr(Schema.Int)
   })
 ) {}

@@ -14,24 +14,24 @@ import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { Membership } from "../../../library/membership/Membership.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import type { Catalog } from "../../catalog/Catalog.ts"
-import { CatalogNode } from "../../catalog/CatalogNode.ts"
-import * as CatalogState from "../../catalog/CatalogState.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 import * as Group from "../../functions/protocol/Group.ts"
 import { machineOf } from "../../functions/protocol/Volume.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
-import { StatsStore } from "../../telemetry/stats/StatsRpc.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"
+import { Activity } from "../activity/Activity.ts"
+import * as Absences from "./Absences.ts"
 import * as CallCheck from "./CallCheck.ts"
+import * as Check from "./Check.ts"
+import * as CoreChecks from "./CoreChecks.ts"
+import * as ExitCheck from "./ExitCheck.ts"
 import type * as Facts from "./Facts.ts"
-import * as Findings from "./Findings.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as ListenerCheck from "./ListenerCheck.ts"
 import { ProbeRpc } from "./ProbeRpc.ts"
-import * as Separations from "./Separations.ts"
+import * as VersionsInUse from "./VersionsInUse.ts"
 
 export interface Examination {
-  /** `Findings` judges these measurements. */
+  /** `CoreChecks` judges these measurements. */
   readonly facts: Facts.Local
   /** The results of the other checks. */
   readonly problems: ReadonlyArray<Problems.Problem>
@@ -43,6 +43,10 @@ export class SelfCheck extends Context.Service<SelfCheck, {
   readonly examine: (targets: ReadonlyArray<string>) => Effect.Effect<Examination>
   /** Runs the checks that are due in a round of `Watch`. */
   readonly routine: (round: number) => Effect.Effect<void>
+  /** Warns about the nodes that this node saw leave, and that have stayed away. */
+  readonly findAbsent: (
+    isExcused: (absence: Absences.Absence) => boolean
+  ) => Effect.Effect<ReadonlyArray<Check.Problem>>
 }>()("shoal/admin/doctor/SelfCheck") {}
 
 export const freeDisk = Metric.gauge("shoal_disk_free_bytes", { description: "Free space in the data directory" })
@@ -54,6 +58,7 @@ export const separatedMembers = Metric.gauge("shoal_group_separated_members", {
 /** The machine and the listeners are examined every second round, and the link to the uplink in one of this many. */
 const linkRounds = 20
 const maxRetested = 2
+const maxFailing = 10
 const conflictMs = { fails: 300_000, warns: 3_600_000 }
 
 /** Lists two nodes that this node already talks to. The master has no uplink, and gets two replicas. */
@@ -72,6 +77,7 @@ const watchName = Effect.map(Membership, ({ statistics }) => {
     if (count > last.count) last = { count, at: now }
     return now - last.at >= conflictMs.warns ? [] : [{
       check: "names",
+      subject: "name",
       message: "another node tried to join under this node's name",
       remedy: "`shoal logs --level warn` shows its address, with the reason name-in-use. Give it another name, or " +
         "switch it off if it is a copy of this machine.",
@@ -80,20 +86,17 @@ const watchName = Effect.map(Membership, ({ statistics }) => {
   })
 })
 
-const watchCalls = Effect.gen(function*() {
-  const [stats, { recordStore }, gateway] = [yield* StatsStore, yield* CatalogNode, yield* LocalGateway]
-  const liveVersion = (name: string): string | undefined => {
-    const record = gateway.stopped.has(name) ? undefined : recordStore.get(name)
-    return record &&
-      Option.getOrUndefined(CatalogState.resolve(record, { _tag: "Alias", alias: Manifest.live }))?.version
-  }
-  let state: CallCheck.State = new Map()
-  return (now: number): ReadonlyArray<Problems.Problem> => {
-    const totals = stats.read().map(({ counts, errors, name }) =>
-      [name, { errors, total: counts.reduce((sum, count) => sum + count, 0) }] as const
-    )
-    return CallCheck.problemsOf(state = CallCheck.update(state, new Map(totals), { now, liveVersion }))
-  }
+/** Finds the functions that fail through this node, which may work through the others. The master judges the cluster's
+ * record, which also covers rare functions and any number of them. */
+const checkCalls = Effect.gen(function*() {
+  const activity = yield* Activity
+  yield* activity.sample
+  const { ledger, now } = yield* activity.local
+  if (ledger.size === 0) return []
+  const find = yield* VersionsInUse.read
+  ledger.clearUnused(find)
+  return CallCheck.examine(ledger, now, find).filter(Check.isFailure).slice(0, maxFailing)
+    .map(({ version: _, ...problem }) => problem)
 })
 
 /** Updates `separatedMembers`, which has no series until a member first moves out. */
@@ -102,7 +105,7 @@ const watchGroups = Effect.map(LocalGateway, (gateway) => {
   return Effect.gen(function*() {
     const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "1 second"))
     if (load === null) return
-    const separations = yield* Separations.inUse(load.separations ?? [])
+    const separations = yield* VersionsInUse.filter(load.separations ?? [])
     hasSeries ||= separations.length > 0
     for (const cause of hasSeries ? Group.causes : []) {
       const { length } = separations.filter((each) => each.cause === cause)
@@ -115,31 +118,51 @@ export const make = Effect.gen(function*() {
   const probes = yield* LinkProbe.Probing
   const [cluster, { call }] = [yield* ClusterManager, yield* PeerClient.make(ProbeRpc)]
   const measure = yield* LinkProbe.make(yield* Membership, probes)
-  const [checkListeners, checkName, checkCalls] = [yield* ListenerCheck.make, yield* watchName, yield* watchCalls]
-  const provide = Effect.provideContext(yield* Effect.context<Catalog>())
+  const checkListeners = yield* ListenerCheck.make
+  const checkName = yield* watchName
+  const gateway = yield* LocalGateway
+  const provide = Effect.provideContext(yield* Effect.context<Activity | Catalog>())
   const countSeparated = provide(yield* watchGroups)
   /** The nodes whose links failed their last test. */
   let suspects: ReadonlyArray<string> = []
 
-  const checkCounters = Effect.tap(
-    Effect.zipWith(checkName, Effect.map(monotonicTime, checkCalls), (a, b) => [...a, ...b]),
-    (problems) => Problems.replace("counters", problems)
-  )
+  const exits: ExitCheck.State = new WeakMap()
+  let absences = Absences.initial
+
+  const checkCounters = Effect.gen(function*() {
+    const time = yield* monotonicTime
+    absences = Absences.observe(absences, (yield* cluster.view).members, time)
+    const problems = [
+      ...yield* checkName,
+      ...yield* provide(checkCalls),
+      ...ExitCheck.examine(exits, { copies: gateway.tasks.copies, problems: yield* Problems.list, now: time })
+    ]
+    yield* Problems.replace("counters", problems)
+    return problems
+  })
+
+  /** Asks the gateway for its instances only if they may explain a lack of memory. */
+  const withInstances = Effect.fnUntraced(function*(facts: Facts.Local) {
+    if (facts.machine.memory >= CoreChecks.minMemoryBytes) return facts
+    const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "1 second"))
+    // During an upgrade, the instances may belong to the other node on this machine.
+    const hasInstances = (load?.pools.length ?? 0) > 0 || gateway.canaries !== undefined
+    return { ...facts, machine: { ...facts.machine, hasInstances } }
+  })
 
   const checkMachine = Effect.fnUntraced(function*(targets: ReadonlyArray<string>) {
     const { members, self } = yield* cluster.view
-    const facts = yield* measure(
-      members.filter(({ id, status }) => id !== self && targets.includes(id) && isActive(status))
-    )
+    const peers = members.filter(({ id, status }) => id !== self && targets.includes(id) && isActive(status))
+    const facts = yield* withInstances(yield* measure(peers))
     // A peer may be restarting, so a link is a problem only once it has failed twice.
-    const failing = facts.peers.filter((peer) => Findings.linkProblemsOf({ ...facts, peers: [peer] }, self).length > 0)
+    const failing = facts.peers.filter((peer) => CoreChecks.linkProblemsOf(facts, self, peer).length > 0)
     if (targets.length > 0) {
-      const peers = failing.filter(({ id }) => suspects.includes(id))
+      const confirmed = failing.filter(({ id }) => suspects.includes(id))
       suspects = failing.map(({ id }) => id)
-      yield* Problems.replace("links", Findings.linkProblemsOf({ ...facts, peers }, self))
+      yield* Problems.replace("links", confirmed.flatMap((peer) => CoreChecks.linkProblemsOf(facts, self, peer)))
     }
     if (facts.machine.disk !== undefined) yield* Metric.update(freeDisk, facts.machine.disk.free)
-    yield* Problems.replace("machine", Findings.machineProblemsOf(facts))
+    yield* Problems.replace("machine", CoreChecks.machineProblemsOf(facts))
     return facts
   })
 
@@ -162,6 +185,7 @@ export const make = Effect.gen(function*() {
   })
 
   return SelfCheck.of({
+    findAbsent: (isExcused) => Effect.map(monotonicTime, (time) => Absences.examine(absences, time, isExcused)),
     examine: (targets) =>
       Effect.map(
         Effect.all([checkMachine(targets), checkPublic(true), checkCounters, countSeparated], { concurrency: 2 }),

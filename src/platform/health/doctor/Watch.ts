@@ -1,13 +1,13 @@
 /** Evaluates the cluster's health continuously.
  *
  * In each round, a node examines itself and sends a report to its uplink, over the connection that it already has. A
- * replica passes its workers' reports on, and the master evaluates them. The responses carry the result back down, so
+ * replica passes its workers' reports on, with the sum of their calls, and the master evaluates them. The responses carry the result back down, so
  * that `shoal_problems` shows it on every node. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Record from "effect/Record"
+import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
@@ -17,6 +17,7 @@ import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { JobStore } from "../../jobs/store/JobStore.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
+import { Activity, isSupported, isUnsent } from "../activity/Activity.ts"
 import { Inbox } from "./Inbox.ts"
 import { essential } from "./MachineCheck.ts"
 import { ProbeRpc, type Report, Settings } from "./ProbeRpc.ts"
@@ -27,8 +28,9 @@ export const roundMs = 15_000
 export const staleMs = 6 * roundMs
 /** Urgent reports that arrive within this time travel together. */
 const batchMs = 2000
-const maxPerCheck = 12
-const maxQueues = 32
+/** The most queues that a report lists, and the most of those without dead jobs. */
+const maxQueues = 2000
+const maxWaiting = 32
 
 export interface Evaluator {
   /** Evaluates the reports on the master. Returns the number of failed checks, and the time until it should run again. */
@@ -37,15 +39,22 @@ export interface Evaluator {
 
 const describeSelf = Effect.gen(function*() {
   const { self: id } = yield* (yield* ClusterManager).view
-  const failures = (yield* Problems.all).filter(({ isWarning }) => isWarning !== true)
+  const { failures = [], warnings } = Object.groupBy(
+    yield* Problems.all,
+    (_) => _.isWarning === true ? "warnings" : "failures"
+  )
   // A store that cannot be read reports that itself.
   const queues = yield* Effect.orElseSucceed(Effect.timeout((yield* JobStore).counts("node"), "2 seconds"), () => [])
   return {
     id,
-    problems: [...Map.groupBy(failures, ({ check }) => check).values()].flatMap((_) => _.slice(0, maxPerCheck)),
+    problems: failures,
+    ...warnings && { warnings },
     settings: Record.filter(yield* Settings, (_, flag) => essential.has(flag)),
     queues: queues.filter(({ dead, waiting }) => dead + waiting > 0)
-      .sort((a, b) => b.dead - a.dead || (a.nextRunAt ?? Infinity) - (b.nextRunAt ?? Infinity)).slice(0, maxQueues)
+      .sort((a, b) => b.dead - a.dead || (a.nextRunAt ?? Infinity) - (b.nextRunAt ?? Infinity)).slice(
+        0,
+        Math.min(maxQueues, maxWaiting + queues.filter(({ dead }) => dead > 0).length)
+      )
   } satisfies Report
 })
 
@@ -58,13 +67,16 @@ const repeat = <R>(work: Effect.Effect<unknown, never, R>) =>
 
 const examineSelf = Effect.gen(function*() {
   const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway]
+  const activity = yield* Activity
   const cluster = yield* ClusterManager
   let round = 0
   return yield* repeat(Effect.gen(function*() {
     // A node that is leaving closes its listeners.
     if (gateway.link !== undefined) yield* routine(round)
-    const isCalm = inbox.failures === 0 && (yield* Problems.all).every(({ isWarning }) => isWarning === true)
-    // While all is well, every second round is enough, except for the master, which also watches the members.
+    yield* activity.maintain
+    const isCalm = activity.outbox.isEmpty && inbox.failures === 0 &&
+      (yield* Problems.all).every(({ isWarning }) => isWarning === true)
+    // While all is well and quiet, every second round is enough, except for the master, which also watches the members.
     if (round++ % 2 === 0 || !isCalm || (yield* cluster.view).role === "master") {
       yield* Effect.andThen(inbox.add([yield* describeSelf]), inbox.isUrgent.open)
     }
@@ -75,14 +87,23 @@ const examineSelf = Effect.gen(function*() {
 /** Sends the reports up. Returns the master's result, or null if it is not known. */
 const makeSender = Effect.gen(function*() {
   const [inbox, { call }] = [yield* Inbox, yield* PeerClient.make(ProbeRpc)]
+  const { outbox } = yield* Activity
   return Effect.fnUntraced(function*(view: ClusterView.ClusterView) {
     const reports = Array.from(inbox.reports.values(), ({ report }) => report)
     inbox.reports.clear()
     const uplinks = view.role === "worker" ? neighborsOf(view).filter(({ role }) => role !== "worker") : []
     const master = ClusterView.master(view)
-    for (const member of master === undefined ? uplinks : [...uplinks, master]) {
-      const result = yield* Effect.option(call({ member, within: "5 seconds" }, (_) => _.ProbeReports({ reports })))
-      if (Option.isSome(result)) return result.value
+    // An older master keeps no record, and an older replica would drop the calls.
+    if (master !== undefined && !isSupported(master)) outbox.take(0)
+    const relays = uplinks.filter((uplink) => outbox.isEmpty || isSupported(uplink))
+    for (const member of master === undefined ? relays : [...relays, master]) {
+      const time = yield* monotonicTime
+      const calls = outbox.take(time)
+      const request = { reports, ...calls && { calls } }
+      const result = yield* Effect.result(call({ member, within: "5 seconds" }, (_) => _.ProbeReports(request)))
+      if (Result.isSuccess(result)) return result.success
+      // Calls that may have arrived must not be counted twice.
+      if (calls !== undefined) outbox.add(isUnsent(result.failure) ? calls : { samples: [], hasGap: true }, time)
     }
     return null
   })

@@ -10,8 +10,8 @@ import * as Endpoint from "../../../library/settings/Endpoint.ts"
 import * as Memory from "../../../os/Memory.ts"
 import * as OpenFiles from "../../../os/OpenFiles.ts"
 import * as SystemError from "../../../os/SystemError.ts"
+import { minDiskBytes } from "../doctor/CoreChecks.ts"
 import type { Exposure } from "../doctor/Facts.ts"
-import { minDiskBytes } from "../doctor/Findings.ts"
 import type { Probes } from "../doctor/LinkProbe.ts"
 
 const connectMs = 2000

@@ -79,6 +79,10 @@ export abstract class Call implements Lifetime.View {
   /** When the call was queued, run or forwarded. */
   placedAt = 0
   startedAt = 0
+  /** When the response began, and how long the function and the client's upload had taken by then. */
+  respondedAt = 0
+  execMs = 0
+  uploadMs = 0
   upstream: Mux.MuxStream | undefined
   slot: Slot | undefined
   /** True if the slot counts the call among its `connections` instead of `inflight`. */
@@ -193,8 +197,9 @@ export abstract class Call implements Lifetime.View {
   }
 
   /** Records how the peer that ran the call started it. */
-  protected ranRemotely({ start, wait = 0 }: Hop.ExecutionInfo): void {
+  protected ranRemotely({ exec, start, wait = 0 }: Hop.ExecutionInfo): void {
     this.start = start
+    this.execMs = exec
     this.startWaitMs += wait
   }
 

@@ -19,7 +19,7 @@ export interface CallLifecycle {
   /** Detaches the call from its stream, queue and instance. */
   release(call: Call): void
   /** Records that a valid response head has arrived. */
-  replied(call: Call): void
+  replied(call: Call, now: number): void
   complete(call: Call, trailer: Uint8Array): void
   fail(call: Call, reason: CallError.Reason, detail?: CallError.Detail): void
 }

@@ -13,6 +13,7 @@ import { Moves } from "../moves/Moves.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as CallReport from "./CallReport.ts"
 import * as DispatchState from "./DispatchState.ts"
 import { Eviction } from "./Eviction.ts"
 import { Forwarder, type Options as ForwardOptions } from "./Forwarder.ts"
@@ -150,9 +151,11 @@ export class Dispatcher implements CallLifecycle {
     })
   }
 
-  replied(call: Call): void {
+  replied(call: Call, now: number): void {
     Lifetime.respond(call.lifetime)
-    if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, this.now())
+    call.respondedAt = now
+    call.uploadMs = call.lifetime.clientMs
+    if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, now)
   }
 
   /** Records a call as successful and hands it to `OpenConnections`, so that the time the connection stays open is not
@@ -195,6 +198,8 @@ export class Dispatcher implements CallLifecycle {
     const isError = (call.status ?? 0) >= 500 ||
       (outcome !== "ok" && outcome !== "aborted" && outcome !== "request-timeout")
     metrics.functions.count(call.pool.manifest.name, ms, isError)
+    const result = CallReport.resultOf(outcome, call.status)
+    if (result !== undefined) metrics.sampler.record(call.pool.manifest, result, CallReport.timingOf(call, now), now)
     if (counted !== undefined) metrics.functions.count(counted, ms, isError)
     if (canaries === undefined) return
     const { canaryCopies } = this.moves

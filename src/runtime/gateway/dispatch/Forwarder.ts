@@ -165,7 +165,7 @@ export class Forwarder {
 
   #onHead(call: Call, raw: Uint8Array): void {
     if (call.done) return
-    if (call.remoteHead(raw)) this.#lifecycle.replied(call)
+    if (call.remoteHead(raw)) this.#lifecycle.replied(call, this.#options.now())
     else this.#lifecycle.fail(call, "bad-reply")
   }
 

@@ -354,7 +354,7 @@ export abstract class InstanceSet {
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
       // Some apps deliberately exit after serving a request.
       const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
-      if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind)
+      if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind, true)
     }
     this.refill()
   }
@@ -364,10 +364,11 @@ export abstract class InstanceSet {
     if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [], isLost })
   }
 
-  #noteCrash(reason: Executor.StartReason): void {
+  #noteCrash(reason: Executor.StartReason, hadStarted: boolean): void {
     // A deploy reports its own failures.
     if (this.isBeingChecked || this.stage !== "current" || InstanceStart.isInterrupted(reason)) return
-    this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
+    const { name, version } = this.manifest
+    this.#owner.link.notify("crashed", { name, version, reason, hadStarted })
   }
 
   /** A start that was canceled or gave way says nothing about the version, so the calls behind it get another. */
@@ -394,7 +395,7 @@ export abstract class InstanceSet {
     // A deploy reports the failure to its client, and an interrupted start is not a fault.
     const level = this.isBeingChecked || InstanceStart.isInterrupted(reason) ? "info" : "error"
     this.#failures++
-    this.#noteCrash(reason)
+    this.#noteCrash(reason, false)
     this.failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
     this.#logFailure(level, error)
   }

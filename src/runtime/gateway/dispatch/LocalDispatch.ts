@@ -146,7 +146,8 @@ export class LocalDispatch implements Owner<Call> {
       exec: now - call.startedAt,
       wait: call.startWaitMs
     }
-    if (call.localHead(this.#tagSession(call, raw), execution)) this.#lifecycle.replied(call)
+    call.execMs = execution.exec
+    if (call.localHead(this.#tagSession(call, raw), execution)) this.#lifecycle.replied(call, now)
     else {this.#lifecycle.fail(call, "bad-reply", {
         message: "the function returned an invalid status or invalid headers"
       })}

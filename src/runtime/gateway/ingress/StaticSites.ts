@@ -9,6 +9,7 @@ import * as SiteHeaders from "../../../platform/functions/SiteHeaders.ts"
 import * as SiteIndex from "../../../platform/functions/SiteIndex.ts"
 import * as SiteRedirects from "../../../platform/functions/SiteRedirects.ts"
 import type * as CallError from "../dispatch/CallError.ts"
+import * as CallReport from "../dispatch/CallReport.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import type { Exchange, ResponseSink } from "../http/Exchange.ts"
 import type { HttpCall, Options as CallOptions } from "../http/HttpCall.ts"
@@ -85,10 +86,12 @@ export class StaticSites {
     const outcome = await this.#attempt(request, () => isSite ? this.#serveSite(request) : this.#serveApp(request))
     if (outcome === "called") return
     const { dispatcher, metrics } = this.#options
-    const ms = dispatcher.now() - request.arrivedAt
+    const now = dispatcher.now()
+    const ms = now - request.arrivedAt
     const isError = outcome !== "ok" && outcome !== "aborted"
     metrics.call(outcome, "warm", ms / 1000)
     metrics.functions.count(request.manifest.name, ms, isError)
+    metrics.sampler.record(request.manifest, CallReport.resultOf(outcome, 200) ?? "ok", CallReport.untimed, now)
     if (request.counted !== undefined) metrics.functions.count(request.counted, ms, isError)
   }
 

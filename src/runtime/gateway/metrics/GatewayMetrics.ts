@@ -4,6 +4,7 @@
 import * as CallHistogram from "../../../platform/functions/protocol/CallHistogram.ts"
 import type { PoolLoad } from "../../../platform/functions/protocol/Link.ts"
 import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
+import { CallSampler, maxLabeled, type MeasuredPool, type Totals } from "./CallSampler.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
@@ -21,6 +22,7 @@ export interface Gauges {
   readonly clients: number
   readonly spool?: { readonly memoryBytes: number; readonly diskBytes: number }
   readonly pools?: ReadonlyArray<PoolLoad>
+  readonly instancePools?: Iterable<MeasuredPool>
 }
 
 export type PublicProtocol = "http" | "https" | "h2"
@@ -38,6 +40,7 @@ export class GatewayMetrics {
   readonly #buckets = new Float64Array(bounds.length + 1)
   /** Per-function statistics for client calls since the last report. */
   readonly functions = new CallHistogram.Histograms()
+  readonly sampler = new CallSampler()
   #seconds = 0
   #count = 0
   #shortest = Infinity
@@ -168,7 +171,9 @@ export class GatewayMetrics {
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
       ...this.#clientFamilies(gauges),
       ...this.#startFamilies(),
+      ...this.#functionFamilies(),
       ...poolGauges(gauges.pools ?? []),
+      memoryGauge(gauges.instancePools ?? []),
       ...this.#publicFamilies()
     ]
   }
@@ -201,6 +206,29 @@ export class GatewayMetrics {
         "shoal_gateway_moves_total",
         "Attempts to start a warm function on another node, or again on this one, by reason and outcome",
         [...this.#moves.values()]
+      )
+    ]
+  }
+
+  #functionFamilies(): ReadonlyArray<Family> {
+    const each = (label: string, read: (totals: Totals) => Readonly<Record<string, number>>): ReadonlyArray<Value> =>
+      [...this.sampler.totals].flatMap(([name, totals]) =>
+        Object.entries(read(totals)).filter(([, value]) => value > 0)
+          .map(([key, value]) => ({ labels: { function: name, [label]: key }, value }))
+      )
+    return [
+      counter(
+        "shoal_function_calls_total",
+        "Calls that entered the cluster through this node, by function and outcome",
+        each(
+          "outcome",
+          ({ abandoned, calls, errors }) => ({ ok: calls - errors - abandoned, error: errors, abandoned })
+        )
+      ),
+      counter(
+        "shoal_function_duration_seconds_total",
+        "Time that those calls waited for their responses to begin, by function and phase",
+        each("phase", (_) => ({ start: _.startMs / 1000, queue: _.queueMs / 1000, execution: _.execMs / 1000 }))
       )
     ]
   }
@@ -279,6 +307,18 @@ const poolGauges = (pools: ReadonlyArray<PoolLoad>): ReadonlyArray<Family> => {
       each((max, pool) => Math.max(max, pool.queueMs / 1000))
     )
   ]
+}
+
+const memoryGauge = (pools: Iterable<MeasuredPool>): Family => {
+  const bytes = new Map<string, number>()
+  for (const { manifest: { name }, slots } of pools) {
+    const label = bytes.has(name) || bytes.size < maxLabeled ? name : ""
+    for (const { instance } of slots) {
+      bytes.set(label, (bytes.get(label) ?? 0) + Math.round((instance.memoryMb ?? 0) * 2 ** 20))
+    }
+  }
+  const values = Array.from(bytes, ([name, value]) => ({ labels: { function: name }, value }))
+  return gauge("shoal_function_memory_bytes", "Memory of the instances on this node, by function", values)
 }
 
 const labelsOf = (labels: Value["labels"]): string => {

@@ -13,7 +13,7 @@ import type { Telemetry } from "./Telemetry.ts"
 
 /** How often metrics are sampled. */
 const sampleMs = 1000
-/** Once this many series exist, no more per-function series are added. The limit is needed because a series stays
+/** Once a metric has this many series, no more per-function series are added. The limit is needed because a series stays
  * registered after its function is removed. */
 const maxSeries = 4096
 /** Limits how long the final flush can delay shutdown. */
@@ -53,24 +53,24 @@ export const open = async (settings: Settings, log: Exporters.Log): Promise<Tele
 /** Returns a function that samples the metrics and adds any new series to Effect's registry. */
 const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
   const context = Context.empty()
-  const known = new Set<string>()
+  const known = new Map<string, Set<string>>()
+  let values = new Map<string, number>()
   let families = new Map<string, Family>()
   const refresh = () => {
     families = new Map(read().map((family) => [family.name, family]))
+    values = new Map()
   }
-  const valueOf = (name: string, key: string): number => {
-    const family = families.get(name)
-    if (family === undefined || family.type === "histogram") return 0
-    return family.values.find(({ labels }) => JSON.stringify(labels) === key)?.value ?? 0
-  }
+  const valueOf = (name: string, key: string): number => values.get(name + key) ?? 0
   const hooks = <State>(get: () => State) => ({ get, update: () => {}, modify: () => {} })
   return () => {
     refresh()
     for (const family of families.values()) {
       const { help: description, name } = family
+      const series = known.get(name) ?? new Set()
+      known.set(name, series)
       if (family.type === "histogram") {
-        if (known.has(name)) continue
-        known.add(name)
+        if (series.size > 0) continue
+        series.add("")
         Metric.registerUnsafe(
           Metric.histogram(name, { description, boundaries: family.bounds }),
           context,
@@ -78,10 +78,11 @@ const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
         )
         continue
       }
-      for (const { labels } of family.values) {
+      for (const { labels, value } of family.values) {
         const key = JSON.stringify(labels)
-        if (known.has(name + key) || ("function" in labels && known.size >= maxSeries)) continue
-        known.add(name + key)
+        values.set(name + key, value)
+        if (series.has(key) || ("function" in labels && series.size >= maxSeries)) continue
+        series.add(key)
         const options = { description, attributes: labels }
         if (family.type === "gauge") {
           Metric.registerUnsafe(Metric.gauge(name, options), context, hooks(() => ({ value: valueOf(name, key) })))

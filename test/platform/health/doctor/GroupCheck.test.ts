@@ -1,5 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Group from "../../../../src/platform/functions/protocol/Group.ts"
+import * as Findings from "../../../../src/platform/health/doctor/Findings.ts"
 import * as GroupCheck from "../../../../src/platform/health/doctor/GroupCheck.ts"
 import type { Listed } from "../../../../src/platform/tokens/TokenSchemas.ts"
 import { started } from "../../admin/AdminWorld.ts"
@@ -15,7 +16,7 @@ const separated = (name: string, cause: Group.Cause, node = "n1"): GroupCheck.Se
 
 describe("GroupCheck", () => {
   it.each(Group.causes)("names a member that moved out for %s, and warns only about a fault", (cause) => {
-    const findings = GroupCheck.separations([separated("shop", cause, "n2"), separated("shop", cause)])
+    const findings = Findings.of(GroupCheck.separations([separated("shop", cause, "n2"), separated("shop", cause)]))
     expect(findings).toEqual([{
       check: "groups",
       isWell: true,
@@ -26,7 +27,7 @@ describe("GroupCheck", () => {
 
   it("bounds its findings, and puts the faults first", () => {
     const busy = Array.from({ length: 1000 }, (_, i) => separated(`f${i}`, "busy"))
-    const findings = GroupCheck.separations([...busy, separated("shop", "exit")])
+    const findings = Findings.of(GroupCheck.separations([...busy, separated("shop", "exit")]))
     expect(findings).toHaveLength(51)
     expect(findings[0]?.text).toContain("shop")
     expect(findings.at(-1)?.text).toContain("948 more")
@@ -47,8 +48,8 @@ describe("GroupCheck", () => {
     })
     const harmless = [token("whole", ["shop", "bank"]), token("outside", ["blog"]), token("old", ["shop"], "revoked")]
     const records = cluster.get(cluster.catalog("a").list)
-    expect(GroupCheck.tokens(records, harmless)).toEqual([])
-    expect(GroupCheck.tokens(records, [...harmless, token("part", ["shop"])]))
+    expect(Findings.of(GroupCheck.tokens(records, harmless))).toEqual([])
+    expect(Findings.of(GroupCheck.tokens(records, [...harmless, token("part", ["shop"])])))
       .toMatchObject([{ isWell: true, text: expect.stringMatching(/: part \(group main\)$/) }])
   })
 })

@@ -1,4 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
+import * as Findings from "../../../../src/platform/health/doctor/Findings.ts"
 import * as IsolationCheck from "../../../../src/platform/health/doctor/IsolationCheck.ts"
 
 const node = (id: string, fields = {}) => ({ id, exposure: { isIsolated: false, isPublic: false, ...fields } })
@@ -7,7 +8,7 @@ const deploy = { scope: "deploy", status: "active" } as const
 describe("IsolationCheck", () => {
   it("has no finding if nothing calls for isolation", () => {
     const tokens = [{ ...deploy, status: "revoked" }, { ...deploy, scope: "read" }] as const
-    assert.isEmpty(IsolationCheck.examine([node("a"), node("b")], tokens))
+    assert.isEmpty(Findings.of(IsolationCheck.examine([node("a"), node("b")], tokens)))
   })
 
   it.each([
@@ -15,7 +16,7 @@ describe("IsolationCheck", () => {
     ["a limited token", [node("a")], [deploy], /on a: .*limited token/],
     ["nodes that disagree", [node("a", { isIsolated: true }), node("b")], [], /on b: .*isolation on a/]
   ])("warns about %s without failing", (_, nodes, tokens, text) => {
-    const [finding] = IsolationCheck.examine(nodes, tokens)
+    const [finding] = Findings.of(IsolationCheck.examine(nodes, tokens))
     assert.isTrue(finding?.isWell)
     assert.match(finding?.text ?? "", text)
     assert.include(finding?.remedy, "--isolation required")
@@ -23,7 +24,7 @@ describe("IsolationCheck", () => {
 
   it("vouches only for the nodes that responded", () => {
     assert.deepStrictEqual(
-      IsolationCheck.examine([node("a", { isIsolated: true, isPublic: true }), { id: "b" }], [deploy]),
+      Findings.of(IsolationCheck.examine([node("a", { isIsolated: true, isPublic: true }), { id: "b" }], [deploy])),
       [{ check: "isolation", isWell: true, text: "functions are isolated on a", remedy: null }]
     )
   })

@@ -2,6 +2,7 @@ import * as Result from "effect/Result"
 import { describe, expect, it } from "vitest"
 import * as NodeSettings from "../../../../src/platform/config/NodeSettings.ts"
 import * as SharedSettings from "../../../../src/platform/config/SharedSettings.ts"
+import * as Findings from "../../../../src/platform/health/doctor/Findings.ts"
 import * as MachineCheck from "../../../../src/platform/health/doctor/MachineCheck.ts"
 
 const node = (id: string, flags: NodeSettings.Flags = {}) => {
@@ -11,14 +12,20 @@ const node = (id: string, flags: NodeSettings.Flags = {}) => {
 }
 
 const compare = (machines: Array<string>, ...nodes: Array<ReturnType<typeof node>>) =>
-  MachineCheck.settings(nodes, machines).map(({ isWell, remedy, text }) => [isWell ? remedy && "warn" : "fail", text])
+  Findings.of(MachineCheck.settings(nodes, machines)).map((
+    { isWell, remedy, text }
+  ) => [isWell ? remedy && "warn" : "fail", text])
 
 describe("the doctor's checks of machines", () => {
   it("fail for a machine that has left or failed, or that the cluster has forgotten", () => {
     const members = (["alive", "left", "dead"] as const).map((status) => ({ id: status, status, release: "1" }))
-    expect(MachineCheck.running(["alive", "left", "dead", "unknown"], members).map(({ text }) => text.split(" ")[0]))
+    expect(
+      Findings.of(MachineCheck.running(["alive", "left", "dead", "unknown"], members)).map(({ text }) =>
+        text.split(" ")[0]
+      )
+    )
       .toEqual(["left", "dead", "unknown"])
-    expect(MachineCheck.running([], members)).toEqual([])
+    expect(Findings.of(MachineCheck.running([], members))).toEqual([])
   })
 
   it("ignore names, addresses, the order of grants, and settings that do not apply", () => {

@@ -1,0 +1,96 @@
+/** The admin routes that say how functions are doing. */
+import * as Arr from "effect/Array"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as ActivityOrder from "../api/ActivityOrder.ts"
+import { badRequest, notFound } from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
+import * as Pagination from "../api/Pagination.ts"
+import * as Schemas from "../api/Schemas.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
+import { Activity } from "../health/activity/Activity.ts"
+import * as ActivityView from "../health/ActivityView.ts"
+import * as VersionsInUse from "../health/doctor/VersionsInUse.ts"
+import { Stats } from "../telemetry/stats/CallStats.ts"
+import * as Listings from "./Listings.ts"
+
+const readMs = 2000
+const defaultLimit = 100
+/** The number of functions to sum up before yielding to the event loop. */
+const batchSize = 256
+
+const readSource = Effect.gen(function*() {
+  const reading = yield* (yield* Activity).read(readMs)
+  const unixMs = yield* Clock.currentTimeMillis
+  const warm = (yield* (yield* Catalog).warm).filter(({ nodes }) => nodes.length > 0).map(({ version }) => version)
+  return { ...reading, unixMs, find: yield* VersionsInUse.read, warm: new Set(warm) } satisfies ActivityView.Source
+})
+
+const listVisible = (grant: Grant.Grant | undefined) =>
+  Catalog.use(({ list }) => Effect.map(list, (all) => all.filter(({ name }) => Grant.covers(grant, "functions", name))))
+
+const parseCount = (
+  name: string,
+  text: string | null,
+  { fallback, max, min }: Record<"fallback" | "max" | "min", number>
+) =>
+  text === null
+    ? Effect.succeed(fallback)
+    : /^\d{1,9}$/.test(text) && Number(text) >= min && Number(text) <= max
+    ? Effect.succeed(Number(text))
+    : badRequest(`the \`${name}\` parameter must be an integer from ${min} to ${max}`)
+
+const list = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functions.list">) {
+  const page = yield* Pagination.of(query, yield* listVisible(grant), ({ name }) => name)
+  const [toListed, source] = yield* Effect.all([
+    Listings.makeListing(page.items, yield* Stats),
+    query.get("activity") === "true" ? readSource : Effect.undefined
+  ], { concurrency: 2 })
+  return yield* AdminResponse.page(page, (record): Schemas.Listed => ({
+    ...toListed(record),
+    ...source && { activity: ActivityView.summarize(source, record.name) }
+  }))
+})
+
+const rank = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functions.ranking">) {
+  const key = query.get("sort") ?? "health"
+  if (!ActivityOrder.isKey(key)) {
+    return yield* badRequest(`the \`sort\` parameter must be one of ${ActivityOrder.keys.join(", ")}`)
+  }
+  const limit = yield* parseCount("limit", query.get("limit"), { fallback: defaultLimit, min: 1, max: Schemas.maxPage })
+  const offset = yield* parseCount("offset", query.get("offset"), { fallback: 0, min: 0, max: 1_000_000 })
+  const source = yield* readSource
+  const batches = yield* Effect.forEach(Arr.chunksOf(yield* listVisible(grant), batchSize), (records) =>
+    Effect.as(
+      Effect.yieldNow,
+      records.map((record) => ({ record, name: record.name, activity: ActivityView.summarize(source, record.name) }))
+    ))
+  const all = batches.flat()
+  const filter = query.get("filter") ?? ""
+  const matching = ActivityOrder.sort(all.filter(({ name }) => name.includes(filter)), key)
+  const page = matching.slice(offset, offset + limit)
+  const toListed = yield* Listings.makeListing(page.map(({ record }) => record), yield* Stats)
+  return {
+    totals: ActivityView.totals(source, all),
+    matching: matching.length,
+    functions: page.map(({ activity, name, record }) => ({
+      ...toListed(record),
+      activity,
+      trend: ActivityView.trend(source, name)
+    }))
+  } satisfies Schemas.Ranking
+})
+
+export const handlers: Handlers<Activity | Catalog | Stats> = {
+  "functions.list": list,
+  "functions.ranking": rank,
+  "functions.activity": Effect.fnUntraced(function*({ params: { name } }) {
+    if (Option.isNone(yield* (yield* Catalog).describe(name))) {
+      return yield* notFound(`no function ${name.slice(0, 100)}`)
+    }
+    return ActivityView.history(yield* readSource, name)
+  })
+}

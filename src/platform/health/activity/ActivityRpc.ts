@@ -1,0 +1,70 @@
+/** The wire formats of call samples and of the ledger's changes. They require feature level 5. */
+import * as Rpc from "effect/rpc/Rpc"
+import * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+import { maxFunctions } from "../../functions/protocol/CallHistogram.ts"
+import { maxLastCalls } from "../../functions/protocol/CallSample.ts"
+
+const { Finite } = Schema
+
+const Buckets = Schema.Struct({ first: Schema.Int, counts: Schema.Array(Finite) })
+const LastCalls = Schema.Array(Schema.Tuple([Finite, Finite, Schema.String])).check(Schema.isMaxLength(maxLastCalls))
+
+const Sample = Schema.Struct({
+  name: Schema.String,
+  version: Schema.String,
+  calls: Finite,
+  errors: Finite,
+  abandoned: Finite,
+  stalled: Finite,
+  stalledMs: Finite,
+  startMs: Finite,
+  queueMs: Finite,
+  execMs: Finite,
+  longestMs: Finite,
+  memoryMb: Finite,
+  latencies: Buckets,
+  lastCalls: LastCalls
+})
+
+export const Batch = Schema.Struct({
+  samples: Schema.Array(Sample).check(Schema.isMaxLength(maxFunctions)),
+  hasGap: Schema.Boolean
+})
+
+const Cursor = Schema.Struct({ id: Schema.String, change: Schema.Int, minute: Schema.Int })
+
+const VersionRecord = Schema.Struct({
+  name: Schema.String,
+  version: Schema.String,
+  minutes: Schema.Uint8Array,
+  latencies: Schema.Array(Schema.Struct({ minute: Schema.Int, ...Buckets.fields })),
+  lastCalls: LastCalls,
+  memoryMb: Finite,
+  failingSince: Schema.NullOr(Finite),
+  speed: Schema.Struct({
+    usualMs: Finite,
+    weight: Finite,
+    isInherited: Schema.Boolean,
+    slow: Schema.NullOr(Schema.Struct({ minute: Schema.Int, calls: Finite }))
+  })
+})
+
+const Changes = Schema.Struct({
+  cursor: Cursor,
+  hasMore: Schema.Boolean,
+  now: Finite,
+  gaps: Schema.Array(Schema.Int),
+  records: Schema.Array(VersionRecord)
+})
+
+export class ActivityRpc extends RpcGroup.make(
+  /** Returns the node's batch ahead of its next health report. */
+  Rpc.make("ActivityCollect", { success: Schema.NullOr(Batch) }),
+  /** Returns the changes to the node's ledger or to its copy, or null if it has neither. With `isFresh`, a master first
+   * collects the latest calls. */
+  Rpc.make("ActivityChanges", {
+    payload: { after: Schema.NullOr(Cursor), isFresh: Schema.Boolean },
+    success: Schema.NullOr(Changes)
+  })
+) {}

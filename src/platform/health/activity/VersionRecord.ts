@@ -1,0 +1,120 @@
+/** The record of how one version of a function is doing: its last hour, and its last calls however old. Times are on the
+ * ledger's clock. PURE. */
+import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
+import * as CallSample from "../../functions/protocol/CallSample.ts"
+import * as Minutes from "./Minutes.ts"
+import * as Slowdown from "./Slowdown.ts"
+
+/** The recent figures cover the current minute and this many before it. */
+export const recentMinutes = 5
+
+/** A majority is taken over at least two minutes, and over more until they hold this many calls. */
+const quorum = 20
+
+export interface VersionRecord {
+  readonly name: string
+  readonly version: string
+  readonly minutes: Minutes.Minutes
+  /** The latencies of each recent minute. */
+  readonly latencies: ReadonlyArray<CallHistogram.Buckets & { readonly minute: number }>
+  readonly lastCalls: ReadonlyArray<CallSample.LastCall>
+  /** The latest size of its largest instance. */
+  readonly memoryMb: number
+  /** When the present run of failed calls began. Calls that succeed end the run, unless they are a minority. */
+  readonly failingSince: number | null
+  readonly speed: Slowdown.State
+}
+
+export const make = (name: string, version: string, speed: Slowdown.State): VersionRecord => ({
+  name,
+  version,
+  minutes: Minutes.empty,
+  latencies: [],
+  lastCalls: [],
+  memoryMb: 0,
+  failingSince: null,
+  speed
+})
+
+export const recent = (self: VersionRecord, now: number): ReadonlyArray<Minutes.Minute> =>
+  Minutes.since(self.minutes, Minutes.numberOf(now) - recentMinutes)
+
+/** The calls that say whether a version works. A caller that left counts as a failure only if it had waited for seconds,
+ * and for longer than the version has been known to take, because visitors also leave a long poll. */
+export interface Evidence {
+  /** Oldest first. */
+  readonly calls: ReadonlyArray<CallSample.LastCall>
+  /** The failed calls since the last one that succeeded. */
+  readonly streak: ReadonlyArray<CallSample.LastCall>
+  /** The calls of the last minutes. */
+  readonly total: number
+  readonly errors: number
+  readonly unanswered: number
+  /** Whether most of those calls failed, and the last ones have not since recovered. */
+  readonly isMostlyFailing: boolean
+}
+
+export const isFailure = ([, , result]: CallSample.LastCall): boolean => result !== "ok"
+
+/** Counts the runs of consecutive failures. */
+export const countRuns = (calls: ReadonlyArray<CallSample.LastCall>): number =>
+  calls.filter((call, at) => isFailure(call) && !calls.slice(Math.max(0, at - 1), at).some(isFailure)).length
+
+export const evidenceOf = (self: VersionRecord, now: number): Evidence => {
+  const answered = self.lastCalls.filter((call) => !isFailure(call)).map(([, ms]) => ms)
+  const patienceMs = Math.max(CallSample.stallMs, Minutes.peak(self.minutes, "longestMs"), ...answered)
+  const calls = self.lastCalls.filter(([, ms, result]) => result !== "abandoned" || ms >= patienceMs)
+  const streak = calls.slice(calls.findLastIndex((call) => !isFailure(call)) + 1)
+  const counts = { total: 0, errors: 0, unanswered: 0 }
+  for (const row of recent(self, now).toReversed()) {
+    if (counts.total >= quorum && row.minute < Minutes.numberOf(now) - 1) break
+    const unanswered = row.stalledMs >= row.stalled * patienceMs ? row.stalled : 0
+    counts.total += row.calls - row.abandoned + unanswered
+    counts.errors += row.errors
+    counts.unanswered += unanswered
+  }
+  const isMostlyFailing = 2 * (counts.errors + counts.unanswered) > counts.total &&
+    2 * calls.filter(isFailure).length > calls.length && (streak.length > 0 || countRuns(calls) > 1)
+  return { calls, streak, ...counts, isMostlyFailing }
+}
+
+const findFailingSince = (self: VersionRecord, hasWorked: boolean, now: number): number | null => {
+  if (self.lastCalls.every((call) => !isFailure(call))) return null
+  const { calls, isMostlyFailing, streak } = evidenceOf(self, now)
+  if (isMostlyFailing) return self.failingSince ?? calls.find(isFailure)?.[0] ?? null
+  const isUnbroken = streak.length === calls.length && !hasWorked
+  return (isUnbroken ? self.failingSince : null) ?? streak[0]?.[0] ?? null
+}
+
+/** Counts a sample toward the minute in which it arrives. */
+export const add = (self: VersionRecord, sample: CallSample.CallSample, now: number): VersionRecord => {
+  const minute = Minutes.numberOf(now)
+  const last = Minutes.last(self.minutes)
+  const isNewMinute = last?.minute !== minute
+  const buckets = CallHistogram.addBuckets(sample.latencies, ...self.latencies.filter((_) => _.minute === minute))
+  const row: Minutes.Minute = {
+    minute,
+    p50Ms: CallHistogram.estimate(buckets, 0.5) ?? 0,
+    p99Ms: CallHistogram.estimate(buckets, 0.99) ?? 0,
+    ...CallSample.addFigures(isNewMinute ? CallSample.noFigures : last, sample)
+  }
+  const earlier = self.latencies.filter((_) => _.minute < minute && _.minute >= minute - recentMinutes)
+  const next: VersionRecord = {
+    ...self,
+    minutes: Minutes.put(self.minutes, row),
+    latencies: [...earlier, { minute, ...buckets }],
+    lastCalls: CallSample.mergeLastCalls(self.lastCalls, sample.lastCalls),
+    memoryMb: sample.memoryMb === 0 ? self.memoryMb : row.memoryMb,
+    speed: isNewMinute && last !== undefined ? Slowdown.observe(self.speed, last) : self.speed
+  }
+  return { ...next, failingSince: findFailingSince(next, sample.calls > sample.errors + sample.abandoned, now) }
+}
+
+/** Drops the figures that are too old, except for the last minute, which `Slowdown` has yet to observe. */
+export const expire = (self: VersionRecord, now: number): VersionRecord => {
+  const minute = Minutes.numberOf(now)
+  const lastMinute = Minutes.last(self.minutes)?.minute ?? 0
+  const minutes = Minutes.update(self.minutes, Minutes.empty, Math.min(minute, lastMinute + Minutes.kept - 1))
+  const latencies = self.latencies.filter((_) => _.minute >= minute - recentMinutes)
+  return minutes === self.minutes && latencies.length === self.latencies.length ? self : { ...self, minutes, latencies }
+}

@@ -1,0 +1,33 @@
+/** Finds the versions whose problems matter. A node may remember a version after it has been replaced. */
+import * as Effect from "effect/Effect"
+import { Catalog } from "../../catalog/Catalog.ts"
+import * as CatalogState from "../../catalog/CatalogState.ts"
+import * as Maintenance from "../../placement/Maintenance.ts"
+import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
+import * as RolloutState from "../../rollout/RolloutState.ts"
+import type { FindInUse } from "./CallCheck.ts"
+
+export interface Version {
+  readonly name: string
+  readonly version: string
+}
+
+export const read: Effect.Effect<FindInUse, never, Catalog> = Effect.gen(function*() {
+  const catalog = yield* Catalog
+  const records = new Map<string, CatalogState.FunctionRecord>((yield* catalog.list).map((_) => [_.name, _]))
+  const rollouts = new Map<string, RolloutState.RolloutState>(yield* catalog.values(RolloutRecord.kind))
+  for (const [name, { message }] of yield* catalog.values(Maintenance.kind)) if (message !== null) records.delete(name)
+  return ({ name, version }) => {
+    const record = records.get(name)
+    if (record === undefined) return undefined
+    const rollout = rollouts.get(name)
+    // The `rollout` alias remains after a rollout ends.
+    const hasCanary = rollout !== undefined && !RolloutState.isOver(rollout)
+    const isInUse = Object.entries(CatalogState.targets(record))
+      .some(([alias, target]) => target === version && (alias !== RolloutRecord.alias || hasCanary))
+    return isInUse ? CatalogState.manifestOf(record, version) : undefined
+  }
+})
+
+export const filter = <V extends Version>(all: ReadonlyArray<V>): Effect.Effect<ReadonlyArray<V>, never, Catalog> =>
+  all.length === 0 ? Effect.succeed(all) : Effect.map(read, (find) => all.filter((each) => find(each) !== undefined))

@@ -1,0 +1,48 @@
+/** The master's alerting, in simulated time. It evaluates every 15 seconds. */
+import * as AlertMessage from "../../../src/platform/health/alerts/AlertMessage.ts"
+import * as AlertRecord from "../../../src/platform/health/alerts/AlertRecord.ts"
+import type { Announced } from "../../../src/platform/health/alerts/Announced.ts"
+import * as Incidents from "../../../src/platform/health/alerts/Incidents.ts"
+import * as Check from "../../../src/platform/health/doctor/Check.ts"
+
+export const roundMs = 15_000
+
+export class Master {
+  state: Incidents.State
+  readonly sent: Array<string> = []
+  isWebhookUp = true
+
+  constructor(stored: ReadonlyArray<Announced> = []) {
+    this.state = Incidents.restore(stored)
+  }
+
+  watch(seconds: number, results: Check.Results, unheard: ReadonlyArray<string> = []) {
+    const isUnknown = ({ source }: Announced) => source._tag === "Node" && unheard.includes(source.id)
+    for (let at = 0; at < seconds * 1000; at += roundMs) {
+      this.state = Incidents.observe(this.state, { problems: results.filter(Check.isProblem), isUnknown }, roundMs)
+      const due = Incidents.due(this.state)
+      if (due.length === 0 || !this.isWebhookUp) continue
+      this.sent.push(AlertMessage.describe("m1", due))
+      this.state = Incidents.acknowledge(this.state, due)
+    }
+    return this
+  }
+
+  /** The catalog's record of the announced problems. */
+  get record() {
+    return AlertRecord.announced.encode(Incidents.toStored(this.state))
+  }
+
+  get successor() {
+    return new Master(JSON.parse(this.record))
+  }
+
+  get headings() {
+    return this.sent.map((text) => /: (.*)/.exec(text)?.[1])
+  }
+
+  /** The lines that announce a problem or a recovery. */
+  get lines() {
+    return this.sent.flatMap((text) => text.split("\n").filter((line) => /^[A-Z]{6,} /.test(line)))
+  }
+}

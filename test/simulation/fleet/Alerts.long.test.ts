@@ -1,0 +1,215 @@
+/** Causes each fault for one subject and then for a second, and expects an alert and a recovery for each. */
+import { X509Certificate } from "node:crypto"
+import { describe, expect, it } from "vitest"
+import * as TestCertificates from "../../platform/certificates/TestCertificates.ts"
+import { Watched } from "./Watched.ts"
+
+interface Fault {
+  readonly check: string
+  /** The two subjects, as the alerts name them. By default, the last two nodes. */
+  readonly subjects?: readonly [string, string]
+  readonly label?: "WARNING"
+  /** How long an alert may take. */
+  readonly minutes?: number
+  /** Whether both ends of each tested link may report the fault. */
+  readonly isPerLink?: boolean
+  readonly prepare?: (fleet: Watched) => void
+  readonly set?: (fleet: Watched, subject: string, isBroken: boolean) => void
+  /** The calls that a function gets while it is broken, and otherwise. */
+  readonly results?: readonly [broken: string, well: string]
+}
+
+const numberOf = (node: string): number => Number(node.slice(1))
+const functions = ["shop", "mail"] as const
+
+const reading = (check: string, readings: object): Fault => ({
+  check,
+  set: (fleet, node, isBroken) => fleet.machine(numberOf(node)).readings = isBroken ? readings : {}
+})
+
+const power = (end: "crash" | "stop") => (fleet: Watched, node: string, isBroken: boolean) =>
+  isBroken ? fleet.machine(numberOf(node))[end]() : fleet.start(numberOf(node))
+
+const dayMs = 86_400_000
+const hosts = ["shop.example.com", "mail.example.com"] as const
+
+const skip = (fleet: Watched, ms: number): void => fleet.machines.forEach(({ skew }) => skew.offset += ms)
+
+/** Drops the datagrams of at least `bytes` that a broken node sends. */
+const lossy = (check: string, bytes: number): Fault => {
+  const broken = new Set<string>()
+  return {
+    check,
+    minutes: 8,
+    isPerLink: true,
+    prepare: ({ net }) => {
+      const send = net.send.bind(net)
+      net.send = (from, port, payload, to) =>
+        broken.has(from.ip) && payload.length >= bytes ? undefined : send(from, port, payload, to)
+    },
+    set: (_, node, isBroken) => broken[isBroken ? "add" : "delete"](`10.0.0.${numberOf(node)}`)
+  }
+}
+
+/** Has both sides of a partition make a change. */
+const onBothSides = (fleet: Watched, change: (machine: number) => unknown): void => {
+  fleet.separate([1, 2, 3], [4, 5])
+  fleet.world.runFor(45_000)
+  for (const machine of [1, 5]) change(machine)
+  fleet.net.heal()
+  fleet.until("agree on a master", () => fleet.hasOneMaster)
+}
+
+const certify = (fleet: Watched, host: string, days: number) =>
+  fleet.command("/system/certificates", TestCertificates.create([host], { days }))
+
+const faults: ReadonlyArray<Fault> = [
+  { check: "calls", subjects: functions, results: ["500", "ok"] },
+  { check: "calls", subjects: functions, results: ["abandoned/10000", "ok"] },
+  { check: "functions", subjects: functions, results: ["crashed", "ok"], minutes: 7 },
+  { check: "latency", subjects: functions, results: ["ok/2000", "ok"], label: "WARNING", minutes: 5 },
+  { check: "members", set: power("crash") },
+  { check: "members", set: power("stop"), label: "WARNING" },
+  {
+    check: "machines",
+    prepare: (fleet) => {
+      for (const at of [4, 5]) {
+        fleet.command("/system/machines", {
+          name: `n${at}`,
+          address: `10.0.0.${at}:7946`,
+          destination: `root@n${at}`,
+          http: "127.0.0.1:8080"
+        }, "PUT")
+      }
+    },
+    set: power("stop")
+  },
+  reading("disk", { disk: { folder: "data", free: 1000 } }),
+  { ...reading("disk", { disk: { folder: "data", free: 2 ** 30, largest: [] } }), label: "WARNING", minutes: 12 },
+  reading("descriptors", { descriptors: { limit: 1024, open: 1000 } }),
+  reading("memory", { memory: 2 ** 20 }),
+  reading("isolation", { sandboxError: "bwrap is missing" }),
+  {
+    check: "streams",
+    set: (fleet, node, isBroken) => fleet.machine(numberOf(node)).reachesPorts = !isBroken,
+    minutes: 8
+  },
+  {
+    check: "clock",
+    set: (fleet, node, isBroken) => fleet.machine(numberOf(node)).skew.offset = isBroken ? 5000 * numberOf(node) : 0,
+    minutes: 8,
+    isPerLink: true
+  },
+  lossy("datagrams", 0),
+  lossy("packet size", 1000),
+  {
+    check: "volumes",
+    subjects: ["notes4", "notes5"],
+    prepare: (fleet) => {
+      for (const at of [4, 5]) {
+        const options = { runtime: "process", volumes: ["data"] }
+        fleet.command("/system/functions", { service: `notes${at}`, bundle: btoa("{}"), options, node: `n${at}` })
+      }
+    },
+    set: (fleet, name, isBroken) => power("stop")(fleet, `n${name.at(-1)}`, isBroken)
+  },
+  {
+    check: "tokens",
+    subjects: ["ci", "deployer"],
+    prepare: (fleet) => {
+      fleet.command("/system/tokens", { name: "ci", scope: "read", expiresInMs: 20 * dayMs })
+      fleet.command("/system/tokens", { name: "deployer", scope: "read", expiresInMs: 22 * dayMs })
+      skip(fleet, 12 * dayMs)
+    },
+    set: (fleet, name, isBroken) =>
+      isBroken ? skip(fleet, 2 * dayMs) : fleet.command(`/system/tokens/${name}`, {}, "DELETE")
+  },
+  {
+    check: "certificates",
+    subjects: hosts,
+    prepare: (fleet) => {
+      const { validFromDate } = new X509Certificate(TestCertificates.create(["now"]).chain)
+      skip(fleet, validFromDate.getTime() - fleet.world.epoch + 3_600_000)
+      for (const [at, domain] of hosts.entries()) {
+        fleet.command("/system/domains", { domain, function: "shop" })
+        certify(fleet, domain, 90 * (at + 1))
+      }
+    },
+    set: (fleet, host, isBroken) => isBroken ? skip(fleet, 90 * dayMs) : certify(fleet, host, 900)
+  },
+  {
+    check: "domains",
+    subjects: hosts,
+    set: (fleet, domain, isBroken) =>
+      isBroken
+        ? onBothSides(fleet, (at) => fleet.request(at, "/system/domains", { domain, function: functions[at % 5] }))
+        : fleet.command("/system/domains", { domain, function: "shop", force: true })
+  },
+  {
+    check: "conflicts",
+    subjects: functions,
+    set: (fleet, name, isBroken) =>
+      isBroken ? onBothSides(fleet, (at) => fleet.tryDeploy(at, name, `side ${at}`)) : fleet.deploy(1, name, "agreed")
+  }
+]
+
+describe.each(faults.map((fault) => [fault.label ?? "FAILED", fault.check, fault] as const))(
+  "%s %s",
+  (label, check, fault) => {
+    it("is announced for each subject, and so is its recovery", () => {
+      const { minutes = 3, prepare, results, set, subjects: [first, second] = ["n4", "n5"] } = fault
+      using fleet = new Watched(5, functions)
+      if (label === "WARNING") fleet.command("/system/alerts", { warnings: true }, "PUT")
+      prepare?.(fleet)
+      const broken = new Set<string>()
+      const run = () => {
+        const calls = results === undefined
+          ? []
+          : functions.map((name) => `${name}/${results[broken.has(name) ? 0 : 1]}`)
+        fleet.traffic(60 * minutes, 2, ...calls)
+        return fleet.take().filter((line) => new RegExp(`^\\w+ ${check}\\b`).test(line))
+      }
+      const change = (subject: string, isBroken: boolean) => {
+        broken[isBroken ? "add" : "delete"](subject)
+        set?.(fleet, subject, isBroken)
+        const expected = new RegExp(`^${isBroken ? label : "RECOVERED"} .*\\b${subject.replaceAll(".", "\\.")}\\b`)
+        const lines = run()
+        expect(lines).toEqual(
+          Array(fault.isPerLink ? Math.max(1, lines.length) : 1).fill(expect.stringMatching(expected))
+        )
+      }
+      expect(run()).toEqual([])
+      change(first, true)
+      change(second, true)
+      change(first, false)
+      change(second, false)
+    })
+  }
+)
+
+describe("warnings", () => {
+  it("are not sent unless the operator asks, and neither fail a check nor count as a problem", () => {
+    using fleet = new Watched(3, functions)
+    fleet.traffic(60, 2, "shop/ok")
+    fleet.machine(3).stop()
+    fleet.world.runFor(10_000)
+    fleet.traffic(300, 2, "shop/ok/2000", "mail/ok", "mail/500", "mail/ok")
+    const findings = fleet.doctor(2)
+    for (const text of [/warn latency: calls to shop/, /warn calls: .* to mail/, /warn members: n3 stopped/]) {
+      expect(findings).toMatch(text)
+    }
+    expect(findings).not.toMatch(/^failed/m)
+    expect(fleet.request(2, "/metrics").body).toMatch(/^shoal_problems 0$/m)
+    expect(fleet.take()).toEqual([])
+  })
+
+  it("do not miss a node that was told to leave, or that has been forgotten", () => {
+    using fleet = new Watched(4)
+    fleet.request(4, "/system/leave", {})
+    fleet.machine(3).stop()
+    fleet.world.runFor(120_000)
+    expect(fleet.doctor().match(/n\d stopped/g)).toEqual(["n3 stopped"])
+    fleet.command("/system/forget", { name: "n3" })
+    expect(fleet.doctor()).not.toContain("stopped")
+  })
+})

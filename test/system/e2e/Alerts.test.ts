@@ -1,0 +1,265 @@
+/** Follows real faults on three nodes to a real webhook. The faults run side by side, because alerts take minutes. */
+import * as Fs from "node:fs"
+import * as Http from "node:http"
+import type { AddressInfo } from "node:net"
+import * as Path from "node:path"
+import { text } from "node:stream/consumers"
+import { setTimeout as sleep } from "node:timers/promises"
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import type * as ActivitySchemas from "../../../src/platform/api/ActivitySchemas.ts"
+import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
+
+let cluster: LocalCluster
+let webhook: Http.Server
+const lines: Array<string> = []
+
+const run = (command: string, input?: string) =>
+  shoal([...command.split(" "), "--server", cluster.node("n2").http], input === undefined ? {} : { input })
+
+const succeed = async (command: string, input?: string): Promise<string> => {
+  const { code, stderr, stdout } = await run(command, input)
+  expect(code, stderr).toBe(0)
+  return stdout
+}
+
+const deploy = async (service: string, code: string, fields: object = {}): Promise<void> => {
+  const body = JSON.stringify({ service, bundle: btoa(code), ...fields })
+  const response = await cluster.node("n2").call("/system/functions", { method: "POST", body })
+  expect(response.status, response.body).toBe(200)
+}
+
+const deployProcess = async (name: string, command: string): Promise<void> => {
+  const folder = Path.join(cluster.folder, `${name}-app`)
+  Fs.mkdirSync(folder)
+  Fs.writeFileSync(Path.join(folder, "Procfile"), `mail: ${command}\n`)
+  await succeed(`deploy ${folder} --name ${name} --procfile`)
+}
+
+/** A switch that a function reads from the disk. */
+const makeFault = (name: string) => {
+  const file = Path.join(cluster.folder, `${name}.broken`)
+  return {
+    isBroken: `process.getBuiltinModule("node:fs").existsSync(${JSON.stringify(file)})`,
+    set: (isBroken: boolean) => isBroken ? Fs.writeFileSync(file, "") : Fs.rmSync(file)
+  }
+}
+
+/** Calls a function through each node in turn. A visitor leaves after `patienceMs`. */
+const visit = (path: string, everyMs: number, patienceMs = (_turn: number) => 30_000): Disposable => {
+  let turn = 0
+  const timer = setInterval(() => {
+    const { alive } = cluster
+    const signal = AbortSignal.timeout(patienceMs(++turn))
+    fetch(`${alive[turn % alive.length]?.http}/function/${path}`, { signal }).then((_) => _.text()).catch(() => {})
+  }, everyMs)
+  return { [Symbol.dispose]: () => clearInterval(timer) }
+}
+
+const about = (name: string): ReadonlyArray<string> => lines.filter((line) => new RegExp(`\\b${name}\\b`).test(line))
+
+const announced = async (pattern: string): Promise<void> => {
+  for (let seconds = 0; !lines.some((line) => new RegExp(pattern).test(line)); seconds++) {
+    if (seconds > 360) throw new Error(`nothing matches ${pattern}:\n${lines.join("\n")}`)
+    await sleep(1000)
+  }
+}
+
+const activityOf = (name: string) =>
+  cluster.node("n3").json<ActivitySchemas.History>(`/system/functions/${name}/activity`)
+
+/** Breaks one subject and then a second, and repairs them in the same order. Each step must be announced. */
+const followTwo = async (
+  check: string,
+  prefix: string,
+  prepare: (name: string) => Promise<(isBroken: boolean) => unknown>
+) => {
+  const [first, second] = [`${prefix}1`, `${prefix}2`]
+  const [setFirst, setSecond] = [await prepare(first), await prepare(second)]
+  await setFirst(true)
+  await announced(`^FAILED ${check}: .*\\b${first}\\b`)
+  await Promise.all([setSecond(true), setFirst(false)])
+  await announced(`^FAILED ${check}: .*\\b${second}\\b`)
+  await announced(`^RECOVERED ${check}, .*\\b${first}\\b`)
+  expect(about(second).filter((line) => line.startsWith("RECOVERED"))).toEqual([])
+  await setSecond(false)
+  await announced(`^RECOVERED ${check}, .*\\b${second}\\b`)
+  expect([...about(first), ...about(second)].filter((line) => line.includes(` ${check}`))).toHaveLength(4)
+}
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start(3, { env: { SHOAL_KEY: btoa("k".repeat(32)) } })
+  Fs.chmodSync(cluster.folder, 0o755)
+  webhook = Http.createServer(async (request, response) => {
+    const body = await text(request)
+    if (request.url === "/hook") lines.push(...body.split("\n").filter((line) => /^[A-Z]{6,} /.test(line)))
+    response.end(request.url === "/deleted" ? "OK (not found)" : "OK".repeat(100_000))
+  })
+  await new Promise<void>((listening) => webhook.listen(0, "127.0.0.1", listening))
+  await succeed("alerts webhook --format text", `http://127.0.0.1:${(webhook.address() as AddressInfo).port}/hook`)
+  await succeed("alerts warnings")
+})
+
+afterAll(async () => {
+  webhook.close()
+  await cluster.stop()
+})
+
+describe("a fault", { concurrent: true }, () => {
+  it("of functions that throw or hang is announced for each", async () => {
+    using visitors = new DisposableStack()
+    const prepare = (whenBroken: string) => async (name: string) => {
+      const { isBroken, set } = makeFault(name)
+      await deploy(name, `export default () => { if (${isBroken}) ${whenBroken}; return new Response("ok") }`)
+      visitors.use(visit(name, 2000, () => 5000))
+      return set
+    }
+    await Promise.all([
+      followTwo("calls", "throws", prepare("throw new Error('broken')")),
+      followTwo("calls", "hangs", prepare("return new Promise(() => {})"))
+    ])
+    expect(about("hangs1")[0]).toMatch(/got no response, and their callers left after up to 5\.\d s/)
+  })
+
+  it("of instances and background processes that crash is announced for each", async () => {
+    using visitors = new DisposableStack()
+    await Promise.all([
+      followTwo("functions", "exits", async (name) => {
+        const { isBroken, set } = makeFault(name)
+        await deploy(name, `export default () => ${isBroken} ? process.exit(1) : new Response("ok")`)
+        visitors.use(visit(name, 3000))
+        return set
+      }),
+      followTwo("processes", "worker", async (name) => {
+        const { set } = makeFault(name)
+        await deployProcess(name, `while ! test -e ${cluster.folder}/${name}.broken; do sleep 1; done; exit 1`)
+        return set
+      })
+    ])
+  })
+
+  it("of a background process that exits every 40 seconds is a warning", async () => {
+    await deployProcess("flaky", "sleep 40; exit 1")
+    await announced("^WARNING processes: n\\d: the background process mail of flaky keeps exiting")
+    await succeed("remove flaky")
+    await announced("^RECOVERED processes, .* flaky")
+  })
+
+  it("of jobs and secrets is announced for each", async () => {
+    await Promise.all([
+      followTwo("jobs", "job", async (name) => {
+        await deploy(name, "export default () => new Response('', { status: 500 })", {
+          options: { jobs: { attempts: 1 } }
+        })
+        let id = ""
+        return async (isBroken) =>
+          isBroken
+            ? id =
+              JSON.parse((await cluster.node("n3").call(`/async-function/${name}`, { method: "POST" })).body).callId
+            : succeed(`jobs cancel ${id}`)
+      }),
+      followTwo("secrets", "KEY", async (name) => {
+        const set = (isBroken: boolean) =>
+          succeed(`secret ${isBroken ? `remove ${name} --force` : `set ${name}`}`, "value-123456")
+        await set(false)
+        await deploy(`uses-${name.toLowerCase()}`, "export default () => new Response('ok')", {
+          options: { secrets: { [name]: name } }
+        })
+        return set
+      })
+    ])
+  })
+
+  it("that slows a function down is a warning, and shows in its figures", async () => {
+    const { isBroken, set } = makeFault("search")
+    await deploy(
+      "search",
+      `export default () => new Promise((done) => setTimeout(done, ${isBroken} ? 2000 : 0, new Response("ok")))`
+    )
+    using _ = visit("search", 1000)
+    await sleep(75_000)
+    set(true)
+    await announced("^WARNING latency: calls to search take 2\\.\\d s instead of \\d+ ms, mostly in the function")
+    const table = await succeed("functions --filter slow")
+    expect(table).toMatch(
+      /HEALTH +CALLS +ERRORS +ABANDONED +MEDIAN +P99 +START +QUEUE +EXEC +MEMORY\nsearch .* slow +\d+ +0 +0 .* \d+MiB\n$/
+    )
+    expect(await succeed("functions search")).toMatch(
+      /calls to search take[^]*median +.*max 2\.\ds[^]*LAST CALLS[^]*2\.\ds +ok/
+    )
+    const { body } = await cluster.node("n1").call("/metrics")
+    expect(body).toMatch(/^shoal_function_duration_seconds_total\{function="search",phase="execution"\} \d\d/m)
+    expect(body).toMatch(/^shoal_function_calls_total\{function="search",outcome="ok"\} \d\d/m)
+    set(false)
+    await announced("^RECOVERED latency, was: calls to search")
+  })
+
+  it("is not seen in an aborted rollout, a brief outage, bad requests, long polls or event streams", async () => {
+    const database = makeFault("database")
+    await deploy("canary", "export default () => new Response('ok')")
+    await deploy(
+      "blip",
+      `if (${database.isBroken}) throw new Error("refused")
+      export default (request) => request.url.includes("exit") ? process.exit(0) : new Response("ok")`
+    )
+    await deploy("parser", "export default async (request) => Response.json(await request.json())", {
+      limits: { bodyBytes: 1024 }
+    })
+    await deploy("poll", "export default () => new Promise((done) => setTimeout(done, 12_000, new Response('none')))")
+    await deploy(
+      "events",
+      `export default () => new Response(new ReadableStream({ start: (out) => out.enqueue(new Uint8Array(1)) }),
+      { headers: { "content-type": "text/event-stream" } })`
+    )
+    using visitors = new DisposableStack()
+    for (const name of ["canary", "blip"]) visitors.use(visit(name, 300))
+    visitors.use(visit("poll", 1000, (turn) => turn % 10 === 1 ? 20_000 : 3000 + turn % 8 * 1000))
+    visitors.use(visit("events", 1000, () => 8000))
+    await deploy("canary", "export default () => process.exit(1)", { rollout: { shares: [50] } })
+    database.set(true)
+    for (const node of cluster.alive) await node.call("/function/blip?exit", { method: "POST" })
+    await sleep(6000)
+    database.set(false)
+    const post = (body: string) => cluster.node("n1").call("/function/parser", { method: "POST", body }).catch(() => {})
+    for (const body of [...Array(6).fill("{"), "{}"]) await post(body)
+    for (let turn = 0; turn < 100; turn++) await Promise.all([post("x".repeat(2000)), sleep(2000)])
+    expect(["canary", "blip", "parser", "poll", "events"].flatMap(about)).toEqual([])
+    expect((await run("doctor")).stdout).not.toMatch(/canary|blip|parser|poll|events/)
+    const [poll, events] = [await activityOf("poll"), await activityOf("events")]
+    expect(poll.abandoned).toBeGreaterThan(100)
+    expect(events).toMatchObject({ abandoned: 0, errors: 0, p50Ms: expect.toSatisfy((ms) => ms < 4000) })
+  })
+})
+
+describe("alerts", () => {
+  it("stay quiet through deploys, a secret's rotation, a new node and a restart of every node", async () => {
+    await succeed("alerts warnings --off")
+    await waitUntil("no alert is open", async () => !/^(?:failing|warning) /m.test(await succeed("alerts")))
+    lines.length = 0
+    using _ = visit("uses-key1", 200)
+    await succeed("secret set KEY1", "another-value")
+    await succeed("update uses-key1 --env EDITION=2")
+    await cluster.add("n4")
+    for (const name of ["n1", "n3", "n2"]) {
+      const node = cluster.node(name)
+      node.kill("SIGTERM")
+      await ended(node)
+      await cluster.again(node)
+      await cluster.settled(4)
+    }
+    await sleep(100_000)
+    expect(lines).toEqual([])
+    const { lastCalls, partial } = await activityOf("job1")
+    expect([lastCalls.map(({ result }) => result), partial]).toEqual([
+      ["500"],
+      expect.stringContaining("a node stopped")
+    ])
+  })
+
+  it("notice a heartbeat URL whose check does not exist", async () => {
+    await succeed("alerts heartbeat", `http://127.0.0.1:${(webhook.address() as AddressInfo).port}/deleted`)
+    expect(await run("alerts test")).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining("its check was deleted")
+    })
+  })
+})
