@@ -181,6 +181,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const consumer = makeConsumer(shell, perform, yield* Effect.context<never>())
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
   const recover = rebuild(shell).pipe(Effect.flatMap(consumer.handle), Effect.andThen(follow), Effect.asVoid)
+  yield* Effect.addFinalizer(() => Effect.sync(() => shell.membership.follow?.(tiers.itemKey, undefined)))
   yield* follow
   yield* mailbox.serve({ ...consumer, recover })
   return ClusterActor.of({
@@ -462,6 +463,7 @@ const persist = (
 const propagateReign = (executor: OutputContext, reign: Reign.Reign): Effect.Effect<void> => {
   const { replication, shell } = executor
   shell.options.onEpoch?.(reign.epoch)
+  shell.membership.follow?.(shell.tiers.itemKey, reign)
   const gossip = Effect.ignore(shell.membership.setItem(shell.tiers.itemKey, Reign.toBytes(reign)))
   return Metric.update(Metrics.reigns, 1).pipe(
     Effect.andThen(Metric.update(Metrics.epoch, reign.epoch)),

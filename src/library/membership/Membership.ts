@@ -16,10 +16,11 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { maxTimeouts } from "../swim/Flush.ts"
 import { maxItems } from "../swim/Items.ts"
-import { copy, maxMeta, type Member, type MemberId, StatusSchema } from "../swim/Member.ts"
+import { copy, maxMeta, type Member, type MemberId, type Run, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
+import * as RollCall from "../swim/RollCall.ts"
 import * as Swim from "../swim/Swim.ts"
 import { isValid } from "../wire/Codec.ts"
 import * as Saved from "../wire/Saved.ts"
@@ -150,6 +151,10 @@ export interface Service extends Added<Merging> {
   /** Whether this member has yet to reach any of its seeds, and is not a seed itself.
    * @internal */
   readonly isStranded?: () => boolean
+  /** Sets the leader that this member follows in the election `key`. If that leader fails along with most members, this
+   * member checks all its peers at once. Pass undefined when the election ends.
+   * @internal */
+  readonly follow?: (key: string, leader: Run | undefined) => void
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
   /** Completes on first contact with a peer, whichever side starts it. Also completes if there is no peer to contact, because there are no seeds,
@@ -254,6 +259,7 @@ const make = Effect.fnUntraced(function*(
     setItem: setItem(shell),
     roundTrips: shell.counters.roundTrips,
     isStranded: () => Swim.isStranded(swim),
+    follow: (key, leader) => RollCall.follow(swim, key, leader),
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
     ready: Deferred.await(signals.ready),
     conflict: Effect.mapError(

@@ -17,12 +17,13 @@ import type { Message } from "../swim/Message.ts"
 import type { StreamFrame } from "../wire/StreamFrame.ts"
 import { monotonicMillis } from "./Alarm.ts"
 import type { Counters } from "./Metrics.ts"
+import { isRefusal } from "./Refusal.ts"
 import { HandshakeFailed, type Transport } from "./Transport.ts"
 
 export type StreamInput =
   | { readonly _tag: "StreamOpened"; readonly stream: number; readonly remote: Address; readonly initiator: boolean }
   | { readonly _tag: "StreamReceived"; readonly stream: number; readonly messages: ReadonlyArray<Message> }
-  | { readonly _tag: "StreamClosed"; readonly stream: number; readonly error?: string }
+  | { readonly _tag: "StreamClosed"; readonly stream: number; readonly error?: string; readonly refused?: boolean }
 
 interface Connection {
   readonly id: number
@@ -251,7 +252,7 @@ export class Streams {
       })
       const ended = Effect.onExit(Effect.scoped(run), (exit) => {
         this.connections.delete(id)
-        return this.finish(connection, Exit.isSuccess(exit) ? undefined : reasonOf(exit.cause))
+        return this.finish(connection, Exit.isSuccess(exit) ? undefined : exit.cause)
       })
       return Effect.ignore(ended)
     })
@@ -278,7 +279,7 @@ export class Streams {
         isForeign() ? Effect.timeoutOrElse(pull, { duration: foreignMs, orElse: () => Effect.succeed([]) }) : pull
       )
       if (Exit.isFailure(pulled)) {
-        yield* this.finish(connection, reasonOf(pulled.cause))
+        yield* this.finish(connection, pulled.cause)
         if (connection.outgoing.length === 0 && !connection.writing) return
         return yield* Effect.never
       }
@@ -310,16 +311,17 @@ export class Streams {
   })
 
   /** Notifies the core that the stream has closed, unless the core already knows. */
-  private finish(connection: Connection, error: string | undefined): Effect.Effect<void> {
+  private finish(connection: Connection, cause: Cause.Cause<Socket.SocketError> | undefined): Effect.Effect<void> {
     return Effect.suspend(() => {
       if (connection.done) return Effect.void
       connection.done = true
-      const reason = connection.broken ?? error
+      const reason = connection.broken ?? (cause && reasonOf(cause))
+      const error = cause && Cause.squash(cause)
       if (reason !== undefined) this.options.counters.streamsFailed++
       return this.options.post({
         _tag: "StreamClosed",
         stream: connection.id,
-        ...(reason === undefined ? {} : { error: reason })
+        ...(reason === undefined ? {} : { error: reason, refused: Socket.isSocketError(error) && isRefusal(error) })
       })
     })
   }

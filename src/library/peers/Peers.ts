@@ -11,7 +11,6 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as Predicate from "effect/Predicate"
 import * as RcMap from "effect/RcMap"
 import * as Result from "effect/Result"
 import type * as Rpc from "effect/rpc/Rpc"
@@ -25,6 +24,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Socket from "effect/socket/Socket"
 import * as Tracer from "effect/Tracer"
+import { isRefusal } from "../membership/Refusal.ts"
 import { formatAddress, HandshakeFailed, Transport } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Bytes from "../wire/Bytes.ts"
@@ -177,10 +177,6 @@ const withFirst = (first: Uint8Array, pull: Pull): Pull => {
 export class HelloRejected extends Schema.TaggedError<HelloRejected>()("HelloRejected", { reason: Schema.String }) {}
 
 const isHandshake = Schema.is(HandshakeFailed)
-
-const isRefusal = ({ reason }: Socket.SocketError): boolean =>
-  reason._tag === "SocketOpenError" && Predicate.hasProperty(reason.cause, "code") &&
-  reason.cause.code === "ECONNREFUSED"
 
 const classifyError = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavailable["reason"], string] => {
   const { reason } = error

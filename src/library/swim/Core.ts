@@ -37,7 +37,8 @@ export const Kind = {
   newcomers: 17,
   flush: 18,
   burst: 19,
-  search: 20
+  search: 20,
+  rollCall: 21
 } as const
 
 /** A probe in flight. */
@@ -63,6 +64,24 @@ export interface Probe {
   relaySeq: number
   nacks: number
   stream: number
+}
+
+/** A peer that a roll call has pinged. */
+export interface CalledPeer extends Member.Run {
+  readonly incarnation: number
+  acked: boolean
+  /** Whether a stream has been tried. */
+  dialed: boolean
+}
+
+export interface RollCall {
+  /** The leaders that this member followed when the roll call began. */
+  readonly leaders: ReadonlyArray<Member.Run>
+  /** Indexed by the sequence number of the peer's pings. */
+  readonly called: Map<number, CalledPeer>
+  round: number
+  /** Set once the round has ended, until the received packets have been processed. */
+  due: boolean
 }
 
 /** A ping sent on behalf of another member. */
@@ -239,6 +258,9 @@ export interface Core {
   readonly relays: Map<number, Relay>
   readonly routes: Map<Member.MemberId, ProbeFailures>
   readonly flaps: Map<Member.MemberId, Flap>
+  /** The leader that this member follows in each of its elections. */
+  readonly leaders: Map<string, Member.Run>
+  rollCall: RollCall | undefined
   // suspicion
   readonly suspicions: Map<number, Suspicion>
   readonly verdicts: Array<Suspicion>
@@ -379,12 +401,7 @@ export const make = (options: {
     hashed: { self: undefined, incarnation: 0, status: "alive", hash: 0 },
     wall: WallClock.make(options.self.startedAt, now),
     seq: Prng.next(random),
-    probes: new Map(),
-    current: undefined,
-    judging: [],
-    relays: new Map(),
-    routes: new Map(),
-    flaps: new Map(),
+    ...makeProbingState(),
     suspicions: new Map(),
     verdicts: [],
     generation: 0,
@@ -414,6 +431,17 @@ const updateQueue = ({ maxMembers, tunedGossip }: Params.Params): Gossip.Gossip 
     maxAge: Infinity,
     newestFirst: !tunedGossip
   })
+
+const makeProbingState = () => ({
+  probes: new Map(),
+  current: undefined,
+  judging: [],
+  relays: new Map(),
+  routes: new Map(),
+  flaps: new Map(),
+  leaders: new Map(),
+  rollCall: undefined
+})
 
 const makeMessagingState = (params: Params.Params) => {
   const { broadcastAge: maxAge, broadcastBytes: maxBytes, maxMembers } = params

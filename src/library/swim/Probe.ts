@@ -28,7 +28,7 @@ const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): Reado
   return suspicion === undefined ? [ping] : [ping, Suspicion.message(core, suspicion)]
 }
 
-const ping = (core: Core.Core, seq: number, target: Member.MemberId): Message.Ping => ({
+export const ping = (core: Core.Core, seq: number, target: Member.MemberId): Message.Ping => ({
   _tag: "Ping",
   seq,
   target,
@@ -147,7 +147,7 @@ const isCurrent = (core: Core.Core, probe: Core.Probe): boolean =>
   Members.isActive(core.table, probe.row) && Members.identity(core.table, probe.row).bootId === probe.bootId
 
 /** Suspects the targets of failed probes. Call after processing all received packets. */
-export const judge = (core: Core.Core): void => {
+export const judge = (core: Core.Core, onFailure: (core: Core.Core) => void): void => {
   if (core.judging.length === 0) return
   const judging = core.judging.splice(0)
   for (const probe of judging) {
@@ -167,6 +167,7 @@ export const judge = (core: Core.Core): void => {
     // The target raised its incarnation during the probe, so it is alive and this result is outdated.
     if (incarnation > probe.incarnation) continue
     Rumor.claim(core, { id: target.id, bootId: probe.bootId, incarnation }, "suspect", { spread: true })
+    if (probe.regular) onFailure(core)
   }
 }
 

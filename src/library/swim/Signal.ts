@@ -67,7 +67,14 @@ export type Input =
     readonly messages: ReadonlyArray<Message.Message>
   }
   /** A stream closed in both directions, or failed to open. */
-  | { readonly _tag: "StreamClosed"; readonly now: number; readonly stream: number; readonly error?: string }
+  | {
+    readonly _tag: "StreamClosed"
+    readonly now: number
+    readonly stream: number
+    readonly error?: string
+    /** Whether the peer's machine refused the connection, which means that no process listens there. */
+    readonly refused?: boolean
+  }
   | { readonly _tag: "Command"; readonly now: number; readonly command: Command }
 
 /** The broadcasts that a leaving member could not hand over. */

@@ -23,6 +23,7 @@ import type * as Params from "./Params.ts"
 import * as Prng from "./Prng.ts"
 import * as Probe from "./Probe.ts"
 import * as Recovery from "./Recovery.ts"
+import * as RollCall from "./RollCall.ts"
 import * as Routes from "./Routes.ts"
 import * as Rumor from "./Rumor.ts"
 import * as SeedSearch from "./SeedSearch.ts"
@@ -203,7 +204,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
       break
     }
     case "StreamClosed": {
-      onStreamClosed(core, input.stream, input.error)
+      onStreamClosed(core, input)
       break
     }
     case "Command": {
@@ -254,7 +255,7 @@ const runTimers = (core: Core.Core): void => {
   for (let timer = Timers.due(core.timers, core.now); timer !== undefined; timer = Timers.due(core.timers, core.now)) {
     fire(core, timer)
   }
-  if (core.verdicts.length === 0 && core.judging.length === 0) return
+  if (core.verdicts.length === 0 && core.judging.length === 0 && core.rollCall?.due !== true) return
   if (!core.params.drainThenJudge) return judge(core)
   if (core.judgeSet) return
   core.judgeSet = true
@@ -312,6 +313,8 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
       return Newcomers.introduce(core)
     case Kind.search:
       return SeedSearch.onTimer(core)
+    case Kind.rollCall:
+      return RollCall.onTimer(core)
     case Kind.join:
       return Recovery.onJoinTimer(core, timer.a)
   }
@@ -319,7 +322,8 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
 
 /** Acts on failed probes and expired suspicions once all received packets have been processed. */
 const judge = (core: Core.Core): void => {
-  Probe.judge(core)
+  RollCall.advance(core)
+  Probe.judge(core, RollCall.start)
   if (core.verdicts.length === 0) return
   for (const suspicion of core.verdicts.splice(0)) {
     // Skip suspicions that have since ended or restarted. If we have left the cluster, suspicions wait until we rejoin.
@@ -346,6 +350,7 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
     case "Ack": {
       const row = core.probes.get(message.seq)?.row
       Probe.onAck(core, message.seq, "datagram")
+      RollCall.onAck(core, message.seq)
       if (row !== undefined) Recovery.compare(core, message.digest, row)
       return
     }
@@ -457,6 +462,7 @@ const onStream = (core: Core.Core, stream: Core.Stream, message: Message.Message
   }
   if (message._tag === "Ack" && stream.purpose === "ping") {
     Probe.onAck(core, message.seq, "stream")
+    RollCall.onAck(core, message.seq)
     return Sync.close(core, stream)
   }
   const heard = Sync.receive(core, stream, message)
@@ -468,10 +474,12 @@ const onStream = (core: Core.Core, stream: Core.Stream, message: Message.Message
   Recovery.onOutcome(core, stream, stream.refused)
 }
 
-const onStreamClosed = (core: Core.Core, id: number, error: string | undefined): void => {
+const onStreamClosed = (core: Core.Core, input: Extract<Input, { readonly _tag: "StreamClosed" }>): void => {
+  const { error, refused, stream: id } = input
   const stream = core.streams.get(id)
   if (stream === undefined) return
   core.streams.delete(id)
+  if (refused === true && stream.purpose === "ping") RollCall.onRefused(core, stream.argument)
   if (stream.initiator && !stream.reported) Recovery.onOutcome(core, stream, error ?? "closed")
 }
 

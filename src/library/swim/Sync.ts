@@ -207,11 +207,13 @@ export const onOpened = (core: Core.Core, id: number, remote: Member.Address, in
   stream.opened = true
   if (stream.purpose === "ping") {
     const probe = core.probes.get(stream.argument)
-    if (probe === undefined || !Members.has(core.table, probe.row)) return close(core, stream)
-    const target = Members.identity(core.table, probe.row).id
+    const target = probe !== undefined && Members.has(core.table, probe.row)
+      ? Members.identity(core.table, probe.row).id
+      : core.rollCall?.called.get(stream.argument)?.id
+    if (target === undefined) return close(core, stream)
     const { bootId, id: from } = core.self
     const digest = Core.digest(core)
-    return send(core, stream, [{ _tag: "Ping", seq: probe.seq, target, from, bootId, digest }], false)
+    return send(core, stream, [{ _tag: "Ping", seq: stream.argument, target, from, bootId, digest }], false)
   }
   const { count, hash } = wholeDigest(core)
   const join = stream.purpose === "join"

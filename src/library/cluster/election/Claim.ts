@@ -97,9 +97,9 @@ export const consider = (
     return false
   }
   const earliest = Math.max(self.notBefore, basis === "vacant" ? self.settleUntil : 0)
-  if (self.basis !== basis || self.claimAt === undefined) {
-    self.claimAt = Math.max(now, earliest) + rank * State.rankDelay(self.witnesses.length)
-  }
+  const turn = Math.max(now, earliest) + rank * State.rankDelay(self.witnesses.length)
+  // The turn comes sooner if older candidates turn out to have failed.
+  self.claimAt = self.basis === basis ? Math.min(self.claimAt ?? turn, turn) : turn
   self.basis = basis
   if (now < self.claimAt || now < earliest) return false
   const epoch = nextEpoch(self)
@@ -184,7 +184,11 @@ export const progress = (
   const { claim } = self
   if (claim === undefined) return undefined
   const witnesses = claim.phase === "asking" ? witnessesFor(self, claim) : 0
-  if (witnesses > 0) return win(claim, { kind: "witnessed", witnesses })
+  if (witnesses > 0) {
+    return now < claim.deadline && mayBePreceded(self, topology, claim)
+      ? undefined
+      : win(claim, { kind: "witnessed", witnesses })
+  }
   const answered = claim.phase === "unwritten" || (claim.phase === "asking" && claim.answers.size >= claim.asked.size)
   if (!answered && now < claim.deadline) return undefined
   if (claim.phase !== "asking" && claim.basis === "meeting" && self.pending !== undefined) {
@@ -213,6 +217,17 @@ export const progress = (
   })
   abandon(self, now)
   return undefined
+}
+
+/** Whether a node that has not answered may have become master, or be about to. A higher-ranked node that is only slow can
+ * win with the votes that it got in advance, and a master that has left may have handed over its role to any node. */
+const mayBePreceded = (self: ElectionState, topology: Topology.Topology, claim: Claim): boolean => {
+  const hasLeft = self.reign !== undefined && topology.nodes.get(self.reign.id)?.member.status === "left"
+  if (hasLeft && claim.answers.size < claim.asked.size) return true
+  return successors(self, topology).slice(0, Math.max(0, successionRank(self, topology))).some(({ id }) => {
+    const answer = claim.answers.get(id)
+    return claim.asked.has(id) && answer !== "supported" && answer !== "unreachable"
+  })
 }
 
 /** Counts the witnesses that support the claim. Returns 0 unless they form a majority. */

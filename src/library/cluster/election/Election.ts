@@ -205,6 +205,8 @@ export const verdict = (
   if (!Reign.equals(self.reign, message.reign) || !Topology.isActive(topology, message.from)) {
     return void out.push({ _tag: "Rejected", reason: "verdict on another reign" })
   }
+  // The voter would refuse a lower epoch, for example after it has abandoned a claim of its own.
+  if (message.vote !== undefined) observeEpoch(self, message.vote - 1)
   if (message.lost) self.verdicts.set(message.from.id, { vote: message.vote, at: now })
   else self.verdicts.delete(message.from.id)
 }

@@ -55,6 +55,7 @@ export const make = Effect.fnUntraced(function*(options: {
     const claim = Option.getOrUndefined(Option.map(yield* membership.item(keyOf(name)), Claim.fromBytes))
     const holder = claim === undefined || claim.resigned ? undefined : roster.holder(claim.bootId)
     if (election.isObserver) return yield* elections.publish(election, { ...Leadership.none, leader: holder })
+    membership.follow?.(keyOf(name), claim && holder !== undefined ? { id: holder, bootId: claim.bootId } : undefined)
     const made = Candidate.step(machine, {
       ...times(),
       claim,
@@ -74,7 +75,8 @@ export const make = Effect.fnUntraced(function*(options: {
     open: () => Candidate.make({ bootId, settle, ...times() }),
     begin: step,
     refresh: step,
-    resign: ({ machine, name }) => {
+    resign: ({ isObserver, machine, name }) => {
+      if (!isObserver) membership.follow?.(keyOf(name), undefined)
       const last = Candidate.resignation(machine)
       return last === undefined ? Effect.void : Effect.ignore(membership.setItem(keyOf(name), Claim.toBytes(last)))
     }

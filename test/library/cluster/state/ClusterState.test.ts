@@ -338,7 +338,7 @@ describe("succession", () => {
     const cases = [
       { vote: 2, after: 0, asks: false },
       { vote: 2, after: 400, asks: true },
-      { vote: 3, after: 0, asks: true },
+      { vote: 1, after: 0, asks: true },
       { vote: undefined, after: 0, asks: true }
     ]
     for (const { after, asks, vote } of cases) {
