@@ -24,6 +24,11 @@ export const simulations: Dispatcher.Entries = {
     summary: "Updates per second to one key of a replicated map, from three members",
     file: "simulation/replicated/HotKeyMain.ts"
   },
+  election: {
+    summary: "The guarantees and times of Leader and Roles, or with --survivors, an election after most members fail",
+    file: "simulation/election/main.ts",
+    nodeFlags
+  },
   mutants: {
     summary: "Known bugs, each replayed with the seed that detects it; --record finds new seeds",
     file: "simulation/mutants/main.ts"

@@ -14,7 +14,7 @@ export interface Mutant {
   readonly name: string
   readonly edits: ReadonlyArray<Edit>
   /** `real` is the lifecycle test on real processes. */
-  readonly simulation: "contract" | "maps" | "lifecycle" | "real"
+  readonly simulation: "contract" | "maps" | "election" | "lifecycle" | "real"
   /** The step or the type of scenario that exposes the bug. */
   readonly only: string
   /** The property whose check must fail. */

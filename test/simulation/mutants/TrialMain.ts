@@ -36,7 +36,9 @@ const simulate = async ({ only, seed, simulation }: Run): Promise<ReadonlyArray<
   }
   const options = { seed, only: [only] as Array<never> }
   if (simulation === "maps") return Effect.runPromise((await import("../replicated/history/Schedules.ts")).run(options))
-  const found = await Effect.runPromise((await import("../replicated/Contract.ts")).run(options))
+  const Contract =
+    await (simulation === "election" ? import("../election/Contract.ts") : import("../replicated/Contract.ts"))
+  const found = await Effect.runPromise(Contract.run(options))
   return found ? [found] : []
 }
 
