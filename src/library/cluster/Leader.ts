@@ -3,6 +3,7 @@
  * Choose an election strategy with `layer` (gossip), `layerVoters` (a majority of fixed voters) or `layerNode` (the
  * master node). */
 import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -14,6 +15,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { DrainTimeout } from "../actor/DrainTimeout.ts"
+import * as Alarm from "../membership/Alarm.ts"
 import { Membership, type TooLarge } from "../membership/Membership.ts"
 import { id } from "../swim/Member.ts"
 import type { Roles } from "./election/RolesService.ts"
@@ -39,6 +41,9 @@ export class Leader extends Context.Service<Leader, {
   readonly reserve?: (name: string) => Effect.Effect<void, TooLarge>
   /** Lets another member lead after this member's work has failed, if resigning is not enough. */
   readonly stepDown?: Effect.Effect<void>
+  /** Runs instead of `stepDown`, for a strategy that needs to know which work failed, and after how many
+   * milliseconds. */
+  readonly onFailure?: (failure: { readonly name: string; readonly ranMs: number }) => Effect.Effect<void>
 }>()("shoal/cluster/Leader") {}
 
 /** Watches the election `name` until the scope closes, without becoming a candidate. `term` is always undefined.
@@ -68,6 +73,7 @@ export interface ActiveTerm extends Term {
  *
  * The returned effect never succeeds. It fails if `work` fails and dies if `work` interrupts itself. In both cases,
  * another member takes over, except with `layerNode` on a function node or on a master that leads other work.
+ * See `layerNodeWith` for the second case.
  *
  * The guarantees during crashes, partitions and pauses depend on the layer. Send the term's `fence` (a fencing token)
  * with every write, so that the store can reject writes from a former leader. */
@@ -76,9 +82,13 @@ export const run = <E, R>(
   work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
 ): Effect.Effect<never, E, Exclude<R, Scope.Scope> | Leader> =>
   Effect.scoped(Effect.gen(function*() {
-    const { campaign, stepDown = Effect.void } = yield* Leader
+    const { campaign, stepDown = Effect.void, onFailure = () => stepDown } = yield* Leader
+    const clock = yield* Clock.Clock
+    let startedAt = 0
     const failed = yield* Deferred.make<never, E>()
-    yield* Effect.addFinalizer(() => Deferred.isDoneUnsafe(failed) ? stepDown : Effect.void)
+    yield* Effect.addFinalizer(() =>
+      Deferred.isDoneUnsafe(failed) ? onFailure({ name, ranMs: Alarm.monotonicMillis(clock) - startedAt }) : Effect.void
+    )
     const { changes, current } = yield* campaign(name)
     let running: RunningTerm | undefined
     const stop = Effect.suspend(() => {
@@ -91,7 +101,9 @@ export const run = <E, R>(
       if (running !== undefined && (yield* running.isCurrent)) return
       yield* stop
       const { term } = yield* current
-      if (term !== undefined) running = yield* startTerm({ name, term, work, current, failed })
+      if (term === undefined) return
+      startedAt = Alarm.monotonicMillis(clock)
+      running = yield* startTerm({ name, term, work, current, failed })
     })
     return yield* Effect.raceFirst(
       Deferred.await(failed),
@@ -252,3 +264,26 @@ export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
   Effect.map(NodeElections.make, ({ campaign, observe, stepDown }) => Leader.of({ campaign, observe, stepDown }))
 )
+
+/** Options for `layerNodeWith`. */
+export interface NodeOptions {
+  /** Hands over the master role once a job has failed three times in a row, even if that ends the terms of other jobs.
+   * Each member gets one turn, and the role then stays where it is. Set it on every member. It has no effect on a
+   * function node. Default: false. */
+  readonly moveFailingWork?: boolean | undefined
+}
+
+/** Like `layerNode`, with options.
+ *
+ * @example Layer.provide(Leader.layerNodeWith({ moveFailingWork: true }), Roles.layer) */
+export const layerNodeWith = ({ moveFailingWork = false }: NodeOptions): Layer.Layer<Leader, never, Roles> =>
+  moveFailingWork
+    ? Layer.effect(
+      Leader,
+      Effect.zipWith(
+        NodeElections.make,
+        NodeElections.moveFailingWork,
+        ({ campaign, observe }, onFailure) => Leader.of({ campaign, observe, onFailure })
+      )
+    )
+    : layerNode

@@ -4,6 +4,7 @@
  * form their own tiers, even if they share a cluster with function nodes. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Equal from "effect/Equal"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
@@ -45,6 +46,9 @@ export type LayerError = PeerNetwork.NotAnnounced | TransportError | InvalidAddr
 
 const maxItemKeyBytes = 64
 
+/** The options that each manager was started with. */
+const applied = new WeakMap<ClusterActor["Service"], Options>()
+
 const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener }: Options) {
   const tiers = MemberTiers.make(group)
   if (group === "" || new TextEncoder().encode(tiers.itemKey).length > maxItemKeyBytes) {
@@ -64,6 +68,7 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
       Layer.provide(Layer.succeed(Store.Store, store))
     )
   ))
+  applied.set(Context.get(context, ClusterActor), { eligible, ...listener })
   const { retire } = Context.get(context, ClusterManager.ClusterManager)
   yield* Effect.provideContext(StateHost.install(Effect.succeed(StatePart.adopt)), context)
   const announce = (eligible: boolean | undefined) =>
@@ -78,7 +83,22 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
   return RunningManager.pick(context)
 })
 
-/** Like `layer`, with options. If a member builds this layer more than once, the first options apply. */
+/** Warns about the options that came too late, because the member's manager was already running with others. */
+const warnIfIgnored = (options: Options, actor: ClusterActor["Service"]): Effect.Effect<void> => {
+  const running: Options = applied.get(actor) ??
+    { eligible: actor.peek(({ topology }) => topology.nodes.get(actor.self.id)?.eligible) ?? true }
+  const ignored = (["eligible", "bind", "advertise", "tags"] as const)
+    .filter((key) => options[key] !== undefined && !Equal.equals(options[key], running[key]))
+  return ignored.length === 0 ? Effect.void : Effect.annotateLogs(
+    Effect.logWarning(
+      "ignored Roles options because this member already elects a master; pass them to the first layer"
+    ),
+    { options: ignored.join(", ") }
+  )
+}
+
+/** Like `layer`, with options. If a member builds this layer more than once, the first options apply, and later ones
+ * that differ log a warning. */
 export const layerWith = (options: Options): Layer.Layer<Services, LayerError, Membership | Transport> =>
   Layer.effectContext(Effect.gen(function*() {
     const context = yield* Effect.context<never>()
@@ -87,8 +107,9 @@ export const layerWith = (options: Options): Layer.Layer<Services, LayerError, M
       ? context as Context.Context<RunningManager.Services>
       : yield* RunningManager.share(start(options))
     const { group } = options
-    const { itemKey } = Context.get(services, ClusterActor).tiers
-    if (group === undefined || itemKey === MemberTiers.itemKeyOf(group)) return services
+    const actor = Context.get(services, ClusterActor)
+    yield* warnIfIgnored(options, actor)
+    if (group === undefined || actor.tiers.itemKey === MemberTiers.itemKeyOf(group)) return services
     return yield* Effect.die(
       new Error(`cannot join the group "${group}": this member already elects a master; run one member for each group`)
     )

@@ -4,11 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import type { BootId } from "../../swim/Member.ts"
 import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
 import * as Reign from "../election/Reign.ts"
 import { type ClusterRoles, Roles } from "../election/RolesService.ts"
 import * as ManagerInternals from "../ManagerInternals.ts"
 import * as Elections from "./Elections.ts"
+import * as FailingWork from "./FailingWork.ts"
 import * as Fence from "./Fence.ts"
 import type { Leadership } from "./Leadership.ts"
 
@@ -29,21 +31,63 @@ const countsFromOne = (epoch: number, seconds: number): boolean => 2 * epoch < s
 const maxSuccessors = 3
 
 /** Hands the master role to the next member by age, wrapping around, so that every member gets a turn at work that keeps
- * failing. */
-const handOver = Effect.fnUntraced(function*({ actor, handover }: ManagerInternals.ManagerInternals) {
+ * failing. Returns whether the role has moved. */
+const handOver = Effect.fnUntraced(function*(
+  { actor, handover }: ManagerInternals.ManagerInternals,
+  except?: ReadonlySet<BootId>
+): Effect.fn.Return<boolean> {
   const members = actor.peek(({ topology }) => topology.active)
   const own = members.findIndex(({ id }) => id === actor.self.id)
   const successors = [...members.slice(own + 1), ...members.slice(0, own)]
-    .filter(({ eligible, member }) => eligible && member.status === "alive")
+    .filter(({ bootId, eligible, member }) => eligible && member.status === "alive" && except?.has(bootId) !== true)
   for (const { id } of successors.slice(0, maxSuccessors)) {
     const result = yield* Effect.result(handover.transfer(id))
-    if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
+    if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return Result.isSuccess(result)
     yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), {
       to: id,
       reason: result.failure.message
     })
   }
+  return false
 })
+
+/** A failure of a leader's work. */
+export interface Failure {
+  readonly name: string
+  /** How long the work had been running, in milliseconds. */
+  readonly ranMs: number
+}
+
+/** Function nodes keep their epochs on disk, and their successors may not run this program. */
+const findLibraryManager = (roles: Roles["Service"]): Effect.Effect<ManagerInternals.ManagerInternals | undefined> =>
+  Effect.map(ManagerInternals.find(roles), (found) => found?.actor.tiers.itemKey === nodeItemKey ? undefined : found)
+
+/** Returns a failure handler that moves the role, even if that ends the terms of other work. */
+export const moveFailingWork: Effect.Effect<(failure: Failure) => Effect.Effect<void>, never, Roles | Scope.Scope> =
+  Effect.gen(function*() {
+    const roles = yield* Roles
+    const internals = yield* findLibraryManager(roles)
+    if (internals === undefined) {
+      yield* Effect.logWarning("moveFailingWork needs Roles.layer; a function node keeps its role when work fails")
+      return () => Effect.void
+    }
+    const { actor } = internals
+    const all = new Map<string, FailingWork.FailingWork>()
+    const isRunning = (run: BootId) =>
+      actor.peek(({ topology }) => topology.active.some(({ bootId }) => bootId === run))
+    const observe = ({ reign }: ClusterRoles) =>
+      Effect.sync(() => all.forEach((work) => reign && FailingWork.observe(work, reign, isRunning)))
+    yield* Effect.forkScoped(Stream.runForEach(roles.changes, observe))
+    return Effect.fnUntraced(function*({ name, ranMs }) {
+      const work = all.get(name) ?? FailingWork.make()
+      all.set(name, work)
+      if (!FailingWork.fail(work, ranMs) || !(yield* handOver(internals, work.tried))) return
+      FailingWork.moved(work, actor.self.bootId)
+      yield* Effect.annotateLogs(Effect.logWarning("handed over the master role because a leader task keeps failing"), {
+        election: name
+      })
+    })
+  })
 
 /** The campaigns on each member, which may build this strategy more than once. */
 const campaigns = new WeakMap<ClusterActor["Service"], number>()
@@ -54,9 +98,7 @@ export const make: Effect.Effect<
   Roles | Scope.Scope
 > = Effect.gen(function*() {
   const roles = yield* Roles
-  const found = yield* ManagerInternals.find(roles)
-  // Function nodes keep their epochs on disk, and their successors may not run this program.
-  const internals = found?.actor.tiers.itemKey === nodeItemKey ? undefined : found
+  const internals = yield* findLibraryManager(roles)
   const actor = internals?.actor
   /** The epoch of this member's latest term. */
   let issued: number | undefined
@@ -92,7 +134,7 @@ export const make: Effect.Effect<
   yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
   // A handover ends every term on this member, so work that is still running keeps the role here.
   const stepDown = Effect.suspend(() =>
-    internals !== undefined && campaigns.get(internals.actor) === 0 ? handOver(internals) : Effect.void
+    internals !== undefined && campaigns.get(internals.actor) === 0 ? Effect.asVoid(handOver(internals)) : Effect.void
   )
   return { ...elections, stepDown }
 })

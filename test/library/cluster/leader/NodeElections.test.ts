@@ -92,3 +92,57 @@ describe("Leader.layerNode on Roles.layer", () => {
       assert.isAtMost(terms.length, 3 * 7) // each member waits 1, 2, 4, 8, 16 and 32 seconds
     }).pipe(quiet))
 })
+
+describe("Leader.layerNodeWith({ moveFailingWork: true })", () => {
+  /** Starts three members with a healthy job and `sync`. `masters` records the terms of the healthy job. */
+  const beginWith = Effect.fnUntraced(function*(sync: (name: string) => Effect.Effect<void, string>) {
+    const masters: Array<string> = []
+    const cluster = yield* TestCluster.make({
+      seeds: ["a"],
+      layer: ({ name }) =>
+        Layer.merge(
+          Leader.layerRun("sync", sync(name)),
+          Leader.layerRun("watch", Effect.sync(() => masters.push(name)))
+        ).pipe(Layer.provide(Leader.layerNodeWith({ moveFailingWork: true })), Layer.provide(Roles.layer))
+    })
+    const start = (name: string) => Effect.tap(cluster.start(name), TestClock.adjust("1 second"))
+    const members = [yield* start("a"), yield* start("b"), yield* start("c")] as const
+    yield* TestClock.adjust("1 minute")
+    return { cluster, masters, members }
+  })
+  const failsExceptOn = (healthy: string) => (name: string) => name === healthy ? Effect.void : Effect.fail("disk full")
+
+  it.effect("moves the role to the first member where the work succeeds", () =>
+    Effect.gen(function*() {
+      const { masters } = yield* beginWith(failsExceptOn("c"))
+      assert.deepStrictEqual(masters, ["a", "b", "c"])
+    }).pipe(quiet))
+
+  it.effect("stops after one tour if the work fails everywhere, and then tries only a new member", () =>
+    Effect.gen(function*() {
+      const { cluster, masters } = yield* beginWith(failsExceptOn("d"))
+      yield* TestClock.adjust("2 minutes")
+      assert.deepStrictEqual(masters, ["a", "b", "c", "a"])
+      yield* cluster.start("d")
+      yield* TestClock.adjust("70 seconds")
+      assert.deepStrictEqual(masters, ["a", "b", "c", "a", "d"])
+    }).pipe(quiet))
+
+  it.effect("moves the role again after the healthy member crashes", () =>
+    Effect.gen(function*() {
+      const { masters, members: [, b] } = yield* beginWith((name) => name === "a" ? Effect.fail("broken") : Effect.void)
+      yield* b.kill
+      yield* TestClock.adjust("1 minute")
+      assert.deepStrictEqual(masters, ["a", "b", "a", "c"])
+    }).pipe(quiet))
+
+  it.effect("keeps the role through two failures", () =>
+    Effect.gen(function*() {
+      let failures = 2
+      const { masters } = yield* beginWith(() =>
+        Effect.suspend(() => failures-- > 0 ? Effect.fail("timeout") : Effect.void)
+      )
+      assert.isBelow(failures, 0)
+      assert.deepStrictEqual(masters, ["a"])
+    }).pipe(quiet))
+})
