@@ -51,6 +51,8 @@ export * as SharedMap from "./library/cluster/SharedMap.ts"
 export * as ClusterView from "./library/cluster/state/ClusterView.ts"
 /** Durable storage for epochs and keys. */
 export * as Store from "./library/cluster/Store.ts"
+/** Effect's `KeyValueStore`, `Persistence` and `RateLimiter` stores on a replicated map. */
+export * as SharedStores from "./library/stores/SharedStores.ts"
 
 // Functions
 

@@ -1,6 +1,7 @@
 /** Builds each exported layer from exactly the services that its type declares, and uses what it provides. */
 import { assert, describe, it } from "@effect/vitest"
 import { ConfigProvider, Context, Effect, Layer, Option, References, Schema, type Scope, Stream } from "effect"
+import { KeyValueStore, Persistence, RateLimiter } from "effect/persistence"
 import { Rpc, RpcGroup } from "effect/rpc"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -137,6 +138,12 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
     use: leads
   }),
   "Leader.layerNode": check(Leader.layerNode, { needs: [Roles], provides: [Leader.Leader], source: roles, use: leads }),
+  "Leader.layerNodeWith": check(Leader.layerNodeWith({ moveFailingWork: true }), {
+    needs: [Roles],
+    provides: [Leader.Leader],
+    source: roles,
+    use: leads
+  }),
   "Leader.layerRun": check(Leader.layerRun("work", Effect.void), {
     needs: [Leader.Leader],
     provides: [],
@@ -219,6 +226,23 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
     use: Prices.use(({ ready, transact }) =>
       Effect.andThen(ready, expect(transact("a", () => ["stored", Shoal.SharedMap.set(1)]), "stored"))
     )
+  }),
+  "SharedStores.layerBackingPersistence": check(Shoal.SharedStores.layerBackingPersistence(), {
+    ...onManager,
+    provides: [Persistence.BackingPersistence]
+  }),
+  "SharedStores.layerKeyValueStore": check(Shoal.SharedStores.layerKeyValueStore(), {
+    ...onManager,
+    provides: [KeyValueStore.KeyValueStore],
+    use: KeyValueStore.KeyValueStore.use(({ keys, set }) => Effect.andThen(set("a", "1"), expect(keys, ["a"])))
+  }),
+  "SharedStores.layerPersistence": check(Shoal.SharedStores.layerPersistence(), {
+    ...onManager,
+    provides: [Persistence.Persistence]
+  }),
+  "SharedStores.layerRateLimiterStore": check(Shoal.SharedStores.layerRateLimiterStore(), {
+    ...onManager,
+    provides: [RateLimiter.RateLimiterStore]
   }),
   "Store.layerMemory": check(Shoal.Store.layerMemory, { ...nothing, provides: [Store] })
 }

@@ -17,7 +17,7 @@ const group = (name: string, members: string): ReadonlyArray<string> =>
 /** The folders of `src`. Each may import itself and the folders before it. */
 export const layout = [
   "os",
-  ...group("library", "swim wire actor membership peers events cluster replicated hooks settings member"),
+  ...group("library", "swim wire actor membership peers events cluster replicated stores hooks settings member"),
   ...group("platform", "lazy functions catalog secrets tokens domains certificates placement volumes telemetry"),
   ...group("platform", "rollout config jobs upgrade api bundler deploy backup health admin dashboard"),
   ...group("runtime", "executor gateway"),

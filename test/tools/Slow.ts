@@ -12,6 +12,8 @@ export const files: ReadonlyArray<string> = [
   "library/replicated/Crashes",
   "library/replicated/Handover",
   "library/replicated/Replication",
+  "library/stores/Conformance",
+  "library/stores/SharedStores",
   "platform/admin/LimitedToken",
   "platform/bundler/LargePack",
   "platform/catalog/Assets",

@@ -351,7 +351,15 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "no leader can be elected",
       "See [When no leader is elected](../library/leader-election.md#when-no-leader-is-elected)."
     ],
-    ["leader task failed", "scheduled job failed", "Fix the error in your job."],
+    [
+      "leader task failed",
+      "scheduled job failed",
+      "handed over the master role because a leader task keeps failing",
+      "Fix the error in your job."
+    ],
+    ["moveFailingWork needs Roles.layer", "Remove the option, or use `Leader.layer()` so that any node can lead."],
+    ["ignored Roles options", "Build `Roles.layerWith` once, and provide that layer wherever it is needed."],
+    ["a store's listing may miss recent writes", "The store is full. Remove keys, or give them a lifetime."],
     ["skipping scheduled runs", "Raise `maxDelay` if you want the job to run even when it is late."],
     ["ignoring member state", "Make new fields in your `MemberState` schema optional."],
     ["a member on Deno", "Run seeds and RPC servers on Node.js."],

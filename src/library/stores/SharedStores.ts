@@ -1,0 +1,89 @@
+/** Effect's `KeyValueStore`, `Persistence` and `RateLimiter` stores on a replicated map, to replace their memory or Redis
+ * layers. Builds on `Roles.layer` or `Node.layer`.
+ *
+ * The data lives in memory. It survives deploys, and has the guarantees of `SharedMap` during crashes and partitions. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { KeyValueStore } from "effect/persistence/KeyValueStore"
+import * as Persistence from "effect/persistence/Persistence"
+import { RateLimiterStore } from "effect/persistence/RateLimiter"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Shared from "../cluster/leader/Shared.ts"
+import * as RunningManager from "../cluster/RunningManager.ts"
+import { Membership } from "../membership/Membership.ts"
+import type { MapWrites } from "../replicated/MapWrites.ts"
+import * as Replicated from "../replicated/Replicated.ts"
+import * as KeyValues from "./KeyValues.ts"
+import * as LimiterStore from "./LimiterStore.ts"
+import * as PersistenceStore from "./PersistenceStore.ts"
+import * as TextStore from "./TextStore.ts"
+
+/** Options for a store, which include those of its map. */
+export interface Options extends Omit<Replicated.MapOptions<unknown, unknown>, "schema"> {
+  /** Separates stores of the same kind. Members share the store that has the same name. Default: "default". */
+  readonly name?: string | undefined
+}
+
+/** Options for a store that has plain reads. */
+export interface ReadOptions extends Options {
+  /** `latest` asks the master, so a read sees every completed write. `local` uses this member's copy or cache, which is
+   * faster but may miss the other members' recent writes. Default: `latest`. */
+  readonly reads?: "latest" | "local" | undefined
+}
+
+type SharedMap<A> = Replicated.SharedMap<A> & Pick<MapWrites<A>, "transact">
+
+/** Opens a store's map. Layers with the same options share it, so that a program can provide them more than once. */
+const open = Effect.fnUntraced(function*<A, I, B>(
+  kind: string,
+  { name = "default", ...options }: ReadOptions & { readonly schema: Schema.Codec<A, I> },
+  make: (map: SharedMap<A>) => Effect.Effect<B, never, Membership>
+): Effect.fn.Return<B, never, ClusterManager | Scope.Scope> {
+  const { actor } = yield* RunningManager.get
+  const key = Context.Service<SharedMap<A>>(`shoal/${kind}/${name}`)
+  const store = Effect.flatMap(Layer.build(Replicated.layerMap(key, options)), (built) => make(Context.get(built, key)))
+  const { maxStaleness, minMembers, onLoss, reads, replicateEvery } = options
+  const settings = [key.key, maxStaleness, minMembers, onLoss, reads, replicateEvery].map(String).join("\n")
+  return yield* Effect.provideService(Shared.part(settings, store), Membership, actor.membership)
+})
+
+const openTexts = (
+  kind: string,
+  options: ReadOptions
+): Effect.Effect<TextStore.TextStore, never, ClusterManager | Scope.Scope> =>
+  open(kind, { ...options, schema: Schema.String }, (map) => TextStore.make(map, options.reads ?? "latest"))
+
+/** Provides Effect's `KeyValueStore`. `modify` is atomic across the cluster, and may run its function more than once.
+ * Calls fail with `KeyValueStoreError` while there is no master.
+ *
+ * @example Layer.provide(SharedStores.layerKeyValueStore(), Roles.layer) */
+export const layerKeyValueStore = (options: ReadOptions = {}): Layer.Layer<KeyValueStore, never, ClusterManager> =>
+  Layer.effect(KeyValueStore, Effect.map(openTexts("KeyValueStore", options), KeyValues.make))
+
+/** Provides the backing store of Effect's `Persistence`. All store IDs share one map. Calls fail with `PersistenceError`
+ * while there is no master. */
+export const layerBackingPersistence = (
+  options: ReadOptions = {}
+): Layer.Layer<Persistence.BackingPersistence, never, ClusterManager> =>
+  Layer.effect(Persistence.BackingPersistence, Effect.map(openTexts("Persistence", options), PersistenceStore.make))
+
+/** Provides Effect's `Persistence` on `layerBackingPersistence`, as `PersistedCache` needs it.
+ *
+ * @example Layer.provide(SharedStores.layerPersistence({ reads: "local" }), Roles.layer) */
+export const layerPersistence = (
+  options: ReadOptions = {}
+): Layer.Layer<Persistence.Persistence, never, ClusterManager> =>
+  Layer.provide(Layer.fresh(Persistence.layer), layerBackingPersistence(options))
+
+/** Provides the store of Effect's `RateLimiter`. A limit applies to the whole cluster, and does not depend on wall clocks.
+ * Calls fail with the reason `RateLimitStoreError` while there is no master, and may then have used their tokens.
+ *
+ * @example RateLimiter.layer.pipe(Layer.provide(SharedStores.layerRateLimiterStore()), Layer.provide(Roles.layer)) */
+export const layerRateLimiterStore = (options: Options = {}): Layer.Layer<RateLimiterStore, never, ClusterManager> =>
+  Layer.effect(
+    RateLimiterStore,
+    open("RateLimiter", { ...options, schema: LimiterStore.Stored }, (map) => Effect.succeed(LimiterStore.make(map)))
+  )

@@ -1,0 +1,122 @@
+/** The stores across members, and during faults. */
+import { assert, describe, it } from "@effect/vitest"
+import { Effect, Fiber, Layer, Logger, Schedule } from "effect"
+import { KeyValueStore, Persistence, RateLimiter } from "effect/persistence"
+import { TestClock } from "effect/testing"
+import { Roles, SharedStores } from "../../../src/index.ts"
+import { TestCluster } from "../../../src/testing/index.ts"
+
+const begin = Effect.fnUntraced(function*(options: SharedStores.ReadOptions = {}) {
+  const layer = Layer.mergeAll(
+    SharedStores.layerKeyValueStore(options),
+    SharedStores.layerBackingPersistence(options),
+    SharedStores.layerPersistence(options),
+    Layer.provide(RateLimiter.layer, SharedStores.layerRateLimiterStore(options))
+  ).pipe(Layer.provideMerge(Roles.layer))
+  const cluster = yield* Effect.provide(
+    TestCluster.make({ layer, seeds: ["a", "b"], network: { latency: [5, 15] } }),
+    Logger.layer([])
+  )
+  const [a, b, c] = yield* cluster.startAll(["a", "b", "c"])
+  yield* TestClock.adjust("8 seconds")
+  return { a, b, c, cluster }
+})
+
+const use = <A, E>(f: (store: KeyValueStore.KeyValueStore) => Effect.Effect<A, E>) => KeyValueStore.KeyValueStore.use(f)
+
+/** Makes `count` concurrent requests against a limit of 10, and returns how many were admitted. */
+const admitted = (count: number) =>
+  RateLimiter.RateLimiter.use(({ consume }) =>
+    Effect.replicateEffect(Effect.isSuccess(consume({ key: "ada", limit: 10, window: "1 day" })), count, {
+      concurrency: "unbounded"
+    })
+  ).pipe(Effect.map((all) => all.filter(Boolean).length))
+
+describe("SharedStores", () => {
+  it.effect("reads and lists another member's write at once", () =>
+    Effect.gen(function*() {
+      const { b, c } = yield* begin({ replicateEvery: "1 second" })
+      for (const key of ["1", "2", "3"]) {
+        yield* b.run(use(({ set }) => set(key, key)))
+        assert.strictEqual(yield* c.run(use(({ size }) => size)), Number(key))
+        yield* b.run(use(({ set }) => set(key, "new")))
+        assert.strictEqual(yield* c.run(use(({ get }) => get(key))), "new")
+      }
+    }))
+
+  it.effect("reads without a master if reads are local", () =>
+    Effect.gen(function*() {
+      const { a, b, c, cluster } = yield* begin({ reads: "local", minMembers: 2 })
+      yield* a.run(use(({ set }) => set("key", "value")))
+      yield* TestClock.adjust("1 second")
+      yield* cluster.partition([a, b], [c])
+      assert.strictEqual(yield* c.run(use(({ get }) => get("key"))), "value")
+    }))
+
+  it.effect("modifies a key atomically from every member", () =>
+    Effect.gen(function*() {
+      const { a, b, c } = yield* begin()
+      yield* a.run(use(({ set }) => set("count", "0")))
+      const add = use(({ modify }) => Effect.replicateEffect(modify("count", (text) => String(Number(text) + 1)), 10))
+      const fibers = yield* Effect.forEach([a, b, c], ({ fork }) => fork(add))
+      yield* TestClock.adjust("5 seconds")
+      yield* Fiber.joinAll(fibers)
+      assert.strictEqual(yield* c.run(use(({ get }) => get("count"))), "30")
+    }))
+
+  it.effect("keeps stores with different names apart", () =>
+    Effect.gen(function*() {
+      const { a } = yield* begin()
+      yield* a.run(use(({ set }) => set("key", "value")))
+      const read = (name: string) =>
+        Effect.provide(use(({ get }) => get("key")), SharedStores.layerKeyValueStore({ name }))
+      assert.deepStrictEqual(yield* a.run(Effect.forEach(["default", "other"], read)), [
+        "value",
+        undefined
+      ])
+    }))
+
+  it.effect("reports bad input with Effect's errors", () =>
+    Effect.gen(function*() {
+      const { b } = yield* begin()
+      const tooLarge = yield* b.run(Effect.flip(use(({ set }) => set("key", "x".repeat(2 ** 20)))))
+      assert.deepInclude(tooLarge, { _tag: "KeyValueStoreError", method: "set", key: "key" })
+      assert.include(tooLarge.message, "1 MiB")
+      const store = yield* b.run(Effect.scoped(Persistence.BackingPersistence.use(({ make }) => make("store"))))
+      assert.include((yield* b.run(Effect.flip(store.set("key", { n: 1n }, undefined)))).message, "BigInt")
+    }))
+
+  it.effect("holds a token bucket's rate when every member competes for it", () =>
+    Effect.gen(function*() {
+      const { a, b, c } = yield* begin()
+      let count = 0
+      const take = RateLimiter.RateLimiter.use(({ consume }) =>
+        consume({ key: "ada", limit: 10, window: "1 second", algorithm: "token-bucket" })
+      ).pipe(Effect.map(() => count++), Effect.ignore, Effect.repeat(Schedule.spaced("40 millis")))
+      yield* Effect.forEach([a, b, c], ({ fork }) => fork(take))
+      yield* TestClock.adjust("30 seconds")
+      assert.isAtMost(count, 10 + 300)
+      assert.isAtLeast(count, 300)
+    }))
+
+  it.effect("admits no more than the limit after the master crashes", () =>
+    Effect.gen(function*() {
+      const { a, b, c } = yield* begin()
+      const before = (yield* b.run(admitted(3))) + (yield* c.run(admitted(3)))
+      yield* a.kill
+      yield* TestClock.adjust("1 second")
+      assert.deepStrictEqual([before, yield* b.run(admitted(10))], [6, 4])
+    }))
+
+  for (const [minMembers, expected] of [[undefined, 6], [2, 0]] as const) {
+    it.effect(`admits ${expected} more on the smaller side of a partition with minMembers: ${minMembers}`, () =>
+      Effect.gen(function*() {
+        const { a, b, c, cluster } = yield* begin({ minMembers })
+        yield* a.run(admitted(4))
+        yield* TestClock.adjust("1 second")
+        yield* cluster.partition([a], [b, c])
+        yield* TestClock.adjust("10 seconds")
+        assert.deepStrictEqual([yield* a.run(admitted(10)), yield* b.run(admitted(10))], [expected, 6])
+      }))
+  }
+})
