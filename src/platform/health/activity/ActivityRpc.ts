@@ -5,24 +5,24 @@ import * as Schema from "effect/Schema"
 import { maxFunctions } from "../../functions/protocol/CallHistogram.ts"
 import { maxLastCalls } from "../../functions/protocol/CallSample.ts"
 
-const { Finite } = Schema
-
-const Buckets = Schema.Struct({ first: Schema.Int, counts: Schema.Array(Finite) })
-const LastCalls = Schema.Array(Schema.Tuple([Finite, Finite, Schema.String])).check(Schema.isMaxLength(maxLastCalls))
+const Buckets = Schema.Struct({ first: Schema.Int, counts: Schema.Array(Schema.Finite) })
+const LastCalls = Schema.Array(Schema.Tuple([Schema.Finite, Schema.Finite, Schema.String])).check(
+  Schema.isMaxLength(maxLastCalls)
+)
 
 const Sample = Schema.Struct({
   name: Schema.String,
   version: Schema.String,
-  calls: Finite,
-  errors: Finite,
-  abandoned: Finite,
-  stalled: Finite,
-  stalledMs: Finite,
-  startMs: Finite,
-  queueMs: Finite,
-  execMs: Finite,
-  longestMs: Finite,
-  memoryMb: Finite,
+  calls: Schema.Finite,
+  errors: Schema.Finite,
+  abandoned: Schema.Finite,
+  stalled: Schema.Finite,
+  stalledMs: Schema.Finite,
+  startMs: Schema.Finite,
+  queueMs: Schema.Finite,
+  execMs: Schema.Finite,
+  longestMs: Schema.Finite,
+  memoryMb: Schema.Finite,
   latencies: Buckets,
   lastCalls: LastCalls
 })
@@ -40,20 +40,20 @@ const VersionRecord = Schema.Struct({
   minutes: Schema.Uint8Array,
   latencies: Schema.Array(Schema.Struct({ minute: Schema.Int, ...Buckets.fields })),
   lastCalls: LastCalls,
-  memoryMb: Finite,
-  failingSince: Schema.NullOr(Finite),
+  memoryMb: Schema.Finite,
+  failingSince: Schema.NullOr(Schema.Finite),
   speed: Schema.Struct({
-    usualMs: Finite,
-    weight: Finite,
+    usualMs: Schema.Finite,
+    weight: Schema.Finite,
     isInherited: Schema.Boolean,
-    slow: Schema.NullOr(Schema.Struct({ minute: Schema.Int, calls: Finite }))
+    slow: Schema.NullOr(Schema.Struct({ minute: Schema.Int, calls: Schema.Finite }))
   })
 })
 
 const Changes = Schema.Struct({
   cursor: Cursor,
   hasMore: Schema.Boolean,
-  now: Finite,
+  now: Schema.Finite,
   gaps: Schema.Array(Schema.Int),
   records: Schema.Array(VersionRecord)
 })
