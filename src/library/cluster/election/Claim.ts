@@ -98,8 +98,10 @@ export const consider = (
   }
   const earliest = Math.max(self.notBefore, basis === "vacant" ? self.settleUntil : 0)
   const turn = Math.max(now, earliest) + rank * State.rankDelay(self.witnesses.length)
-  // The turn comes sooner if older candidates turn out to have failed.
-  self.claimAt = self.basis === basis ? Math.min(self.claimAt ?? turn, turn) : turn
+  // The turn comes sooner if older candidates turn out to have failed. Before the first reign, ranks also change as
+  // members appear, and following them would make two members claim at once.
+  const planned = self.basis === basis ? self.claimAt ?? turn : turn
+  self.claimAt = basis === "vacant" ? planned : Math.min(planned, turn)
   self.basis = basis
   if (now < self.claimAt || now < earliest) return false
   const epoch = nextEpoch(self)
