@@ -5,7 +5,8 @@ export type Imports = ReadonlyMap<string, string>
 
 const fromEffect: Readonly<Record<string, ReadonlyArray<string>>> = {
   "@effect/platform-node": ["NodeRuntime"],
-  effect: ["Context", "Effect", "Layer", "Schema", "Stream"],
+  effect: ["Context", "Effect", "Layer", "Option", "Schema", "Stream"],
+  "effect/persistence": ["RateLimiter"],
   "effect/rpc": ["Rpc", "RpcGroup"],
   "effect/testing": ["TestClock"]
 }
