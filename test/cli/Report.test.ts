@@ -64,8 +64,8 @@ describe("Report", () => {
 
   it("names the nodes where a function is warm, in order", () => {
     const text = Report.functions([
-      { name: "b", version: "0123456789abcdef", warm: ["n2", "n1"] },
       { name: "a", version: "f", warm: [] },
+      { name: "b", version: "0123456789abcdef", warm: ["n2", "n1"] },
       { name: "c", version: null, warm: ["n3"] }
     ], plain)
     assert.strictEqual(

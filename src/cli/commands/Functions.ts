@@ -23,15 +23,13 @@ const list = Effect.fnUntraced(function*({ filter, sort = "name", ...flags }: Fl
   const { json, read } = yield* AdminClient.send(server, "GET /system/functions", { query: { activity: "true" } })
   if (flags.json && filter === undefined && sort === "name") return yield* Inspect.printJson(json)
   const all = (yield* read(Report.Functions)).map((each, at) => ({ ...each, at }))
-  const isMatch = ({ activity, name }: Report.Function): boolean =>
-    filter === undefined || name.includes(filter) || (filter === activity?.health && filter !== "ok")
-  const shown = ActivityOrder.sort(all.filter(isMatch), sort)
+  const shown = ActivityOrder.sort(all.filter((each) => ActivityOrder.matches(each, filter ?? "")), sort)
   const table = all.length > 0 && shown.length === 0
     ? `no function matches ${Table.clean(filter ?? "")}`
     : Report.functions(shown, Inspect.style(yield* Session))
   yield* Inspect.report(flags, Array.isArray(json) ? shown.map(({ at }) => json[at]) : json, table)
   // Programs that read the table expect one line for each function.
-  const { activity } = shown[0] ?? {}
+  const { activity } = all[0] ?? {}
   if (!flags.json && activity !== undefined) yield* (yield* Session).printError(`${ActivityReport.caption(activity)}\n`)
 })
 

@@ -70,7 +70,7 @@ const rank = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functio
     ))
   const all = batches.flat()
   const filter = query.get("filter") ?? ""
-  const matching = ActivityOrder.sort(all.filter(({ name }) => name.includes(filter)), key)
+  const matching = ActivityOrder.sort(all.filter((each) => ActivityOrder.matches(each, filter)), key)
   const page = matching.slice(offset, offset + limit)
   const toListed = yield* Listings.makeListing(page.map(({ record }) => record), yield* Stats)
   return {

@@ -24,6 +24,10 @@ const figuresOf = (key: Key, { activity }: Item): ReadonlyArray<number> => {
   return [key === "latency" ? p50Ms ?? 0 : key === "memory" ? memoryMb ?? 0 : activity[key]]
 }
 
+/** Whether the filter is part of the name, or names the function's problem. */
+export const matches = ({ activity, name }: Item, filter: string): boolean =>
+  name.includes(filter) || (filter === activity?.health && filter !== "ok")
+
 export const sort = <A extends Item>(items: ReadonlyArray<A>, key: Key): ReadonlyArray<A> =>
   items.map((item) => ({ item, figures: figuresOf(key, item) })).sort((a, b) =>
     (b.figures[0] ?? 0) - (a.figures[0] ?? 0) || (b.figures[1] ?? 0) - (a.figures[1] ?? 0) ||

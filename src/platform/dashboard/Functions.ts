@@ -164,7 +164,7 @@ export const view = ({ members, ranking, status }: Cluster): Element => {
   const linked = described === undefined || functions.some(({ name }) => name === described.name)
     ? []
     : [{ ...described, ...history && { activity: history } }]
-  const shown = [...linked, ...functions].filter(({ name }) => name.includes(filter))
+  const shown = [...linked, ...functions].filter((each) => ActivityOrder.matches(each, filter))
   return h(
     "section",
     { class: "functions", "aria-labelledby": "functions" },

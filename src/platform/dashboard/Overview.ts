@@ -90,6 +90,14 @@ const renderFailure = (line: Endpoints.Line<"GET /system/logs">): Child => {
   )
 }
 
+const renderError = (line: Endpoints.Line<"GET /system/logs">): Child =>
+  line.event === "line" && h(
+    "li",
+    {},
+    Text.sanitize(String(line.fields?.["cause"] ?? line.text)).split("\n")[0]?.slice(0, 300),
+    h("small", {}, ` at ${Text.moment(Date.parse(line.at), Date.now())} on ${line.node}`)
+  )
+
 const renderList = <A>(list: ReadonlyArray<A> | string = [], render: (item: A) => Child): ReadonlyArray<Child> =>
   typeof list === "string" ? [h("li", { class: "quiet" }, `unknown: ${list}`)] : list.map(render)
 
@@ -116,6 +124,7 @@ export const view = ({ domains = [], limits, name, options = {}, stopped = false
       fact("Processes", ...(state.described?.processes ?? []).map(renderProcess)),
       fact("Domains", ...domains.map(renderDomain)),
       fact("Volumes", ...renderList(state.details?.volumes, renderVolume)),
+      fact("Last error", ...renderList(state.details?.errors, renderError)),
       fact("Failures", ...renderList(state.details?.failures, renderFailure))
     ),
     (stopped || !options.static) &&

@@ -23,6 +23,8 @@ export interface Details {
   readonly volumes: ReadonlyArray<Volume> | string
   /** The latest requests that ended with a server error, newest first. */
   readonly failures: ReadonlyArray<Endpoints.Line<"GET /system/logs">> | string
+  /** The latest error in the function's log of the last hour. */
+  readonly errors: Details["failures"]
 }
 
 export interface Notice {

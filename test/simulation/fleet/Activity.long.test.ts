@@ -75,6 +75,20 @@ describe("the functions' record", () => {
     expect(fleet.take()).toEqual([expect.stringMatching(/^FAILED calls: n3: .* to shop failed/)])
   })
 
+  it("is quiet about visitors who leave a long poll through one node, and sees a recovery through another", () => {
+    using fleet = new Watched(3, ["poll", "shop"])
+    for (let round = 0; round < 36; round++) {
+      fleet.request(1, "/count/poll/ok/20000")
+      fleet.request(2, "/count/poll/abandoned/5000")
+      fleet.request(round < 12 ? 2 : 1, `/count/shop/${round < 12 ? 500 : "ok"}`)
+      fleet.world.runFor(10_000)
+    }
+    expect(fleet.take()).toEqual([
+      expect.stringMatching(/^FAILED .* shop/),
+      expect.stringMatching(/^RECOVERED .* shop/)
+    ])
+  })
+
   it("groups the notifications of 500 failing functions, and still announces one more", () => {
     const names = Array.from({ length: 501 }, (_, at) => `f${at}`)
     using fleet = new Watched(3, names)

@@ -15,6 +15,8 @@ interface Fault {
   readonly isPerLink?: boolean
   readonly prepare?: (fleet: Watched) => void
   readonly set?: (fleet: Watched, subject: string, isBroken: boolean) => void
+  /** Repeats the fault while the subject is broken. */
+  readonly everyMinute?: (fleet: Watched, subject: string) => void
   /** The calls that a function gets while it is broken, and otherwise. */
   readonly results?: readonly [broken: string, well: string]
 }
@@ -100,6 +102,26 @@ const faults: ReadonlyArray<Fault> = [
     minutes: 8,
     isPerLink: true
   },
+  {
+    check: "watch",
+    set: (fleet, node, isBroken) => fleet.machine(numberOf(node)).isDiskStuck = isBroken,
+    minutes: 5,
+    isPerLink: true
+  },
+  {
+    check: "names",
+    // The failure lasts for five minutes after the last attempt.
+    minutes: 7,
+    everyMinute: (fleet, node) => void fleet.startStray(100 + numberOf(node), { name: node })
+  },
+  {
+    check: "settings",
+    subjects: ["queue", "releases"],
+    label: "WARNING",
+    minutes: 32,
+    prepare: (fleet) => fleet.machines.forEach(({ settings }) => Object.assign(settings, { queue: "", releases: "" })),
+    set: (fleet, flag, isBroken) => fleet.machine(5).settings[flag] = isBroken ? "other" : ""
+  },
   lossy("datagrams", 0),
   lossy("packet size", 1000),
   {
@@ -166,7 +188,10 @@ describe.each(faults.map((fault) => [fault.label ?? "FAILED", fault.check, fault
         const calls = results === undefined
           ? []
           : functions.map((name) => `${name}/${results[broken.has(name) ? 0 : 1]}`)
-        fleet.traffic(60 * minutes, 2, ...calls)
+        for (let minute = 0; minute < minutes; minute++) {
+          for (const subject of broken) fault.everyMinute?.(fleet, subject)
+          fleet.traffic(60, 2, ...calls)
+        }
         return fleet.take().filter((line) => new RegExp(`^\\w+ ${check}\\b`).test(line))
       }
       const change = (subject: string, isBroken: boolean) => {
@@ -186,6 +211,32 @@ describe.each(faults.map((fault) => [fault.label ?? "FAILED", fault.check, fault
     })
   }
 )
+
+describe("a check whose only subject is the cluster", () => {
+  const expectOnly = (fleet: Watched, minutes: number, line: RegExp) => {
+    fleet.world.runFor(minutes * 60_000)
+    expect(fleet.take().filter((each) => /^\w+ (?:versions|replication)/.test(each))).toEqual([
+      expect.stringMatching(line)
+    ])
+  }
+
+  it("announces different releases after an hour", () => {
+    using fleet = new Watched(1)
+    const other = fleet.startStray(2, { version: "1.0.1" })
+    expectOnly(fleet, 63, /^FAILED versions/)
+    other.stop()
+    expectOnly(fleet, 3, /^RECOVERED versions/)
+  })
+
+  it("announces missing copies after five minutes", () => {
+    using fleet = new Watched(3)
+    fleet.machine(3).setDisk("full")
+    fleet.tryDeploy(1, "shop", "text")
+    expectOnly(fleet, 8, /^FAILED replication/)
+    fleet.machine(3).setDisk("healthy")
+    expectOnly(fleet, 5, /^RECOVERED replication/)
+  })
+})
 
 describe("warnings", () => {
   it("are not sent unless the operator asks, and neither fail a check nor count as a problem", () => {

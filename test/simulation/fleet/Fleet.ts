@@ -4,7 +4,7 @@ import type * as Fiber from "effect/Fiber"
 import { SimNet } from "../../../src/testing/SimNet.ts"
 import { World } from "../../../src/testing/World.ts"
 import { keyOf } from "../lifecycle/Client.ts"
-import { initialVersion, type Request, type Response } from "../lifecycle/Driver.ts"
+import { type Image, initialVersion, type Request, type Response } from "../lifecycle/Driver.ts"
 import { sourceOf } from "../lifecycle/SimDriver.ts"
 import { addressesOf, type Environment, SimMachine } from "../lifecycle/SimMachine.ts"
 
@@ -104,6 +104,13 @@ export class Fleet {
     const isReady = (machine: number): boolean => this.request(machine, "/readyz").status === 200
     this.everywhere("become ready", isReady, added, this.joinTimeoutMs)
     return added
+  }
+
+  /** Starts a machine that is not one of `machines`. */
+  startStray(number: number, image: Partial<Image>): SimMachine {
+    const machine = new SimMachine(number, { version: initialVersion, key: key.text, ...image }, this.#environment)
+    machine.start(this.running.slice(0, 3))
+    return machine
   }
 
   /** Adds machines, up to fifty at a time. */

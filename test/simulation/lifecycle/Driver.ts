@@ -25,6 +25,8 @@ export interface Response {
 export interface Image {
   readonly version: string
   readonly key: string
+  /** Replaces a simulated node's name. */
+  readonly name?: string
   /** Makes a simulated node report its load, and place and check the versions that it deploys. It has room for an
    * instance unless `isFull` returns true, and moves a version to another node with `startOn`. */
   readonly placement?: {

@@ -10,6 +10,7 @@ import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
 import * as References from "effect/References"
+import * as Schedule from "effect/Schedule"
 import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
 import { Store } from "../../../src/library/cluster/Store.ts"
 import { Transport } from "../../../src/library/membership/Transport.ts"
@@ -78,7 +79,7 @@ const probesOf = (storage: SimStorage, machine: SimMachine): Probes => ({
     descriptors: { limit: Infinity, open: undefined },
     memory: 2 ** 32,
     ...machine.readings
-  }))
+  })).pipe(Effect.repeat({ while: () => machine.isDiskStuck, schedule: Schedule.spaced("1 second") }))
 })
 
 export class SimMachine {
@@ -88,6 +89,9 @@ export class SimMachine {
   reachesDatabase = true
   /** Whether new connections to other nodes get through. */
   reachesPorts = true
+  /** Whether the check of the disk hangs. */
+  isDiskStuck = false
+  readonly settings: Record<string, string> = {}
   /** Replaces what the operating system reports. */
   readings: Partial<Facts.Machine> = {}
   readonly #environment: Environment
@@ -105,7 +109,7 @@ export class SimMachine {
     const latency = world.random() < 0.5 ? [0.1, 1] as const : [5, 40] as const
     const slot = (name: string, ip: string): Slot => ({ name, ip, storage: new SimStorage(world, latency) })
     const [first, second] = addressesOf(machine)
-    this.#slots = [slot(`n${machine}`, first), slot(`n${machine}.b`, second)]
+    this.#slots = [slot(image.name ?? `n${machine}`, first), slot(`n${machine}.b`, second)]
     this.#active = { slot: this.#slots[0], version: image.version }
     this.volumes = new SimStorage(world, latency)
     this.#environment = environment
@@ -198,6 +202,7 @@ export class SimMachine {
       launch,
       authority,
       image: this.#image,
+      settings: this.settings,
       volumes: this.volumes.store(process.runtime.gate),
       tls: { ip, net, servers },
       jobs: {

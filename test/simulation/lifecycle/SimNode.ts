@@ -52,6 +52,7 @@ export interface Options {
   readonly ip: string
   readonly version: string
   readonly image: Image
+  readonly settings: Readonly<Record<string, string>>
   readonly authority: Authority | undefined
   readonly jobs: SimJobs.Options
   readonly tls: SimTls.Options
@@ -128,7 +129,7 @@ const nodeLayer = Effect.fnUntraced(
         Layer.succeed(CatalogNode.Spare, undefined),
         Layer.succeed(ProbeRpc.Exposure, ProbeRpc.notExposed),
         Layer.succeed(ProbeRpc.Listeners, () => ({})),
-        Layer.succeed(ProbeRpc.Settings, {})
+        Layer.succeed(ProbeRpc.Settings, options.settings)
       ]),
       Layer.provide(SimTls.layer(tls)),
       Layer.provideMerge(Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr))),

@@ -73,7 +73,7 @@ it("shows the failing and the slow function first, and why", async () => {
     await page.run("document.querySelector('.open').scrollIntoView()")
     await save(page, `${name}-slow`)
     await page.click("", ".problems a")
-    await page.shows(/Failures\s+500 GET \S+ handler-error/)
+    await page.shows(/Last error\s+[^\n]*no database[^]*Failures\s+500 GET \S+ handler-error/)
     await page.run("document.querySelector('.open').scrollIntoView()")
     await save(page, `${name}-failing`)
     await page.click("web-payments", ".open > button")

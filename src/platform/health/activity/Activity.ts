@@ -49,6 +49,8 @@ const maxCollected = 16
 const freshMs = 60_000
 /** Any other node drops its copy when it has not been read for this long. */
 const unreadMs = 600_000
+/** A node stops judging a version whose calls have gone elsewhere for this long. */
+const localIdleMs = 75_000
 const maxPages = 1000
 
 export const isSupported = ({ meta }: ClusterView.MemberView): boolean => FeatureLevel.supports(meta, FeatureLevel.v5)
@@ -102,8 +104,11 @@ const make = Effect.gen(function*() {
       const time = yield* monotonicTime
       outbox.add({ samples, hasGap: false }, time)
       for (const each of samples) {
-        const isSuspect = each.errors + each.stalled > 0 || local.get(each.name, each.version) !== undefined
-        if (isSuspect && each.calls > 0) local.add(CallSample.shift(each, time), time)
+        const isSuspect = each.errors > 0 || local.get(each.name, each.version) !== undefined
+        // Only the cluster's record knows how long the function's calls may take, so only it can show a hang.
+        const lastCalls = each.lastCalls.filter(([, , result]) => result !== "abandoned")
+        const answered = { ...each, stalled: 0, stalledMs: 0, lastCalls }
+        if (isSuspect && each.calls > 0) local.add(CallSample.shift(answered, time), time)
       }
     }),
     collectMs
@@ -199,7 +204,7 @@ const make = Effect.gen(function*() {
       if (isKeeper && gateway.hasFunctions) yield* share("round", refresh(false), collectMs)
       else if (!isKeeper && time - Math.max(readAt, held?.at ?? 0) > unreadMs) held = undefined
       held?.ledger.expire(time, isDeployed)
-      local.forget(time)
+      local.forget(time, localIdleMs)
     }),
     read: Effect.fnUntraced(function*(withinMs) {
       const began = readAt = yield* monotonicTime

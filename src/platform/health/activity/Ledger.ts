@@ -113,12 +113,13 @@ export class Ledger {
     }
   }
 
-  /** Drops the records that have had no failed call in the recent minutes. */
-  forget(time: number): void {
+  /** Drops the records that have had no error in the recent minutes, or no call for `idleMs`. */
+  forget(time: number, idleMs: number): void {
+    const now = this.now(time)
     for (const [name, versions] of this.#functions) {
       for (const [version, { record }] of versions) {
-        const rows = VersionRecord.recent(record, this.now(time))
-        if (rows.every(({ errors, stalled }) => errors + stalled === 0)) versions.delete(version)
+        const isIdle = now - (record.lastCalls.at(-1)?.[0] ?? -Infinity) > idleMs
+        if (isIdle || VersionRecord.recent(record, now).every(({ errors }) => errors === 0)) versions.delete(version)
       }
       if (versions.size === 0) this.#functions.delete(name)
     }

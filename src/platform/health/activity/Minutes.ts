@@ -46,12 +46,6 @@ export const since = (self: Minutes, minute: number): ReadonlyArray<Minute> => {
 export const last = (self: Minutes): Minute | undefined =>
   self.length === 0 ? undefined : rowAt(self, self.length - width)
 
-export const peak = (self: Minutes, column: keyof Minute): number => {
-  let most = 0
-  for (let at = columns.indexOf(column); at < self.length; at += width) most = Math.max(most, self[at] ?? 0)
-  return most
-}
-
 /** Replaces the rows from the first of `newer` on, and drops those that are over an hour older than `minute`. */
 export const update = (self: Minutes, newer: Minutes, minute: number): Minutes => {
   const older = self.subarray(offsetOf(self, minute - kept + 1), offsetOf(self, newer[0] ?? Infinity))

@@ -40,7 +40,7 @@ export const recent = (self: VersionRecord, now: number): ReadonlyArray<Minutes.
   Minutes.since(self.minutes, Minutes.numberOf(now) - recentMinutes)
 
 /** The calls that say whether a version works. A caller that left counts as a failure only if it had waited for seconds,
- * and for longer than the version has been known to take, because visitors also leave a long poll. */
+ * and for longer than the version has lately taken, because visitors also leave a long poll. */
 export interface Evidence {
   /** Oldest first. */
   readonly calls: ReadonlyArray<CallSample.LastCall>
@@ -62,11 +62,12 @@ export const countRuns = (calls: ReadonlyArray<CallSample.LastCall>): number =>
 
 export const evidenceOf = (self: VersionRecord, now: number): Evidence => {
   const answered = self.lastCalls.filter((call) => !isFailure(call)).map(([, ms]) => ms)
-  const patienceMs = Math.max(CallSample.stallMs, Minutes.peak(self.minutes, "longestMs"), ...answered)
+  const rows = recent(self, now)
+  const patienceMs = Math.max(CallSample.stallMs, ...rows.map(({ longestMs }) => longestMs), ...answered)
   const calls = self.lastCalls.filter(([, ms, result]) => result !== "abandoned" || ms >= patienceMs)
   const streak = calls.slice(calls.findLastIndex((call) => !isFailure(call)) + 1)
   const counts = { total: 0, errors: 0, unanswered: 0 }
-  for (const row of recent(self, now).toReversed()) {
+  for (const row of rows.toReversed()) {
     if (counts.total >= quorum && row.minute < Minutes.numberOf(now) - 1) break
     const unanswered = row.stalledMs >= row.stalled * patienceMs ? row.stalled : 0
     counts.total += row.calls - row.abandoned + unanswered

@@ -20,7 +20,7 @@ const { pass } = Check
 /** The subject of these checks is the node or the cluster as a whole. */
 const fail = (check: string, message: string, remedy: string): Check.Problem =>
   Check.failure(check, check, message, remedy)
-const warn = (check: string, message: string, remedy: string): Check.Problem =>
+const caution = (check: string, message: string, remedy: string): Check.Problem =>
   Check.warning(check, check, message, remedy)
 
 const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
@@ -145,7 +145,7 @@ const disk: LocalRule = ({ machine: { disk, writeError } }) => {
   if (free < minDiskBytes) return fail("disk", text, diskRemedy)
   return largest === undefined
     ? pass("disk", `${formatSize(free)} free`)
-    : warn("disk", text, "Free up disk space, or enlarge the disk, before it is full.")
+    : caution("disk", text, "Free up disk space, or enlarge the disk, before it is full.")
 }
 
 /** Judges the free space of older nodes, which do not examine their own disks. */
@@ -194,7 +194,7 @@ const descriptors: LocalRule = ({ machine: { descriptors: { limit, open } } }) =
 /** Instances may use some of the minimum, and are evicted once half of it is gone. */
 const memory: LocalRule = ({ machine: { hasInstances = false, memory } }) =>
   memory < minMemoryBytes
-    ? (hasInstances && memory >= minMemoryBytes / 2 ? warn : fail)(
+    ? (hasInstances && memory >= minMemoryBytes / 2 ? caution : fail)(
       "memory",
       `only ${formatSize(memory)} available for function instances`,
       "Give the machine or container more memory, or add a node."
@@ -240,7 +240,7 @@ const adminApi: Rule = ({ keys, reports = [], requiresToken, self }) => {
   ]
   if (open.length === 0) return pass("admin API", "all requests require a token")
   if (keys === undefined) return pass("admin API", "local programs do not need a token")
-  return warn(
+  return caution(
     "admin API",
     "loopback requests are not authenticated, so a local proxy could expose the API",
     `Start ${formatList(open)} with --admin-auth required.`

@@ -96,7 +96,6 @@ const checkCalls = Effect.gen(function*() {
   const find = yield* VersionsInUse.read
   ledger.clearUnused(find)
   return CallCheck.examine(ledger, now, find).filter(Check.isFailure).slice(0, maxFailing)
-    .map(({ version: _, ...problem }) => problem)
 })
 
 /** Updates `separatedMembers`, which has no series until a member first moves out. */

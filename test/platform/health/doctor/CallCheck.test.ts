@@ -114,6 +114,11 @@ describe("a function that fails", () => {
     expect(cluster.master.headings).toEqual(["1 failure"])
   })
 
+  it("is reported if it hangs after one slow success", () => {
+    const cluster = new Cluster().run(2, 2000, () => ["ok", 6000]).run(480, 2000, () => ["abandoned", 5000])
+    expect(cluster.master.headings).toEqual(["1 failure"])
+  })
+
   it.each([100, 5000, 60_000, 600_000])("gets only a warning if a third of the calls fail, one every %d ms", (gap) => {
     const cluster = new Cluster().run(Math.max(480, gap / 50), gap, (at) => at % 3 === 0 ? error : ok)
     expect(cluster.verdicts).toMatch(/^\.+w+$/)

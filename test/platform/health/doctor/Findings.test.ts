@@ -24,6 +24,9 @@ describe("Findings", () => {
   it("names ten of 500 failing functions, and counts the rest", () => {
     const findings = Findings.of([...Array.from({ length: 500 }, (_, at) => failing(`f${at}`)), full])
     expect(findings.map(({ check }) => check)).toEqual([...Array(10).fill("calls"), "disk", "calls"])
-    expect(findings.at(-1)).toMatchObject({ isWell: false, text: "also f10, f11, f12 and 487 more" })
+    expect(findings.at(-1)).toMatchObject({
+      isWell: false,
+      text: "the same check also reports f10, f11, f12 and 487 more"
+    })
   })
 })
