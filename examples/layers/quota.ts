@@ -4,7 +4,7 @@
 //   curl localhost:3006/search/ada; curl -X POST localhost:3007/export & curl -X POST localhost:3008/export
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
-import { Config, Context, Effect, Layer, Option, Schema } from "effect"
+import { Clock, Config, Context, Effect, Layer, Option, Schema } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
 import { RateLimiter } from "effect/persistence"
 import { randomUUID } from "node:crypto"
@@ -48,9 +48,9 @@ const routes = HttpRouter.use(Effect.fnUntraced(function*(router) {
 
   // A stand-in for work that must not run twice at once. It reports when it ran.
   const exportData = Effect.gen(function*() {
-    const start = Date.now()
+    const start = yield* Clock.currentTimeMillis
     yield* Effect.sleep("200 millis")
-    return JSON.stringify({ start, end: Date.now() })
+    return JSON.stringify({ start, end: yield* Clock.currentTimeMillis })
   })
   const exportOnce = withLease(leases, "export", exportData).pipe(
     Effect.map(Option.match({ onNone: () => respond(409), onSome: (report) => respond(200, report) })),

@@ -12,6 +12,10 @@ const toError = (method: string) => (cause: unknown): Persistence.PersistenceErr
 
 const failAs = (method: string) => Effect.mapError((cause: Failure) => toError(method)(cause))
 
+// `Persistence` applies the schemas, and passes only their JSON values.
+const parse = (text: string): object => JSON.parse(text)
+const stringify = (value: object): string => JSON.stringify(value)
+
 const open = (store: TextStore, storeId: string): Persistence.BackingPersistenceStore => {
   // No quoted ID is a prefix of another.
   const prefix = JSON.stringify(storeId)
@@ -21,14 +25,14 @@ const open = (store: TextStore, storeId: string): Persistence.BackingPersistence
       Effect.flatMap((text) =>
         text === undefined
           ? Effect.undefined
-          : Effect.try({ try: (): object => JSON.parse(text), catch: toError("get") })
+          : Effect.try({ try: () => parse(text), catch: toError("get") })
       )
     )
   const remove: Persistence.BackingPersistenceStore["remove"] = (key) =>
     store.remove(prefix + key).pipe(failAs("remove"))
   const set: Persistence.BackingPersistenceStore["set"] = (key, value, ttl) =>
     ttl !== undefined && Duration.toMillis(ttl) <= 0 ? remove(key) : Effect.flatMap(
-      Effect.try({ try: () => JSON.stringify(value), catch: toError("set") }),
+      Effect.try({ try: () => stringify(value), catch: toError("set") }),
       (text) => store.set(prefix + key, text, ttl).pipe(failAs("set"))
     )
   return {
