@@ -44,7 +44,7 @@ const backing = (storeId: string) => Persistence.BackingPersistence.use(({ make 
 const retryAfter = (error: RateLimiter.RateLimiterError) =>
   error.reason._tag === "RateLimitExceeded" ? Duration.toMillis(error.reason.retryAfter) : error.message
 
-const cases: Record<string, Effect.Effect<void, Error, Stores>> = {
+const cases: Record<string, Effect.Effect<void, Error | string, Stores>> = {
   "stores strings and bytes, and converts between them": Effect.gen(function*() {
     const store = yield* KeyValueStore.KeyValueStore
     yield* expect(store.get("text"), undefined)
