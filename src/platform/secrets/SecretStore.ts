@@ -9,7 +9,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { NoMaster } from "../../library/cluster/ClusterError.ts"
 import * as Aliases from "../catalog/Aliases.ts"
-import { Catalog, Invalid, type NotDurable } from "../catalog/Catalog.ts"
+import { Catalog, Invalid, NotDurable } from "../catalog/Catalog.ts"
 import * as CatalogFeed from "../catalog/CatalogFeed.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
@@ -90,6 +90,8 @@ const write = Effect.fnUntraced(function*(change: Omit<Write, "now">) {
     kind,
     id,
     (previous) => Result.succeed(next(previous, { ...change, now }))
+  ).pipe(
+    Effect.catchTag("NotDurable", ({ copies, detail, needed }) => new NotDurable({ name, copies, needed, detail }))
   )
   yield* Metric.update(changes, 1)
   yield* Effect.annotateLogs(Effect.logInfo(sealed === undefined ? "a secret was removed" : "a secret was set"), {

@@ -84,6 +84,15 @@ describe("sealed secrets", () => {
     ])
   })
 
+  it("are named in the error when too few nodes can store them", () => {
+    const cluster = start("a", "b")
+    const a = boot(cluster, "a", 1)
+    a.set("FIRST", "one")
+    cluster.net.partition(["10.0.0.97"], ["10.0.0.98"])
+    const { message } = cluster.error(a.secrets.set("API_KEY", Redacted.make("two")))
+    assert.match(message, /^API_KEY was written to disk on only 1 of the 2 required nodes/)
+  })
+
   it("merge after a partition in which one side removed the key that the other side kept using", () => {
     const cluster = start("a", "b")
     const [a, b] = [boot(cluster, "a", 1), boot(cluster, "b", 1)]
