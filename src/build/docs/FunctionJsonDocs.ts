@@ -29,7 +29,7 @@ const root: Node = JSON.parse(JSON.stringify(schema), (_, node: Node) => {
 
 const typeOf = (node: Node): string =>
   (node.anyOf?.map(typeOf) ?? node.enum?.map((value) => `\`${JSON.stringify(value)}\``))?.join(" or ") ??
-    (node.type === "integer" ? `${String(node["minimum"])} to ${String(node["maximum"])}` : node.type ?? "")
+    (node.type === "integer" ? `${String(node["minimum"])} to ${String(node["maximum"])}` : node.type ?? "any")
 
 const rows = (node: Node, prefix: string): ReadonlyArray<string> => [
   ...Object.entries(node.properties ?? {}).flatMap(([name, field]) => {
@@ -40,6 +40,7 @@ const rows = (node: Node, prefix: string): ReadonlyArray<string> => [
     return [`| ${cells.join(" | ")} |`, ...rows(field, `${prefix}${name}.`)]
   }),
   ...node.anyOf?.flatMap((member) => rows(member, prefix)) ?? [],
+  ...node.items ? rows(node.items, prefix.replace(/\.$/, "[].")) : [],
   ...node.additionalProperties ? rows(node.additionalProperties, `${prefix}NAME.`) : []
 ]
 
