@@ -10,9 +10,12 @@ import * as Images from "./Images.ts"
 import * as Machine from "./Machine.ts"
 import * as Trial from "./Trial.ts"
 
+/** Without these, Podman still starts containers, but their names do not resolve. */
+const networkPrograms = ["/usr/lib/podman/netavark", "/usr/lib/podman/aardvark-dns"]
+
 describe("a cluster in containers that finds a newer release", () => {
   it("upgrades and rolls back every node without losing a call", async () => {
-    Machine.need(["haproxy"], "`apt-get install haproxy netavark aardvark-dns`")
+    Machine.need(["haproxy", ...networkPrograms], "`apt-get install haproxy netavark aardvark-dns`")
     const folder = Fs.mkdtempSync(Path.join(tmpdir(), "containers-"))
     await using machine = await Machine.start(folder)
     await using podman = await Podman.start(folder)

@@ -36,7 +36,7 @@ export const here = (folder: string): Host => ({
 /** Fails with installation advice if a required program is missing. */
 export const need = (programs: ReadonlyArray<string>, remedy: string): void => {
   const folders = (process.env["PATH"] ?? "").split(":")
-  const missing = programs.filter((name) => !folders.some((folder) => Fs.existsSync(Path.join(folder, name))))
+  const missing = programs.filter((name) => !folders.some((folder) => Fs.existsSync(Path.resolve(folder, name))))
   if (missing.length > 0) throw new Error(`this test needs ${missing.join(", ")}: ${remedy}`)
 }
 
