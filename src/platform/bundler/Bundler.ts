@@ -30,7 +30,7 @@ export type { Bundled, Options }
 export const nameOf = Entry.nameOf
 
 const requested = "that runtime was requested"
-const hasTasks = "it has a release command or background processes"
+const hasTasks = "it has a release command, a scheduled command or background processes"
 
 const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["style"] => {
   const code = bundle.modules.get(entry) ?? ""

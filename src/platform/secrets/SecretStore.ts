@@ -91,7 +91,11 @@ const write = Effect.fnUntraced(function*(change: Omit<Write, "now">) {
     id,
     (previous) => Result.succeed(next(previous, { ...change, now }))
   ).pipe(
-    Effect.catchTag("NotDurable", ({ copies, detail, needed }) => new NotDurable({ name, copies, needed, detail }))
+    Effect.catchTag(
+      "NotDurable",
+      ({ copies, detail, needed }) =>
+        new NotDurable({ name: sealed === undefined ? `the removal of ${name}` : name, copies, needed, detail })
+    )
   )
   yield* Metric.update(changes, 1)
   yield* Effect.annotateLogs(Effect.logInfo(sealed === undefined ? "a secret was removed" : "a secret was set"), {

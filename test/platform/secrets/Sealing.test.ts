@@ -91,6 +91,7 @@ describe("sealed secrets", () => {
     cluster.net.partition(["10.0.0.97"], ["10.0.0.98"])
     const { message } = cluster.error(a.secrets.set("API_KEY", Redacted.make("two")))
     assert.match(message, /^API_KEY was written to disk on only 1 of the 2 required nodes/)
+    assert.match(cluster.error(a.secrets.remove("FIRST", { force: true })).message, /^the removal of FIRST was written/)
   })
 
   it("merge after a partition in which one side removed the key that the other side kept using", () => {
