@@ -139,6 +139,7 @@ spec:
               path: /readyz
               port: http
             periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             httpGet:
               path: /healthz
