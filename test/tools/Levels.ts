@@ -115,7 +115,9 @@ const regular: ReadonlyArray<Stage> = [
       asRoot(compat("compat-0.3.0-postgres", "0.3.0", "jobs/postgres")),
       compatEarlier("0.4.0", "cli", "backup"),
       compatEarlier("0.5.0", "cli", "backup"),
-      gate(compat("compat-0.6.0", "0.6.0", "api", "members", "cli", "data", "backup"))
+      compatEarlier("0.6.0", "members", "cli", "backup"),
+      gate(compat("compat-0.7.0", "0.7.0", "api", "members", "cli", "data", "backup")),
+      compat("compat-0.7.0-warnings", "0.7.0", "warnings")
     ]
   },
   {
@@ -132,7 +134,7 @@ const regular: ReadonlyArray<Stage> = [
       },
       grouped("packages-grouped", vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)")),
       asRoot(sim("mutants-real", "mutants", "real")),
-      gate(compat("upgrade-0.6.0", "0.6.0", "upgrade"))
+      gate(compat("upgrade-0.7.0", "0.7.0", "upgrade"))
     ]
   }
 ]
@@ -155,7 +157,8 @@ const extended: Stage = {
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.4.0", "0.4.0", "upgrade"),
-    compat("upgrade-0.5.0", "0.5.0", "upgrade")
+    compat("upgrade-0.5.0", "0.5.0", "upgrade"),
+    compat("upgrade-0.6.0", "0.6.0", "upgrade")
   ]
 }
 

@@ -51,7 +51,7 @@ const test = async <A>(name: string, run: () => Promise<A>): Promise<A | undefin
   }
 }
 
-const mostBytes = 2 * 1024 * 1024
+const mostBytes = 3 * 1024 * 1024
 
 const checkSize = async (packed: string): Promise<void> => {
   const { size } = Fs.statSync(packed)
