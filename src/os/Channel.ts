@@ -20,8 +20,8 @@ export interface Request<Input, Result extends object | string | boolean, Chunk 
   readonly reason: Reason
 }
 
-type Field<Method, Name extends string> = Method extends { readonly [_ in Name]: infer Value } ? Value : never
-type RequestName<Api> = { [Name in keyof Api]: "result" extends keyof Api[Name] ? Name : never }[keyof Api]
+export type Field<Method, Name extends string> = Method extends { readonly [_ in Name]: infer Value } ? Value : never
+export type RequestName<Api> = { [Name in keyof Api]: "result" extends keyof Api[Name] ? Name : never }[keyof Api]
 
 /** The handler's side of a request. */
 export interface Reply<Method> {

@@ -2,7 +2,7 @@
  * only after the remaining members have confirmed that they do not need it. */
 import * as Effect from "effect/Effect"
 import * as NodeCipher from "../../library/member/NodeCipher.ts"
-import { machineOf } from "../../platform/functions/protocol/Volume.ts"
+import { machineOf } from "../../platform/functions/protocol/Twins.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
 import { CommandError, usage } from "../Failure.ts"

@@ -16,12 +16,13 @@ const make = Effect.gen(function*() {
     yield* Effect.annotateCurrentSpan("function", name)
     // The gateway connects just after the node's layers are built.
     yield* gateway.hasConnected.await
-    if (gateway.link === undefined) {
+    const { starter } = gateway
+    if (starter === undefined) {
       return yield* new Invalid({ detail: "cannot check the function, because this node has left the cluster" })
     }
     const request = { alias, bundle, env, limits, name, options, isEmbedded: true }
     const { manifest, warnings } = yield* Effect.catch(
-      deployer.deploy(request, gateway.link.checks.starter(Effect.never)),
+      deployer.deploy(request, starter),
       Effect.fnUntraced(function*(error) {
         if (error._tag === "Invalid" || error._tag === "NotDurable" || error._tag === "NoMaster") return yield* error
         return yield* error._tag === "NotStarted"

@@ -11,6 +11,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
+import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import * as Placement from "../placement/Placement.ts"
 import type { Placer } from "../placement/Placer.ts"
@@ -70,11 +71,11 @@ export const chooseNode = Effect.fnUntraced(function*(
   { except = "", node }: { readonly node?: string | undefined; readonly except?: string }
 ) {
   const view = yield* (yield* ClusterManager).view
-  const nodes = VolumePeers.nodesOf(view).filter(({ id }) => Volume.machineOf(id) !== Volume.machineOf(except))
+  const nodes = VolumePeers.nodesOf(view).filter(({ id }) => Twins.machineOf(id) !== Twins.machineOf(except))
   const wanted = node === undefined
     ? [...Placement.byHeadroom(yield* placer.survey).map(({ id }) => id), view.self, ...nodes.map(({ id }) => id)]
     : [node]
-  return wanted.flatMap((id) => Volume.findOwner(nodes, id)?.id ?? [])[0] ??
+  return wanted.flatMap((id) => Twins.findOwner(nodes, id)?.id ?? [])[0] ??
     (yield* badRequest(node === undefined ? "no other node is running" : `${node.slice(0, 100)} is not a running node`))
 })
 

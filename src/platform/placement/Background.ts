@@ -155,14 +155,16 @@ export const run = Effect.fnUntraced(function*(
   yield* Effect.addFinalizer(() => stop)
   const trust = yield* Trust
   const changes = Stream.merge(cluster.views, trust.changes)
-  yield* Effect.forkScoped(Stream.runForEach(changes, () => gateway.processesChanged.open))
+  yield* Effect.forkScoped(Stream.runForEach(changes, () => gateway.index.processesChanged.open))
   while (true) {
-    yield* gateway.processesChanged.await
-    gateway.processesChanged.closeUnsafe()
-    const isAble = !["starting", "rejected"].includes(yield* trust.standing) && gateway.link !== undefined
+    yield* gateway.index.processesChanged.await
+    gateway.index.processesChanged.closeUnsafe()
+    const isAble = !["starting", "rejected"].includes(yield* trust.standing) && gateway.isServing
     const view = yield* cluster.view
-    const manifests = [...gateway.withProcesses.values()].filter(({ name }) => isAble && !gateway.stopped.has(name))
-    const wanted = Placement.assign(view, manifests, (name) => gateway.holderOf(view, name))
+    const manifests = [...gateway.index.withProcesses.values()].filter(({ name }) =>
+      isAble && !gateway.index.stopped.has(name)
+    )
+    const wanted = Placement.assign(view, manifests, (name) => gateway.index.holderOf(view, name))
     for (const key of slots.keys()) if (!wanted.has(key)) retire(key)
     for (const [key, { manifest, process }] of wanted) {
       if (slots.get(key)?.manifest.version !== manifest.version) start(key, manifest, process)

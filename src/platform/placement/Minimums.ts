@@ -46,7 +46,7 @@ interface Memory {
 
 const reconcile = Effect.fnUntraced(function*({ cluster, gateway, reserve, survey }: Parts, memory: Memory) {
   const members = Survey.available(yield* cluster.view)
-  const manifests = [...gateway.minimums.values()]
+  const manifests = [...gateway.index.minimums.values()]
   // A new version already has an instance, which can count toward its minimum.
   const hosts = yield* Effect.forEach(
     manifests,
@@ -75,7 +75,7 @@ export const maintain = Effect.fnUntraced(function*(parts: Parts) {
   let reported: ReadonlyMap<string, number> = new Map()
   let memory: Memory | undefined
   while (true) {
-    if (reported.size === 0) yield* parts.gateway.hasMinimums.await
+    if (reported.size === 0) yield* parts.gateway.index.hasMinimums.await
     const { reign, role } = yield* parts.cluster.view
     if (memory === undefined || memory.epoch !== reign?.epoch) {
       memory = { epoch: reign?.epoch, unreserved: new Set(), versions: new Set() }
@@ -107,7 +107,7 @@ export const warnings = Effect.fnUntraced(function*({ gateway, survey }: Parts, 
     const cause = manifest.options?.singleInstance === true ? "singleInstance" : "a volume without --instances"
     return [`minInstances is ${minInstances}, but ${cause} allows only one instance`]
   }
-  const all = [...new Map(gateway.minimums).set(name, manifest).values()]
+  const all = [...new Map(gateway.index.minimums).set(name, manifest).values()]
   const hosts = yield* Effect.forEach(all, (each) => survey.hostsOf(each))
   const missing = Placement.reserve(yield* surveyFor(survey, all, hosts.flat()), all).missing.get(name)
   return missing === undefined

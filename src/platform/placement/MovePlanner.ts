@@ -5,7 +5,7 @@
  * it, and a function makes at most one for each node that joins, so the cluster settles. */
 import { hash } from "../../library/swim/TextHash.ts"
 import type * as Link from "../functions/protocol/Link.ts"
-import { machineOf } from "../functions/protocol/Volume.ts"
+import { machineOf } from "../functions/protocol/Twins.ts"
 import type * as Warm from "../functions/protocol/Warm.ts"
 import * as Placement from "./Placement.ts"
 

@@ -15,7 +15,7 @@ import * as Semaphore from "effect/Semaphore"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import type { Store } from "../../library/cluster/Store.ts"
 import * as Bounded from "../../os/Bounded.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
+import * as Twins from "../functions/protocol/Twins.ts"
 import * as Warm from "../functions/protocol/Warm.ts"
 import type { Connection } from "./LocalGateway.ts"
 import * as MovePlanner from "./MovePlanner.ts"
@@ -74,7 +74,10 @@ type Plan = (request: MovePlanner.Request) => ReadonlyArray<Warm.Move>
 
 const rank = (view: ClusterView, gateway: Connection, nodes: Survey.Nodes): ReadonlyArray<MovePlanner.Node> => {
   const releases = new Map(view.members.map(({ id, meta }) => [String(id), meta?.release]))
-  return nodes.map((node) => ({ ...node, standing: MovePlanner.standingOf(releases.get(node.id), gateway.canaries) }))
+  return nodes.map((node) => ({
+    ...node,
+    standing: MovePlanner.standingOf(releases.get(node.id), gateway.index.canaries)
+  }))
 }
 
 /** Carries out a plan, and plans again for the versions that a node has refused. Returns the nodes that it has surveyed
@@ -100,7 +103,7 @@ const carryOut = Effect.fnUntraced(function*(
       const current = yield* view
       const { self } = current
       const isEnough = (found: Survey.Nodes) => MovePlanner.isEnough(found, todo)
-      const twin = Volume.findTwin(current.members, self)?.id
+      const twin = Twins.findTwin(current.members, self)?.id
       nodes = yield* survey.sample({ key, include: [twin, ...include], isEnough, limit: maxSample })
       for (const move of plan({ self, nodes: rank(current, gateway, nodes), warm: todo, tried })) {
         pending++
@@ -171,7 +174,7 @@ const report = (message: string, warm: ReadonlyArray<Warm.Version>, outcomes: Ou
 
 const handOver = Effect.fnUntraced(function*(state: State, withinMs: number) {
   const { gateway, handedOver } = state
-  gateway.close()
+  gateway.evacuate()
   const all = yield* list(state)
   if (all === undefined) return
   // The saved set must also have what an earlier call has moved away, in case the other nodes stop too.
@@ -198,7 +201,7 @@ const restore = Effect.fnUntraced(function*(state: State) {
   const { isCutOff } = yield* state.ready
   const { members, self } = yield* state.view
   // A node that replaces another on the same machine inherits that one's functions instead.
-  if (Volume.findTwin(members, self) !== undefined) cold.clear()
+  if (Twins.findTwin(members, self) !== undefined) cold.clear()
   // The only instance of a pinned function may be running on a peer that this node cannot reach.
   const warm = ((yield* list(state)) ?? []).filter((_) => cold.has(_.version) && !(isCutOff && _.mobility === "pinned"))
   const outcomes: Outcomes = new Map()
@@ -265,7 +268,7 @@ export const make = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<
       const { members, self } = yield* parts.view
       const release = members.find(({ id }) => id === self)?.meta?.release
       // In a rollback, calls already avoid this node.
-      if (MovePlanner.standingOf(release, parts.gateway.canaries) === "avoided") return
+      if (MovePlanner.standingOf(release, parts.gateway.index.canaries) === "avoided") return
       yield* Effect.andThen(evacuation.open, Fiber.await(evacuating))
     }),
     handOver: Effect.andThen(Fiber.interrupt(evacuating), leave(stopMs))

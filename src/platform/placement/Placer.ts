@@ -163,7 +163,7 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
     Placement.isPinnedTo(manifest, node)
   ) ??
     Placement.choose(preferred.length > 0 ? preferred : eligible, manifest, pending, self)
-  const holder = manifest.options?.volumes && parts.gateway.holderOf(yield* cluster.view, manifest.name)
+  const holder = manifest.options?.volumes && parts.gateway.index.holderOf(yield* cluster.view, manifest.name)
   const id = holder ?? (best === undefined || options.node === self ? self : best.id)
   Placement.increment(pending, id)
   const prewarm = (domains: ReadonlyArray<string>) =>
@@ -192,7 +192,7 @@ const makeMover = Effect.gen(function*() {
   const { call, cluster, gateway, surveyWithin } = yield* connect
   const trust = yield* Trust
   const ready = Effect.all([
-    gateway.isSynced.await,
+    gateway.index.isSynced.await,
     Stream.runHead(Stream.filter(trust.changes, (standing) => standing !== "starting" && standing !== "rejected")),
     Effect.timeoutOption(Stream.runHead(Stream.filter(cluster.views, ({ reign }) => reign !== undefined)), masterMs),
     Effect.sleep(routesMs)
@@ -222,7 +222,7 @@ export const layer: Layer.Layer<
     yield* Effect.forkScoped(Minimums.maintain(parts))
     const mover = yield* Mover.Mover
     const { gateway, gateway: { tasks }, peers } = parts
-    yield* gateway.processesChanged.await.pipe(
+    yield* gateway.index.processesChanged.await.pipe(
       Effect.andThen(withBackground(({ run }) => run({ gateway, peers }))),
       Effect.forkScoped
     )
@@ -234,7 +234,7 @@ export const layer: Layer.Layer<
       spread: (starter, options) => spread(parts, starter, options),
       warnings: (manifest) => Minimums.warnings(parts, manifest),
       handOver: Effect.suspend(() => {
-        gateway.link = undefined
+        gateway.leave()
         return Effect.andThen(mover.handOver, () => tasks.background?.stop ?? Effect.void)
       })
     })

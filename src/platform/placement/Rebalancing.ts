@@ -29,7 +29,7 @@ export const donate = Effect.fnUntraced(function*(
   { joinedMs, receiver: id }: Request
 ) {
   const { self } = yield* view
-  const nodes = gateway.canaries === undefined ? yield* survey.only([self, id]) : []
+  const nodes = gateway.index.canaries === undefined ? yield* survey.only([self, id]) : []
   const donor = nodes.find((node) => node.id === self)
   const receiver = nodes.find((node) => node.id === id)
   if (donor === undefined || receiver === undefined) return 0
@@ -58,7 +58,7 @@ const settle = Effect.fnUntraced(function*(parts: Parts, key: string, joinedMs: 
   const exhausted = new Set<string>()
   const nameOf = ({ donor, receiver }: MovePlanner.Transfer): string => `${donor} ${receiver}`
   let total = 0
-  while (parts.gateway.canaries === undefined) {
+  while (parts.gateway.index.canaries === undefined) {
     const open = MovePlanner.transfers(yield* look(parts, key), self).filter((each) => !exhausted.has(nameOf(each)))
     if (open.length === 0) break
     yield* Effect.forEach(
@@ -83,17 +83,17 @@ export const run = Effect.fnUntraced(function*(parts: Parts, ready: Effect.Effec
   const joinedAt = yield* monotonicMs
   const joinedMs = Effect.map(monotonicMs, (now) => now - joinedAt)
   yield* ready
-  if (!gateway.hasFunctions) return
+  if (!gateway.index.hasFunctions) return
   const { bootId } = yield* parts.view
   let total = 0
   let pass = 0
   while (pass < MovePlanner.passPausesMs.length) {
     yield* Effect.sleep(MovePlanner.passPausesMs[pass] ?? 0)
-    const wasUpgrading = gateway.canaries !== undefined
-    yield* gateway.hasNoUpgrade.await
+    const wasUpgrading = gateway.index.canaries !== undefined
+    yield* gateway.index.hasNoUpgrade.await
     if (wasUpgrading) pass = 0
     total += yield* settle(parts, `${bootId} ${pass}`, joinedMs)
-    pass = gateway.canaries === undefined ? pass + 1 : 0
+    pass = gateway.index.canaries === undefined ? pass + 1 : 0
   }
   if (total > 0) yield* Effect.annotateLogs(Effect.logInfo("finished rebalancing functions"), { attempts: total })
 })

@@ -57,7 +57,7 @@ export const make = ({ cluster, gateway, load }: {
 }): Survey => {
   const ask = Effect.fnUntraced(function*(isWanted: (id: string) => boolean) {
     const view = yield* cluster.view
-    const volumes = Map.groupBy(gateway.volumes.keys(), (name) => gateway.holderOf(view, name))
+    const volumes = Map.groupBy(gateway.index.volumes.keys(), (name) => gateway.index.holderOf(view, name))
     const oldest = oldestOf(view)
     const toNodes = (id: string, report: Link.NodeLoad | null | undefined): Nodes =>
       report ? [{ ...report, id, isOldest: id === oldest, volumes: volumes.get(id) ?? [] }] : []
@@ -89,7 +89,7 @@ export const make = ({ cluster, gateway, load }: {
   })
   const hostsOf = Effect.fnUntraced(function*(manifest: Link.Version, version?: string) {
     const view = yield* cluster.view
-    const pinned = Placement.isPinned(manifest) ? [oldestOf(view), gateway.holderOf(view, manifest.name)] : []
+    const pinned = Placement.isPinned(manifest) ? [oldestOf(view), gateway.index.holderOf(view, manifest.name)] : []
     return version === undefined ? pinned : [...pinned, ...yield* locate(version)]
   })
   return { all: ask(() => true), sample, only: (ids) => ask((id) => ids.includes(id)), locate, hostsOf }

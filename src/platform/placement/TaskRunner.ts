@@ -28,7 +28,7 @@ export const make = Effect.gen(function*() {
   ]
   const { self } = yield* view
   const nodeOf: TaskRunner["nodeOf"] = ({ name, options }) =>
-    Effect.map(view, (current) => (options?.volumes && gateway.holderOf(current, name)) ?? self)
+    Effect.map(view, (current) => (options?.volumes && gateway.index.holderOf(current, name)) ?? self)
   const run: TaskRunner["run"] = Effect.fnUntraced(function*({ _tag, ...request }, onEvent) {
     const id = yield* nodeOf(request.manifest)
     if (id === self) return yield* gateway.tasks.run({ _tag, ...request }, onEvent)

@@ -11,6 +11,7 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
+import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
@@ -69,7 +70,7 @@ const begin = Effect.fnUntraced(function*(
 ) {
   const { copies, disk, self, send } = parts
   const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
-  if (nodes.some(({ id }) => id !== self && Volume.machineOf(id) === Volume.machineOf(self))) {
+  if (nodes.some(({ id }) => id !== self && Twins.machineOf(id) === Twins.machineOf(self))) {
     return yield* new VolumeError({ reason: "unavailable", message: `${self} is being upgraded; try again afterward` })
   }
   const [id, generation, hasV4] = [yield* makeId, (before?.generation ?? 0) + 1, yield* VolumePeers.hasV4]

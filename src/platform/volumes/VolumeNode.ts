@@ -18,7 +18,7 @@ import { monotonicTime } from "../../library/membership/Alarm.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
+import * as Twins from "../functions/protocol/Twins.ts"
 import { LocalGateway } from "../placement/LocalGateway.ts"
 import * as Copies from "./Copies.ts"
 import * as Operations from "./Operations.ts"
@@ -127,7 +127,7 @@ const untilNextCheck = Effect.gen(function*() {
 /** Saves the volumes of a node that is stopping, unless its replacement shares the disk. This runs while the node still
  * serves calls, and briefly again once it has left, when every moment adds to the downtime of a restart. */
 const saveAll = Effect.fnUntraced(function*(parts: Parts) {
-  const isHere = (node: string): boolean => Volume.machineOf(node) === Volume.machineOf(parts.self)
+  const isHere = (node: string): boolean => Twins.machineOf(node) === Twins.machineOf(parts.self)
   const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
   if (nodes.length === 0 || nodes.some(({ id }) => id !== parts.self && isHere(id))) return
   const warn = (cause: string, name?: string) =>
@@ -184,7 +184,7 @@ const watch = Effect.fnUntraced(function*<R>(work: Effect.Effect<number, never, 
 const open = Effect.fnUntraced(function*({ copies, disk, lock, self }: Parts, name: string) {
   const record = yield* VolumePeers.find(name)
   if (record === undefined || !Schema.is(Manifest.FunctionName)(name)) return yield* failed(`${name} has no volume`)
-  if (Volume.machineOf(record.node) !== Volume.machineOf(self)) {
+  if (Twins.machineOf(record.node) !== Twins.machineOf(self)) {
     return yield* failed(`the volume of ${name} is on ${record.node}`)
   }
   if (!(yield* awaitTrust)) return yield* failed(`${self} must reach the cluster before it uses the volume of ${name}`)

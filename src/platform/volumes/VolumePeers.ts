@@ -15,7 +15,7 @@ import { copies } from "../catalog/Durability.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import { Progress } from "../catalog/Progress.ts"
 import type * as Manifest from "../functions/Manifest.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
+import * as Twins from "../functions/protocol/Twins.ts"
 import * as BlobBatch from "./BlobBatch.ts"
 import { kind, type VolumeRecord } from "./VolumeRecord.ts"
 import { type Command, VolumeError, VolumeRpc } from "./VolumeRpc.ts"
@@ -25,7 +25,7 @@ export const nodesOf = ({ members }: ClusterView): ReadonlyArray<MemberView> =>
   members.filter(({ meta, status }) => isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v3))
 
 export const ownerOf = (view: ClusterView, { node }: Pick<VolumeRecord, "node">): string | undefined =>
-  Volume.findOwner(nodesOf(view), node)?.id
+  Twins.findOwner(nodesOf(view), node)?.id
 
 /** Picks the nodes that store a volume's snapshots: its own, and two on other machines. */
 export const keepersOf = (
@@ -33,9 +33,9 @@ export const keepersOf = (
   name: string,
   { node }: Pick<VolumeRecord, "node">
 ): ReadonlyArray<string> => {
-  const machines = new Set(nodes.map(({ id }) => Volume.machineOf(id)))
+  const machines = new Set(nodes.map(({ id }) => Twins.machineOf(id)))
   const ranked = Rendezvous.order(name, Array.from(machines, (id) => ({ id })), copies).map(({ id }) => id)
-  return [...new Set([Volume.machineOf(node), ...ranked])].flatMap((each) => Volume.findOwner(nodes, each)?.id ?? [])
+  return [...new Set([Twins.machineOf(node), ...ranked])].flatMap((each) => Twins.findOwner(nodes, each)?.id ?? [])
     .slice(0, copies)
 }
 

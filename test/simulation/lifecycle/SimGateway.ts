@@ -158,7 +158,7 @@ export class SimGateway {
     }
     const request = { method, path, grant, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
     const handled = Effect.gen({ self: this }, function*() {
-      const starter = this.#placement && (yield* LocalGateway).link?.checks.starter(Effect.never)
+      const starter = this.#placement && (yield* LocalGateway).starter
       return yield* (yield* AdminHandler).handle(request, starter)
     })
     return Effect.map(handled, (reply) => ({

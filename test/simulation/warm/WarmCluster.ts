@@ -15,7 +15,7 @@ import * as Store from "../../../src/library/cluster/Store.ts"
 import type * as Member from "../../../src/library/swim/Member.ts"
 import * as AesGcm from "../../../src/os/AesGcm.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
-import { machineOf } from "../../../src/platform/functions/protocol/Volume.ts"
+import { machineOf } from "../../../src/platform/functions/protocol/Twins.ts"
 import { StartupChecks } from "../../../src/platform/functions/StartupCheck.ts"
 import { Connection } from "../../../src/platform/placement/LocalGateway.ts"
 import * as Mover from "../../../src/platform/placement/Mover.ts"
@@ -261,7 +261,7 @@ export class WarmCluster implements AsyncDisposable {
       view,
       store: Store.makeMemory(disk),
       survey: Survey.make({ cluster, gateway, load }),
-      ready: Effect.andThen(gateway.isSynced.await, Effect.delay(Effect.succeed({ isCutOff: false }), 1000)),
+      ready: Effect.andThen(gateway.index.isSynced.await, Effect.delay(Effect.succeed({ isCutOff: false }), 1000)),
       askDonor: (donor, request) => this.nodes.get(donor)?.mover.donate(request) ?? Effect.succeed(0)
     })
   }

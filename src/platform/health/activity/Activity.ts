@@ -201,7 +201,7 @@ const make = Effect.gen(function*() {
       const view = yield* cluster.view
       const time = yield* monotonicTime
       const isKeeper = view.role === "master" || view.replicas.slice(0, followers).includes(view.self)
-      if (isKeeper && gateway.hasFunctions) yield* share("round", refresh(false), collectMs)
+      if (isKeeper && gateway.index.hasFunctions) yield* share("round", refresh(false), collectMs)
       else if (!isKeeper && time - Math.max(readAt, held?.at ?? 0) > unreadMs) held = undefined
       held?.ledger.expire(time, isDeployed)
       local.forget(time, localIdleMs)

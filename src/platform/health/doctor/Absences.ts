@@ -4,7 +4,7 @@
  * Invariants: M5 (only the members of the view are tracked). */
 import type { MemberView } from "../../../library/cluster/state/ClusterView.ts"
 import { isActive } from "../../../library/swim/Member.ts"
-import { machineOf } from "../../functions/protocol/Volume.ts"
+import { machineOf } from "../../functions/protocol/Twins.ts"
 import * as Check from "./Check.ts"
 
 const graceMs = 60_000

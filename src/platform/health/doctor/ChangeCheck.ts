@@ -69,8 +69,8 @@ const makeStarts = Effect.gen(function*() {
       Option.flatMap(record, (_) => CatalogState.resolve(_, { _tag: "Alias", alias: Manifest.live }))
     )
     const { singleInstance, volumes, web } = manifest?.options ?? {}
-    const isElsewhere = volumes === undefined ? singleInstance === true : gateway.holderOf(view, name) !== id
-    if (manifest === undefined || web === false || isElsewhere || gateway.stopped.has(name)) return undefined
+    const isElsewhere = volumes === undefined ? singleInstance === true : gateway.index.holderOf(view, name) !== id
+    if (manifest === undefined || web === false || isElsewhere || gateway.index.stopped.has(name)) return undefined
     const request = { manifest, instances: 1, isPrewarm: true, holder: view.self }
     const within = Lifecycle.checkMs(manifest.options) + 2000
     return yield* Effect.match(call({ id, within }, (_) => _.PlacementStart(request)), {
@@ -83,7 +83,7 @@ const makeStarts = Effect.gen(function*() {
   const listRunning = (id: string) =>
     Effect.map(Effect.retry(call({ id, within: "5 seconds" }, (_) => _.PlacementLoad()), { times: 2 }), (load) => {
       const rank = ({ isActive, name, utilization }: NonNullable<typeof load>["pools"][number]) =>
-        4 * Number(gateway.volumes.has(name)) + 2 * Number(isActive) + utilization
+        4 * Number(gateway.index.volumes.has(name)) + 2 * Number(isActive) + utilization
       return (load?.pools ?? []).filter(({ instances }) => instances > 0).sort((a, b) => rank(b) - rank(a))
         .map(({ name }) => name)
     })

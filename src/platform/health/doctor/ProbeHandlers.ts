@@ -23,7 +23,7 @@ const outcomes = Effect.gen(function*() {
   ]
   const { facts: { machine: { sandboxError, writeError } }, outcomes } = yield* examine([])
   const volumes = yield* Effect.forEach(
-    [...gateway.volumes.keys()].filter((name) => gateway.holderOf(view, name) === view.self),
+    [...gateway.index.volumes.keys()].filter((name) => gateway.index.holderOf(view, name) === view.self),
     (name) =>
       Effect.flatMap(Volumes.get, ({ open }) => open(name)).pipe(
         Effect.match({ onSuccess: () => null, onFailure: ({ message }) => message }),

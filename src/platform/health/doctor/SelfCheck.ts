@@ -15,7 +15,7 @@ import { Membership } from "../../../library/membership/Membership.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import type { Catalog } from "../../catalog/Catalog.ts"
 import * as Group from "../../functions/protocol/Group.ts"
-import { machineOf } from "../../functions/protocol/Volume.ts"
+import { machineOf } from "../../functions/protocol/Twins.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"
 import { Activity } from "../activity/Activity.ts"
@@ -148,7 +148,7 @@ export const make = Effect.gen(function*() {
     if (facts.machine.memory >= CoreChecks.minMemoryBytes) return facts
     const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "1 second"))
     // During an upgrade, the instances may belong to the other node on this machine.
-    const hasInstances = (load?.pools.length ?? 0) > 0 || gateway.canaries !== undefined
+    const hasInstances = (load?.pools.length ?? 0) > 0 || gateway.index.canaries !== undefined
     return { ...facts, machine: { ...facts.machine, hasInstances } }
   })
 

@@ -74,7 +74,7 @@ const examineSelf = Effect.gen(function*() {
   let round = 0
   return yield* repeat(Effect.gen(function*() {
     // A node that is leaving closes its listeners.
-    if (gateway.link !== undefined) yield* routine(round)
+    if (gateway.isServing) yield* routine(round)
     yield* activity.maintain
     const isCalm = activity.outbox.isEmpty && inbox.failures === 0 &&
       (yield* Problems.all).every(({ isWarning }) => isWarning === true)

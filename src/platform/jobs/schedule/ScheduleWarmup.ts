@@ -21,5 +21,5 @@ export const run = Effect.fnUntraced(function*(record: CatalogState.FunctionReco
   )
   const live = record && CatalogState.current(record, Manifest.live)
   const manifest = live && CatalogState.manifestOf(record, live.version)
-  if (isCalled && manifest !== undefined) (yield* LocalGateway).link?.channel.notify("prewarm", manifest)
+  if (isCalled && manifest !== undefined) (yield* LocalGateway).prewarm(manifest)
 })

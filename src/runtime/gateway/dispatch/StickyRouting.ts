@@ -8,7 +8,7 @@
 import { hash } from "../../../library/swim/TextHash.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
@@ -118,7 +118,7 @@ export class StickyRouting {
   /** A node that is leaving keeps serving its volumes, unless its replacement shares its disk. */
   #findHolder(name: string): Link.NodeRef | undefined {
     const { node } = this.#volumes.locations.get(name) ?? {}
-    const found = node === undefined ? undefined : Volume.findOwner(this.#listNodes(), node)
+    const found = node === undefined ? undefined : Twins.findOwner(this.#listNodes(), node)
     return found ?? (this.#volumes.isHere(name) ? { id: this.#options.self, bootId: 0 } : undefined)
   }
 

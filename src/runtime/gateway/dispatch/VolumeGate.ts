@@ -8,6 +8,7 @@ import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
@@ -50,7 +51,7 @@ export class VolumeGate {
   }
 
   isHere(name: string): boolean {
-    return Volume.machineOf(this.locations.get(name)?.node ?? "") === Volume.machineOf(this.#options.self)
+    return Twins.machineOf(this.locations.get(name)?.node ?? "") === Twins.machineOf(this.#options.self)
   }
 
   /** Whether a version must not run now, because another one is live or is being deployed. */

@@ -5,7 +5,7 @@
 import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
@@ -65,7 +65,7 @@ export class Moves {
   /** Call it when the members change. */
   onMembers(members: ReadonlyArray<Link.Member>): void {
     const { dispatcher, now, self } = this.#options
-    const isShared = Volume.findTwin(members, self) !== undefined
+    const isShared = Twins.findTwin(members, self) !== undefined
     this.#sharedAt = isShared ? this.#sharedAt ?? now() : undefined
     dispatcher.local.executor.memory?.share(isShared)
   }
@@ -192,7 +192,7 @@ export class Moves {
 
   #isTwin(node: string): boolean {
     const { self } = this.#options
-    return node !== self && Volume.machineOf(node) === Volume.machineOf(self)
+    return node !== self && Twins.machineOf(node) === Twins.machineOf(self)
   }
 
   /** A successor on this machine may lack the memory until this node has exited, and keeps the request until then. So this

@@ -6,7 +6,7 @@
  * Invariants: M5 (the queue, the concurrent starts and every wait are bounded). */
 import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
@@ -232,7 +232,7 @@ export class Warmer {
   /** Whether the predecessor runs on this machine, so that the move needs its memory only for a moment. */
   #replacesNeighbor({ from, reason }: Request): boolean {
     return reason === "rotation" ||
-      (reason === "handover" && from !== undefined && Volume.machineOf(from) === Volume.machineOf(this.#options.self))
+      (reason === "handover" && from !== undefined && Twins.machineOf(from) === Twins.machineOf(this.#options.self))
   }
 
   #roomOf(entry: Entry, pool: Pool): Room {
