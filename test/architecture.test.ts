@@ -187,6 +187,19 @@ const examples: ReadonlyArray<Example> = [
     }]
   },
   {
+    rule: Architecture.supervision,
+    holds: "a node's background work is supervised",
+    bad: [
+      { "src/node/Node.ts": "Effect.forkScoped(Effect.forever(pass))" },
+      { "src/platform/jobs/Jobs.ts": "loop.pipe(Effect.forkIn(scope))" },
+      { "src/platform/lazy/Lazy.ts": "Effect.forkScoped(build); Effect.forkDetach(loop)" }
+    ],
+    good: [
+      { "src/node/Node.ts": `Background.fork("alerts", Effect.forever(pass))` },
+      { "src/platform/lazy/Lazy.ts": "Effect.forkScoped(build)" }
+    ]
+  },
+  {
     rule: Architecture.oldestNode,
     holds: "sources run on the oldest supported Node",
     bad: [

@@ -8,6 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
+import * as Background from "../library/cluster/Background.ts"
 import { ClusterManager } from "../library/cluster/ClusterManager.ts"
 import * as MasterFailures from "../library/cluster/election/MasterFailures.ts"
 import * as PeerClient from "../library/cluster/PeerClient.ts"
@@ -68,5 +69,9 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
       return yield* Effect.ignore(handOver, { log: "Warn" })
     }
   })
-  yield* Effect.forkScoped(Effect.forever(Effect.all([failures.await, failures.close, check, Effect.sleep(pause)])))
+  yield* Background.fork(
+    "connection failover",
+    Effect.forever(Effect.all([failures.await, failures.close, check, Effect.sleep(pause)])),
+    { wake: failures }
+  )
 }))

@@ -5,6 +5,7 @@ import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import process from "node:process"
+import * as Background from "../library/cluster/Background.ts"
 import type * as Handler from "../library/hooks/Handler.ts"
 import * as DirectoryLock from "../os/DirectoryLock.ts"
 import * as HttpProbe from "../os/HttpProbe.ts"
@@ -177,7 +178,7 @@ const reportWhenReady = (
   })
   return Effect.raceFirst(isReady, logDelay(`http://${http}/readyz`)).pipe(
     Effect.andThen(notify),
-    Effect.andThen(report)
+    Effect.andThen(Background.supervise("service manager reports", report))
   )
 }
 

@@ -10,6 +10,7 @@ import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as Background from "../library/cluster/Background.ts"
 import { ClusterManager } from "../library/cluster/ClusterManager.ts"
 import * as Problems from "../library/cluster/Problems.ts"
 import * as Trust from "../library/cluster/Trust.ts"
@@ -112,14 +113,17 @@ const make = Effect.gen(function*() {
     if (hadPeers) yield* Effect.delay(enter("isolated"), waitingMs - startingMs)
     return yield* Effect.never
   })
-  yield* Effect.forkScoped(Effect.gen(function*() {
-    yield* Effect.raceFirst(sync.compared, wait)
-    state.refused.clear()
-    yield* enter("current")
-  }))
+  yield* Background.fork(
+    "first contact",
+    Effect.gen(function*() {
+      yield* Effect.raceFirst(sync.compared, wait)
+      state.refused.clear()
+      yield* enter("current")
+    })
+  )
   if (keyring !== undefined && handshakes !== undefined) {
     handshakes.serve((key) => RemovedKeys.findProof(recordStore, key))
-    yield* Effect.forkScoped(watchRefusals({ handshakes, keyring }, state, publish))
+    yield* Background.fork("key refusals", watchRefusals({ handshakes, keyring }, state, publish))
   }
   return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing) }
 })
@@ -130,7 +134,7 @@ const saveMembers = Effect.gen(function*() {
   const [member, { views }, { changes }] = [yield* Membership, yield* ClusterManager, yield* Trust.Trust]
   const hasPeers = Stream.changes(Stream.map(views, (view) => CatalogPeers.others(view).length > 0))
   const triggers = Stream.merge(Stream.drop(hasPeers, 1), Stream.drop(changes, 1))
-  yield* Effect.forkScoped(Stream.runForEach(triggers, () => SavedMembers.save(member)))
+  yield* Background.fork("peer tracking", Stream.runForEach(triggers, () => SavedMembers.save(member)))
 })
 
 export const layer = Layer.provideMerge(Layer.effectDiscard(saveMembers), Layer.effect(Trust.Trust, make))

@@ -312,6 +312,39 @@ export const doubleCasts: Rule = eachNode(() => true, (node) => {
     : undefined
 })
 
+/** How many fibers each file forks for a single request or step, or joins. Job workers catch their own defects. */
+const unsupervisedForks: Readonly<Record<string, number>> = {
+  "src/node/NodeBackground.ts": 1,
+  "src/node/NodeProcess.ts": 2,
+  "src/node/NodeShutdown.ts": 2,
+  "src/node/storage/CloneGuard.ts": 1,
+  "src/platform/admin/MemberRoutes.ts": 1,
+  "src/platform/api/ProgressStream.ts": 1,
+  "src/platform/catalog/Assets.ts": 1,
+  "src/platform/catalog/CatalogWriter.ts": 3,
+  "src/platform/catalog/Delivery.ts": 1,
+  "src/platform/catalog/MasterCatchUp.ts": 2,
+  "src/platform/certificates/acme/RenewalLoop.ts": 1,
+  "src/platform/jobs/JobRunner.ts": 2,
+  "src/platform/jobs/Stalls.ts": 1,
+  "src/platform/jobs/database/NodeJobStore.ts": 1,
+  "src/platform/lazy/Lazy.ts": 1,
+  "src/platform/placement/PlacementRpc.ts": 1,
+  "src/platform/telemetry/stats/CallStats.ts": 1
+}
+
+/** A fiber that outlives its parent ends silently on a defect, unless `Background` runs it. */
+export const supervision: Rule = (files) =>
+  inSrc(files).filter(([file]) => /^src\/(?:platform|node)\//.test(file)).flatMap(([file, text]) => {
+    const { lineOf, nodes } = parse(text)
+    const forks = nodes.filter(({ property, type }) =>
+      type === "MemberExpression" && isNode(property) && /^fork(?:Scoped|In|Detach)$/.test(String(property["name"]))
+    )
+    return forks.length > (unsupervisedForks[file] ?? 0)
+      ? [`${file}: line ${forks.map(lineOf).join(", ")}: use Background.fork for a loop, or Background.once`]
+      : []
+  })
+
 /** The oldest supported Node version lacks `using`. */
 export const oldestNode: Rule = eachNode(
   (file) => file.startsWith("src/"),

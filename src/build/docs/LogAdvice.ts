@@ -34,10 +34,6 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "The events may be lost. The `cause` annotation says why; see [Delivery](../operations/events.md#delivery)."
     ],
     [
-      "the health checks failed to run",
-      "This is a bug in Shoal. Report it with the logged cause; the checks are repeated."
-    ],
-    [
       "could not examine a node before a change",
       "The change is not checked against that node's earlier state. Run `shoal doctor` once it has finished."
     ],
@@ -92,10 +88,6 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "could not obtain a certificate",
       "The `cause` field gives the reason, and `retryAt` gives the time of the next attempt. See "
       + "[Troubleshooting certificates](../operations/https.md#troubleshooting-certificates)."
-    ],
-    [
-      "certificate renewal loop crashed",
-      "This is a bug in Shoal. Renewals resume after 10 seconds, and existing certificates are still served."
     ]
   ],
   Storage: [
@@ -384,10 +376,8 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Report a bug in the control plane."
     ],
     [
-      "catalog background task failed",
-      "failed to reconcile",
-      "failed to run this node's upgrade tasks",
-      "Report a bug in the catalog, rollouts or upgrades."
+      "a background task failed",
+      "Report a bug in the feature that `task` names. A loop restarts by itself, with a backoff of up to 30 seconds."
     ],
     [
       "a request from the gateway failed",

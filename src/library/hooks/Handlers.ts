@@ -12,6 +12,7 @@ import type * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as Background from "../cluster/Background.ts"
 import * as Feed from "../events/Feed.ts"
 import * as QueryChannel from "../events/QueryChannel.ts"
 import type { Membership } from "../membership/Membership.ts"
@@ -76,18 +77,24 @@ export const start = Effect.fnUntraced(function*(
   }
   const state = { ending: false }
   const commands = yield* Scope.fork(yield* Effect.scope, "parallel")
-  yield* Effect.forEach(all, (worker) => Effect.forkIn(serve(worker, state), commands))
+  yield* Effect.forEach(
+    all,
+    (worker) => Effect.forkIn(Background.supervise("event handlers", serve(worker, state)), commands)
+  )
   yield* Effect.addFinalizer(() => {
     state.ending = true
     return Effect.timeoutOption(Effect.forEach(all, ({ lock }) => lock.take(1)), shutdownTimeout)
   })
   const known = Events.make((yield* members.self).id)
-  yield* Effect.forkScoped(Stream.runForEach(members.changes, (change) =>
-    Effect.sync(() => {
-      for (const happened of Events.observe(known, change)) {
-        add(happened, ({ events }) => events.includes(happened.event))
-      }
-    })))
+  yield* Background.fork(
+    "member event handlers",
+    Stream.runForEach(members.changes, (change) =>
+      Effect.sync(() => {
+        for (const happened of Events.observe(known, change)) {
+          add(happened, ({ events }) => events.includes(happened.event))
+        }
+      }))
+  )
   let count = 0
   const toMessage = ({ name, origin, payload }: Omit<Feed.Entry, "direct">): Backlog.Message => ({
     name,

@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import process from "node:process"
+import * as Background from "../../library/cluster/Background.ts"
 import * as KeyQuery from "../../library/cluster/keys/KeyQuery.ts"
 import * as NodeKeyring from "../../library/cluster/keys/NodeKeyring.ts"
 import * as Store from "../../library/cluster/Store.ts"
@@ -114,11 +115,14 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
       manager?.say("STOPPING=1")
       return Effect.andThen(Effect.provideContext(SavedMembers.save(membership), saved), membership.leave)
     })
-    yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(membership), saved))
+    yield* Background.fork(
+      "member list saving",
+      Effect.provideContext(SavedMembers.savePeriodically(membership), saved)
+    )
     const { membersFile } = config
     if (membersFile !== undefined) {
       yield* Effect.mapError(MembersFile.write(membership, membersFile), toAgentError)
-      yield* Effect.forkScoped(MembersFile.keep(membership, membersFile))
+      yield* Background.fork("members file", MembersFile.keep(membership, membersFile))
     }
     const { address, id } = yield* membership.self
     const gossip = formatAddress(address)
@@ -126,10 +130,11 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
     IdleHeap.shrink()
     if (manager !== undefined) {
       const status = `${id} is listening for gossip on ${gossip}`
-      yield* Effect.forkScoped(
+      yield* Background.fork(
+        "service manager reports",
         ServiceManager.report(manager, { isAlive: Effect.succeed(true), status })
       )
     }
-    yield* Effect.forkScoped(Stream.runForEach(membership.changes, hooks.onChange))
+    yield* Background.fork("member events", Stream.runForEach(membership.changes, hooks.onChange))
     return yield* Effect.raceFirst(leaveRequested.await, Effect.mapError(membership.conflict, toAgentError))
   }))

@@ -15,6 +15,7 @@ import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import * as String from "effect/String"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import type * as Channel from "../../os/Channel.ts"
@@ -101,7 +102,7 @@ const makeRunner = Effect.gen(function*() {
       fork(Effect.ensuring(Effect.catchCause(effect, report), closed))
     },
     enqueue: (kind, effect) => Queue.offerUnsafe(queue, effect) ? undefined : drop(kind),
-    runQueue: Effect.forever(Effect.flatMap(Queue.takeAll(queue), (effects) => Effect.all(effects, { discard: true })))
+    runQueue: Effect.forever(Effect.flatten(Queue.take(queue)))
   } satisfies Runner
 })
 
@@ -202,7 +203,7 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
         }
         gateway.onCatalog(change)
       })),
-    runner.runQueue
+    Background.supervise("gateway notifications", runner.runQueue)
   ]).pipe(Effect.andThen(Effect.die("a gateway update stream ended unexpectedly")))
 }, Effect.scoped)
 

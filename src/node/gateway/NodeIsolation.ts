@@ -6,6 +6,7 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import { keyAdvice } from "../../library/settings/Setting.ts"
 import { SettingsError } from "../../library/settings/SettingsError.ts"
@@ -131,6 +132,6 @@ const checkGrant = ({ function: name, path, writable }: Mount): Effect.Effect<vo
 export const watchGrants = ({ grants }: Isolation): Effect.Effect<void, never, Scope.Scope> =>
   grants.length === 0 ? Effect.void : Effect.forEach(grants, checkGrant, { discard: true }).pipe(
     Effect.repeat(Schedule.spaced("5 seconds")),
-    Effect.forkScoped,
+    (checks) => Background.fork("grant checks", checks),
     Effect.asVoid
   )

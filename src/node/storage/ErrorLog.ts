@@ -13,6 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Line from "../../platform/telemetry/logs/Line.ts"
@@ -133,15 +134,19 @@ export const make = (dataDir: string): ErrorLog => {
     layer: Layer.effectDiscard(Effect.all([
       markStart,
       Effect.addFinalizer(() => flush),
-      Effect.forkScoped(Effect.forever(Effect.all([
-        hasPending.await,
-        Effect.sleep("1 second"),
-        hasPending.close,
-        isUrgent.close,
-        flush,
-        // Every node warns about each suspected member, which happens most when the cluster is already overloaded.
-        Effect.timeoutOption(isUrgent.await, "4 seconds")
-      ])))
+      Background.fork(
+        "error log",
+        Effect.forever(Effect.all([
+          hasPending.await,
+          Effect.sleep("1 second"),
+          hasPending.close,
+          isUrgent.close,
+          flush,
+          // Every node warns about each suspected member, which happens most when the cluster is already overloaded.
+          Effect.timeoutOption(isUrgent.await, "4 seconds")
+        ])),
+        { wake: hasPending }
+      )
     ]))
   }
 }

@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as Background from "../../library/cluster/Background.ts"
 import { LeftBehind } from "../../library/cluster/LeftBehind.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 
@@ -43,14 +44,17 @@ const trackCrashes = Effect.fnUntraced(function*(dataDir: string) {
   const last = `the node restarted at ${
     DateTime.formatIso(DateTime.makeUnsafe(now))
   } after a crash, a kill or a power loss`
-  yield* Effect.forkScoped(Effect.gen(function*() {
-    if (times.length >= threshold) {
-      yield* report(`the node crashed or was killed ${times.length} times within ${loopMs / 60_000} minutes`, false)
-      yield* Effect.sleep(loopMs)
-    }
-    yield* report(last, true)
-    yield* Effect.delay(Problems.resolve("node crashes"), warnMs)
-  }))
+  yield* Background.once(
+    "crash report",
+    Effect.gen(function*() {
+      if (times.length >= threshold) {
+        yield* report(`the node crashed or was killed ${times.length} times within ${loopMs / 60_000} minutes`, false)
+        yield* Effect.sleep(loopMs)
+      }
+      yield* report(last, true)
+      yield* Effect.delay(Problems.resolve("node crashes"), warnMs)
+    })
+  )
 })
 
 /** The data directory must be locked. */

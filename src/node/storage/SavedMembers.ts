@@ -4,6 +4,7 @@ import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Store from "../../library/cluster/Store.ts"
 import { Trust } from "../../library/cluster/Trust.ts"
 import type { Membership } from "../../library/membership/Membership.ts"
@@ -66,7 +67,7 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
 /** Saves the member list some time after each change. */
 export const savePeriodically = Effect.fnUntraced(function*(membership: Membership["Service"]) {
   const changed = Latch.makeUnsafe()
-  yield* Effect.forkChild(Effect.ignoreCause(Stream.runForEach(membership.changes, () => changed.open)))
+  yield* Background.fork("member list triggers", Stream.runForEach(membership.changes, () => changed.open))
   const due = Effect.timeoutOption(changed.await, refreshInterval)
   return yield* Effect.forever(Effect.all([due, Effect.sleep(saveInterval), changed.close, save(membership)]))
-})
+}, Effect.scoped)

@@ -10,6 +10,7 @@ import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Reign from "../../library/cluster/election/Reign.ts"
 import type { AnnounceOutcome } from "../../library/cluster/handover/HandoverParts.ts"
@@ -57,7 +58,7 @@ export interface AntiEntropy {
   /** Waits for the initial sync. */
   readonly compared: Effect.Effect<void>
   /** Runs the sync, repair and flush loops until interrupted. */
-  readonly run: Effect.Effect<never>
+  readonly start: Effect.Effect<void, never, Scope.Scope>
 }
 
 interface Services {
@@ -188,27 +189,18 @@ const collect = Effect.fnUntraced(function*({ bundles, recordStore, repair }: De
 })
 
 /** Opens `isDue` when the records or the members change, and starts a sync round after a change of master or uplink. */
-const watch = ({ cluster, recordStore, rounds }: Dependencies, isDue: Latch.Latch): Effect.Effect<void> =>
-  Effect.acquireUseRelease(
-    Effect.sync(() => recordStore.feed.onChanged(() => isDue.openUnsafe())),
-    () =>
-      cluster.views.pipe(
-        Stream.tap(() => isDue.open),
-        Stream.map((view) => `${view.reign?.epoch} ${Uplinks.own(view, 1).join()}`),
-        Stream.changes,
-        Stream.runForEach(() => Effect.sync(() => rounds.wake()))
-      ),
-    Effect.sync
-  )
-
-const supervise = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
-  loop.pipe(
-    Effect.tapCause((cause) =>
-      Effect.logError("catalog background task failed", cause).pipe(Effect.annotateLogs({ name }))
-    ),
-    Effect.ignoreCause,
-    Effect.andThen(Effect.sleep(intervalMs)),
-    Effect.forever
+const watch = (
+  { cluster, recordStore, rounds }: Dependencies,
+  isDue: Latch.Latch
+): Effect.Effect<void, never, Scope.Scope> =>
+  Effect.andThen(
+    recordStore.feed.subscribe(() => isDue.openUnsafe()),
+    cluster.views.pipe(
+      Stream.tap(() => isDue.open),
+      Stream.map((view) => `${view.reign?.epoch} ${Uplinks.own(view, 1).join()}`),
+      Stream.changes,
+      Stream.runForEach(() => Effect.sync(() => rounds.wake()))
+    )
   )
 
 const offer = (parts: Dependencies, change: CatalogState.CatalogRecord) =>
@@ -322,21 +314,17 @@ export const make = (services: Services): AntiEntropy => {
     differs: (id) => rounds.differs(id),
     isCompared: () => compared,
     compared: hasCompared.await,
-    run: Effect.andThen(
-      Effect.all([
-        initialSync,
-        readyOnTimeout,
-        supervise("compare", rounds.run),
-        supervise("watch", watch(parts, isDue)),
-        // Runs separately so that fetching many bundles after a join does not delay sync rounds.
-        supervise("collect", Effect.andThen(parts.bundles.examine, Effect.forever(collecting))),
-        supervise("follow", followReigns),
-        supervise("flush", recordStore.flushLoop)
-      ], {
-        concurrency: "unbounded",
-        discard: true
+    start: Effect.all([
+      Background.fork("first catalog sync", initialSync),
+      Background.fork("catalog sync timeout", readyOnTimeout),
+      Background.fork("catalog sync", rounds.run),
+      Background.fork("catalog triggers", watch(parts, isDue)),
+      // Runs separately so that fetching many bundles after a join does not delay sync rounds.
+      Background.fork("code repair", Effect.andThen(parts.bundles.examine, Effect.forever(collecting)), {
+        wake: isDue
       }),
-      Effect.never
-    )
+      Background.fork("catalog catch-up", followReigns),
+      Background.fork("catalog flush", recordStore.flushLoop)
+    ], { discard: true })
   }
 }

@@ -7,6 +7,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -114,10 +115,20 @@ export class CatalogFeed {
     for (const reader of this.readers) reader.news.openUnsafe()
   }
 
-  /** Calls `listener` with the name of each function or value that changes. Returns an unsubscribe function. */
-  onChanged(listener: (name: string) => void): () => void {
-    this.listeners.add(listener)
-    return () => this.listeners.delete(listener)
+  /** Calls `listener` with the name of each function or value that changes, until the scope closes. */
+  subscribe(listener: (name: string) => void): Effect.Effect<void, never, Scope.Scope> {
+    return Effect.acquireRelease(
+      Effect.sync(() => void this.listeners.add(listener)),
+      () => Effect.sync(() => this.listeners.delete(listener))
+    )
+  }
+
+  /** Returns a closed latch that opens whenever a value of one of the kinds may have changed. */
+  watch(...kinds: ReadonlyArray<string>): Effect.Effect<Latch.Latch, never, Scope.Scope> {
+    return Effect.tap(Latch.make(), (changed) =>
+      this.subscribe((name) => {
+        if (kinds.some((kind) => this.state.values.has(`${kind}/${name}`))) changed.openUnsafe()
+      }))
   }
 
   /** Queues a changed function for every reader. */

@@ -3,6 +3,7 @@ import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Store, type StoreError } from "../../library/cluster/Store.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
@@ -79,8 +80,8 @@ const open = Effect.gen(function*() {
   // Flushing a large backlog could delay shutdown. Stopping early is safe because other nodes already store these
   // records.
   yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(recordStore.flush), finalFlushTimeout))
-  yield* Effect.forkScoped(sync.run)
-  yield* Effect.forkScoped(assets.run)
+  yield* sync.start
+  yield* Background.fork("asset cleanup", assets.run)
   return CatalogNode.of({ recordStore, bundles, assets, repair, departure, sync, writer, peers })
 })
 

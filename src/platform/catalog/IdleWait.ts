@@ -1,8 +1,8 @@
 /** Lets a reconcile loop sleep until it may have work, instead of polling. */
 import * as Effect from "effect/Effect"
-import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
 import type { RecordStore } from "./RecordStore.ts"
@@ -15,17 +15,14 @@ const maxMs = 60_000
 /** Returns a function that waits for at least `minMs`, and then until a value of the kind or the cluster view has changed
  * since the previous wait. */
 export const make = Effect.fnUntraced(function*(
-  { feed, state }: RecordStore,
+  { feed }: RecordStore,
   cluster: ClusterManager["Service"],
   { kind, minMs }: { readonly kind: string; readonly minMs: number }
 ): Effect.fn.Return<() => Effect.Effect<void>, never, Scope.Scope> {
-  const changed = Latch.makeUnsafe(true)
+  const changed = yield* feed.watch(kind)
+  yield* changed.open
   let changedAt = 0
-  yield* Effect.acquireRelease(
-    Effect.sync(() => feed.onChanged((name) => state.values.has(`${kind}/${name}`) && changed.openUnsafe())),
-    Effect.sync
-  )
-  yield* Effect.forkScoped(Stream.runForEach(cluster.views, () => changed.open))
+  yield* Background.fork(`${kind} triggers`, Stream.runForEach(cluster.views, () => changed.open))
   return Effect.fnUntraced(function*() {
     const began = yield* monotonicTime
     const quietMs = Math.min(maxMs, share * (began - changedAt))

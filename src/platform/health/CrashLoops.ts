@@ -4,6 +4,7 @@
 import * as Effect from "effect/Effect"
 import * as FiberHandle from "effect/FiberHandle"
 import * as Metric from "effect/Metric"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
 import type { ControlApi } from "../functions/LinkApi.ts"
@@ -81,7 +82,7 @@ export const make = Effect.fnUntraced(function*({ filterInUse, running }: Option
     const times = [...known?.times ?? [], now].filter((at) => now - at < windowMs).slice(-threshold)
     const since = known !== undefined && known.times.length === threshold ? known.since : times[0] ?? now
     loops.set(version, { name, version, since, times, until: now + windowMs, isUnstarted: !hadStarted })
-    yield* FiberHandle.run(watcher, watch, { onlyIfMissing: true })
+    yield* FiberHandle.run(watcher, Background.supervise("crash loop watch", watch), { onlyIfMissing: true })
     yield* times.length < threshold ? Problems.resolve(keyOf(version)) : Problems.report(keyOf(version), {
       check: "functions",
       subject: name,

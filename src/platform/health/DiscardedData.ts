@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import type { ControlApi } from "../functions/LinkApi.ts"
 import type * as Manifest from "../functions/Manifest.ts"
@@ -32,5 +33,8 @@ export const make = (findLive: (name: string) => Effect.Effect<Manifest.Manifest
       Effect.timeoutOption("1 day"),
       Effect.andThen(Problems.resolve(key))
     )
-    return Effect.andThen(Effect.annotateLogs(report, { function: name }), FiberMap.run(watchers, key, watch))
+    return Effect.andThen(
+      Effect.annotateLogs(report, { function: name }),
+      FiberMap.run(watchers, key, Background.supervise(`data watch of ${name}`, watch))
+    )
   })

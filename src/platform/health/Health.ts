@@ -3,6 +3,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Background from "../../library/cluster/Background.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"
@@ -33,5 +34,5 @@ export const layerDoctor = (options: Options) =>
 
 /** Starts the continuous checks and alerts after a pause. Only the master loads the evaluation. */
 export const layerWatch = Layer.effectDiscard(
-  withWatch(({ run }) => run(withEvaluation((_) => _.make))).pipe(Effect.delay("5 seconds"), Effect.forkScoped)
+  Background.fork("health watch", Effect.delay(withWatch(({ run }) => run(withEvaluation((_) => _.make))), "5 seconds"))
 )

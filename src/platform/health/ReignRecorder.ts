@@ -3,6 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as ReignHistory from "./ReignHistory.ts"
@@ -17,6 +18,6 @@ export const make: Effect.Effect<Record, never, ClusterManager | Scope.Scope> = 
       reigns = ReignHistory.follow(reigns, view, now)
     })
   yield* follow(yield* cluster.view)
-  yield* Effect.forkScoped(Stream.runForEach(cluster.views, follow))
+  yield* Background.fork("master history", Stream.runForEach(cluster.views, follow))
   return () => reigns.list
 })

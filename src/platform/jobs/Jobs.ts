@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as JobLink from "../functions/protocol/JobLink.ts"
 import * as Lazy from "../lazy/Lazy.ts"
@@ -66,7 +67,7 @@ const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): E
   never,
   Delivery | JobRunner.Services | Scope.Scope
 > {
-  if (exportIntervalMs !== undefined) yield* Effect.forkScoped(JobMetrics.keepFresh(exportIntervalMs))
+  if (exportIntervalMs !== undefined) yield* Background.fork("job metrics", JobMetrics.keepFresh(exportIntervalMs))
   const deliver = yield* Delivery
   const store = yield* JobStore
   const fork = yield* FiberSet.makeRuntime<never, void>()
@@ -74,7 +75,7 @@ const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): E
   const runner = yield* Lazy.make(withRunner(({ make }) => make(deliver)))
   // Yielding lets the store coalesce the queue announcements for a burst of jobs.
   const watch = (name: string) => Effect.andThen(Effect.flatMap(runner.get, (_) => _.watch(name)), Effect.yieldNow)
-  yield* Effect.forkScoped(Stream.runForEach(store.queues, watch))
+  yield* Background.fork("job queue discovery", Stream.runForEach(store.queues, watch))
 
   const offer = ({ delayMs = 0, function: name, id, isCustomId, request }: JobLink.Offer) =>
     store.enqueue({ name, id, element: request, isCustomId, delay: delayMs > 0 ? Duration.millis(delayMs) : undefined })

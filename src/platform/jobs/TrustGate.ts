@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Trust from "../../library/cluster/Trust.ts"
 
 export const runsJobs = (standing: Trust.Standing): boolean => standing !== "starting" && standing !== "rejected"
@@ -16,6 +17,6 @@ export const make = Effect.fnUntraced(function*(
 ): Effect.fn.Return<Latch.Latch, never, Scope.Scope | Trust.Trust> {
   const { changes, standing } = yield* Trust.Trust
   const latch = Latch.makeUnsafe(allows(yield* standing))
-  yield* Effect.forkScoped(Stream.runForEach(changes, (next) => allows(next) ? latch.open : latch.close))
+  yield* Background.fork("job admission", Stream.runForEach(changes, (next) => allows(next) ? latch.open : latch.close))
   return latch
 })

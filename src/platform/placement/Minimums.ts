@@ -74,6 +74,7 @@ const reconcile = Effect.fnUntraced(function*({ cluster, gateway, reserve, surve
 export const maintain = Effect.fnUntraced(function*(parts: Parts) {
   let reported: ReadonlyMap<string, number> = new Map()
   let memory: Memory | undefined
+  yield* Effect.addFinalizer(() => Effect.forEach(reported.keys(), (name) => Problems.resolve(`minimum ${name}`)))
   while (true) {
     if (reported.size === 0) yield* parts.gateway.index.hasMinimums.await
     const { reign, role } = yield* parts.cluster.view

@@ -12,6 +12,7 @@ import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
+import * as Background from "../../library/cluster/Background.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import type { Store } from "../../library/cluster/Store.ts"
 import * as Bounded from "../../os/Bounded.ts"
@@ -253,15 +254,15 @@ export const make = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<
   const donating = yield* Semaphore.make(1)
   const donate: Mover["Service"]["donate"] = (request) => donating.withPermit(Rebalancing.donate(parts, request))
   const hasRestored = Latch.makeUnsafe()
-  const routine = yield* Effect.forkScoped(Effect.all([
-    Effect.ensuring(restore(state), hasRestored.open),
-    hasRestored.whenOpen(keepSaved(state)),
-    Rebalancing.run({ ...parts, donate }, hasRestored.await),
-    relocateEvicted(state)
-  ], { concurrency: "unbounded" }))
-  const leave = (withinMs: number) => Effect.andThen(Fiber.interrupt(routine), handOver(state, withinMs))
+  const routine = yield* Effect.all([
+    Background.once("warm set restore", Effect.ensuring(restore(state), hasRestored.open)),
+    Background.fork("warm set saving", hasRestored.whenOpen(keepSaved(state)), { wake: parts.gateway.warmSetChanged }),
+    Background.fork("rebalancing", Rebalancing.run({ ...parts, donate }, hasRestored.await)),
+    Background.fork("relocation of evicted functions", relocateEvicted(state))
+  ])
+  const leave = (withinMs: number) => Effect.andThen(Fiber.interruptAll(routine), handOver(state, withinMs))
   const evacuation = Latch.makeUnsafe()
-  const evacuating = yield* Effect.forkScoped(evacuation.whenOpen(leave(evacuationMs)))
+  const evacuating = yield* Background.once("evacuation", evacuation.whenOpen(leave(evacuationMs)))
   return {
     donate,
     evacuate: Effect.gen(function*() {

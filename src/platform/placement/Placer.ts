@@ -6,7 +6,9 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import * as Relay from "../../library/cluster/Relay.ts"
@@ -55,7 +57,7 @@ export class Placer extends Context.Service<Placer, {
   readonly runner: TaskRunner.TaskRunner
 }>()("shoal/placement/Placer") {}
 
-const withBackground = Lazy.fromImport(() => import("./Background.ts"))
+const withProcesses = Lazy.fromImport(() => import("./BackgroundProcesses.ts"))
 
 const loadMs = 500
 const statusMs = 1000
@@ -219,13 +221,12 @@ export const layer: Layer.Layer<
   Placer,
   Effect.gen(function*() {
     const parts = yield* connect
-    yield* Effect.forkScoped(Minimums.maintain(parts))
+    yield* Background.fork("minimum instances", Minimums.maintain(parts))
     const mover = yield* Mover.Mover
     const { gateway, gateway: { tasks }, peers } = parts
-    yield* gateway.index.processesChanged.await.pipe(
-      Effect.andThen(withBackground(({ run }) => run({ gateway, peers }))),
-      Effect.forkScoped
-    )
+    const scope = yield* Effect.scope
+    const startProcesses = withProcesses(({ start }) => Scope.provide(start({ gateway, peers }), scope))
+    yield* Background.fork("background process loader", gateway.index.processesChanged.whenOpen(startProcesses))
     return Placer.of({
       tasks,
       peers,

@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Member from "../../library/swim/Member.ts"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -176,11 +177,14 @@ const make = Effect.gen(function*() {
       { concurrency: maxConcurrency, discard: true }
     )
     return running.length > 0
-  }).pipe(Effect.catchCause((cause) => Effect.as(Effect.logError("failed to reconcile active rollouts", cause), true)))
+  })
   const idle = yield* catalog.idleWait(RolloutRecord.kind, reconcileMs)
-  yield* Effect.forkScoped(Effect.gen(function*() {
-    for (let isBusy = true;; isBusy = yield* reconcileAll) yield* isBusy ? Effect.sleep(reconcileMs) : idle()
-  }))
+  yield* Background.fork(
+    "rollouts",
+    Effect.gen(function*() {
+      for (let isBusy = true;; isBusy = yield* reconcileAll) yield* isBusy ? Effect.sleep(reconcileMs) : idle()
+    })
+  )
 
   return RolloutController.of({
     check,

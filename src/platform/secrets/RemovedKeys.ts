@@ -11,6 +11,7 @@ import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
+import * as Background from "../../library/cluster/Background.ts"
 import { Keys, type Step } from "../../library/cluster/keys/Keys.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
@@ -56,7 +57,7 @@ const follow = Effect.fnUntraced(function*(keyring: Keyring["Service"]) {
   yield* sync.compared
   const pending = yield* Queue.sliding<string>(2 * maxKeys)
   const check = (id: string): void => void (isRemoved(id) && Queue.offerUnsafe(pending, id))
-  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(check)), Effect.sync)
+  yield* recordStore.feed.subscribe(check)
   for (const { id } of ring.keys()) check(id)
   return yield* Effect.forever(Effect.flatMap(Queue.take(pending), (id) =>
     drop(id).pipe(
@@ -74,7 +75,7 @@ const make = Effect.gen(function*() {
   const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
   if (keyring === undefined) return keys
   const [catalog, { recordStore, peers }] = [yield* Catalog, yield* CatalogNode]
-  yield* Effect.forkScoped(follow(keyring))
+  yield* Background.fork("key removal", Effect.orDie(follow(keyring)))
   const write = (id: string, proof: string | null) =>
     catalog.update(kind, Manifest.FunctionName.make(id), () => Result.succeed({ proof }))
   const record = Effect.fnUntraced(function*(step: Step, proof: string | undefined) {

@@ -13,6 +13,7 @@ import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
+import * as Background from "../../library/cluster/Background.ts"
 import type { NoMaster } from "../../library/cluster/ClusterError.ts"
 import { Keys, KeysUnready } from "../../library/cluster/keys/Keys.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
@@ -90,7 +91,7 @@ const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
     changed.openUnsafe()
   }
   yield* Effect.acquireRelease(Effect.sync(() => ring.onChanged(loadKeys)), Effect.sync)
-  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(loadLinks)), Effect.sync)
+  yield* recordStore.feed.subscribe(loadLinks)
   loadKeys()
   for (const [name] of yield* catalog.values(kind)) loadLinks(name)
 
@@ -107,12 +108,13 @@ const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
     const { id } = ring.primary()
     return chain.unlinked(id).length === 0 ? Effect.void : link(id)
   })
-  yield* changed.await.pipe(
+  const relinking = changed.await.pipe(
     Effect.andThen(changed.close),
     Effect.andThen(Effect.retry(Problems.track("secrets/relink", relinkProblem)(relink), Schedule.spaced("2 seconds"))),
-    Effect.forever,
-    Effect.forkScoped
+    Effect.orDie,
+    Effect.forever
   )
+  yield* Background.fork("key linking", relinking, { wake: changed })
 
   return Sealing.of({
     seal: Effect.fn("Sealing.seal")(function*(text) {

@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
-import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Member from "../../library/swim/Member.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
@@ -36,11 +36,8 @@ const id = Effect.map(
   (halves) => halves.map((half) => half.toString(16).padStart(8, "0")).join("")
 )
 
-const untilMaster = ({ views }: ClusterManager["Service"]): Effect.Effect<unknown> =>
-  Stream.runHead(Stream.filter(views, ({ role }) => role === "master"))
-
-/** Runs the master's reconcile loop until interrupted. */
-export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
+/** Starts the master's reconcile loop. */
+export const start = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const infrastructure = yield* Infrastructure
   const own = yield* LocalNode
@@ -85,27 +82,27 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
     return action._tag === "Write"
   })
 
-  const reconcile = Effect.gen(function*() {
-    if ((yield* cluster.view).role === "master") yield* Reconcile.run(step)
-  }).pipe(
+  const reconcile = Reconcile.run(step).pipe(
     Effect.catch((error) =>
       Effect.annotateLogs(Effect.logDebug("upgrade step failed; retrying"), {
         cause: typeof error === "string" ? error : error.message
       })
-    ),
-    Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
+    )
   )
   const idle = yield* store.idleWait
-  return yield* Effect.forever(Effect.gen(function*() {
-    yield* untilMaster(cluster)
-    yield* reconcile
-    yield* Commands.isRunning(yield* store.read) ? Effect.sleep(busyEvery) : idle()
-  }))
+  yield* Background.onMaster(
+    "upgrade coordination",
+    cluster,
+    Effect.gen(function*() {
+      yield* reconcile
+      yield* Commands.isRunning(yield* store.read) ? Effect.sleep(busyEvery) : idle()
+    })
+  )
 })
 
 /** Polls for a newer release. A result is recorded only after two consecutive polls agree, because a single response
  * could come from a stale cache. */
-export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, settings: Settings) {
+export const startPolling = Effect.fnUntraced(function*(store: UpgradeStore, settings: Settings) {
   const cluster = yield* ClusterManager
   const source = yield* ReleaseSource
   const own = yield* LocalNode
@@ -152,12 +149,15 @@ export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, setti
     if (isSame) yield* recordRelease(Option.getOrUndefined(found))
   })
 
-  return yield* Effect.forever(Effect.gen(function*() {
-    if ((yield* cluster.view).role !== "master") before = undefined
-    yield* untilMaster(cluster)
-    yield* poll
-    yield* Effect.sleep(source.pauseMs({ failures, waitMs, draw: yield* Random.next }))
-  }))
+  yield* Background.onMaster(
+    "release polling",
+    cluster,
+    Effect.gen(function*() {
+      yield* poll
+      yield* Effect.sleep(source.pauseMs({ failures, waitMs, draw: yield* Random.next }))
+      if ((yield* cluster.view).role !== "master") before = undefined
+    })
+  )
 })
 
 const digestOf = (release: Option.Option<Release>): string | undefined => Option.getOrUndefined(release)?.digest

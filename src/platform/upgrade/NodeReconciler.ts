@@ -4,6 +4,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Commands from "./Commands.ts"
 import { Infrastructure, type InfrastructureError } from "./Infrastructure.ts"
@@ -110,7 +111,9 @@ const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
       if (veto !== undefined) return yield* recordFailure(store, id, veto)
       const installed = yield* fetch(release)
       yield* infrastructure.launch({ id, name, replaces, installed })
-      if (name === own.name) return yield* Effect.andThen(own.leave, reportDraining(store, id))
+      if (name === own.name) {
+        return yield* Effect.andThen(own.leave, Background.supervise("drain reports", reportDraining(store, id)))
+      }
     }
     while (!(yield* Effect.orElseSucceed(follow(launch), () => false))) yield* Effect.sleep(pollInterval)
   })
@@ -122,12 +125,12 @@ const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
     )
 })
 
-export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
+export const start = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const infrastructure = yield* Infrastructure
   const { by, successor } = infrastructure
   const own = yield* LocalNode
-  const start = yield* makeLauncher(store)
+  const launchNode = yield* makeLauncher(store)
   const cleanUp = yield* Upkeep.cleanup
   const started = yield* FiberMap.make<string>()
   const isInPlace = successor(own.name) === own.name
@@ -144,7 +147,9 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   const execute = Effect.fnUntraced(function*(duty: NodeTasks.Task) {
     switch (duty._tag) {
       case "Launch":
-        return yield* FiberMap.run(started, duty.launch.id, start(duty.launch, duty.release), { onlyIfMissing: true })
+        return yield* FiberMap.run(started, duty.launch.id, launchNode(duty.launch, duty.release), {
+          onlyIfMissing: true
+        })
       case "End":
         if (!ended.has(duty.id)) yield* FiberMap.run(started, `end ${duty.id}`, end(duty.id), { onlyIfMissing: true })
         return
@@ -177,11 +182,18 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
     const isServing = own.launch === undefined || memory.hasAddress
     if (isServing) yield* cleanUp(record)
     return Commands.isRunning(record) || !isServing
-  }).pipe(
-    Effect.catchCause((cause) => Effect.as(Effect.logError("failed to run this node's upgrade tasks", cause), false))
-  )
-  yield* Effect.ignore(store.refresh)
-  yield* Upkeep.reportCrashLoop(store)
+  })
   const idle = yield* store.idleWait
-  return yield* Effect.forever(Effect.flatMap(reconcile, (isBusy) => isBusy ? Effect.sleep(busyEvery) : idle()))
+  let hasBegun = false
+  yield* Background.fork(
+    "upgrade tasks",
+    Effect.gen(function*() {
+      if (!hasBegun) {
+        hasBegun = true
+        yield* Effect.ignore(store.refresh)
+        yield* Upkeep.reportCrashLoop(store)
+      }
+      while (true) yield* (yield* reconcile) ? Effect.sleep(busyEvery) : idle()
+    })
+  )
 })

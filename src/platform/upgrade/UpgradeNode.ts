@@ -41,9 +41,9 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
   const source = yield* ReleaseSource
   const own = yield* LocalNode
   const store = yield* UpgradeStore.make
-  yield* Effect.forkScoped(NodeReconciler.run(store))
-  yield* Effect.forkScoped(Coordinator.run(store))
-  yield* Effect.forkScoped(Coordinator.pollSource(store, settings))
+  yield* NodeReconciler.start(store)
+  yield* Coordinator.start(store)
+  yield* Coordinator.startPolling(store, settings)
 
   const statusOf = Effect.fnUntraced(function*(record: UpgradeRecord.UpgradeRecord) {
     const { failed, found, problem, upgrade } = record

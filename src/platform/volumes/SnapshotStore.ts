@@ -3,6 +3,7 @@
  * A node that is no longer responsible for a volume keeps its blobs until every node that is has confirmed its own
  * copy. Invariants: V2. */
 import * as Effect from "effect/Effect"
+import * as Background from "../../library/cluster/Background.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import type { Store } from "../../library/cluster/Store.ts"
 import { graceMs } from "../catalog/BlobStore.ts"
@@ -56,7 +57,12 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
   })
 
   const lease: Volumes["lease"] = (name, record, index) =>
-    Effect.asVoid(Effect.forkScoped(Effect.forever(Effect.delay(renewLease(name, record, index), renewMs))))
+    Effect.asVoid(
+      Background.fork(
+        `snapshot lease of ${name}`,
+        Effect.forever(Effect.delay(renewLease(name, record, index), renewMs))
+      )
+    )
 
   /** Returns whether this node still needs the volume's snapshots. */
   const repair = Effect.fnUntraced(function*(name: string, record: VolumeRecord) {

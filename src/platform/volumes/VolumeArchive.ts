@@ -8,6 +8,7 @@ import * as Option from "effect/Option"
 import * as Pull from "effect/Pull"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import * as Capture from "./Capture.ts"
@@ -112,14 +113,17 @@ export const whileRead = (open: Effect.Effect<Bytes, VolumeError, Scope.Scope>):
     const scope = yield* Scope.fork(yield* Effect.scope)
     const bytes = yield* Scope.provide(open, scope)
     let state: "reading" | "idle" | "released" = "reading"
-    yield* Effect.forkScoped(Effect.gen(function*() {
-      while (state === "reading") {
-        state = "idle"
-        yield* Effect.sleep(idleTimeout)
-      }
-      state = "released"
-      yield* Scope.close(scope, Exit.void)
-    }))
+    yield* Background.once(
+      "volume download timeout",
+      Effect.gen(function*() {
+        while (state === "reading") {
+          state = "idle"
+          yield* Effect.sleep(idleTimeout)
+        }
+        state = "released"
+        yield* Scope.close(scope, Exit.void)
+      })
+    )
     return Stream.tap(
       bytes,
       () => state === "released" ? Effect.fail(failed("the download stalled")) : Effect.sync(() => state = "reading")

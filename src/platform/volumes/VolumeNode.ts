@@ -10,6 +10,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import type { Store } from "../../library/cluster/Store.ts"
@@ -164,21 +165,20 @@ const awaitTrust = Trust.use(({ changes }) =>
 
 /** Runs `work` whenever a volume or the set of nodes changes, and otherwise after the delay that it returns. */
 const watch = Effect.fnUntraced(function*<R>(work: Effect.Effect<number, never, R>) {
-  const { recordStore: { feed, state } } = yield* CatalogNode
-  const changed = yield* Latch.make()
-  yield* Effect.acquireRelease(
-    Effect.sync(() => feed.onChanged((name) => state.values.has(`${kind.name}/${name}`) && changed.openUnsafe())),
-    (unsubscribe) => Effect.sync(unsubscribe)
-  )
+  const { recordStore: { feed } } = yield* CatalogNode
+  const changed = yield* feed.watch(kind.name)
   const nodes = Stream.map(
     (yield* ClusterManager).views,
     (view) => VolumePeers.nodesOf(view).map((_) => _.bootId).join()
   )
-  yield* Effect.forkScoped(Stream.runForEach(Stream.changes(nodes), () => changed.open))
-  yield* Effect.forkScoped(Effect.forever(Effect.gen(function*() {
-    yield* changed.close
-    yield* Effect.timeoutOption(changed.await, (yield* awaitTrust) ? yield* work : checkMs)
-  })))
+  yield* Background.fork("volume triggers", Stream.runForEach(Stream.changes(nodes), () => changed.open))
+  yield* Background.fork(
+    "volume upkeep",
+    Effect.forever(Effect.gen(function*() {
+      yield* changed.close
+      yield* Effect.timeoutOption(changed.await, (yield* awaitTrust) ? yield* work : checkMs)
+    }))
+  )
 })
 
 const open = Effect.fnUntraced(function*({ copies, disk, lock, self }: Parts, name: string) {

@@ -110,10 +110,7 @@ export const layer = <R>(
     const { recordStore: { feed, state } } = yield* CatalogNode
     const { get, isStarted, start } = yield* Lazy.make(make)
     if (state.values.values().some((record) => record.kind === kind.name)) start()
-    yield* Effect.acquireRelease(
-      Effect.sync(() => feed.onChanged((name) => state.values.has(`${kind.name}/${name}`) && start())),
-      (unsubscribe) => Effect.sync(unsubscribe)
-    )
+    yield* feed.subscribe((name) => state.values.has(`${kind.name}/${name}`) && start())
     const handOver = Effect.suspend(() =>
       isStarted() ? Effect.flatMap(get, (volumes) => volumes.handOver) : Effect.void
     )

@@ -4,6 +4,7 @@ import type * as Fiber from "effect/Fiber"
 import { SimNet } from "../../../src/testing/SimNet.ts"
 import { World } from "../../../src/testing/World.ts"
 import { keyOf } from "../lifecycle/Client.ts"
+import { Defects } from "../lifecycle/Defects.ts"
 import { type Image, initialVersion, type Request, type Response } from "../lifecycle/Driver.ts"
 import { sourceOf } from "../lifecycle/SimDriver.ts"
 import { addressesOf, type Environment, SimMachine } from "../lifecycle/SimMachine.ts"
@@ -23,6 +24,7 @@ export class Fleet {
   readonly log: Array<string> = []
   readonly notifications: Array<string> = []
   readonly brokenVersions = new Set<string>()
+  readonly defects = new Defects()
   readonly firewalled = new Set<string>()
   /** Why the release source cannot be read. */
   sourceError: string | undefined
@@ -44,6 +46,7 @@ export class Fleet {
       source: sourceOf(this.releases, () => this.sourceError),
       brokenVersions: this.brokenVersions,
       firewalled: this.firewalled,
+      defects: this.defects,
       connect: undefined,
       authority: undefined,
       servers: new Map(),

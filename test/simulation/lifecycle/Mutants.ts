@@ -110,8 +110,13 @@ const bugs: ReadonlyArray<Bug> = [
   {
     name: "jobs-not-repaired",
     file: "src/platform/jobs/store/EmbeddedStore.ts",
-    original: "repair.rejoin, started.open, repair.run",
+    original: "repair.rejoin, started.open",
     replacement: "started.open",
+    also: {
+      file: "src/platform/jobs/store/EmbeddedStore.ts",
+      original: "started.whenOpen(repair.run)",
+      replacement: "Effect.void"
+    },
     violates: "features",
     only: "routine"
   },
@@ -139,8 +144,8 @@ const bugs: ReadonlyArray<Bug> = [
   {
     name: "removed-key-kept",
     file: "src/platform/secrets/RemovedKeys.ts",
-    original: "yield* Effect.forkScoped(follow(keyring))",
-    replacement: "",
+    original: "Effect.orDie(follow(keyring))",
+    replacement: "Effect.void",
     violates: "safety",
     only: "missed-rotation"
   },
@@ -269,7 +274,7 @@ const bugs: ReadonlyArray<Bug> = [
   {
     name: "long-job-wedges-upgrade",
     file: "src/platform/upgrade/NodeReconciler.ts",
-    original: "Effect.andThen(own.leave, reportDraining(store, id))",
+    original: "Effect.andThen(own.leave, Background.supervise(\"drain reports\", reportDraining(store, id)))",
     replacement: "own.leave",
     also: {
       file: "src/platform/upgrade/NodeTasks.ts",

@@ -7,6 +7,7 @@ import { SimNet } from "../../../src/testing/SimNet.ts"
 import { World } from "../../../src/testing/World.ts"
 import { releaseOf } from "../../platform/upgrade/ReleaseCluster.ts"
 import { Authority } from "./Authority.ts"
+import { Defects } from "./Defects.ts"
 import type { Driver, Hardware } from "./Driver.ts"
 import { hasFaults, type Scenario } from "./Scenario.ts"
 import * as SimJobs from "./SimJobs.ts"
@@ -64,7 +65,7 @@ const hardwareOf = (
   runs: () => environment.runs
 })
 
-export const make = (scenario: Scenario): Driver => {
+export const make = (scenario: Scenario, defects = new Defects()): Driver => {
   const { infrastructure, queue, seed } = scenario
   const world = new World({ seed, mostEvents: 100_000 })
   const net = new SimNet(world, { latency: [0.2, 3] })
@@ -75,6 +76,7 @@ export const make = (scenario: Scenario): Driver => {
   const log: Array<string> = []
   const environment: Environment = {
     authority,
+    defects,
     net,
     infrastructure,
     brokenVersions,

@@ -11,6 +11,7 @@ import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
 import * as References from "effect/References"
 import * as Schedule from "effect/Schedule"
+import * as Background from "../../../src/library/cluster/Background.ts"
 import type { ClusterManager } from "../../../src/library/cluster/ClusterManager.ts"
 import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
 import { Store } from "../../../src/library/cluster/Store.ts"
@@ -24,6 +25,7 @@ import type { SimNet } from "../../../src/testing/SimNet.ts"
 import { TestProcess } from "../../../src/testing/TestProcess.ts"
 import type { Skew } from "../../../src/testing/World.ts"
 import type { Authority } from "./Authority.ts"
+import type { Defects } from "./Defects.ts"
 import type { DiskCondition, Image, Request, Response, Run } from "./Driver.ts"
 import type { Scenario } from "./Scenario.ts"
 import type * as SimJobs from "./SimJobs.ts"
@@ -45,6 +47,7 @@ export interface Environment {
   clockOffset: number
   readonly log: { push(line: string): void }
   readonly runs: Array<Run>
+  readonly defects: Defects
   /** Receives the notifications. */
   readonly webhook?: Array<string>
   /** The addresses whose public port other machines cannot reach. */
@@ -245,6 +248,7 @@ export class SimMachine {
             ({ body }) =>
               Effect.sync(() => (this.#environment.webhook?.push(body as string), { status: 200, body: "" }))
           ),
+          Context.add(Background.Fault, this.#environment.defects.await),
           Context.add(ReleaseSource, source),
           Context.add(Infrastructure, this.#infrastructure(slot)),
           Context.add(Logger.CurrentLoggers, new Set([logger])),

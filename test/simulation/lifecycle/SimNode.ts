@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
+import * as Background from "../../../src/library/cluster/Background.ts"
 import type { ClusterManager } from "../../../src/library/cluster/ClusterManager.ts"
 import * as NodeKeyring from "../../../src/library/cluster/keys/NodeKeyring.ts"
 import * as NodeMetadata from "../../../src/library/cluster/NodeMetadata.ts"
@@ -22,7 +23,7 @@ import * as Membership from "../../../src/library/membership/Membership.ts"
 import * as Peers from "../../../src/library/peers/Peers.ts"
 import * as PeerServer from "../../../src/library/peers/PeerServer.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
-import { Background } from "../../../src/node/NodeBackground.ts"
+import { NodeBackground } from "../../../src/node/NodeBackground.ts"
 import * as NodeFeatures from "../../../src/node/NodeFeatures.ts"
 import * as NodeShutdown from "../../../src/node/NodeShutdown.ts"
 import * as SavedMembers from "../../../src/node/storage/SavedMembers.ts"
@@ -167,22 +168,25 @@ const upgradesLayer = (options: Options, gateway: SimGateway) => {
 
 const renewalLayer = ({ authority }: Options) =>
   Layer.effectDiscard(
-    authority === undefined ? Effect.void : Effect.forkScoped(RenewalLoop.run({
-      email,
-      directory: authority.directory,
-      adminDomain: undefined,
-      send: (request) => Effect.delay(Effect.sync(() => authority.respond(request)), 50)
-    }))
+    authority === undefined ? Effect.void : Background.fork(
+      "certificate renewal",
+      RenewalLoop.run({
+        email,
+        directory: authority.directory,
+        adminDomain: undefined,
+        send: (request) => Effect.delay(Effect.sync(() => authority.respond(request)), 50)
+      })
+    )
   )
 
 /** Runs a node until it has left the cluster. */
 export const run = Effect.fnUntraced(function*(options: Options) {
   const gateway = new SimGateway(options.volumes, Effect.runForkWith(yield* Effect.context()), options.image)
   const services = yield* NodeShutdown.build(nodeLayer(options, gateway))
-  const { failed, flushLogs } = Context.get(services, Background)
+  const { failed, flushLogs } = Context.get(services, NodeBackground)
   const member = Context.get(services, Membership.Membership)
   const context = Context.merge(yield* Effect.context<Store>(), services)
-  yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(member), context))
+  yield* Background.fork("member list saving", Effect.provideContext(SavedMembers.savePeriodically(member), context))
   options.onListening((request) => Effect.provideContext(gateway.handle(request), context), context)
 
   yield* Effect.raceAllFirst([Deferred.await(options.shutdown), member.conflict, failed])

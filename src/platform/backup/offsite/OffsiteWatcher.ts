@@ -1,7 +1,7 @@
 /** Loads and starts `OffsiteRunner` once the catalog has a plan for off-site backups. */
 import * as Effect from "effect/Effect"
-import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
+import * as Background from "../../../library/cluster/Background.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as Lazy from "../../lazy/Lazy.ts"
 
@@ -12,11 +12,7 @@ const withRunner = Lazy.fromImport(() => import("./OffsiteRunner.ts"))
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const { recordStore } = yield* CatalogNode
-  const hasPlan = (): boolean => recordStore.state.values.has(`${kind}/${name}`)
-  const changed = yield* Latch.make(hasPlan())
-  yield* Effect.acquireRelease(
-    Effect.sync(() => recordStore.feed.onChanged((each) => each === name && hasPlan() && changed.openUnsafe())),
-    (unsubscribe) => Effect.sync(unsubscribe)
-  )
-  yield* Effect.forkScoped(Effect.andThen(changed.await, withRunner(({ run }) => run(changed))))
+  const changed = yield* recordStore.feed.watch(kind)
+  const planned = Effect.suspend(() => recordStore.state.values.has(`${kind}/${name}`) ? Effect.void : changed.await)
+  yield* Background.fork("off-site backups", Effect.andThen(planned, withRunner(({ run }) => run(changed))))
 }))

@@ -9,6 +9,7 @@ import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as Background from "../../../library/cluster/Background.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
@@ -131,16 +132,13 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   const checkRenewalInfo = RenewalInfo.make(directory, clock.connect)
   const { clear, postpone } = makePostponer()
   const workers = Semaphore.makeUnsafe(concurrency)
-  const [changed, passed] = [Latch.makeUnsafe(false), Latch.makeUnsafe(false)]
+  const changed = yield* recordStore.feed.watch(...watchedKinds.map(({ name }) => name))
+  const passed = Latch.makeUnsafe(false)
   const queued = new Set<string>()
   let latest = yield* Inventory.read(adminDomain)
 
-  const onRecord = (name: string): void => {
-    if (watchedKinds.some((kind) => recordStore.state.values.has(`${kind.name}/${name}`))) changed.openUnsafe()
-  }
-  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(onRecord)), Effect.sync)
-  yield* Effect.forkScoped(Stream.runForEach(cluster.views, () => changed.open))
-  yield* Effect.forkScoped(Effect.forever(Effect.delay(clock.recheck, maxSleepMs)))
+  yield* Background.fork("certificate triggers", Stream.runForEach(cluster.views, () => changed.open))
+  yield* Background.fork("certificate clock check", Effect.forever(Effect.delay(clock.recheck, maxSleepMs)))
 
   const enqueue = (host: string, isMaster: boolean) =>
     Effect.sleep(isMaster ? 0 : headStart).pipe(

@@ -10,6 +10,7 @@ import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Background from "../../../library/cluster/Background.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
@@ -124,14 +125,15 @@ export const make = Effect.gen(function*() {
 
   yield* Effect.addFinalizer(() => Effect.forEach(["webhook", "heartbeat URL"], Problems.resolve))
   // A heartbeat vouches for the evaluation too.
-  yield* Effect.forkScoped(Effect.forever(Effect.all([hasEvaluated.await, hasEvaluated.close, beat])))
-  yield* Effect.forkScoped(Effect.forever(Effect.gen(function*() {
+  yield* Background.fork("heartbeat", Effect.forever(Effect.all([hasEvaluated.await, hasEvaluated.close, beat])))
+  const round = Effect.gen(function*() {
     yield* Effect.all([isDue.await, Effect.sleep(gatherMs), isDue.close])
     failures = (yield* Effect.isSuccess(track("webhook", "webhook")(deliver))) ? 0 : failures + 1
     // The next evaluation repeats a write that failed.
     if (yield* hasUnsaved) yield* Effect.ignore(save, { log: "Debug" })
     yield* Effect.sleep(Math.min(maxBackoffMs, pauseMs * 2 ** Math.max(0, failures - 1)))
-  })))
+  })
+  yield* Background.fork("alert delivery", Effect.forever(round), { wake: isDue })
 
   const observe = Effect.fnUntraced(function*(observation: Incidents.Observation) {
     const now = yield* monotonicTime

@@ -9,6 +9,7 @@ import * as Random from "effect/Random"
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
+import * as Background from "../../../library/cluster/Background.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
@@ -60,19 +61,12 @@ const describeSelf = Effect.gen(function*() {
   } satisfies Report
 })
 
-/** Repeats `work`. A defect in one round must not end the checks. */
-const repeat = <R>(work: Effect.Effect<unknown, never, R>) =>
-  Effect.forever(Effect.catchDefect(
-    work,
-    (defect) => Effect.andThen(Effect.logError("the health checks failed to run", defect), Effect.sleep(roundMs))
-  ))
-
 const examineSelf = Effect.gen(function*() {
   const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway]
   const activity = yield* Activity
   const cluster = yield* ClusterManager
   let round = 0
-  return yield* repeat(Effect.gen(function*() {
+  return yield* Effect.forever(Effect.gen(function*() {
     // A node that is leaving closes its listeners.
     if (gateway.isServing) yield* routine(round)
     yield* activity.maintain
@@ -116,10 +110,10 @@ export const run = Effect.fnUntraced(function*<R>(becomeMaster: Effect.Effect<Ev
   const [cluster, inbox, send, scope] = [yield* ClusterManager, yield* Inbox, yield* makeSender, yield* Effect.scope]
   // Nodes that start together should not report together.
   yield* Effect.sleep(yield* Random.nextIntBetween(0, roundMs / 3))
-  yield* Effect.forkScoped(examineSelf)
+  yield* Background.fork("node checks", examineSelf)
   let reign: Evaluator & { readonly scope: Scope.Closeable } | undefined
   let [knownAt, waitMs] = [yield* monotonicTime, Infinity]
-  return yield* repeat(Effect.gen(function*() {
+  const round = Effect.gen(function*() {
     yield* Effect.andThen(Effect.timeoutOption(inbox.isUrgent.await, Math.min(waitMs, maxWaitMs)), inbox.isUrgent.close)
     const view = yield* cluster.view
     if (view.role === "master" && reign === undefined) {
@@ -144,5 +138,7 @@ export const run = Effect.fnUntraced(function*<R>(becomeMaster: Effect.Effect<Ev
     })
     if (result.failures !== null || isCutOff || isOld) yield* Problems.setClusterFailures(result.failures ?? 0)
     yield* Effect.sleep(batchMs)
-  }))
+  })
+  // The evaluator outlives a failed round, so that it remembers its incidents.
+  yield* Background.supervise("cluster checks", Effect.forever(round))
 })

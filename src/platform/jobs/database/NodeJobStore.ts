@@ -8,6 +8,7 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Background from "../../../library/cluster/Background.ts"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import type { Trust } from "../../../library/cluster/Trust.ts"
 import type { Peers } from "../../../library/peers/Peers.ts"
@@ -51,7 +52,7 @@ export const layer = (
     })
     const use = <A, E, R>(f: (store: JobStore["Service"]) => Effect.Effect<A, E, R>) =>
       Effect.flatMap(open, ({ store }) => f(store))
-    if (queue !== undefined || Fs.existsSync(file)) yield* Effect.forkScoped(open)
+    if (queue !== undefined || Fs.existsSync(file)) yield* Background.once("job store startup", open)
     return Context.make(JobStore, {
       kind: queue === undefined ? "embedded" : "postgres",
       enqueue: (job) => use((_) => _.enqueue(job)),

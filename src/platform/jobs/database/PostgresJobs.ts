@@ -5,6 +5,7 @@ import * as Option from "effect/Option"
 import type * as Redacted from "effect/Redacted"
 import { SqlClient } from "effect/sql/SqlClient"
 import * as Stream from "effect/Stream"
+import * as Background from "../../../library/cluster/Background.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import * as QueueSetting from "../../config/QueueSetting.ts"
 import type { JobPeers } from "../store/JobPeers.ts"
@@ -64,11 +65,18 @@ export const make = Effect.fnUntraced(function*({ embedded, peers, url, ...optio
     PostgresClient.make(url)
   )
   const seen = new Set<string>()
-  yield* Effect.forkScoped(Stream.runForEach(Stream.filter(embedded.queues, (name) => !seen.has(name)), (name) => {
-    seen.add(name)
-    return Effect.replicateEffect(Effect.forkScoped(move(embedded, store, name)), moversPerQueue)
-  }))
-  yield* Effect.forkScoped(watchPeers(peers))
+  const forget = Effect.sync(() => seen.clear())
+  yield* Background.fork(
+    "job migration",
+    Stream.runForEach(Stream.filter(embedded.queues, (name) => !seen.has(name)), (name) => {
+      seen.add(name)
+      return Effect.replicateEffect(
+        Background.fork(`job migration of ${name}`, move(embedded, store, name)),
+        moversPerQueue
+      )
+    }).pipe(Effect.ensuring(forget))
+  )
+  yield* Background.fork("job store comparison", watchPeers(peers))
   /** Looks for a job that has not been moved yet if the database does not have it. */
   const inEither = <A>(lookUp: (store: Service) => Effect.Effect<Option.Option<A>, JobStoreError>) =>
     Effect.filterOrElse(lookUp(store), Option.isSome, () => lookUp(embedded))

@@ -12,6 +12,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Background from "../../../library/cluster/Background.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as MasterFailures from "../../../library/cluster/election/MasterFailures.ts"
 import * as Reign from "../../../library/cluster/election/Reign.ts"
@@ -191,7 +192,7 @@ const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
     pending.add(name)
     hasPending.openUnsafe()
   }
-  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(touch)), Effect.sync)
+  yield* recordStore.feed.subscribe(touch)
   const followers = new Map<string, Latch.Latch>()
   while (true) {
     yield* hasPending.await
@@ -204,12 +205,12 @@ const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
       latch.openUnsafe()
       if (followers.has(name)) continue
       followers.set(name, latch)
-      yield* follow(name, latch).pipe(
+      const following = follow(name, latch).pipe(
         // Check the function again, because a new schedule may have been deployed during the last pass.
         Effect.andThen(Effect.sync(() => followers.delete(name) && touch(name))),
-        Effect.annotateLogs({ function: name }),
-        Effect.forkScoped
+        Effect.annotateLogs({ function: name })
       )
+      yield* Background.fork(`schedules of ${name}`, following)
     }
   }
 }, Effect.scoped)

@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
+import * as Background from "../../../library/cluster/Background.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Lazy from "../../lazy/Lazy.ts"
@@ -14,7 +15,7 @@ const awaitSchedule = Effect.scoped(Effect.gen(function*() {
   const check = (name: string): void => {
     if (ScheduleRecord.ownerOf(recordStore.state, name) !== undefined) found.openUnsafe()
   }
-  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(check)), Effect.sync)
+  yield* recordStore.feed.subscribe(check)
   for (const { name } of CatalogState.records(recordStore.state)) check(name)
   yield* found.await
 }))
@@ -22,5 +23,5 @@ const awaitSchedule = Effect.scoped(Effect.gen(function*() {
 const withRunner = Lazy.fromImport(() => import("./ScheduleRunner.ts"))
 
 export const layer: Layer.Layer<never, never, ScheduleRunner.Services> = Layer.effectDiscard(
-  Effect.forkScoped(Effect.andThen(awaitSchedule, withRunner(({ run }) => run)))
+  Background.fork("schedules", Effect.andThen(awaitSchedule, withRunner(({ run }) => run)))
 )

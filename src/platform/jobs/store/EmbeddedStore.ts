@@ -12,6 +12,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../../library/cluster/Background.ts"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as LeftBehind from "../../../library/cluster/LeftBehind.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
@@ -170,13 +171,21 @@ export const make = Effect.fnUntraced(function*(
 
   const refresh = Effect.map(peers.nodes, (nodes) => roster.update(nodes) && damaged.openUnsafe())
   yield* refresh
-  yield* Effect.forkScoped(Stream.runForEach(peers.changes, () => refresh))
-  yield* Effect.forkScoped(Effect.all([recover(disk), repair.rejoin, started.open, repair.run]))
-  yield* Effect.forkScoped(health.watch({ greet: replicator.greet, claimed: claims.claimed, onWaiting }))
-  yield* Effect.forkScoped(Effect.gen(function*() {
-    for (let delayMs = firstReviewMs;;) delayMs = yield* review(disk, onWaiting, delayMs)
-  }))
-  yield* Effect.forkScoped(
+  yield* Background.fork("job roster", Stream.runForEach(peers.changes, () => refresh))
+  yield* Background.fork("job recovery", Effect.all([recover(disk), repair.rejoin, started.open]))
+  yield* Background.fork("job repair", started.whenOpen(repair.run), { wake: damaged })
+  yield* Background.fork(
+    "job disk checks",
+    health.watch({ greet: replicator.greet, claimed: claims.claimed, onWaiting })
+  )
+  yield* Background.fork(
+    "job review",
+    Effect.gen(function*() {
+      for (let delayMs = firstReviewMs;;) delayMs = yield* review(disk, onWaiting, delayMs)
+    })
+  )
+  yield* Background.fork(
+    "job expiry",
     Effect.forever(Effect.delay(Effect.ignore(cleanup(StoreRules.retention)), StoreRules.expiryInterval))
   )
 

@@ -13,6 +13,7 @@ import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import { SqlClient } from "effect/sql/SqlClient"
 import type { SqlError } from "effect/sql/SqlError"
+import * as Background from "../../../library/cluster/Background.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import type { Outcome } from "./JobRecord.ts"
 import type { JobStoreError, Service } from "./JobStore.ts"
@@ -236,7 +237,7 @@ export const make = Effect.fnUntraced(function*(
     for (const { isDue, name } of queues) if (isDue) announce(name)
     if (refusal !== undefined && refusal.surveys++ < surveysPerRefusal) return yield* refusal.error
   }).pipe(Problems.track("jobs/postgres", toProblem), Effect.ignore)
-  yield* Effect.forkScoped(Effect.repeat(monitor, Schedule.spaced("1 second")))
+  yield* Background.fork("job database checks", Effect.repeat(monitor, Schedule.spaced("1 second")))
   const maintain = cleanup(StoreRules.retention).pipe(
     Problems.track("jobs/postgres/expiry", ({ message }) => ({
       check: "jobs",
@@ -247,7 +248,7 @@ export const make = Effect.fnUntraced(function*(
     Effect.ignore,
     Effect.andThen(checkSize)
   )
-  yield* Effect.forkScoped(Effect.forever(Effect.delay(maintain, StoreRules.expiryInterval)))
+  yield* Background.fork("job database expiry", Effect.forever(Effect.delay(maintain, StoreRules.expiryInterval)))
 
   const change = (action: "retry" | "cancel") => (id: string) =>
     run(Effect.fnUntraced(function*() {

@@ -10,6 +10,7 @@ import * as FiberMap from "effect/FiberMap"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
+import * as Background from "../../../library/cluster/Background.ts"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as Relay from "../../../library/cluster/Relay.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
@@ -63,17 +64,20 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   let more = Deferred.makeUnsafe<void>()
   yield* watchAll(options, arrivals)
   const next = ordered(arrivals, filter.function)
-  yield* Effect.forkScoped(Effect.forever(Effect.map(next, (chunk) => {
-    const size = chunk.lines.reduce((sum, line) => sum + Line.sizeOf(line), 0)
-    const count = chunk.events.reduce(
-      (sum, event) => sum + (event.event === "lost" ? event.lines : 0),
-      chunk.lines.length
-    )
-    ring.push({ value: chunk, size, count })
-    const waiting = more
-    more = Deferred.makeUnsafe()
-    Deferred.doneUnsafe(waiting, Exit.void)
-  })))
+  yield* Background.fork(
+    "log tail",
+    Effect.forever(Effect.map(next, (chunk) => {
+      const size = chunk.lines.reduce((sum, line) => sum + Line.sizeOf(line), 0)
+      const count = chunk.events.reduce(
+        (sum, event) => sum + (event.event === "lost" ? event.lines : 0),
+        chunk.lines.length
+      )
+      ring.push({ value: chunk, size, count })
+      const waiting = more
+      more = Deferred.makeUnsafe()
+      Deferred.doneUnsafe(waiting, Exit.void)
+    }))
+  )
   const { self } = yield* cluster.view
 
   const take = Effect.fnUntraced(function*(cursor: Cursor, isKnown: (line: Line.Line) => boolean) {
@@ -155,7 +159,7 @@ const watchAll = Effect.fnUntraced(function*(
       { discard: true }
     )
   }
-  yield* Effect.forkScoped(Stream.runForEach(cluster.views, update))
+  yield* Background.fork("log tail sources", Stream.runForEach(cluster.views, update))
 })
 
 /** Waits for the next batch of events, with its log lines sorted by time. */

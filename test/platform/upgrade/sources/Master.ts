@@ -56,12 +56,12 @@ export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) 
     pauses.push(source.pauseMs(looked))
     return 1
   }
-  yield* Effect.forkScoped(Effect.provide(Coordinator.pollSource(book, { announce: false, plan }), [
+  yield* Effect.provide(Coordinator.startPolling(book, { announce: false, plan }), [
     Layer.mock(ClusterManager, { view: Effect.succeed(view), views: Stream.make(view) }),
     Layer.mock(LocalNode, { name: "a", version: "1.0.0", installed: { release, entry: "" }, launch: undefined }),
     Layer.succeed(ReleaseSource, { ...source, pauseMs }),
     Logger.layer([])
-  ]))
+  ])
   const master: Master = { record: () => record, pauses }
   return master
 })

@@ -11,6 +11,7 @@ import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type * as Types from "effect/Types"
+import * as Background from "../../library/cluster/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import { Trust } from "../../library/cluster/Trust.ts"
@@ -46,7 +47,7 @@ interface Parts {
 interface Slot {
   readonly manifest: Link.Version
   readonly copy: Types.Mutable<Copy>
-  readonly fiber: Fiber.Fiber<never>
+  readonly fiber: Fiber.Fiber<void>
 }
 
 const hasTurn = Effect.fnUntraced(function*({ gateway, peers }: Parts, { name, options }: Link.Version, copy: Copy) {
@@ -68,7 +69,9 @@ const keep = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, c
       return Metric.update(Metric.withAttributes(running, { function: name }), count)
     })
   yield* Effect.addFinalizer(() => Effect.andThen(enter("stopping"), Problems.resolve(key)))
-  yield* Effect.repeat(hasTurn(parts, manifest, copy), { schedule: turnPolling, until: (isTurn) => isTurn })
+  const task = `process ${process} of ${name}`
+  const turn = Effect.repeat(hasTurn(parts, manifest, copy), { schedule: turnPolling, until: (isTurn) => isTurn })
+  yield* Background.supervise(task, turn)
   const command = options?.processes?.[process]?.command
   const request = { _tag: "Run", manifest, command, label: process, isStreamed: false } as const
   let failures = 0
@@ -76,12 +79,12 @@ const keep = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, c
     failures = 0
     return Problems.resolve(key)
   })
-  while (true) {
+  const runOnce = Effect.gen(function*() {
     yield* enter("starting")
     const recovery = yield* Effect.forkChild(Effect.delay(recover, healthyMs))
     const { kind, message } = yield* tasks.run(request, () => enter("running"))
     yield* Fiber.interrupt(recovery)
-    if (kind === "stopped") continue
+    if (kind === "stopped") return
     const backoffMs = Math.min(maxBackoffMs, 1000 * 2 ** failures++)
     copy.restarts++
     copy.lastExit = message
@@ -100,7 +103,8 @@ const keep = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, c
       })
     }
     yield* Effect.sleep(backoffMs)
-  }
+  })
+  yield* Background.supervise(task, Effect.forever(runOnce))
 }, Effect.scoped)
 
 /** Waits until a new copy has kept running for `Stability.processMs`. Returns the problem if it has not. */
@@ -115,9 +119,9 @@ const verify = Effect.fnUntraced(function*({ copy }: Slot) {
   return `the background process ${copy.process} ${copy.lastExit ?? "was replaced or moved during the restart"}`
 })
 
-export const run = Effect.fnUntraced(function*(
+export const start = Effect.fnUntraced(function*(
   parts: Parts
-): Effect.fn.Return<never, never, ClusterManager | Scope.Scope | Trust> {
+): Effect.fn.Return<void, never, ClusterManager | Scope.Scope | Trust> {
   const { gateway, gateway: { tasks } } = parts
   const cluster = yield* ClusterManager
   const runFork = Effect.runForkWith(yield* Effect.context<never>())
@@ -131,7 +135,7 @@ export const run = Effect.fnUntraced(function*(
     slot.copy.state = "stopping"
     slot.fiber.interruptUnsafe()
   }
-  const start = (key: string, manifest: Link.Version, process: string): Slot => {
+  const launch = (key: string, manifest: Link.Version, process: string): Slot => {
     retire(key)
     const copy: Slot["copy"] = { process, version: manifest.version, state: "waiting", restarts: 0 }
     tasks.copies.set(copy, manifest.name)
@@ -147,7 +151,7 @@ export const run = Effect.fnUntraced(function*(
   })
   const restart = Effect.fnUntraced(function*(name: string): Effect.fn.Return<Omit<Restarted, "instances">> {
     const own = [...slots].filter(([, { manifest }]) => manifest.name === name)
-    const fresh = own.map(([key, { copy, manifest }]) => start(key, manifest, copy.process))
+    const fresh = own.map(([key, { copy, manifest }]) => launch(key, manifest, copy.process))
     const errors = (yield* Effect.forEach(fresh, verify, { concurrency: "unbounded" })).filter((error) => error)
     return { processes: fresh.length - errors.length, error: errors[0] }
   })
@@ -155,8 +159,11 @@ export const run = Effect.fnUntraced(function*(
   yield* Effect.addFinalizer(() => stop)
   const trust = yield* Trust
   const changes = Stream.merge(cluster.views, trust.changes)
-  yield* Effect.forkScoped(Stream.runForEach(changes, () => gateway.index.processesChanged.open))
-  while (true) {
+  yield* Background.fork(
+    "background process triggers",
+    Stream.runForEach(changes, () => gateway.index.processesChanged.open)
+  )
+  const assign = Effect.gen(function*() {
     yield* gateway.index.processesChanged.await
     gateway.index.processesChanged.closeUnsafe()
     const isAble = !["starting", "rejected"].includes(yield* trust.standing) && gateway.isServing
@@ -167,7 +174,10 @@ export const run = Effect.fnUntraced(function*(
     const wanted = Placement.assign(view, manifests, (name) => gateway.index.holderOf(view, name))
     for (const key of slots.keys()) if (!wanted.has(key)) retire(key)
     for (const [key, { manifest, process }] of wanted) {
-      if (slots.get(key)?.manifest.version !== manifest.version) start(key, manifest, process)
+      if (slots.get(key)?.manifest.version !== manifest.version) launch(key, manifest, process)
     }
-  }
+  })
+  yield* Background.fork("background process placement", Effect.forever(assign), {
+    wake: gateway.index.processesChanged
+  })
 })
