@@ -4,7 +4,7 @@
  * concurrent, the loser stays in the history. */
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
-import { compare as compareStamps, isSameWrite, isTimed, Stamp } from "./Stamp.ts"
+import { compare as compareStamps, isSameWrite, isTimed, marker, Stamp } from "./Stamp.ts"
 
 export { compareStamps, Stamp }
 
@@ -47,13 +47,26 @@ export const merge = (a: History, b: History, removed: Stamp | undefined): Histo
     .slice(0, maxHistory)
 }
 
-/** Returns the stack of versions that successive rollbacks would visit, with the current version last. Moving an alias
- * back to an earlier version pops all later versions off the stack. */
-export const rollbackStack = (history: History): ReadonlyArray<string> => {
+/** Returns the marker of a redeploy: a move that returns to an earlier version without being a rollback. It is stored in
+ * the record's `aborted` list, which every release replicates. An older node would drop a new field of the move, and
+ * nodes with equal digests would then disagree about the previous version. */
+export const redeployMarker = (stamp: Stamp): Stamp => marker({ ...stamp, master: `${stamp.master}\tredeploy` })
+
+export const isRedeploy = ({ stamp }: Move, markers: ReadonlyArray<Stamp>): boolean => {
+  const wanted = redeployMarker(stamp)
+  return markers.some((each) => isSameWrite(each, wanted))
+}
+
+/** Returns the stack of versions that successive rollbacks would visit, with the current version last. A return to an
+ * earlier version pops all later versions off the stack, unless it was a redeploy. */
+export const rollbackStack = <M extends Pick<Move, "version">>(
+  history: ReadonlyArray<M>,
+  wasRedeploy: (move: M) => boolean
+): ReadonlyArray<string> => {
   const versions: Array<string> = []
-  for (const { version } of history.toReversed()) {
-    const at = versions.indexOf(version)
-    if (at === -1) versions.push(version)
+  for (const move of history.toReversed()) {
+    const at = versions.lastIndexOf(move.version)
+    if (at === -1 || wasRedeploy(move)) versions.push(move.version)
     else versions.length = at + 1
   }
   return versions

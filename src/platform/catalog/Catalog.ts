@@ -86,6 +86,9 @@ export class Catalog extends Context.Service<Catalog, {
     /** Backdates the move to this sequence number, so that writes with a higher sequence number take precedence.
      * @internal */
     readonly asOf?: number
+    /** Makes the move a deploy, which a rollback undoes. Otherwise, a return to an earlier version is a rollback.
+     * @internal */
+    readonly isDeploy?: boolean
   }) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
   /** Waits until this node's changes to `name` have reached all gateways. Times out after 2 seconds, and returns the
    * nodes that have not acknowledged them. */
@@ -252,6 +255,7 @@ interface Publication {
   readonly holder: string
   readonly over?: Aliases.Stamp
   readonly asOf?: number
+  readonly isDeploy?: boolean
   readonly by?: Aliases.Token
 }
 
@@ -403,6 +407,7 @@ const stage = Effect.fnUntraced(function*(
     draft: { ...rest, bundle: digest, size: bundle.length },
     alias: moved,
     holder: self,
+    isDeploy: true,
     ...yield* authorField
   }
   const manifest = yield* node.writer.manifest(options.draft)

@@ -120,6 +120,8 @@ export class CatalogRpc extends RpcGroup.make(
       over: Schema.optionalKey(Aliases.Stamp),
       /** Backdates the move to this sequence number. Masters older than 0.3.0 ignore this field. */
       asOf: Schema.optionalKey(Schema.Int),
+      /** Set if the move is not a rollback. Releases older than 0.8.0 omit and ignore this field. */
+      isDeploy: Schema.optionalKey(Schema.Boolean),
       by: Schema.optionalKey(Aliases.Token),
       ...epochField
     },

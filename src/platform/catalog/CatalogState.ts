@@ -261,9 +261,14 @@ export const targets = (record: FunctionRecord): Record<string, string> =>
 
 /** Returns the newest retained version that an alias previously pointed to, skipping versions that were rolled back. */
 export const previous = (record: FunctionRecord, alias: string): Manifest.Manifest | undefined =>
-  Aliases.rollbackStack(record.aliases[alias] ?? []).filter((version) => version !== current(record, alias)?.version)
+  Aliases.rollbackStack(record.aliases[alias] ?? [], (move) => Aliases.isRedeploy(move, record.aborted))
+    .filter((version) => version !== current(record, alias)?.version)
     .reverse()
     .map((version) => manifestOf(record, version)).find((manifest) => manifest !== undefined)
+
+/** Whether a version has been live, and no longer is. */
+export const wasLive = (record: FunctionRecord, version: string): boolean =>
+  (record.aliases[Manifest.live] ?? []).findIndex((move) => move.version === version) > 0
 
 /** Whether the function is callable, which requires at least one alias. */
 export const isVisible = (record: FunctionRecord): boolean => Object.keys(record.aliases).length > 0

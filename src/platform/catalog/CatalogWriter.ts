@@ -67,6 +67,7 @@ export interface CatalogWriter {
     readonly holder: string
     readonly over?: Stamp.Stamp
     readonly asOf?: number
+    readonly isDeploy?: boolean
     readonly by?: Aliases.Token
   }) => Effect.Effect<Manifest.Manifest, NotMaster | NotDurable | Invalid>
   readonly remove: (name: Manifest.FunctionName) => Effect.Effect<void, NotMaster | NotDurable | NotFound>
@@ -315,7 +316,7 @@ const manifestOf = Effect.fnUntraced(function*({ digests, recordStore }: Depende
 
 const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Parameters<CatalogWriter["deploy"]>[0]) {
   const { bundles, recordStore } = parts
-  const { alias, asOf, by, draft, holder } = options
+  const { alias, asOf, by, draft, holder, isDeploy } = options
   const reign = yield* begin(parts, "ready")
   const before = recordStore.get(draft.name) ?? CatalogState.empty(draft.name)
   yield* checkCapacity(parts, draft.name)
@@ -340,7 +341,7 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   const manifest: Manifest.Manifest = yield* manifestOf(parts, draft)
   const at = yield* Clock.currentTimeMillis
   const stamp = yield* freshStamp(parts, reign)
-  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf, by })
+  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf, by, isDeploy })
   const extended = Changes.keepRollbackTarget(before, change, stamp)
   // A rollback target whose bundle is lost must not block the deploy.
   const isAvailable = yield* Effect.isSuccess(

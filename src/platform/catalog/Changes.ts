@@ -29,17 +29,21 @@ const timeMarkers = (stamp: Stamp.Stamp, fresh: Stamp.Stamp): ReadonlyArray<Stam
 
 /** Moves an alias to a version. If `asOf` is given, the move is backdated to that sequence number, but is always
  * ordered after the move that it replaces. */
-export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, manifest }: {
+export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, isDeploy, manifest }: {
   readonly manifest: Manifest.Manifest
   readonly alias: string
   readonly fresh: Stamp.Stamp
   readonly at: number
   readonly asOf?: number | undefined
   readonly by?: Aliases.Token | undefined
+  /** Set if the move is known not to be a rollback. */
+  readonly isDeploy?: boolean | undefined
 }): FunctionRecord => {
   const over = before.aliases[alias]?.[0]?.stamp
   const stamp = asOf === undefined ? fresh : backdate(before, fresh, Math.max(asOf, (over?.sequence ?? 0) + 1))
-  const aborted = asOf === undefined ? Conflicts.dismissals(before) : timeMarkers(stamp, fresh)
+  const markers = asOf === undefined ? Conflicts.dismissals(before) : timeMarkers(stamp, fresh)
+  const isRedeploy = isDeploy === true && alias === Manifest.live && CatalogState.wasLive(before, manifest.version)
+  const aborted = isRedeploy ? [...markers, Aliases.redeployMarker(stamp)] : markers
   return { ...CatalogState.deployment({ manifest, alias, stamp, at, over, by }), aborted }
 }
 
@@ -70,7 +74,11 @@ export const keepRollbackTarget = (
   const history = [...change.aliases[Manifest.live] ?? [], ...before.aliases[Manifest.live] ?? []]
   const versions = [...change.versions, ...before.versions]
     .filter(({ manifest }) => change.erased?.some(({ version }) => version === manifest.version) !== true)
-  const manifest = CatalogState.previous({ ...before, versions, aliases: { [Manifest.live]: history } }, Manifest.live)
+  const aborted = [...change.aborted, ...before.aborted]
+  const manifest = CatalogState.previous(
+    { ...before, versions, aborted, aliases: { [Manifest.live]: history } },
+    Manifest.live
+  )
   if (manifest === undefined) return change
   const after = CatalogState.merge(before, change)
   let kept = change
@@ -81,7 +89,8 @@ export const keepRollbackTarget = (
     kept = { ...kept, versions: [...kept.versions, { stamp: isBelow ? Stamp.marker(oldest.stamp) : fresh, manifest }] }
   }
   const [last, dropped] = history.slice(Aliases.maxHistory - 1)
-  if (last !== undefined && dropped?.version === manifest.version) {
+  const isForgotten = CatalogState.previous({ ...after, versions }, Manifest.live)?.version !== manifest.version
+  if (isForgotten && last !== undefined && dropped?.version === manifest.version) {
     const move = { stamp: Stamp.marker(last.stamp), version: dropped.version, at: dropped.at }
     kept = { ...kept, aliases: { ...kept.aliases, [Manifest.live]: [...kept.aliases[Manifest.live] ?? [], move] } }
   }

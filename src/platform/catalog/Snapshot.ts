@@ -7,7 +7,13 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 
-const Move = Schema.Struct({ version: Manifest.Digest, at: Schema.Finite, by: Aliases.Move.fields.by })
+const Move = Schema.Struct({
+  version: Manifest.Digest,
+  at: Schema.Finite,
+  by: Aliases.Move.fields.by,
+  /** Set if the move returned to an earlier version without being a rollback. */
+  isRedeploy: Schema.optionalKey(Schema.Boolean)
+})
 
 const Fields = Schema.Struct({
   name: Manifest.FunctionName,
@@ -44,7 +50,12 @@ export const fromRecord = (record: CatalogState.FunctionRecord): Snapshot => ({
   aliases: Object.entries(record.aliases).flatMap(([alias, moves]) => {
     const head = CatalogState.current(record, alias)
     const history = head === undefined ? [] : moves.slice(moves.indexOf(head))
-    const [current, ...older] = history.map(({ at, by, version }) => ({ version, at, ...(by && { by }) }))
+    const [current, ...older] = history.map((move) => ({
+      version: move.version,
+      at: move.at,
+      ...(move.by && { by: move.by }),
+      ...(Aliases.isRedeploy(move, record.aborted) && { isRedeploy: true })
+    }))
     return current === undefined ? [] : [{ alias, history: [current, ...older] as const }]
   })
 })
@@ -52,14 +63,12 @@ export const fromRecord = (record: CatalogState.FunctionRecord): Snapshot => ({
 export const target = ({ aliases }: Snapshot, alias: string): string | undefined =>
   aliases.find((entry) => entry.alias === alias)?.history[0].version
 
-const unstamped: Aliases.Stamp = { epoch: 0, sequence: 0, master: "" }
-
 /** Removes versions from a snapshot. If an alias pointed to a removed version, it moves to its rollback target. Returns
  * undefined if no aliases remain. */
 export const without = (snapshot: Snapshot, dropped: ReadonlyArray<string>): Snapshot | undefined => {
   const versions = snapshot.versions.filter(({ version }) => !dropped.includes(version))
   const aliases = snapshot.aliases.flatMap(({ alias, history }) => {
-    const fallback = Aliases.rollbackStack(history.map((move) => ({ ...move, stamp: unstamped }))).findLast((id) =>
+    const fallback = Aliases.rollbackStack(history, ({ isRedeploy }) => isRedeploy === true).findLast((id) =>
       versions.some(({ version }) => version === id)
     )
     const start = history.findIndex(({ version }) => version === fallback)
@@ -86,7 +95,10 @@ export const plan = (
   if (existing === undefined || !CatalogState.isVisible(existing)) return { outcome: "restored", write: snapshot }
   const aliases = snapshot.aliases
     .filter(({ alias, history }) => CatalogState.current(existing, alias)?.version !== history[0].version)
-    .map(({ alias, history: [{ version }] }) => ({ alias, history: [{ version, at: now }] as const }))
+    .map(({ alias, history: [{ version }] }) => {
+      const isRedeploy = alias === Manifest.live && CatalogState.wasLive(existing, version)
+      return { alias, history: [{ version, at: now, ...(isRedeploy && { isRedeploy }) }] as const }
+    })
   if (aliases.length === 0) return { outcome: "unchanged" }
   if (!overwrite) return { outcome: "conflict" }
   const isTarget = ({ version }: Manifest.Manifest): boolean =>
@@ -109,13 +121,16 @@ export const toChange = (
   nextStamp: () => Aliases.Stamp
 ): CatalogState.FunctionRecord => {
   const versions = snapshot.versions.toReversed().map((manifest) => ({ stamp: nextStamp(), manifest })).reverse()
+  const aborted: Array<Aliases.Stamp> = []
   const aliases = snapshot.aliases.map(({ alias, history }) => {
     const moves: Array<Aliases.Move> = []
-    for (const move of history.toReversed()) {
+    for (const { isRedeploy, ...move } of history.toReversed()) {
       const over = (moves[0] ?? existing?.aliases[alias]?.[0])?.stamp
-      moves.unshift({ stamp: nextStamp(), ...move, ...(over === undefined ? {} : { over }) })
+      const stamp = nextStamp()
+      if (isRedeploy === true && alias === Manifest.live) aborted.unshift(Aliases.redeployMarker(stamp))
+      moves.unshift({ stamp, ...move, ...(over === undefined ? {} : { over }) })
     }
     return [alias, moves] as const
   })
-  return { ...CatalogState.empty(snapshot.name), versions, aliases: Object.fromEntries(aliases) }
+  return { ...CatalogState.empty(snapshot.name), versions, aliases: Object.fromEntries(aliases), aborted }
 }

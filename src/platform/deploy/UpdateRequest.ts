@@ -80,6 +80,6 @@ export const toDeploy = Effect.fnUntraced(function*(name: string, update: typeof
 
 /** Makes the updated version live, unless the live alias has moved since `toDeploy`. */
 export const publish = (manifest: Manifest.Manifest, over: Stamp) =>
-  Effect.flatMap(Catalog, (catalog) => catalog.point({ manifest, over })).pipe(
+  Effect.flatMap(Catalog, (catalog) => catalog.point({ manifest, over, isDeploy: true })).pipe(
     Effect.catchTag("Invalid", () => superseded(manifest.name))
   )

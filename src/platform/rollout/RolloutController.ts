@@ -120,7 +120,7 @@ const make = Effect.gen(function*() {
       const record = Option.getOrUndefined(yield* catalog.describe(name))
       const manifest = record === undefined ? undefined : CatalogState.manifestOf(record, version)
       if (record === undefined || manifest === undefined || over === undefined) return
-      yield* catalog.point({ manifest, over, asOf: RolloutRecord.rankOf(record, release) })
+      yield* catalog.point({ manifest, over, asOf: RolloutRecord.rankOf(record, release), isDeploy: true })
     }
   )
 

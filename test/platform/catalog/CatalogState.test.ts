@@ -4,7 +4,9 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Aliases from "../../../src/platform/catalog/Aliases.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
+import * as Changes from "../../../src/platform/catalog/Changes.ts"
 import * as Conflicts from "../../../src/platform/catalog/Conflicts.ts"
+import * as Snapshot from "../../../src/platform/catalog/Snapshot.ts"
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 
 const name = Manifest.FunctionName.make("hello")
@@ -236,5 +238,34 @@ describe("a catalog's state", () => {
     CatalogState.apply(state, CatalogState.removal(name, stamp(1, 3)))
     assert.strictEqual(state.visible, 1)
     assert.deepStrictEqual([...CatalogState.bundles(state).keys()], [digestOf(1002)])
+  })
+})
+
+describe("the previous version", () => {
+  const move = (before: CatalogState.FunctionRecord, n: number, isDeploy?: true) => {
+    const at = (CatalogState.stampOf(before)?.sequence ?? 0) + 1
+    const change = Changes.deploy(before, { manifest: manifest(n), alias: "live", fresh: stamp(1, at), at, isDeploy })
+    return CatalogState.merge(before, change)
+  }
+  const previous = (record: CatalogState.FunctionRecord) => CatalogState.previous(record, "live")?.version
+  const stored = [1, 2, 3].reduce((record, n) => move(record, n), CatalogState.empty(name))
+
+  it("treats a return that an older release wrote as a rollback", () => {
+    assert.strictEqual(previous(move(stored, 2)), digestOf(1))
+    assert.strictEqual(previous(move(move(stored, 2, true), 3)), digestOf(2))
+  })
+
+  it("differs only between records with different digests", () => {
+    assert.strictEqual(previous(move(stored, 2, true)), digestOf(3))
+    assert.notStrictEqual(CatalogState.canonical(move(stored, 2, true)), CatalogState.canonical(move(stored, 2)))
+  })
+
+  it("survives a backup, and undoes a restore that overwrites the function", () => {
+    let sequence = 100
+    const nextStamp = () => stamp(2, sequence++)
+    const snapshot = Schema.decodeSync(Snapshot.Snapshot)(Snapshot.fromRecord(move(stored, 2, true)))
+    assert.strictEqual(previous(Snapshot.toChange(snapshot, undefined, nextStamp)), digestOf(3))
+    const write = Snapshot.plan(snapshot, stored, { overwrite: true, now: 0 }).write ?? assert.fail()
+    assert.strictEqual(previous(CatalogState.merge(stored, Snapshot.toChange(write, stored, nextStamp))), digestOf(3))
   })
 })

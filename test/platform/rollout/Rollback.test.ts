@@ -52,6 +52,23 @@ describe("a rollback", () => {
     for (const id of three) assert.strictEqual(cluster.live(id, "hello"), first)
   })
 
+  it("retraces a deploy that recreated an earlier version", () => {
+    const { back, cluster, deploy } = started()
+    const versions = [deploy("old"), deploy("current"), deploy("current", { FLAG: "on" })]
+    assert.strictEqual(deploy("current"), versions[1])
+    deploy("current")
+    assert.deepStrictEqual(three.map((id) => cluster.get(back(id)).manifest.version), versions.toReversed())
+    assert.strictEqual(cluster.get(Effect.flip(back("a")))._tag, "NoVersion")
+  })
+
+  it("finds the previous version after more redeploys than the history holds", () => {
+    const { back, cluster, deploy } = started()
+    const versions = Array.from({ length: 70 }, (_, i) => deploy(String(i % 3)))
+    for (const expected of versions.toReversed().slice(1, 12)) {
+      assert.strictEqual(cluster.get(back("c")).manifest.version, expected)
+    }
+  })
+
   it("waits until every gateway serves the version", () => {
     const { back, cluster, deploy } = started()
     const first = deploy("1")
