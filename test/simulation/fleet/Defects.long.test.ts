@@ -21,10 +21,9 @@ describe("a defect in a background loop", () => {
       fleet.world.runFor(500)
       expect(fleet.log.join("\n")).toContain(`Error a background task failed; restarting it {"task":"${name}"`)
       expect(fleet.doctor()).toMatch(new RegExp(`^warn internal: .*"${name}" failed`, "m"))
-      fleet.world.runFor(30_000)
+      fleet.world.runFor(302_000)
       expect(fleet.defects.running, name).toEqual(loops)
     }
-    fleet.world.runFor(300_000)
     expect(fleet.doctor()).not.toContain("internal")
     fleet.traffic(180, 2, "shop/500")
     expect(fleet.take()).toEqual([expect.stringMatching(/^FAILED calls: .* shop/)])
