@@ -203,6 +203,7 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.oldestNode,
     holds: "sources run on the oldest supported Node",
     bad: [
+      { "src/node/Node.ts": "const stack = new DisposableStack()" },
       { "src/node/Node.ts": "using file = open()" },
       { "src/node/Node.ts": "export const read = async () => { await using file = await open() }" }
     ],

@@ -27,7 +27,12 @@ if (major < 22 || (major === 22 && minor < 19)) {
   fail(`Node ${process.versions.node} is too old: 22.19 or newer is needed; ${remedy}`)
 }
 
-// Node 23 runs everything except the embedded job queue, whose SQLite calls it lacks.
+// The CLI loads its modules through `module.registerHooks`.
+if (major === 23 && minor < 5) {
+  fail(`Node ${process.versions.node} lacks module hooks: use Node 22.19, or 24 or newer`)
+}
+
+// Any later Node 23 runs everything except the embedded job queue, whose SQLite calls it lacks.
 if (major === 23 && ["up", "dev", "service"].includes(process.argv[2])) {
   process.stderr.write(
     `shoal: warning: Node ${process.versions.node} cannot run the embedded job queue; use Node 22.19, or 24 or newer\n`

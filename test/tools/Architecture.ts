@@ -47,7 +47,7 @@ const pureEffectModules = new Set(
   [
     "Array BigInt Boolean Brand ByteSize Chunk Combiner Cron Data DateTime Duration Equal Equivalence Exit Filter Function Hash",
     "HashMap HashSet Iterable Match MutableHashMap MutableHashSet MutableList Newtype NonEmptyIterable Number Option Order",
-    "Ordering Pipeable Predicate Record Redacted Reducer Result Schema SchemaGetter SchemaIssue SchemaTransformation SemVer",
+    "Ordering Pipeable Predicate Record Redacted Reducer RegExp Result Schema SchemaGetter SchemaIssue SchemaTransformation SemVer",
     "SemVerRange String Struct Tuple Types UndefinedOr"
   ].join(" ").split(" ")
 )
@@ -345,12 +345,14 @@ export const supervision: Rule = (files) =>
       : []
   })
 
-/** The oldest supported Node version lacks `using`. */
+/** The oldest supported Node version lacks `using` and its classes, which share their typings with `Symbol.dispose`. */
 export const oldestNode: Rule = eachNode(
   (file) => file.startsWith("src/"),
-  ({ kind, type }) =>
+  ({ kind, name, type }) =>
     type === "VariableDeclaration" && typeof kind === "string" && kind.endsWith("using")
       ? "Node 22 does not understand `using`"
+      : type === "Identifier" && /^(?:(?:Async)?DisposableStack|SuppressedError)$/.test(String(name))
+      ? `Node 22 lacks ${String(name)}`
       : undefined
 )
 

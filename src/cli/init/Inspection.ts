@@ -1,4 +1,5 @@
 /** Lists what a project's handlers expect from their platform, by reading their code. */
+import { escape as escapeRegExp } from "effect/RegExp"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import type * as Code from "../../platform/bundler/Code.ts"
@@ -50,7 +51,7 @@ const inspectModule = (draft: Draft, { file, text }: Code.Source): void => {
     if (found !== undefined) draft.note(level, path, outcome.replace("$&", () => found))
   }
   for (const [, name = "", from] of text.matchAll(/^import \* as ([\w$]+) from ["']([^"'\n]+)/gm)) {
-    if (!new RegExp(`(?<![\\w$.])${RegExp.escape(name)}\\(`).test(text)) continue
+    if (!new RegExp(`(?<![\\w$.])${escapeRegExp(name)}\\(`).test(text)) continue
     draft.note("broken", path, `a namespace import cannot be called, so write \`import ${name} from "${from}"\``)
   }
   const roots = [...draft.roots].map((root) => Path.resolve(draft.directory, root))

@@ -1,4 +1,5 @@
 /** Resolves the variables of the Serverless Framework, such as `${self:custom.table}`. */
+import { escape as escapeRegExp } from "effect/RegExp"
 import * as Path from "node:path"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
@@ -32,7 +33,7 @@ export const make = (draft: Draft, root: Config.Table, { isGiven, mode, onStages
   /** Reports the names that differ from `name` only where it has the stage. */
   const offer = (name: string, list: () => ReadonlyArray<string>): void => {
     if (onStages === undefined || !name.includes(stage)) return
-    const pattern = new RegExp(`^${name.split(stage).map((part) => RegExp.escape(part)).join("([\\w-]+)")}$`)
+    const pattern = new RegExp(`^${name.split(stage).map((part) => escapeRegExp(part)).join("([\\w-]+)")}$`)
     onStages(list().flatMap((each) => pattern.exec(each)?.[1] ?? []))
   }
   const descend = (value: unknown, keys: ReadonlyArray<string>, depth: number): unknown =>

@@ -1,5 +1,6 @@
 /** Finds the files that a site's pages refer to, directly or through their scripts. A reference counts only if it
  * resolves to the file's path. */
+import { escape as escapeRegExp } from "effect/RegExp"
 import * as Path from "node:path/posix"
 import * as Querystring from "node:querystring"
 import * as Entry from "./Entry.ts"
@@ -72,7 +73,7 @@ const matchesOf = ({ paths }: Files, directories: ReadonlyArray<string>, text: s
   return [...new Set(url === text ? directories : [...directories, ""])].flatMap((directory) => {
     const parts = resolve(directory, url.split(placeholder).join("\0")).split("\0")
     if (parts.length === 1) return parts.filter((path) => paths.has(path))
-    const pattern = new RegExp(`^${parts.map((part) => RegExp.escape(part)).join("[^/]*")}$`)
+    const pattern = new RegExp(`^${parts.map((part) => escapeRegExp(part)).join("[^/]*")}$`)
     return [...paths].filter((path) => pattern.test(path))
   }).filter((path) => !confidential.test(path))
 }

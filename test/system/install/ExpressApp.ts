@@ -16,12 +16,12 @@ export const install = async (folder: string): Promise<Project> => {
   return project
 }
 
-const text = async (url: string): Promise<string> => {
+export const text = async (url: string): Promise<string> => {
   const response = await fetch(url)
   return `${response.status} ${await response.text()}`.trim()
 }
 
-const addressOf = async (node: Running): Promise<string> => {
+export const addressOf = async (node: Running): Promise<string> => {
   const find = () => /(?:is ready: |"event":"ready").*?(http:\/\/[\d.:]+)/.exec(node.output)?.[1]
   await waitUntil("the node", () => find() !== undefined || node.process.exitCode !== null)
   return find() ?? Assert.fail(node.output)

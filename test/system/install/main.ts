@@ -19,6 +19,7 @@ import * as EmbeddingPage from "./EmbeddingPage.ts"
 import * as ExpressApp from "./ExpressApp.ts"
 import * as Frames from "./Frames.ts"
 import * as InstalledCluster from "./InstalledCluster.ts"
+import * as MigratedApp from "./MigratedApp.ts"
 import { Project } from "./Project.ts"
 import * as Traces from "./Traces.ts"
 
@@ -152,11 +153,12 @@ const testPackage = async (): Promise<void> => {
   }
   const app = await test("an Express 5 app installs", () => ExpressApp.install(Path.join(folder, "express")))
   if (app === undefined) return
-  await test("the oldest supported Node.js isolates an app and a handler", async () => {
+  await test("the oldest supported Node.js runs `init`, deploys, and isolates an app and a handler", async () => {
     const oldest = await install("oldest", tarball)
     const node = (await oldest.run("node", ["--print", "process.execPath"])).trim()
     Assert.equal((await oldest.run(node, ["--version"])).trim(), `${manifest.engines.node.replace(">=", "v")}.0`)
     await ExpressApp.check(app, bin, "isolated", node)
+    await MigratedApp.check(Path.join(folder, "migrated"), { bin, nodeJs: node })
   })
   for (const mode of values.gate === true ? ["isolated"] as const : ExpressApp.modes) {
     await test(`Express 5 sends an app's own files: ${mode}`, () => ExpressApp.check(app, bin, mode))

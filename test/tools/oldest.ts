@@ -1,0 +1,28 @@
+/** Fails if the shipped source uses a built-in that the oldest supported Node.js lacks: `node test/tools/oldest.ts`.
+ *
+ * That version's typings are less precise than the current ones, so mismatched types are left to the main check. */
+import { spawnSync } from "node:child_process"
+import * as Path from "node:path"
+import process from "node:process"
+
+const root = Path.resolve(import.meta.dirname, "../..")
+
+const tolerated: ReadonlyArray<RegExp> = [
+  // Mismatched types, as opposed to missing names
+  /error TS(?:2322|2345|2375|2379|2540|2684|2749|2769|7053):/,
+  // Only the typings lack it.
+  /"node:stream"' has no exported member 'compose'/,
+  // An agent ignores this option before Node.js 22.21.
+  /'proxyEnv' does not exist/
+]
+
+const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
+const args = [tsc, "-p", "tsconfig.oldest.json", "--checkers", "1", "--pretty", "false"]
+const { status, stderr, stdout } = spawnSync(process.execPath, args, { cwd: root, encoding: "utf8" })
+const errors = stdout.split("\n").filter((line) => line.includes("error TS"))
+if (status !== 0 && errors.length === 0) throw new Error(`tsc exited with ${status}: ${stderr}`)
+const missing = errors.filter((line) => !tolerated.some((pattern) => pattern.test(line)))
+if (missing.length > 0) {
+  console.log(["The oldest supported Node.js lacks these built-ins:", ...missing].join("\n"))
+  process.exitCode = 1
+}
