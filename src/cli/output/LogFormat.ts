@@ -13,4 +13,20 @@ const escape = (line: string): string =>
     .replace(control, (character) =>
       `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`)
 
-export const logfmt: Logger.Logger<unknown, string> = Logger.map(Logger.formatLogFmt, escape)
+const field = /(?<=^| )([^ =]+)=(?:"(?:[^"\\]|\\.)*"|[^ ]*)/gs
+const reservedKeys: ReadonlySet<string> = new Set(["timestamp", "level", "fiber", "message"])
+
+/** Renames the annotations that repeat one of the logger's own keys, because a parser would keep only the last value. */
+const reserveKeys = (line: string): string => {
+  const seen = new Set<string>()
+  return line.replace(field, (whole, key: string) => {
+    if (seen.has(key)) return `field.${whole}`
+    if (reservedKeys.has(key)) seen.add(key)
+    return whole
+  })
+}
+
+export const logfmt: Logger.Logger<unknown, string> = Logger.map(
+  Logger.formatLogFmt,
+  (line) => escape(reserveKeys(line))
+)

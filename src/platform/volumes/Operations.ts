@@ -14,6 +14,7 @@ import * as Problems from "../../library/cluster/Problems.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import type * as Manifest from "../functions/Manifest.ts"
+import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
@@ -132,9 +133,13 @@ export const noVolume = (name: string): VolumeError =>
   new VolumeError({ reason: "no-volume", message: `${name} has no volume` })
 
 /** Returns the volume's record, and its copy on this node. */
-export const locate = Effect.fnUntraced(function*({ copies }: Parts, name: Name) {
+export const locate = Effect.fnUntraced(function*({ copies, self }: Parts, name: Name) {
   const record = yield* readLatest(name)
   if (record === undefined || record.isRemoved === true) return yield* noVolume(name)
+  if (Twins.machineOf(record.node) !== Twins.machineOf(self)) {
+    const message = `the volume of ${name} has moved to ${record.node}; try again`
+    return yield* new VolumeError({ reason: "unavailable", message })
+  }
   return { record, copy: yield* copies.verify(name, record) }
 })
 

@@ -196,17 +196,42 @@ const open = Effect.fnUntraced(function*({ copies, disk, lock, self }: Parts, na
 
 type Services = Catalog | CatalogNode | ClusterManager | Digest.Digest | Trust
 
-const run = (parts: Parts, command: Command): Effect.Effect<ReadonlyArray<string>, VolumeError, Services> => {
-  const { lock, snapshots } = parts
+type Warnings = Effect.Effect<ReadonlyArray<string>, VolumeError, Services>
+
+/** Runs `work` with the volume's lock. If the volume has moved away meanwhile, the command follows it instead. Each hop
+ * needs another move, so nodes with stale records cannot pass a command back and forth. */
+const asOwner = Effect.fnUntraced(
+  function*(parts: Parts, name: Manifest.FunctionName, command: Command, work: Warnings) {
+    const { view } = yield* ClusterManager
+    const findOwner = Effect.zipWith(view, VolumePeers.find(name), (current, record) =>
+      record && VolumePeers.ownerOf(current, record))
+    const before = yield* findOwner
+    const finish: Warnings = yield* parts.lock(name)(Effect.gen(function*() {
+      const owner = yield* findOwner
+      if (owner === undefined || owner === before || owner === parts.self) {
+        return Effect.succeed(yield* work)
+      }
+      const isThere = command._tag === "Replace" && command.from === undefined && command.to === owner
+      return isThere ? Effect.succeed([]) : parts.send(owner, command)
+    }))
+    return yield* finish
+  }
+)
+
+const run = (parts: Parts, command: Command): Warnings => {
+  const { snapshots } = parts
   switch (command._tag) {
     case "Prepare":
-      return lock(command.manifest.name)(Operations.prepare(parts, command))
+      return asOwner(parts, command.manifest.name, command, Operations.prepare(parts, command))
     case "Snapshot":
-      return lock(command.name)(takeSnapshot(parts, command))
+      return asOwner(parts, command.name, command, takeSnapshot(parts, command))
     case "Configure":
-      return lock(command.name)(Operations.configure(parts, command))
+      return asOwner(parts, command.name, command, Operations.configure(parts, command))
     case "Replace":
-      return lock(command.name)(
+      return asOwner(
+        parts,
+        command.name,
+        command,
         command.from === undefined
           ? Replacement.move(parts, command)
           : Replacement.restore(parts, command, command.from)

@@ -352,7 +352,8 @@ export abstract class InstanceSet {
     this.#noteUnsaved(slot.instance.discarded ?? [], true)
     if (reason.kind !== "stopped") {
       this.crashedAt = this.#owner.now()
-      this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
+      const { message: cause, ...details } = reason
+      this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...details, cause })
       // Some apps deliberately exit after serving a request.
       const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
       if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind, true)
