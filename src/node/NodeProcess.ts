@@ -1,6 +1,7 @@
 /** Runs a node in a dedicated process, with support for upgrades, socket activation and status reports to the
  * service manager. */
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
@@ -94,6 +95,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       pageToken: home.pageToken,
       homeDir: home.dataDir,
       onLeaving,
+      isRestart: () => successor.next !== undefined,
       // Only a node that fails lets systemd close the public ports, so that visitors try another machine.
       onRejected: manager && (sockets.public ?? sockets.publicTls) !== undefined
         ? () => successor.failure = rejected
@@ -101,7 +103,19 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       releases
     })
   })
-  return Effect.andThen(Effect.scoped(running), () => afterLeaving(successor))
+  // A leaving node cannot be interrupted, so only another fiber can notice a signal.
+  return Effect.forkChild(Effect.scoped(running), { startImmediately: true }).pipe(
+    Effect.flatMap((node) =>
+      Effect.onInterrupt(Fiber.join(node), () => Effect.andThen(cancelRestart(successor), Fiber.interrupt(node)))
+    ),
+    Effect.andThen(() => afterLeaving(successor))
+  )
+}
+
+const cancelRestart = (successor: InPlace.Successor): Effect.Effect<void> => {
+  if (successor.next === undefined) return Effect.void
+  successor.next = undefined
+  return Effect.logInfo("received a signal during an upgrade; stopping instead of restarting")
 }
 
 const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void, Node.NodeError> => {

@@ -16,20 +16,27 @@ import { Membership } from "../library/membership/Membership.ts"
 import { Catalog } from "../platform/catalog/Catalog.ts"
 import { maxHandoverMs } from "../platform/catalog/Departure.ts"
 import { maxLingerMs } from "../platform/config/NodeConfig.ts"
+import { maxGraceMs } from "../platform/functions/Lifecycle.ts"
 import { longestCallMs } from "../platform/functions/Manifest.ts"
 import { JobStore } from "../platform/jobs/store/JobStore.ts"
 import { Placer } from "../platform/placement/Placer.ts"
 import * as Volumes from "../platform/volumes/Volumes.ts"
+import type { Departure } from "../runtime/gateway/Drain.ts"
 import { LinkServer } from "./gateway/LinkServer.ts"
 import * as SavedMembers from "./storage/SavedMembers.ts"
 
 /** Added to the time for which each step can have good reason to wait. */
 const graceMs = 60_000
 
+/** A stream becomes a connection at its timeout, and `--connection-drain` can then give it an hour. */
+const longestDrainMs = longestCallMs + 3_600_000
+
 const waitsMs = {
   "save the member list": 0,
   "finish jobs": longestCallMs,
   "hand over": maxHandoverMs,
+  "wind down": maxLingerMs + 2 * longestDrainMs,
+  "stop background processes": maxGraceMs,
   "announce the departure": 0,
   "drain calls": maxLingerMs + longestCallMs,
   "hand over late arrivals": maxHandoverMs,
@@ -57,30 +64,36 @@ export const step = Effect.fnUntraced(
 )
 
 interface Gateway {
-  /** Finishes the gateway's calls. */
+  /** Whether the process is about to restart in place, with the same disk. */
+  readonly isRestart: () => boolean
+  readonly windDown: Effect.Effect<Departure>
+  /** Finishes the gateway's calls, and stops its instances. */
   readonly drain: Effect.Effect<void>
   readonly flushLogs: Effect.Effect<void>
 }
 
-const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
+const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDown }: Gateway) {
   const [member, jobs, placer, link] = [yield* Membership, yield* JobStore, yield* Placer, yield* LinkServer]
   const [{ retire }, { handOver }] = [yield* ClusterManager, yield* Catalog]
   // A node that has lost its name may be a copy, whose snapshot would supersede the original's newer data.
   const conflict = yield* Effect.forkChild(member.conflict, { startImmediately: true })
   const volumes = yield* Volumes.Loader
   const saveVolumes = Effect.suspend(() => conflict.pollUnsafe() === undefined ? volumes.handOver : Effect.void)
-  yield* Effect.all([
-    step("save the member list", SavedMembers.save(member)),
-    step("finish jobs", jobs.handOver), // before the rest, because running jobs still need this node's instances
-    step(
-      "hand over",
-      Effect.all([retire, handOver, placer.handOver, saveVolumes], { concurrency: 4 })
-    ),
-    step("announce the departure", Effect.andThen(link.drain, member.leave)),
-    step("drain calls", drain),
-    step("hand over late arrivals", Effect.all([handOver, jobs.handOver, saveVolumes])),
-    step("flush logs", flushLogs)
-  ], { discard: true })
+  let departure: Departure = "before-drain"
+  const departIf = (moment: Departure) =>
+    Effect.suspend(() => departure === moment ? step("announce the departure", member.leave) : Effect.void)
+  yield* step("save the member list", SavedMembers.save(member))
+  yield* step("finish jobs", jobs.handOver) // before the rest, because running jobs still need this node's instances
+  yield* step("hand over", Effect.all([retire, handOver, placer.handOver, saveVolumes], { concurrency: 4 }))
+  yield* step("wind down", Effect.map(Effect.andThen(link.drain, windDown), (moment) => departure = moment))
+  // Other nodes replace these processes only once this one has left.
+  yield* step("stop background processes", placer.tasks.background?.stop ?? Effect.void)
+  yield* departIf("before-drain")
+  yield* step("drain calls", drain)
+  yield* departIf("after-drain")
+  // Visitors would wait for the snapshots, and the node is about to use the same files again.
+  yield* step("hand over late arrivals", Effect.all([handOver, jobs.handOver, isRestart() ? Effect.void : saveVolumes]))
+  yield* step("flush logs", flushLogs)
 })
 
 type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store | Trust | Volumes.Loader

@@ -145,7 +145,9 @@ export const start = Effect.fnUntraced(function*(
     slots.set(key, slot)
     return slot
   }
+  let hasStopped = false
   const stop = Effect.suspend(() => {
+    hasStopped = true
     for (const key of slots.keys()) retire(key)
     return Effect.asVoid(Fiber.awaitAll([...fibers]))
   })
@@ -166,7 +168,7 @@ export const start = Effect.fnUntraced(function*(
   const assign = Effect.gen(function*() {
     yield* gateway.index.processesChanged.await
     gateway.index.processesChanged.closeUnsafe()
-    const isAble = !["starting", "rejected"].includes(yield* trust.standing) && gateway.isServing
+    const isAble = !["starting", "rejected"].includes(yield* trust.standing) && !hasStopped
     const view = yield* cluster.view
     const manifests = [...gateway.index.withProcesses.values()].filter(({ name }) =>
       isAble && !gateway.index.stopped.has(name)

@@ -49,8 +49,7 @@ export class Placer extends Context.Service<Placer, {
   readonly spread: (starter: Starter, options: DeployOptions) => Starter
   /** Returns a warning if the cluster lacks the capacity for the version's `minInstances`. */
   readonly warnings: (manifest: Link.Version) => Effect.Effect<ReadonlyArray<string>>
-  /** Stops new instances from being placed on this node, moves its warm functions to other nodes, and stops its
-   * background processes. */
+  /** Stops new instances from being placed on this node, and moves its warm functions to other nodes. */
   readonly handOver: Effect.Effect<void>
   readonly tasks: LocalTasks
   readonly peers: TaskPeers
@@ -236,7 +235,7 @@ export const layer: Layer.Layer<
       warnings: (manifest) => Minimums.warnings(parts, manifest),
       handOver: Effect.suspend(() => {
         gateway.leave()
-        return Effect.andThen(mover.handOver, () => tasks.background?.stop ?? Effect.void)
+        return mover.handOver
       })
     })
   })

@@ -203,8 +203,11 @@ type Warnings = Effect.Effect<ReadonlyArray<string>, VolumeError, Services>
 const asOwner = Effect.fnUntraced(
   function*(parts: Parts, name: Manifest.FunctionName, command: Command, work: Warnings) {
     const { view } = yield* ClusterManager
-    const findOwner = Effect.zipWith(view, VolumePeers.find(name), (current, record) =>
-      record && VolumePeers.ownerOf(current, record))
+    const findOwner = Effect.zipWith(
+      view,
+      VolumePeers.find(name),
+      (current, record) => record && VolumePeers.ownerOf(current, record)
+    )
     const before = yield* findOwner
     const finish: Warnings = yield* parts.lock(name)(Effect.gen(function*() {
       const owner = yield* findOwner

@@ -1,33 +1,44 @@
 /** Shuts a gateway down gracefully.
  *
- * First, the gateway tells its peers to stop forwarding calls. It keeps serving clients a little longer, with
- * `Connection: close`, to give load balancers time to notice the shutdown. Finally, it closes the listener and waits
- * for in-flight calls to finish or time out.
+ * A node whose calls can go elsewhere tells its peers to stop forwarding, and serves clients a little longer, with
+ * `Connection: close`, so that load balancers notice. It then closes its listeners, finishes its calls and stops its
+ * instances.
  *
- * Invariants: F3 (no accepted call is lost). */
+ * Some calls have nowhere else to go: those on a socket that stays open for the next process, and those to the node's
+ * volumes. Such a node first winds down: it keeps serving while its slow work ends, and stops at a `QuietMoment`.
+ *
+ * Invariants: F3 (no accepted call is lost), M5 (every wait is bounded). */
 import * as Clock from "../../os/Clock.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
+import type { Call } from "./dispatch/Call.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
+import type { Slot } from "./dispatch/Slot.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
 import type { PeerPool } from "./forward/PeerPool.ts"
 import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { advertisedKeepAliveMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
 import type { Log } from "./Log.ts"
+import { isSubscription, PendingWork } from "./PendingWork.ts"
+import * as QuietMoment from "./QuietMoment.ts"
 
 /** How long to wait for peers to confirm that they have stopped forwarding. */
 export const announceMs = 2000
-/** Grace period for idle connections. Their clients never saw `Connection: close` and may be about to reuse them. */
-const idleMs = 1000
-/** Grace period for idle connections after another process has taken over the socket. It is longer than the advertised
- * keep-alive timeout, so clients stop reusing a connection before it is closed. */
+/** Grace periods for idle connections, while winding down and after another process has taken over the socket. Both are
+ * longer than the advertised keep-alive timeout, so clients stop reusing a connection before it is closed. */
+const windDownIdleMs = advertisedKeepAliveMs + QuietMoment.requestMs
 const handoverIdleMs = 2 * advertisedKeepAliveMs
-/** How long to wait for pinned instances to exit, so that their next node can start them. The node would wait for their
- * exit anyway. */
-const vacateMs = Lifecycle.maxGraceMs + 5000
+/** How long to wait for instances to exit before going on. The node would wait for their exit anyway. */
+const exitMs = Lifecycle.maxGraceMs + 5000
 /** How long clients have to read their responses after the last call ends. */
 export const responsesMs = 30_000
+/** How long to look for a quiet moment if the socket stays open, and if only the calls to volumes depend on it. */
+export const searchMs = 60_000
+const volumeSearchMs = 5000
+/** An app that has had no call for this long is unlikely to get one while it stops. */
+const unusedMs = 5000
 const pollMs = 20
+const maxNamed = 10
 
 export interface Parts extends Clock.Clock {
   readonly listeners: Listeners
@@ -38,52 +49,203 @@ export interface Parts extends Clock.Clock {
   readonly log: Log
 }
 
-export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
-  const { connectionLimit, listeners, peers, dispatcher } = parts
-  dispatcher.draining = true
-  await peers.announceLeave(announceMs)
-  // This closes no connections. It only starts measuring how long each has been idle.
-  connectionLimit.closeIdle(Infinity)
-  await linger(parts, lingerMs)
-  listeners.stop()
-  if (dispatcher.calls.size > 0) logInFlight(parts)
-  const connections = dispatcher.connections.size
-  if (connections > 0) {
-    parts.log({ level: "info", message: "draining; waiting for open connections to close", fields: { connections } })
+export interface Plan {
+  readonly lingerMs: number
+  /** Whether the process restarts in place, and keeps its sockets open. */
+  readonly isRestart: boolean
+}
+
+/** When the node should leave the cluster. Peers send calls to its volumes only while it is a member. */
+export type Departure = "before-drain" | "after-drain"
+
+export class Drain {
+  readonly #parts: Parts
+  readonly #work: PendingWork
+  /** Set once the node has wound down. */
+  #search: { readonly since: number; readonly departure: Departure } | undefined
+  /** A subscription that opens after this time gets no drain time, or its client could reconnect forever. */
+  #lateAt = Infinity
+  #idleMs = windDownIdleMs
+
+  constructor(parts: Parts) {
+    this.#parts = parts
+    this.#work = new PendingWork(parts)
   }
-  // On a shared socket, new connections stay queued for the next process.
-  const sharedMs = listeners.isYielded ? handoverIdleMs : idleMs
-  await awaitResponses(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
-  dispatcher.sweep()
-  await Promise.race([dispatcher.moves.awaitVacated(), Clock.sleep(parts, vacateMs, { ref: false })])
-}
 
-/** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
- * disconnects. */
-const linger = async (parts: Parts, lingerMs: number): Promise<void> => {
-  const { connectionLimit, listeners, now } = parts
-  if (!listeners.isYielded) return lingerMs > 0 ? Clock.sleep(parts, lingerMs) : undefined
-  const until = now() + lingerMs
-  while (connectionLimit.clients > 0 && now() < until) await Clock.sleep(parts, pollMs)
-}
+  /** Keeps serving until the slow work has ended. Returns at once if the node's calls can go elsewhere. */
+  async windDown({ isRestart, lingerMs }: Plan): Promise<Departure> {
+    const { dispatcher, listeners, now } = this.#parts
+    const hasVolumes = dispatcher.local.volumes.hasAny && !dispatcher.moves.hasTwin
+    listeners.isShared ||= isRestart
+    if (listeners.isYielded || !(listeners.isShared || hasVolumes)) return "before-drain"
+    dispatcher.draining = true
+    dispatcher.closingUntil = this.#lateAt = now()
+    this.#work.watch()
+    await this.#linger(lingerMs)
+    this.#logPending()
+    if (!listeners.isShared) await this.#closeListeners(lingerMs)
+    await this.#finishClosing()
+    const since = now()
+    this.#search = { since, departure: hasVolumes ? "after-drain" : "before-drain" }
+    if (!await this.#awaitQuiet(since) && listeners.isShared) {
+      // A single long call or transfer may be in the way.
+      dispatcher.closingUntil = now()
+      this.#logPending()
+      await this.#finishClosing()
+      this.#search = { ...this.#search, since: now() }
+    }
+    return this.#search.departure
+  }
 
-const logInFlight = ({ log, now, dispatcher }: Parts): void => {
-  let last = 0
-  dispatcher.calls.forEach(({ deadline }) => {
-    last = Math.max(last, deadline)
-  })
-  const fields = { calls: dispatcher.calls.size, withinSeconds: Math.max(0, Math.ceil((last - now()) / 1000)) }
-  log({ level: "info", message: "draining; waiting for in-flight calls to finish", fields })
-}
+  /** Stops accepting calls, finishes the accepted ones, and stops the instances. */
+  async run(lingerMs: number): Promise<void> {
+    const { dispatcher, listeners, now } = this.#parts
+    dispatcher.draining = true
+    if (this.#search === undefined) {
+      dispatcher.closingUntil = Infinity
+      await this.#announce()
+      await this.#linger(lingerMs)
+      this.#logPending()
+      await this.#closeListeners(lingerMs)
+    } else {
+      if (this.#search.departure === "before-drain") await this.#announce()
+      await this.#stopEarly(() => true)
+      if (!await this.#awaitQuiet(this.#search.since)) this.#logBusy()
+      listeners.stop()
+      dispatcher.closingUntil = Infinity
+      this.#idleMs = Math.min(this.#idleMs, QuietMoment.requestMs)
+      await this.#announce()
+    }
+    await this.#finishClosing()
+    // A timer may call the node for as long as its instance runs, so later calls are not awaited.
+    const endedAt = now()
+    await this.#until(() => this.#work.listCalls().every((call) => call.arrivedAt > endedAt || isSubscription(call)))
+    await this.#awaitExits([])
+    await dispatcher.local.executor.close()
+  }
 
-/** Resolves once all responses to clients and peers have been sent. */
-const awaitResponses = async (parts: Parts, idle: number): Promise<void> => {
-  const { connectionLimit, dispatcher, listener, now } = parts
-  let until = now() + responsesMs
-  for (;;) {
-    const clients = connectionLimit.closeIdle(idle)
-    if (dispatcher.calls.size + dispatcher.uploads.size + dispatcher.connections.size > 0) until = now() + responsesMs
-    else if ((clients === 0 && listener.inflight === 0) || now() > until) return
-    await Clock.sleep(parts, pollMs)
+  async #announce(): Promise<void> {
+    const { dispatcher, peers } = this.#parts
+    if (dispatcher.hasLeft) return
+    dispatcher.hasLeft = true
+    await peers.announceLeave(announceMs)
+  }
+
+  /** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
+   * disconnects. */
+  async #linger(lingerMs: number): Promise<void> {
+    const { connectionLimit, listeners, now } = this.#parts
+    // This closes no connections. It only starts measuring how long each has been idle.
+    connectionLimit.closeIdle(Infinity)
+    if (!listeners.isYielded) return lingerMs > 0 ? Clock.sleep(this.#parts, lingerMs) : undefined
+    const until = now() + lingerMs
+    await this.#until(() => this.#work.listClients().length === 0 || now() >= until)
+  }
+
+  /** Only Node.js instances reach `SHOAL_SERVER` through the local listener, so the HTTP listener outlasts the running
+   * calls of other servers. */
+  async #closeListeners(lingerMs: number): Promise<void> {
+    const { dispatcher, listeners, now } = this.#parts
+    const closedAt = now()
+    const needsListener = ({ arrivedAt, pool, slot }: Call): boolean =>
+      pool.isApp && slot?.hasEventLoop === false && (arrivedAt <= this.#lateAt || now() - closedAt < responsesMs)
+    listeners.public?.stop()
+    if (!listeners.isShared) {
+      this.#lateAt = Math.min(this.#lateAt, closedAt)
+      if (dispatcher.hasLeft) await this.#stopEarly(({ hasEventLoop }) => !hasEventLoop)
+      await this.#until(() => !this.#work.listCalls().some((call) => needsListener(call) && !this.#isLate(call)))
+    }
+    listeners.stop()
+    const sharedMs = listeners.isYielded ? handoverIdleMs : QuietMoment.requestMs
+    this.#idleMs = listeners.isShared ? sharedMs : Math.min(lingerMs, QuietMoment.requestMs)
+  }
+
+  #isLate(call: Call): boolean {
+    return call.arrivedAt > this.#lateAt && isSubscription(call)
+  }
+
+  /** An app may take long to exit, so those that no visitor needs here stop while the listeners are still open. */
+  async #stopEarly(isSelected: (slot: Slot) => boolean): Promise<void> {
+    const { dispatcher, now } = this.#parts
+    const apps = [...dispatcher.pools.values()].filter(({ isApp }) => isApp)
+    const exits = apps.flatMap((pool) => {
+      const isCovered = !pool.isSticky && pool.queue.size === 0 && pool.balancer.pickHealthy([]) !== undefined
+      // `Moves.vacate` stops a single instance once it belongs on another node, and then starts it there.
+      const isUnused = now() - pool.usedAt >= unusedMs && pool.manifest.options?.singleInstance !== true
+      return pool.slots.filter((slot) => isSelected(slot) && slot.connections === 0)
+        .filter((slot) => isCovered || (isUnused && slot.inflight === 0))
+        .map((slot) => pool.retire(slot, "the node is stopping"))
+    })
+    await this.#awaitExits(exits)
+  }
+
+  async #awaitExits(exits: ReadonlyArray<Promise<void>>): Promise<void> {
+    const { dispatcher } = this.#parts
+    dispatcher.sweep()
+    const exited = Promise.all([...exits, dispatcher.moves.awaitVacated()])
+    await Promise.race([exited, Clock.sleep(this.#parts, exitMs, { ref: false })])
+  }
+
+  /** Waits for the requests that arrived until `closingUntil`, and for their clients to read the responses. */
+  async #finishClosing(): Promise<void> {
+    const { dispatcher, listener, now } = this.#parts
+    const isFinal = dispatcher.closingUntil === Infinity
+    const awaited = new Set<unknown>(this.#work.listClients())
+    const listAwaited = () => this.#work.listClients().filter((client) => isFinal || awaited.has(client))
+    let until = now() + responsesMs
+    await this.#until(() => {
+      this.#work.closeIdle(this.#idleMs)
+      for (const call of isFinal ? this.#work.listCalls() : []) {
+        if (this.#isLate(call)) dispatcher.fail(call, "draining", { begun: true })
+      }
+      let isBusy = false
+      for (const { arrivedAt, client } of this.#work.listRequests()) {
+        if (arrivedAt > dispatcher.closingUntil) awaited.delete(client)
+        else isBusy ||= client?.isLocal !== true
+      }
+      if (isBusy) until = now() + responsesMs
+      return !isBusy && (now() > until || (listAwaited().length === 0 && (!isFinal || listener.inflight === 0)))
+    })
+    for (const client of listAwaited()) client.close()
+  }
+
+  /** Resolves to false if the search that began at `since` has run out of time. */
+  async #awaitQuiet(since: number): Promise<boolean> {
+    const { listeners, now } = this.#parts
+    for (let ended: Call | undefined;; ended = await this.#work.awaitSlowCall(pollMs)) {
+      this.#work.closeIdle(this.#idleMs)
+      if (QuietMoment.isQuiet(this.#work.describe(ended), now() - since)) return true
+      if (now() - since >= (listeners.isShared ? searchMs : volumeSearchMs)) return false
+    }
+  }
+
+  async #until(holds: () => boolean): Promise<void> {
+    while (!holds()) await Clock.sleep(this.#parts, pollMs)
+  }
+
+  #nameFunctions(): string {
+    return [...new Set(this.#work.listRequests().map(({ name }) => name))].slice(0, maxNamed).join(", ")
+  }
+
+  #logPending(): void {
+    const { dispatcher: { calls, connections }, log, now } = this.#parts
+    const functions = this.#nameFunctions()
+    let last = now()
+    calls.forEach(({ deadline }) => {
+      last = Math.max(last, deadline)
+    })
+    if (calls.size > 0) {
+      const fields = { calls: calls.size, withinSeconds: Math.ceil((last - now()) / 1000), functions }
+      log({ level: "info", message: "draining; waiting for in-flight calls to finish", fields })
+    }
+    if (connections.size > 0) {
+      const fields = { connections: connections.size, functions }
+      log({ level: "info", message: "draining; waiting for open connections to close", fields })
+    }
+  }
+
+  #logBusy(): void {
+    const fields = { functions: this.#nameFunctions() }
+    this.#parts.log({ level: "warn", message: "slow calls keep overlapping; new calls wait until they finish", fields })
   }
 }

@@ -123,9 +123,12 @@ export interface Gateway {
   /** Stops accepting connections on the shared socket, so that the other process receives them all. Call this before
    * draining. */
   yieldAddress(): void
+  /** Lets slow work end while the node still serves the calls that cannot go elsewhere. Call it before `drain`, while
+   * the node is a member. */
+  windDown(plan: Drain.Plan): Promise<Drain.Departure>
   /** Shuts down gracefully: `/readyz` returns 503, responses close their connections, and peers stop forwarding. The
-   * listener closes after `lingerMs` (default 0). Resolves when all accepted calls have finished. Safe to call more
-   * than once. */
+   * listener closes after `lingerMs` (default 0), unless `windDown` has waited already. Resolves when all accepted calls
+   * have finished and the instances have stopped. Safe to call more than once. */
   drain(lingerMs?: number): Promise<void>
   /** Fails all calls and closes all connections immediately. The executor must be closed separately. */
   close(): Promise<void>
@@ -141,9 +144,10 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   try {
     const publicListeners = options.public === undefined ? {} : await openPublic(options, parts)
     const data = await (options.listen ?? listen)(listener.server, "data", options.data)
-    return startServing(parts, { http, data, bound, publicListeners })
+    return await startServing(parts, { http, data, bound, publicListeners })
   } catch (error) {
     listeners.close()
+    listener.server.close()
     parts.link.close()
     throw error
   }
@@ -420,15 +424,18 @@ interface Opened {
   readonly publicListeners: Public
 }
 
-const startServing = (parts: Parts, { bound, data, http, publicListeners }: Opened): Gateway => {
+const startServing = async (parts: Parts, { bound, data, http, publicListeners }: Opened): Promise<Gateway> => {
   const { connectionLimit, link, listener, listeners, peers, dispatcher, sweeper } = parts
   let served = http
-  const serve = (address: Listener): Listener => {
+  const serve = async (address: Listener): Promise<Listener> => {
     bound.add(address.host)
-    dispatcher.local.env = { SHOAL_SERVER: urlOf(address) }
+    const host = address.host === "0.0.0.0" ? "127.0.0.1" : address.host === "::" ? "::1" : address.host
+    const local = await listeners.openLocal(host)
+    dispatcher.local.env = { SHOAL_SERVER: urlOf({ host, port: address.port }), SHOAL_LOCAL_SERVER: urlOf(local) }
     return served = address
   }
-  serve(http)
+  await serve(http)
+  const drain = new Drain.Drain(parts)
   link.handle(makeHandlers(parts))
   sweeper.start()
   let closed: Promise<void> | undefined
@@ -438,9 +445,13 @@ const startServing = (parts: Parts, { bound, data, http, publicListeners }: Open
     served: () => served,
     takeAddress: async (descriptor) => serve(await listeners.take(descriptor)),
     yieldAddress: () => listeners.yield(),
+    windDown: (plan) => {
+      sweeper.wake()
+      return drain.windDown(plan)
+    },
     drain: async (lingerMs = 0) => {
       sweeper.wake()
-      await Drain.run(parts, lingerMs)
+      await drain.run(lingerMs)
       link.notify("drained", undefined)
     },
     close: () => {
@@ -459,8 +470,4 @@ const startServing = (parts: Parts, { bound, data, http, publicListeners }: Open
   }
 }
 
-/** Returns the URL that local functions use to reach the gateway. */
-const urlOf = ({ host, port }: Address): string => {
-  const to = host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host
-  return `http://${to.includes(":") ? `[${to}]` : to}:${port}`
-}
+const urlOf = ({ host, port }: Address): string => `http://${host.includes(":") ? `[${host}]` : host}:${port}`

@@ -97,6 +97,7 @@ export class GatewayThread {
         return taken.served
       },
       yieldAddress: () => thread.notify("yieldAddress", undefined),
+      windDown: async (plan) => await thread.ask("windDown", plan) ?? "before-drain",
       drain: (lingerMs = 0) => {
         thread.request("drain", { lingerMs }, {}, () => drained.resolve())
         return drained.promise

@@ -361,7 +361,7 @@ export class Router {
       this.#reject(exchange, arrivedAt, "body-too-large", { message })
     } else if (exchange.request.body !== undefined || exchange.body !== undefined || target.isAsync) return true
     else if (dispatcher.isFull) this.#reject(exchange, arrivedAt, "no-capacity")
-    else dispatcher.beginUpload({ exchange, manifest, onRelease })
+    else dispatcher.beginUpload({ exchange, manifest, arrivedAt, onRelease })
     return false
   }
 

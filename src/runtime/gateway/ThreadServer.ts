@@ -18,6 +18,7 @@ import type * as Otel from "../../platform/telemetry/otel/OtelSettings.ts"
 import * as ExecutorPool from "../executor/pool/ExecutorPool.ts"
 import { SocketDirectoryError } from "../executor/pool/SocketDirectory.ts"
 import type { Sandboxes } from "../executor/sandbox/Sandboxes.ts"
+import type * as Drain from "./Drain.ts"
 import * as Gateway from "./Gateway.ts"
 import { type Listener, ListenError, type Public } from "./http/Listeners.ts"
 import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
@@ -60,6 +61,7 @@ export interface ThreadApi {
   readonly open: Request<Settings, Sockets | Link.Failure>
   readonly keys: Notification<ReadonlyArray<KeyCopy>>
   readonly link: Notification<Message>
+  readonly windDown: Request<Drain.Plan, Drain.Departure>
   readonly drain: Request<{ readonly lingerMs: number }, true>
   readonly takeAddress: Request<{ readonly descriptor: number }, Sockets | Link.Failure>
   readonly yieldAddress: Notification
@@ -105,6 +107,7 @@ class ThreadServer {
     open: (settings, reply) => void this.#open(settings).then(reply.end),
     keys: (keys) => this.#keys?.update(keys),
     link: this.#link.receive,
+    windDown: (plan, { end }) => void this.#gateway?.windDown(plan).then(end),
     drain: ({ lingerMs }, reply) => void Promise.resolve(this.#gateway?.drain(lingerMs)).then(() => reply.end(true)),
     takeAddress: ({ descriptor }, { end }) => {
       const gateway = this.#gateway

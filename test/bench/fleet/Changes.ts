@@ -1,6 +1,9 @@
 /** Counts the functions that lose their warm instance in planned changes to a cluster. A third of the functions are
- * called every two seconds, and the rest only between changes. */
+ * called every two seconds, and the rest only between changes. An app with a volume is called throughout. */
+import { execFileSync } from "node:child_process"
+import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as LongConnections from "../../tools/LongConnections.ts"
 import { Webhook } from "../../tools/Webhook.ts"
 import { Cluster, type Result } from "./Cluster.ts"
 import { quantile, sum, tally } from "./Figures.ts"
@@ -14,6 +17,7 @@ export const defaults = {
   group: "",
   loadMs: 500,
   settle: 30,
+  connections: 1,
   driver: "in-place",
   isolation: "required",
   root: 1
@@ -22,6 +26,7 @@ export const defaults = {
 /** The largest acceptable difference between a node's instances and the mean, as a share of the mean. */
 const maxSkew = 0.5
 const callIntervalMs = 2000
+const volumeIntervalMs = 250
 /** How long the traffic runs before each step. */
 const leadMs = 10_000
 /** A failure at the end of the last step has been announced after this long. */
@@ -37,7 +42,9 @@ interface Outcome {
 
 const report = (step: string, results: ReadonlyArray<Result>, counts: ReadonlyArray<number>): Omit<Outcome, "step"> => {
   const failures = results.filter(({ body, name, status }) => status !== 200 || body !== name)
-  const waited = new Set(results.filter(({ headers }) => "x-shoal-start-wait" in headers).map(({ name }) => name)).size
+  // An app with a volume cannot move, so it always starts again.
+  const movable = results.filter(({ name }) => name !== "notes")
+  const waited = new Set(movable.filter(({ headers }) => "x-shoal-start-wait" in headers).map(({ name }) => name)).size
   const mean = sum(counts) / counts.length
   console.log(
     `${step}: ${failures.length} of ${results.length} calls failed; ${waited} functions waited for a start;`,
@@ -57,6 +64,12 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
   const names = Array.from({ length: functions }, (_, index) => `f${index}`)
   const load = `await new Promise((resolve) => setTimeout(resolve, ${loadMs}))`
   await Fleet.inTurn(names, (name) => Fleet.mustDeploy(name, `${load}\n${Fleet.hello(name)}`, { group }))
+  for (const app of ["live", "notes"] as const) {
+    const target = ["--server", Fleet.urlOf(0), "--key-file", `${Fleet.scratch}/key`]
+    execFileSync(process.execPath, [Fleet.cli, ...LongConnections.write(Fleet.scratch, app), ...target], {
+      stdio: "pipe"
+    })
+  }
 
   const webhook = await Webhook.start()
   const settings = JSON.stringify({ webhook: webhook.url(), format: "text" })
@@ -71,6 +84,9 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
   const outcomes = await Fleet.inTurn(steps, async (step): Promise<Outcome> => {
     await callAll()
     const quiet = calls.length
+    const disconnect = LongConnections.keepOpen(options.connections === 1 ? cluster.nodes.map(Fleet.urlOf) : [])
+    const writes: Array<Promise<Result>> = []
+    const writing = setInterval(() => writes.push(cluster.call("notes", { body: "{}" })), volumeIntervalMs)
     await sleep(leadMs)
     const [first, began] = [calls.length, performance.now()]
     if (step === "restart") await cluster.restart()
@@ -82,9 +98,13 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
       [calls.slice(quiet, first), calls.slice(first)].map((_) => Promise.all(_))
     )
     console.log(`latency in ms, p50 / p99 / max: ${latencyOf(before ?? [])} before, ${latencyOf(during ?? [])} during`)
+    clearInterval(writing)
+    const written = await Promise.all(writes)
+    const { sockets, streams } = disconnect()
+    console.log(`the volume's app: ${latencyOf(written)}; ${streams} streams and ${sockets} WebSockets were opened`)
     await sleep(1000 * settle)
     const counts = await cluster.countInstances()
-    const results = [...await callAll(), ...await Promise.all(calls.slice(first))]
+    const results = [...await callAll(), ...await Promise.all(calls.slice(first)), ...written]
     return { step, ...report(title, results, counts) }
   })
   await sleep(alertDelayMs)

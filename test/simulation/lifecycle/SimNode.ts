@@ -190,6 +190,11 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   options.onListening((request) => Effect.provideContext(gateway.handle(request), context), context)
 
   yield* Effect.raceAllFirst([Deferred.await(options.shutdown), member.conflict, failed])
-  const leave = NodeShutdown.makeLeave({ drain: Effect.sleep(lingerMs), flushLogs })
+  const leave = NodeShutdown.makeLeave({
+    isRestart: () => false,
+    windDown: Effect.succeed("before-drain"),
+    drain: Effect.sleep(lingerMs),
+    flushLogs
+  })
   yield* Effect.flatten(Effect.provideContext(leave, context))
 }, Effect.scoped)

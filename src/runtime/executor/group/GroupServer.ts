@@ -10,6 +10,7 @@ import { Call } from "../guest/Call.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Handler from "../guest/Handler.ts"
 import * as HandlerDetection from "../guest/HandlerDetection.ts"
+import * as LocalServer from "../guest/LocalServer.ts"
 import { NodeConnection } from "../guest/NodeConnection.ts"
 import * as Priority from "../host/Priority.ts"
 import type { Fence } from "./Fence.ts"
@@ -86,6 +87,7 @@ export class GroupServer implements Member.Group {
     const member = this.members.get(request.member)
     switch (request._tag) {
       case "Load":
+        LocalServer.route(request.start.env)
         return this.#queueLoad(new Member.Member(request.member, request.start, this, stream), stream)
       case "Unload":
         return void Promise.resolve(member?.stop(request.graceMs)).then(() => {

@@ -21,6 +21,7 @@ import { InstanceServer } from "./InstanceServer.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LazyResponse from "./LazyResponse.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
+import * as LocalServer from "./LocalServer.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 import * as Shutdown from "./Shutdown.ts"
@@ -92,6 +93,7 @@ export const install = (nice: number, sink: LogCapture.Sink): void => {
   LazyRequest.install()
   LazyResponse.install()
   CallDepth.install()
+  LocalServer.install()
   FetchedResponse.install()
 }
 

@@ -8,6 +8,7 @@ import * as StackTraces from "../StackTraces.ts"
 import { Call } from "./Call.ts"
 import * as Handler from "./Handler.ts"
 import * as HandlerDetection from "./HandlerDetection.ts"
+import * as LocalServer from "./LocalServer.ts"
 import { NodeConnection, type Options as ConnectionOptions } from "./NodeConnection.ts"
 
 export interface Options extends Pick<ConnectionOptions, "onClose" | "turnMs"> {
@@ -66,6 +67,7 @@ export class InstanceServer {
 
   async #start(stream: Mux.MuxStream, head: Control.StartHead): Promise<void> {
     this.#starting = stream
+    LocalServer.route(head.env)
     try {
       const handler = await this.#options.load(head, stream)
       // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.

@@ -131,6 +131,16 @@ export abstract class Call implements Lifetime.View {
     return this.status === 101 ? "websocket" : "other"
   }
 
+  /** Events in response to a POST are its result, such as the answer of a language model, and come to an end. */
+  get isSubscription(): boolean {
+    return this.info.method === "GET" && (this.content === "events" || this.content === "websocket")
+  }
+
+  /** The client's connection, unless the call is a job or came from a peer. */
+  get client(): { readonly isLocal?: boolean } | undefined {
+    return undefined
+  }
+
   get uploadProgress(): number {
     return this.body?.received ?? 0
   }

@@ -12,6 +12,7 @@ export interface CallLifecycle {
   readonly pools: ReadonlyMap<string, Pool>
   readonly directory: FunctionIndex
   readonly draining: boolean
+  readonly hasLeft: boolean
   readonly moves: { readonly rotations: Pick<SecretOptions, "onChange"> }
   pool(manifest: Pool["manifest"]): Pool
   /** Feeds an event to the call's state machine and carries out the resulting action. */

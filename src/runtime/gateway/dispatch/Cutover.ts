@@ -60,7 +60,7 @@ export class Cutover {
   closeStreams(): void {
     this.#lifecycle.connections.forEach((call) => this.#isLocal(call) && this.#lifecycle.fail(call, "draining"))
     this.#lifecycle.calls.forEach((call) =>
-      this.#isLocal(call) && isSubscription(call) && this.#lifecycle.fail(call, "draining")
+      this.#isLocal(call) && call.isSubscription && this.#lifecycle.fail(call, "draining")
     )
   }
 
@@ -89,10 +89,7 @@ export class Cutover {
 
   #listFinite(): ReadonlyArray<Call> {
     const found: Array<Call> = []
-    this.#lifecycle.calls.forEach((call) => this.#isLocal(call) && !isSubscription(call) && found.push(call))
+    this.#lifecycle.calls.forEach((call) => this.#isLocal(call) && !call.isSubscription && found.push(call))
     return found
   }
 }
-
-/** Events in response to a POST are its result, such as the answer of a language model, and come to an end. */
-const isSubscription = (call: Call): boolean => call.info.method === "GET" && call.content === "events"

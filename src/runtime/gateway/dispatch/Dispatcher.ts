@@ -62,6 +62,11 @@ export class Dispatcher implements CallLifecycle {
   readonly spool: Spool
   readonly uploads: Uploads
   draining = false
+  /** True once the node has told its peers that it is leaving. Until then, it keeps its sticky calls. */
+  hasLeft = false
+  /** The calls that arrived until this time get only their drain time. */
+  closingUntil = -Infinity
+  onSettled: ((call: Call) => void) | undefined
   /** The message for the visitors of each function that is stopped. */
   readonly stopped: ReadonlyMap<string, string>
   readonly #lookup: RouteLookup
@@ -174,6 +179,7 @@ export class Dispatcher implements CallLifecycle {
     if (call.done) return
     call.done = true
     call.close()
+    this.onSettled?.(call)
     const now = this.now()
     if (call.connection !== undefined) this.connections.remove(call)
     if (call.connection === "open") {
@@ -308,8 +314,8 @@ export class Dispatcher implements CallLifecycle {
     }
   }
 
-  #pressureOn({ info, isFlushing, pool, slot }: Call): Lifetime.Pressure {
-    if (this.draining || pool.isStopped) return "closing"
+  #pressureOn({ arrivedAt, info, isFlushing, pool, slot }: Call): Lifetime.Pressure {
+    if (arrivedAt <= this.closingUntil || pool.isStopped) return "closing"
     const isReplaced = slot?.use === "withdrawn" ||
       (info.entry && !isFlushing && !FunctionIndex.selects(this.directory, pool.manifest, info.ref))
     return isReplaced ? "replaced" : "none"

@@ -141,6 +141,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.stage === "removed" || this.isStopped
   }
 
+  get isApp(): boolean {
+    return this.manifest.options?.runtime !== undefined
+  }
+
   /** Whether the deploy left it to the node to decide when an instance runs. */
   get hasDefaultIdle(): boolean {
     return this.manifest.limits.idleMs === defaultIdleMs && this.manifest.limits.maxIdleMs === undefined
@@ -148,8 +152,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
   /** Whether the version's last instance may outlive the idle timeout. */
   get allowsLingering(): boolean {
-    return this.#owner.eviction.allowsLingering && this.hasDefaultIdle && !this.isPinned &&
-      this.manifest.options?.runtime === undefined
+    return this.#owner.eviction.allowsLingering && this.hasDefaultIdle && !this.isPinned && !this.isApp
   }
 
   get mayLinger(): boolean {

@@ -89,6 +89,12 @@ export const asStartError = (error: unknown): Executor.StartError =>
     ? error
     : new Executor.StartError({ reason: "crashed", message: SystemError.messageOf(error) })
 
+/** A function that sets `SHOAL_SERVER` means another node, which the local listener cannot stand in for. */
+const override = (env: Resources["env"], own: Resources["env"]): Resources["env"] => {
+  const { SHOAL_LOCAL_SERVER: _, ...others } = env
+  return { ...(own["SHOAL_SERVER"] ?? env["SHOAL_SERVER"]) === env["SHOAL_SERVER"] ? env : others, ...own }
+}
+
 /** Retries once if the bundle was corrupt and could be repaired. */
 export const run = async (
   resources: Resources,
@@ -97,7 +103,7 @@ export const run = async (
 ): Promise<Executor.Instance> => {
   const { executor } = resources
   const { limits, name, options, version } = manifest
-  const env = { ...resources.env, ...manifest.env }
+  const env = override(resources.env, manifest.env)
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes.values()]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
@@ -126,7 +132,7 @@ export const run = async (
   const start = () =>
     options?.secrets === undefined
       ? launch(spec)
-      : resources.secrets.start(manifest, (values) => launch({ ...spec, env: { ...env, ...values } }))
+      : resources.secrets.start(manifest, (values) => launch({ ...spec, env: override(env, values) }))
   try {
     return await start()
   } catch (error) {

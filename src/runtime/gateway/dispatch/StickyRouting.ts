@@ -141,7 +141,7 @@ export class StickyRouting {
   #listNodes(): ReadonlyArray<Link.Member> {
     const { peers, self } = this.#options
     const nodes = peers.listServing()
-    return this.#lifecycle.draining && nodes.length > 1 ? nodes.filter(({ id }) => id !== self) : nodes
+    return this.#lifecycle.hasLeft && nodes.length > 1 ? nodes.filter(({ id }) => id !== self) : nodes
   }
 
   #findOwner(): Link.Member | undefined {

@@ -50,6 +50,11 @@ export class VolumeGate {
     else this.locations.set(name, location)
   }
 
+  /** Whether this machine has any volume. */
+  get hasAny(): boolean {
+    return this.locations.keys().some((name) => this.isHere(name))
+  }
+
   isHere(name: string): boolean {
     return Twins.machineOf(this.locations.get(name)?.node ?? "") === Twins.machineOf(this.#options.self)
   }

@@ -80,6 +80,7 @@ export class Connection implements ClientConnection {
   /** The remote IP address. */
   readonly peer: string
   ingress: Ingress | undefined
+  isLocal = false
   /** The most recent response, which may still be in progress. */
   last: ResponseSink | undefined
   /** The exchange being handed from the fast path to `node:http`. */

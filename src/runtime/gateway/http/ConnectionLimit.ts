@@ -46,6 +46,8 @@ export interface Options {
 export interface Client {
   /** Set if the client was accepted beyond the limit, and its requests must be rejected. */
   surplus: boolean
+  /** True if it arrived on the local listener. */
+  readonly isLocal?: boolean
   /** Returns when the client was first seen idle, or Infinity while it is busy. */
   idleSince(now: number): number
   close(): void
@@ -89,15 +91,18 @@ export class ConnectionLimit {
     return this.#clients.size
   }
 
-  /** Closes connections that have been idle for `forMs` and returns the number remaining. */
-  closeIdle(forMs: number): number {
+  list(): ReadonlyArray<Client> {
+    return [...this.#clients]
+  }
+
+  /** Closes the connections that have been idle for `forMs`. */
+  closeIdle(forMs: number, among: Iterable<Client> = this.#clients): void {
     const now = this.#options.now()
-    for (const client of this.#clients) {
+    for (const client of among) {
       if (now - client.idleSince(now) < forMs) continue
       this.#clients.delete(client)
       client.close()
     }
-    return this.clients
   }
 
   closeAll(): void {

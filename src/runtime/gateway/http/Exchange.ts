@@ -121,6 +121,8 @@ export interface Ingress {
 
 /** The members of `Connection` that an exchange uses. */
 export interface ClientConnection {
+  /** True if it arrived on the local listener. */
+  readonly isLocal?: boolean
   readonly peer: string
   /** Set if the connection arrived on a public listener. */
   readonly ingress?: Ingress | undefined

@@ -108,6 +108,10 @@ export class HttpCall extends BufferedCall.BufferedCall {
     return this.#head === undefined ? super.content : ResponseHeadCache.contentOf(this.#head)
   }
 
+  override get client(): Exchange.ClientConnection | undefined {
+    return this.#exchange.connection
+  }
+
   override get downloadProgress(): number {
     return SocketWrite.sentBytes(this.#exchange.request.socket) ?? this.sentBytes
   }

@@ -1,8 +1,11 @@
 /** Manages the gateway's own listening socket and, after an upgrade, the socket inherited from the previous process.
  *
- * During an upgrade, both processes share one accept queue, so no connections are lost in the handover. */
+ * During an upgrade, both processes share one accept queue, so no connections are lost in the handover.
+ *
+ * The local listener serves the same routes to the node's own instances, and closes only with the gateway. */
 import * as Net from "node:net"
 import * as SystemError from "../../../os/SystemError.ts"
+import { Connection } from "./Connection.ts"
 import * as HttpServer from "./HttpServer.ts"
 
 /** A listener failed to open, usually because of its port, address or permissions. Nothing is left open, so fix the
@@ -124,6 +127,7 @@ export class Listeners {
   /** The listener on the address that clients use. */
   #serving: Net.Server
   #taken: Taken | undefined
+  readonly #local = new Map<string, { readonly server: Net.Server; readonly address: Promise<Listener> }>()
 
   constructor(options: Options) {
     this.#options = options
@@ -133,6 +137,22 @@ export class Listeners {
   open(http: Listener): Promise<Listener> {
     this.isShared = http.descriptor !== undefined
     return (this.#options.listen ?? listen)(this.#options.server, "http", http)
+  }
+
+  /** Opens the local listener on a free port of `host`, unless it is open. It accepts only this machine. */
+  openLocal(host: string): Promise<Listener> {
+    const known = this.#local.get(host)
+    if (known !== undefined) return known.address
+    const server = Net.createServer({ ...HttpServer.socketOptions, allowHalfOpen: true }, (socket) => {
+      if (!host.startsWith("127.") && socket.remoteAddress !== socket.localAddress) return void socket.destroy()
+      this.#options.server.emit("connection", socket)
+      const connection = Connection.of(socket)
+      if (connection !== undefined) connection.isLocal = true
+    })
+    this.#options.admit(server)
+    const address = (this.#options.listen ?? listen)(server, "http", { host, port: 0 })
+    this.#local.set(host, { server, address })
+    return address
   }
 
   /** Starts accepting connections on an inherited socket as well. Safe to call more than once. Rejects with
@@ -176,5 +196,6 @@ export class Listeners {
     this.public?.close()
     this.stop()
     this.#options.server.close()
+    for (const { server } of this.#local.values()) server.close()
   }
 }

@@ -14,6 +14,7 @@ import type * as UploadPolicy from "./UploadPolicy.ts"
 export interface Options {
   readonly exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly manifest: Link.Version
+  readonly arrivedAt: number
   /** Starts the call. */
   readonly onRelease: (body: Body) => void
 }

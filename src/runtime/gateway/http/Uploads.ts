@@ -16,7 +16,7 @@ export interface Options extends Driver {
   readonly pool: (manifest: Link.Version) => Pool
   readonly begin: (call: Call) => void
   readonly spool: Spool
-  readonly draining: boolean
+  readonly closingUntil: number
   readonly rejections: Pick<RejectionLog, "tooLarge">
 }
 
@@ -39,6 +39,10 @@ export class Uploads implements Owner {
 
   get size(): number {
     return this.#unfinished.size
+  }
+
+  list(): ReadonlyArray<UploadOptions> {
+    return Array.from(this.#unfinished, ({ options }) => options)
   }
 
   begin(options: UploadOptions): void {
@@ -72,14 +76,14 @@ export class Uploads implements Owner {
   sweep(elapsedMs: number): void {
     if (this.#usage.size > 0) this.#usage.clear()
     for (const upload of this.#unfinished) if (!upload.isHeld) this.#count(upload)
-    const { draining } = this.#options
     for (const upload of this.#unfinished) {
       if (!upload.isHeld) continue
       const isNew = upload.pace.waitedMs === 0
-      upload.pace.wait(elapsedMs, upload.received, draining)
+      const isClosing = upload.options.arrivedAt <= this.#options.closingUntil
+      upload.pace.wait(elapsedMs, upload.received, isClosing)
       if (upload.pace.lagMs <= Pace.patienceMs(upload.options.manifest.limits.timeoutMs)) {
         if (!isNew) this.#decide(upload)
-      } else if (draining) this.fail(upload, "draining")
+      } else if (isClosing) this.fail(upload, "draining")
       else this.fail(upload, "request-timeout", Pace.tooSlow)
     }
   }

@@ -62,6 +62,11 @@ export class Moves {
     this.canaryCopies = new CanaryCopies(options, (to, request) => this.send(to, request))
   }
 
+  /** Whether another node runs on this machine, and shares its disk. */
+  get hasTwin(): boolean {
+    return this.#sharedAt !== undefined
+  }
+
   /** Call it when the members change. */
   onMembers(members: ReadonlyArray<Link.Member>): void {
     const { dispatcher, now, self } = this.#options

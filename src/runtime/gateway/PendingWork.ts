@@ -1,0 +1,117 @@
+/** Lists the calls, uploads and client connections that keep a draining gateway from stopping. */
+import type * as Clock from "../../os/Clock.ts"
+import type { Call } from "./dispatch/Call.ts"
+import type { Dispatcher } from "./dispatch/Dispatcher.ts"
+import type { Client, ConnectionLimit } from "./http/ConnectionLimit.ts"
+import type * as QuietMoment from "./QuietMoment.ts"
+
+/** The end of a shorter call is not worth a look at all the others. */
+const slowMs = 200
+
+interface Parts extends Clock.Clock {
+  readonly dispatcher: Dispatcher
+  readonly connectionLimit: ConnectionLimit
+}
+
+interface Request {
+  /** The function's name. */
+  readonly name: string
+  readonly arrivedAt: number
+  readonly client: Call["client"]
+  readonly isSubscription: boolean
+}
+
+/** Whether a call is unlikely to end by itself, and its client is expected to reconnect. That includes a download of
+ * unknown length once it has outlasted its timeout. */
+export const isSubscription = (call: Call): boolean =>
+  call.isSubscription ||
+  (call.connection === "open" && call.info.method === "GET" && call.content === "other" &&
+    call.lifetime.clientMs === 0 && call.lifetime.steppedAt >= call.deadline)
+
+export class PendingWork {
+  readonly #parts: Parts
+  /** The longest call that each function has finished since `watch`. */
+  readonly #slowestMs = new Map<string, number>()
+  /** When each client was first seen busy without a call. */
+  readonly #transferring = new WeakMap<Client, number>()
+  #onSlowCall: ((call: Call) => void) | undefined
+
+  constructor(parts: Parts) {
+    this.#parts = parts
+  }
+
+  /** Starts measuring how long calls take. */
+  watch(): void {
+    const { dispatcher, now } = this.#parts
+    dispatcher.onSettled = (call) => {
+      if (isSubscription(call)) return
+      const { name } = call.pool.manifest
+      const ms = now() - call.arrivedAt
+      this.#slowestMs.set(name, Math.max(ms, this.#slowestMs.get(name) ?? 0))
+      if (ms >= slowMs) this.#onSlowCall?.(call)
+    }
+  }
+
+  /** Resolves when a slow call ends, before its client can send the next one, or else after `withinMs`. */
+  awaitSlowCall(withinMs: number): Promise<Call | undefined> {
+    return new Promise((resolve) => {
+      this.#onSlowCall = resolve
+      this.#parts.setTimer(withinMs, () => resolve(undefined))
+    })
+  }
+
+  /** Includes open connections. */
+  listCalls(): ReadonlyArray<Call> {
+    const { calls, connections } = this.#parts.dispatcher
+    const found: Array<Call> = []
+    calls.forEach((call) => found.push(call))
+    connections.forEach((call) => found.push(call))
+    return found
+  }
+
+  /** Lists the calls, and the uploads that precede calls. */
+  listRequests(): ReadonlyArray<Request> {
+    return [
+      ...this.listCalls().map((call) => ({
+        name: call.pool.manifest.name,
+        arrivedAt: call.arrivedAt,
+        client: call.client,
+        isSubscription: isSubscription(call)
+      })),
+      ...this.#parts.dispatcher.uploads.list().map(({ arrivedAt, exchange, manifest }) => ({
+        name: manifest.name,
+        arrivedAt,
+        client: exchange.connection,
+        isSubscription: false
+      }))
+    ]
+  }
+
+  /** Leaves out the node's own instances, whose connections stay open until they exit. */
+  listClients(): ReadonlyArray<Client> {
+    return this.#parts.connectionLimit.list().filter(({ isLocal }) => isLocal !== true)
+  }
+
+  closeIdle(forMs: number): void {
+    this.#parts.connectionLimit.closeIdle(forMs, this.listClients())
+  }
+
+  /** Describes the work that new visitors would wait for. `ended` is a call whose connection is about to close. */
+  describe(ended: Call | undefined): ReadonlyArray<QuietMoment.Work> {
+    const now = this.#parts.now()
+    const requests = this.listRequests()
+    const covered = new Set<unknown>([ended?.client, ...requests.map(({ client }) => client)])
+    const calls = requests.filter((request) => !request.isSubscription).map((request): QuietMoment.Work => ({
+      _tag: "Call",
+      ageMs: now - request.arrivedAt,
+      slowestMs: this.#slowestMs.get(request.name)
+    }))
+    const others = this.listClients().filter((client) => !covered.has(client)).map((client): QuietMoment.Work => {
+      if (client.idleSince(now) <= now) return { _tag: "Idle" }
+      const since = this.#transferring.get(client) ?? now
+      this.#transferring.set(client, since)
+      return { _tag: "Transfer", ageMs: now - since }
+    })
+    return [...calls, ...others]
+  }
+}

@@ -1,0 +1,32 @@
+/** Decides when a restarting node stops accepting connections. New visitors wait from then until its work has finished
+ * and the next process is ready, so the node looks for a moment without slow work. PURE. */
+
+/** How long a client has to send its request, once the node has stopped accepting connections. */
+export const requestMs = 1000
+/** The assumed duration of a call to a function that has not finished one yet. */
+const unknownMs = 1000
+/** A busy node is never idle, so the acceptable delay grows by this much for each millisecond of the search. */
+const tolerance = 0.1
+
+export type Work =
+  /** `slowestMs` is the longest call that its function has finished during the drain. */
+  | { readonly _tag: "Call"; readonly ageMs: number; readonly slowestMs: number | undefined }
+  /** A response that involves no function, or whose function has finished. */
+  | { readonly _tag: "Transfer"; readonly ageMs: number }
+  /** A connection on which a request may be about to arrive. */
+  | { readonly _tag: "Idle" }
+
+/** Estimates the remaining time. Work that has taken long is expected to take as long again. */
+const expectedMs = (work: Work): number => {
+  switch (work._tag) {
+    case "Call":
+      return Math.max(work.ageMs, work.slowestMs ?? unknownMs)
+    case "Transfer":
+      return work.ageMs
+    case "Idle":
+      return requestMs
+  }
+}
+
+export const isQuiet = (work: ReadonlyArray<Work>, searchedMs: number): boolean =>
+  work.every((each) => expectedMs(each) < tolerance * searchedMs)
