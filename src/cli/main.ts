@@ -13,9 +13,14 @@ process.getBuiltinModule("node:module").enableCompileCache()
 const { fileURLToPath } = process.getBuiltinModule("node:url")
 const args = process.argv.slice(2)
 const isNode = args[0] === "up" && !args.includes("--help")
+const isPreflight = args[0] === "--version" && process.env["SHOAL_PRECOMPILE"] === "1"
 // Start the gateway thread early so that it loads in parallel with the main thread.
-const gateway = isNode ? (await import("../runtime/gateway/GatewayWorker.ts")).start() : undefined
+const gateway = isNode || isPreflight ? (await import("../runtime/gateway/GatewayWorker.ts")).start() : undefined
 const { run } = await import("./Program.ts")
+if (isPreflight && gateway !== undefined) {
+  await import("./commands/Up.ts")
+  await (await import("../node/NodeProgram.ts")).precompile(gateway)
+}
 run({
   args,
   entry: fileURLToPath(import.meta.url),

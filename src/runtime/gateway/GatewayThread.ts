@@ -66,6 +66,12 @@ export class GatewayThread {
     this.#thread.notify("prepare", undefined)
   }
 
+  /** Lets the thread load its modules and exit, which saves them in the compile cache. */
+  precompile(): Promise<void> {
+    this.#opened = true
+    return this.close()
+  }
+
   /** Makes every function run in a sandbox, or rejects with the cause and the remedy. Call it before `open`. */
   async isolate(isolation: Isolation): Promise<void> {
     this.#opened = true

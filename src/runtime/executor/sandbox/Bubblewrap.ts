@@ -8,6 +8,7 @@ import process from "node:process"
 import { promisify } from "node:util"
 import type { Isolation } from "../../../platform/functions/protocol/Isolation.ts"
 import * as Cgroup from "./Cgroup.ts"
+import * as KnownSupport from "./KnownSupport.ts"
 import * as NameFiles from "./NameFiles.ts"
 import * as NamespaceFilter from "./NamespaceFilter.ts"
 import { type Command, type Profile, Sandbox } from "./Sandbox.ts"
@@ -23,6 +24,7 @@ const find = async (): Promise<Pick<Profile, "program" | "isLegacy">> => {
   const program = (process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin").split(":")
     .map((directory) => Path.join(directory, "bwrap")).find((path) => Path.isAbsolute(path) && Fs.existsSync(path))
   if (program === undefined) throw new Error(`bwrap is not in PATH; ${install}`)
+  if (KnownSupport.inherited !== undefined) return { program, isLegacy: KnownSupport.inherited.isLegacy }
   const { stdout } = await promisify(execFile)(program, ["--help"], { env: {}, timeout: timeoutMs })
   const isLegacy = !stdout.includes("--disable-userns")
   // This option is new in 0.6.
@@ -130,10 +132,12 @@ export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Pro
     hasOverlay: false,
     cgroup: cgroup ? claimCgroup() : undefined
   }
+  if (KnownSupport.inherited !== undefined) return { ...profile, ...KnownSupport.inherited }
   const [failure, hasOverlay] = await Promise.all([
     attempt(new Sandbox(profile), [process.execPath, "--version"]),
     supportsOverlay(profile)
   ])
   if (failure !== undefined) throw new Error(`a test sandbox failed (${failure}); ${remedy(sysctl)}`)
+  KnownSupport.save({ isLegacy, hasOverlay })
   return { ...profile, hasOverlay }
 }

@@ -12,14 +12,26 @@ const programs = "/usr /bin /sbin /lib /lib32 /lib64 /nix/store /sys/devices/sys
  * `NameFiles` has two more. */
 const configuration = `alternatives ca-certificates/extracted chromium chromium.d crypto-policies fonts gai.conf group
   host.conf ImageMagick-* java java-* ld-musl-* ld.so.cache localtime mime.types nsswitch.conf os-release
-  php/*/{cli,mods-available} php.d php.ini pki/{ca-trust,java} pki/tls/{cert.pem,certs,openssl.cnf} protocols python3*
-  services ssl/{ca-bundle.pem,cert.pem,certs,openssl.cnf} timezone`.split(/\s+/)
+  php/*/cli php/*/mods-available php.d php.ini pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs
+  pki/tls/openssl.cnf protocols python3* services ssl/ca-bundle.pem ssl/cert.pem ssl/certs ssl/openssl.cnf
+  timezone`.split(/\s+/)
 
 export const contains = (directory: string, path: string): boolean => `${path}/`.startsWith(`${directory}/`)
 
+/** Expands the names that end in `*`. Loading Node's `glob` would add a tenth of a second to a restart. */
+const expand = (directory: string, [name, ...rest]: ReadonlyArray<string>): ReadonlyArray<string> => {
+  if (name === undefined) return [directory]
+  const matches = name.endsWith("*")
+    ? (tryRead(() => Fs.readdirSync(directory)) ?? []).filter((entry) => entry.startsWith(name.slice(0, -1)))
+    : [name]
+  return matches.flatMap((match) => expand(`${directory}/${match}`, rest))
+}
+
 /** Lists the system's paths that exist on this machine. */
 export const paths = (): ReadonlyArray<string> =>
-  [...programs, ...Fs.globSync(configuration.map((name) => `/etc/${name}`))].filter((path) => Fs.existsSync(path))
+  [...programs, ...configuration.flatMap((name) => expand("/etc", name.split("/")))].filter((path) =>
+    Fs.existsSync(path)
+  )
 
 /** Lists the directories that programs expect to write to. Each sandbox gets its own, empty ones. */
 export const temporary = (): ReadonlyArray<
