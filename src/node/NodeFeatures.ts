@@ -21,6 +21,7 @@ import * as Jobs from "../platform/jobs/Jobs.ts"
 import * as ScheduleWatcher from "../platform/jobs/schedule/ScheduleWatcher.ts"
 import * as Readiness from "../platform/jobs/store/Readiness.ts"
 import * as Lazy from "../platform/lazy/Lazy.ts"
+import { RestoreDelay } from "../platform/placement/Mover.ts"
 import * as Placer from "../platform/placement/Placer.ts"
 import * as RolloutController from "../platform/rollout/RolloutController.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
@@ -38,7 +39,10 @@ import * as NodeRpc from "./NodeRpc.ts"
 import * as NodeTrust from "./NodeTrust.ts"
 
 export interface Options {
-  readonly config: Pick<NodeConfig, "acme" | "adminAuth" | "adminDomain" | "grants" | "masterTimeoutMs" | "publicTls">
+  readonly config: Pick<
+    NodeConfig,
+    "acme" | "adminAuth" | "adminDomain" | "grants" | "masterTimeoutMs" | "publicTls" | "warmRestore"
+  >
   /** Is kept up to date with the master's epoch. */
   readonly reign: { epoch: number }
   readonly gateway: Jobs.Options
@@ -73,7 +77,7 @@ export const layer = <VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR>(
     andThen(catalog),
     andThen(sealing(options)),
     andThen(NodeTrust.layer),
-    andThen(Placer.layer),
+    andThen(Layer.provide(Placer.layer, Layer.succeed(RestoreDelay, config.warmRestore ?? 0))),
     andThen(drivers.volumes),
     andThen(Telemetry.layer(options.logStore)),
     andThen(drivers.jobs),

@@ -15,6 +15,7 @@ export const long: ReadonlyArray<string> = [
   "simulation/fleet/Costs",
   "simulation/Scenarios",
   "simulation/warm/Moves",
+  "simulation/warm/Policy",
   "simulation/warm/Rotation",
   "testing/simulator/Invariants",
   "testing/simulator/Scene"
@@ -29,6 +30,7 @@ export const clusters: ReadonlyArray<string> = [
   "Cluster",
   "PausedMaster",
   "PausedNode",
+  "StoppingNode",
   // Stored data
   "Disk",
   "JobDurability",

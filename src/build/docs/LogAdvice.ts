@@ -280,6 +280,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Install that release on the machine, or let the cluster upgrade the node again."
     ],
     [
+      "slow calls keep overlapping; new calls wait until they finish",
+      "The node found no quiet moment to restart in. Put a load balancer that follows `/readyz` in front of it."
+    ],
+    [
       "could not record that this node is still draining",
       "Check the master and its disk. The upgrade may pause until this node has restarted."
     ],

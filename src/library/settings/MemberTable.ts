@@ -99,6 +99,7 @@ export const nodeSettings = {
     "dataDir",
     "masterTimeout",
     "linger",
+    "warmRestore",
     "queue",
     "releases",
     "releasePolicy",

@@ -60,6 +60,9 @@ export interface NodeConfig {
   /** How long to keep serving after shutdown begins, in milliseconds, so that load balancers have time to stop sending
    * traffic. Default: 5,000. Maximum: one hour. */
   readonly lingerMs?: number | undefined
+  /** How long to wait after a start before warming up the functions that ran here, in milliseconds. With `"off"`, they
+   * start when they are called. Default: 0. */
+  readonly warmRestore?: number | "off" | undefined
   /** The minimum time that the master may be silent before it is replaced, in milliseconds. A master whose process has
    * exited is still replaced at once. Default: 900, or less in clusters of ten nodes or more. */
   readonly masterTimeoutMs?: number | undefined

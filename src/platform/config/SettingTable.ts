@@ -2,9 +2,10 @@
  * environment of a replacement node are all derived from this table. To add a setting, add a row here, its name to
  * `MemberTable` and an optional field to `NodeConfig`. PURE. */
 import * as Record from "effect/Record"
+import * as Result from "effect/Result"
 import * as MemberSettings from "../../library/settings/MemberSettings.ts"
 import { logLevels, rows as member, type SettingName } from "../../library/settings/MemberTable.ts"
-import { choice, dayMs, duration, each, namesOf, path, type Row } from "../../library/settings/Setting.ts"
+import { choice, type Context, dayMs, duration, each, namesOf, path, type Row } from "../../library/settings/Setting.ts"
 import * as AcmeSettings from "./AcmeSettings.ts"
 import * as IsolationSettings from "./IsolationSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
@@ -198,6 +199,16 @@ export const rows = {
     defaultText: "5s",
     field: "lingerMs",
     parse: duration(maxLingerMs, "at most one hour, such as 0s, 500ms or 30s", { allowZero: true })
+  },
+  warmRestore: {
+    usage: "--warm-restore DURATION|off",
+    description: "How long to wait after a start before warming up the functions that ran here",
+    defaultText: "0s",
+    field: "warmRestore",
+    parse: (text: string, context: Context): Result.Result<number | "off", string> =>
+      text === "off"
+        ? Result.succeed(text)
+        : duration(3_600_000, "at most one hour, such as 30s or 2m, or off", { allowZero: true })(text, context)
   },
   queue: {
     usage: "--queue embedded|URL",

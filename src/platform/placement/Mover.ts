@@ -42,6 +42,9 @@ const refreshMs = 30_000
 const maxCold = 4096
 const maxNamed = 10
 
+/** How long a node waits before it restores its saved warm set, in milliseconds. */
+export const RestoreDelay = Context.Reference<number | "off">("shoal/placement/RestoreDelay", { defaultValue: () => 0 })
+
 export interface Parts extends Omit<Rebalancing.Parts, "donate"> {
   readonly store: Store["Service"]
   /** Completes once the node knows its functions, and where they run. It `isCutOff` if it has given up waiting for its
@@ -199,6 +202,9 @@ const restore = Effect.fnUntraced(function*(state: State) {
   // A stop at this point must not overwrite the file with an empty set.
   const saved = yield* Effect.uninterruptible(Effect.tap(SavedWarmSet.load(store), (_) => remember(state, _)))
   state.hasSaved = saved.length > 0
+  const delayMs = yield* RestoreDelay
+  if (delayMs === "off") cold.clear()
+  else if (delayMs > 0) yield* Effect.sleep(delayMs)
   const { isCutOff } = yield* state.ready
   const { members, self } = yield* state.view
   // A node that replaces another on the same machine inherits that one's functions instead.
@@ -222,7 +228,9 @@ const keepSaved = Effect.fnUntraced(function*(state: State) {
     yield* Effect.sleep(saveDelayMs)
     warmSetChanged.closeUnsafe()
     const all = yield* list(state)
-    const summary = all?.map(({ history, isExpired, version }) => `${version} ${history.uses} ${isExpired}`).join()
+    const summary = all?.map(({ history, isExpired, version }) =>
+      `${version} ${history.uses} ${history.isDormant} ${isExpired}`
+    ).join()
     if (all === undefined || summary === saved) continue
     yield* save(state, all, refreshMs + saveDelayMs)
     saved = summary

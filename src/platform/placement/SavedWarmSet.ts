@@ -33,7 +33,8 @@ const File = Schema.fromJsonString(Schema.Struct({
       gapMs: Amount,
       deviationMs: Amount,
       startMs: Amount,
-      sizeMb: Amount
+      sizeMb: Amount,
+      isDormant: Schema.optionalKey(Schema.Boolean)
     })
   }))
 }))
@@ -82,6 +83,7 @@ export const load = (store: Store.Store["Service"]): Effect.Effect<ReadonlyArray
     return file.versions.map((saved) => {
       // A busy function was probably called right up to a crash.
       const idleMs = saved.priority >= Warm.busyPriority ? Math.max(0, elapsedMs - file.lagMs) : elapsedMs
-      return { ...saved, instances: 0, history: Warm.age(saved.history, idleMs) }
+      // 0.7.0 did not record dormancy, but kept only dormant handlers past their idle timeout.
+      return { ...saved, instances: 0, history: Warm.age({ isDormant: saved.isExpired, ...saved.history }, idleMs) }
     })
   }).pipe(Effect.catch(({ message }) => discard(store, message)))

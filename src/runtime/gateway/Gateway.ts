@@ -234,6 +234,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     gauges: read,
     tracing: options.telemetry?.tracing,
     explainNotReady: () => explainNotReady(known, executor, peers),
+    canRoute: () => known.view && known.catalog && known.rejection === undefined,
     explainRejection: () => known.rejection,
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
@@ -317,7 +318,7 @@ const makeHandlers = ({ dispatcher, known, masks, metrics, peers, router }: Part
     samples: (_, reply) => reply.end(metrics.sampler.take(dispatcher.pools.values(), dispatcher.now())),
     reserve: (reserved) => capacity.reserve(reserved),
     prewarm: (manifest) => dispatcher.prewarm(manifest),
-    warmSet: ({ isLeaving }, { end }) => end(moves.list(isLeaving)),
+    warmSet: ({ isLeaving }, { end }) => void moves.list(isLeaving).then(end),
     move: (move, { end }) => void moves.move(move).then(end),
     startupCheck: (request, reply) => void startupProbe.begin(request, reply),
     deliverJob: ({ attempt, job }, { end }) =>
@@ -400,7 +401,7 @@ const gauges = (
   let instances = 0
   let queued = 0
   for (const pool of of.dispatcher.pools.values()) {
-    instances += pool.slots.length
+    instances += pool.parked === undefined ? pool.slots.length : 1
     queued += pool.queue.size
   }
   return {

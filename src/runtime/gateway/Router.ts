@@ -59,6 +59,8 @@ export interface Options
   readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
   /** Explains why the node is not ready, or returns undefined if it is. */
   readonly explainNotReady: () => string | undefined
+  /** Whether the node knows its peers and functions. It can then forward calls, even before it can run any. */
+  readonly canRoute: () => boolean
   readonly explainRejection?: (() => string | undefined) | undefined
   /** Whether another process has taken over the listening socket. */
   readonly isYielded: () => boolean
@@ -133,12 +135,12 @@ export class Router {
     if (options.holdUntil !== undefined) this.#hold(options.holdUntil)
   }
 
-  /** Queues calls until the node is ready, starts draining, or reaches the deadline. */
+  /** Queues calls until the node can route them, starts draining, or reaches the deadline. */
   #hold(until: number): void {
-    const { explainNotReady, dispatcher } = this.#options
+    const { canRoute, dispatcher } = this.#options
     const held = this.#held = new Array<Exchange.Exchange<Exchange.ResponseSink>>()
     const cancel = Clock.repeat(dispatcher, readyPollMs, () => {
-      if (explainNotReady() !== undefined && !dispatcher.draining && dispatcher.now() < until) return
+      if (!canRoute() && !dispatcher.draining && dispatcher.now() < until) return
       cancel()
       this.#held = undefined
       dispatcher.local.catchUpUntil = dispatcher.now() + ScalingPolicy.catchUpMs

@@ -45,7 +45,8 @@ export class Cluster {
   readonly #options: Options
   readonly #serving = new Set<number>()
   #size = 0
-  #turn = 0
+  /** Each function has its own turn, so that two periodic callers cannot each keep to some of the nodes. */
+  readonly #turns = new Map<string, number>()
 
   constructor(options: Options) {
     this.#options = options
@@ -65,7 +66,9 @@ export class Cluster {
 
   /** Tries another node if a connection is refused. */
   async call(name: string, request: Request = {}, retries = 3): Promise<Result> {
-    const node = [...this.#serving][this.#turn++ % this.#serving.size] ?? 0
+    const turn = this.#turns.get(name) ?? this.#turns.size
+    this.#turns.set(name, turn + 1)
+    const node = [...this.#serving][turn % this.#serving.size] ?? 0
     const { body, path = "" } = request
     const headers = body === undefined ? {} : { "content-type": "application/json" }
     const reply = await Fleet.request(node, `/function/${name}${path}`, body, headers)

@@ -65,6 +65,7 @@ describe("NodeSettings", () => {
       SHOAL_LABEL: "test",
       SHOAL_MEMBERS_FILE: "/run/members.json",
       SHOAL_LINGER: "30s",
+      SHOAL_WARM_RESTORE: "off",
       SHOAL_ON: "member-failed,member-leave=./alert.sh a,b\n*=cat",
       SHOAL_EVENT_HANDLER: "old.sh",
       SHOAL_HANDLER_TIMEOUT: "5s",
@@ -115,6 +116,7 @@ describe("NodeSettings", () => {
         adminAuth: "required" as const,
         trustProxy: ["loopback", "10.0.0.0/8", "2001:db8::1"],
         lingerMs: 30_000,
+        warmRestore: "off",
         masterTimeoutMs: 5000,
         datagramBytes: 8900,
         handlers: {

@@ -48,6 +48,7 @@ const samples: Required<Values> = {
   label: "test",
   membersFile: "/run/members.json",
   linger: "30s",
+  warmRestore: "30s",
   queue: "postgres://db/jobs",
   on: ["member-failed,member-leave=./alert.sh", "*=cat"],
   eventHandler: ["a.sh", "b.sh"],

@@ -48,6 +48,7 @@ export class FakeInstance implements Executor.Instance {
     this.id = id
     this.version = spec.version
     this.env = spec.env
+    this.hasTimers = spec.env["TIMERS"] !== undefined
     if (spec.env["EVENT_LOOP"] !== undefined) Object.assign(this, { backlog: 0 })
     this.exited = new Promise((done) => {
       this.#exit = done
@@ -112,7 +113,7 @@ export class FakeInstance implements Executor.Instance {
   }
 
   /** Simulates a timer or a socket. */
-  hasTimers = false
+  hasTimers: boolean
 
   isDormant(): Promise<boolean> {
     return Promise.resolve(!this.hasTimers && !this.working && this.inflight === 0)

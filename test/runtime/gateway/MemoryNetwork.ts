@@ -155,10 +155,15 @@ export class MemoryNetwork {
       listen: (server, _, address) => {
         const port = ++this.#lastPort
         this.#servers.set(port, { host, server })
+        Object.defineProperty(server, "listening", { get: () => this.#servers.has(port) })
         server.once("close", () => this.#servers.delete(port))
         return Promise.resolve({ ...address, port })
       }
     }
+  }
+
+  isListening(port: number): boolean {
+    return this.#servers.has(port)
   }
 
   connect(port: number, from = client): Net.Socket {

@@ -149,6 +149,7 @@ export class Side {
       resolveMs: 1,
       gauges: () => ({ inflight: 0, queued: 0, instances: 0, spares: 0, routes: 0, peers: 0, clients: 0 }),
       explainNotReady: () => undefined,
+      canRoute: () => true,
       isYielded: () => false,
       fastHttp: read !== undefined,
       read: read && ((text, size) => {

@@ -33,6 +33,7 @@ export interface Options {
   /** By default, a function takes 18 MB and starts in half a second. */
   readonly apps?: Readonly<Record<string, SmallMachine.App>>
   readonly totalMb?: number
+  readonly warmRestore?: number | "off"
 }
 
 export interface Node {
@@ -83,6 +84,8 @@ export class WarmCluster implements AsyncDisposable {
   readonly failures: Array<string> = []
   /** The functions that a call has waited for. */
   readonly waited = new Set<string>()
+  /** The instances that fail every call. */
+  readonly broken = new Set<Fakes.FakeInstance>()
   /** The number of instances that have started. */
   starts = 0
   kernelKills = 0
@@ -107,7 +110,8 @@ export class WarmCluster implements AsyncDisposable {
     this.#options = options
     const logger = Logger.make(({ logLevel, message }) => logLevel === "Info" || this.warnings.push(String(message)))
     this.#context = Context.make(Clock.Clock, toEffectClock(clock)).pipe(
-      Context.add(Logger.CurrentLoggers, new Set([logger]))
+      Context.add(Logger.CurrentLoggers, new Set([logger])),
+      Context.add(Mover.RestoreDelay, options.warmRestore ?? 0)
     )
   }
 
@@ -182,8 +186,11 @@ export class WarmCluster implements AsyncDisposable {
     const host = `${id} ${bootId}`
     const member: Link.Member = { id, bootId, status: "alive", data: undefined, level: FeatureLevel.current, release }
     const names = new Map(functions.map(({ name, version }) => [version, name]))
-    const respond: Fakes.Handler = (_, stream, { env, version }) =>
-      Fakes.reply(stream, names.get(version) ?? "", { headers: [["x-token", env["TOKEN"] ?? ""]] })
+    const respond: Fakes.Handler = (_, stream, instance) =>
+      Fakes.reply(stream, names.get(instance.version) ?? "", {
+        status: this.broken.has(instance) ? 500 : 200,
+        headers: [["x-token", instance.env["TOKEN"] ?? ""]]
+      })
     const executor = new Fakes.FakeExecutor(id, respond)
     executor.boot = async () => void this.starts++
     const users = this.#memoryUsers.get(machineOf(id)) ?? new Set()

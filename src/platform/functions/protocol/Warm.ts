@@ -12,6 +12,8 @@ export interface History {
   readonly startMs: number
   /** The memory of one instance, in MiB. */
   readonly sizeMb: number
+  /** True if an instance was dormant, so that the function may outlive its idle timeout. Absent before 0.8.0. */
+  readonly isDormant?: boolean
 }
 
 /** Returns a history as it is after another `ms` without a call. */
@@ -36,7 +38,7 @@ export interface Version {
   /** True if it has outlived its idle timeout, and so may use only memory that nothing else needs. */
   readonly isExpired: boolean
   /** - `free`: it may move for any reason.
-   * - `attached`: it has connections, sessions or a reservation here, and moves only if the node stops.
+   * - `attached`: it moves only if the node stops. See `InstancePolicy.admitStop`.
    * - `pinned`: it can run on only one node. */
   readonly mobility: "free" | "attached" | "pinned"
   /** The time since its node was chosen. Absent if it is here only because of another node's stop or upgrade. */

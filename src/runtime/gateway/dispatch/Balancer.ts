@@ -31,7 +31,7 @@ interface LocalPool {
   readonly load: ScalingPolicy.Load
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly scaleLimit: number
-  readonly warmTo: (count: number) => Promise<void>
+  readonly warmTo: (count: number, reason: "spread") => Promise<void>
 }
 
 export class Balancer {
@@ -163,7 +163,7 @@ export class Balancer {
     const { version } = this.#pool.manifest
     this.#attempts.set(id, now())
     const node = peers.find(id)
-    if (node === undefined) return this.#pool.warmTo(1).then(() => this.#pool.load.instances > 0)
+    if (node === undefined) return this.#pool.warmTo(1, "spread").then(() => this.#pool.load.instances > 0)
     return new Promise((done) =>
       peers.open(node, Hop.encodePrewarm(version, instances), (stream) => {
         if (stream === undefined) return done(false)

@@ -13,6 +13,7 @@ export interface CallLifecycle {
   readonly directory: FunctionIndex
   readonly draining: boolean
   readonly hasLeft: boolean
+  readonly sticky: { isElsewhere(manifest: Pool["manifest"]): boolean }
   readonly moves: { readonly rotations: Pick<SecretOptions, "onChange"> }
   pool(manifest: Pool["manifest"]): Pool
   /** Feeds an event to the call's state machine and carries out the resulting action. */

@@ -11,7 +11,7 @@ import type { Options as UploadOptions } from "../http/Upload.ts"
 import { Uploads } from "../http/Uploads.ts"
 import { Moves } from "../moves/Moves.ts"
 import type { Call, Pool } from "./Call.ts"
-import type * as CallError from "./CallError.ts"
+import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as CallReport from "./CallReport.ts"
 import * as DispatchState from "./DispatchState.ts"
@@ -28,6 +28,7 @@ import * as Pace from "./Pace.ts"
 import { RejectionLog, type Timeout } from "./RejectionLog.ts"
 import { type Options as LookupOptions, RouteLookup } from "./RouteLookup.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
+import type { Slot } from "./Slot.ts"
 import { StickyRouting } from "./StickyRouting.ts"
 
 export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
@@ -81,7 +82,6 @@ export class Dispatcher implements CallLifecycle {
     this.#options = options
     this.now = options.now
     this.setTimer = options.setTimer
-    this.stopped = options.values.view("stopped")
     this.forwarder = new Forwarder(options, this)
     this.eviction = new Eviction(options, {
       pools: this.pools,
@@ -89,6 +89,7 @@ export class Dispatcher implements CallLifecycle {
       isDoubtful: (manifest) => this.moves.rotations.isDoubtful(manifest)
     })
     this.local = new LocalDispatch(options, this, this.eviction)
+    this.stopped = this.local.stopped
     this.rejections = new RejectionLog(options)
     this.admission = new Admission(options, options.maxCalls)
     this.spool = options.spool
@@ -115,7 +116,8 @@ export class Dispatcher implements CallLifecycle {
 
   /** Whether a cold start is better here than on a peer with room. */
   hasRoom(manifest: Link.Version): boolean {
-    return !this.moves.warmer.isClosed && this.eviction.hasRoom(manifest)
+    if (this.moves.warmer.isClosed) return false
+    return this.pools.get(manifest.version)?.parked !== undefined || this.eviction.hasRoom(manifest)
   }
 
   /** Whether any call or instance has a pending timeout. */
@@ -159,8 +161,13 @@ export class Dispatcher implements CallLifecycle {
   replied(call: Call, now: number): void {
     Lifetime.respond(call.lifetime)
     call.respondedAt = now
+    if (call.slot?.isOnProbation === true) this.#judge(call, call.slot, call.status ?? 0)
     call.uploadMs = call.lifetime.clientMs
     if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, now)
+  }
+
+  #judge({ info, pool }: Call, slot: Slot, status: number): void {
+    if (info.isProbe !== true) pool.endProbation(slot, status >= 500)
   }
 
   /** Records a call as successful and hands it to `OpenConnections`, so that the time the connection stays open is not
@@ -218,6 +225,7 @@ export class Dispatcher implements CallLifecycle {
   fail(call: Call, reason: CallError.Reason, detail: CallError.Detail = {}): void {
     if (call.done) return
     call.upstream?.cancel()
+    if (call.slot?.isOnProbation === true) this.#judge(call, call.slot, CallError.status(reason))
     this.rejections.failed(call, reason)
     const idempotent = call.dispatchState.idempotent
     call.fail(reason, { ...detail, idempotent })
@@ -251,6 +259,7 @@ export class Dispatcher implements CallLifecycle {
     if (sweepsAll) {
       this.#sweptAllAt = now
       this.connections.forEach((call) => this.#sweepCall(call, now))
+      this.moves.copies.sweep(now)
       // Successors need the headroom only until their predecessors have stopped.
       const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
       if (this.eviction.allowsLingering && !isOverlapping) this.eviction.restoreHeadroom()
@@ -266,7 +275,6 @@ export class Dispatcher implements CallLifecycle {
   }
 
   #sweepPool(pool: Pool, now: number, late: boolean): void {
-    pool.isStopped = this.stopped.has(pool.manifest.name)
     if (pool.isPinned) this.sticky.sweep(pool, this, now)
     pool.sweep(now, late)
     if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
@@ -274,7 +282,8 @@ export class Dispatcher implements CallLifecycle {
     if (!this.draining && pool.stage !== "removed" && !pool.isPinned) pool.balancer.sweep(now)
     if (pool.queue.size > 0) this.#shed(pool, now)
     const { limits, version } = pool.manifest
-    const isUnused = pool.isIdle && (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)
+    const isUnused = pool.isIdle && pool.parked === undefined &&
+      (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)
     if (isUnused) this.pools.delete(version)
     if (isUnused || pool.isResting) this.#active.delete(pool)
     else this.#active.add(pool)
@@ -363,8 +372,7 @@ export class Dispatcher implements CallLifecycle {
   /** Starts a version on one node, unless it is running somewhere or would evict another. */
   prewarm(manifest: Link.Version): void {
     const pool = this.pool(manifest)
-    if (this.draining || pool.isPinned || !pool.hasDefaultIdle) return
-    this.#lookup.ifCold(pool, () => void pool.balancer.prewarm())
+    if (pool.admits("schedule")) this.#lookup.ifCold(pool, () => void pool.balancer.prewarm())
   }
 
   /** Applies a change in the catalog. The instances of a removed version are stopped once idle. */

@@ -302,6 +302,7 @@ export class Eviction {
   /** Resolves to false if the instance turns out to be working. */
   async #evict({ isExpired, pool, sizeMb, slot }: Candidate): Promise<boolean> {
     const { executor: { isFull, limit: { cause, max, remedy } }, link, log, metrics, now } = this.#options
+    if (pool.parked === slot) return pool.stopIfIdle(slot, "evicted to make room for another function")
     const warm = WarmSet.describe(pool, now())
     if (!await pool.stopIfIdle(slot, isExpired ? "idle" : "evicted to make room for another function")) return false
     Bounded.set(this.#displaced, warm.version, { warm, at: now() }, maxDisplaced)

@@ -128,7 +128,7 @@ export class Forwarder {
   #followVisitors({ info, pool }: Call, distanceMs: number, now: number): void {
     pool.hasWebSockets ||= info.upgrade === true
     if (!pool.locality.forwarded(distanceMs, now) || pool.isSticky || pool.hasWebSockets) return
-    if (this.canaries === undefined && !this.#lifecycle.draining && pool.stage === "current") void pool.warmTo(1)
+    if (this.canaries === undefined) void pool.warmTo(1, "distance")
   }
 
   #onOpen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream | undefined): void {

@@ -25,6 +25,7 @@ export interface SlotView {
   readonly startedAt: number
   readonly idleSince: number
   readonly isLingering: boolean
+  readonly wasDormant: boolean
   mayBeWorking(now: number): boolean
 }
 
@@ -32,6 +33,11 @@ export interface SlotView {
  * - `linger`: keep it if it is dormant, and otherwise stop it.
  * - `resume`: send calls to a surplus instance again. */
 export type Action = "keep" | "stop" | "linger" | "resume"
+
+/** Whether a parked instance has reached its idle timeout. It never lingers, because another node has the function. */
+export const hasExpired = (pool: PoolView, slot: SlotView, now: number): boolean =>
+  slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now) &&
+  (pool.isFinished || now - slot.idleSince >= pool.idleMs)
 
 export const decide = (pool: PoolView, slot: SlotView, now: number): Action => {
   const isIdle = slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now)
@@ -44,5 +50,5 @@ export const decide = (pool: PoolView, slot: SlotView, now: number): Action => {
   if (!isIdle || pool.queue.size > 0 || pool.isHeld(now)) return "keep"
   if (!pool.isFinished && idleMs < pool.idleMs) return "keep"
   if (!pool.mayLinger || idleMs >= KeepWarm.lingerMs) return "stop"
-  return slot.isLingering || now - slot.startedAt < settleMs ? "keep" : "linger"
+  return slot.isLingering || (slot.wasDormant && now - slot.startedAt < settleMs) ? "keep" : "linger"
 }

@@ -141,6 +141,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.stage === "removed" || this.isStopped
   }
 
+  get isBound(): boolean {
+    return this.isSticky || this.minimum > 0
+  }
+
   get isApp(): boolean {
     return this.manifest.options?.runtime !== undefined
   }
@@ -170,7 +174,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   }
 
   get #floor(): number {
-    return this.isFinished || this.isStandby ? 0 : this.minimum
+    return this.minimum === 0 || this.isFinished || this.isStandby ? 0 : this.minimum
   }
 
   get isIdle(): boolean {
@@ -256,7 +260,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** Queues a call and starts another instance if needed. */
   join(call: Call): void {
     this.queue.add(call)
-    if (this.#needsInstance()) void this.start()
+    if (this.#needsInstance()) void this.start({ reason: "call" })
   }
 
   /** Stops sending calls to up to `count` instances, and returns them. Each stops once it is idle. */
@@ -301,11 +305,11 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (this.policy.isOverloaded && !isOverloaded) this.#owner.onOverload(this.manifest)
     // Do not scale up soon after a crash, because the new instances would probably crash too.
     if (now - this.crashedAt < maxBackoffMs) this.policy.isSaturated = false
-    else if (change > 0) void this.warmTo(count + change)
+    else if (change > 0) void this.warmTo(count + change, "call")
     // An instance that may hold sessions stops only after its idle timeout.
     if (change < 0 && !this.isSticky && !this.isHeld(now)) this.shrink(-change)
     if (count + this.starting < this.#floor && now - this.crashedAt >= IdlePolicy.workMs) {
-      void this.warmTo(this.#floor, true)
+      void this.warmTo(this.#floor, "minimum")
     }
   }
 
@@ -354,8 +358,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       else if (slot.use === "surplus") void this.stopIfIdle(slot, "no longer needed")
       else if (aboveFloor-- > 0) void (action === "stop" ? this.stopIfIdle(slot, "idle") : this.lingerOrStop(slot))
     }
+    if (this.parked !== undefined) this.#sweepParked(this.parked, now, late)
     if (this.queue.size > 0) this.#drainQueue()
-    if (this.#needsInstance() && this.failedUntil <= now && this.fullUntil <= now) void this.start()
+    if (this.#needsInstance() && this.failedUntil <= now && this.fullUntil <= now) void this.start({ reason: "call" })
+  }
+
+  #sweepParked(slot: Slot, now: number, late: boolean): void {
+    this.#checkHealth(slot, now, late)
+    if (!slot.hasEnded && IdlePolicy.hasExpired(this, slot, now)) void this.stopIfIdle(slot, "idle")
   }
 
   #checkHealth(slot: Slot, now: number, late: boolean): void {
@@ -379,11 +389,12 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
   /** Returns the instances that may be evicted, longest idle first. */
   listEvictable(): ReadonlyArray<Slot> {
+    const slots = this.parked === undefined ? this.slots : [this.parked]
     // Never evict an instance during its startup check.
-    if (this.queue.size > 0 || this.isBeingChecked || this.slots.length <= this.#floor) return []
+    if (this.queue.size > 0 || this.isBeingChecked || slots.length <= this.#floor) return []
     const now = this.#owner.now()
-    return this.slots.filter((slot) => slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now))
-      .sort((a, b) => a.idleSince - b.idleSince).slice(0, this.slots.length - this.#floor)
+    return slots.filter((slot) => slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now))
+      .sort((a, b) => a.idleSince - b.idleSince).slice(0, slots.length - this.#floor)
   }
 
   #drainQueue(): void {
@@ -414,7 +425,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
   /** Starts a replacement if the last instance exited while calls were queued. */
   protected refill(): void {
-    if (this.slots.length === 0 && this.#needsInstance()) void this.start()
+    if (this.slots.length === 0 && this.#needsInstance()) void this.start({ reason: "call" })
   }
 
   protected onUnavailable(error: Executor.StartError): void {

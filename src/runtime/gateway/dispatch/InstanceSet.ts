@@ -9,6 +9,7 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { Stage } from "./FunctionIndex.ts"
 import { workMs } from "./IdlePolicy.ts"
+import * as InstancePolicy from "./InstancePolicy.ts"
 import * as InstanceStart from "./InstanceStart.ts"
 import * as KeepWarm from "./KeepWarm.ts"
 import type { LeaseRenewal } from "./LeaseRenewal.ts"
@@ -17,7 +18,6 @@ import { Slot } from "./Slot.ts"
 const minBackoffMs = 200
 /** Timeout for an instance's idle check. */
 const idleWithinMs = 100
-const dormantWithinMs = 2000
 export const maxBackoffMs = 5000
 /** Stands in for the deadline of a start that no call is waiting for. */
 const deployPatienceMs = 10_000
@@ -28,6 +28,11 @@ const cores = availableParallelism()
 export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
+  readonly isDraining: boolean
+  /** The functions that `shoal stop` keeps offline. */
+  readonly stopped: ReadonlyMap<string, string>
+  /** Whether a version is pinned to another node. */
+  readonly isElsewhere: (manifest: Link.Version) => boolean
   readonly link: Pick<ControlLink, "notify">
   readonly leases: LeaseRenewal
   readonly eviction: InstanceStart.Resources["eviction"] & {
@@ -43,6 +48,7 @@ export interface Owner extends InstanceStart.Resources {
 type Hold = { readonly _tag: "Checking" } | { readonly _tag: "Until"; readonly at: number }
 
 interface StartOptions {
+  readonly reason: InstancePolicy.StartReason
   readonly hooks?: InstanceStart.Hooks | undefined
   /** Limits the start to this room. By default, it may evict. */
   readonly room?: InstanceStart.Room | undefined
@@ -52,7 +58,7 @@ interface StartOptions {
 
 type Started = Executor.Instance | Executor.StartError
 
-export abstract class InstanceSet {
+export abstract class InstanceSet implements InstancePolicy.FunctionState {
   readonly manifest: Link.Version
   /** The maximum number of instances. */
   readonly limit: number
@@ -62,11 +68,9 @@ export abstract class InstanceSet {
   readonly isSingle: boolean
   /** True if all of the version's instances run on one node. */
   readonly isPinned: boolean
-  /** True if the version is pinned to another node. */
-  isStandby = false
-  /** True while `shoal stop` keeps the function offline. */
-  isStopped = false
   readonly slots: Array<Slot> = []
+  /** The only instance, while another node gets all of the calls. The next start resumes it. */
+  parked: Slot | undefined
   stage: Stage = "current"
   usedAt = 0
   /** When this node was chosen for the version. Undefined if it only took the version in; see `Warm.Version`. */
@@ -97,6 +101,11 @@ export abstract class InstanceSet {
     this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
   }
 
+  abstract readonly isBound: boolean
+  abstract readonly isApp: boolean
+  abstract readonly hasDefaultIdle: boolean
+  abstract readonly allowsLingering: boolean
+  abstract readonly idleMs: number
   /** Called when an instance answers a ping. */
   abstract heard(slot: Slot, now: number): void
   /** The calls that are waiting for an instance, oldest first. */
@@ -107,6 +116,22 @@ export abstract class InstanceSet {
   protected abstract refill(): void
   /** Called when a start has failed and no other instance is running or starting. */
   protected abstract onUnavailable(error: Executor.StartError): void
+
+  get isStopped(): boolean {
+    return this.#owner.stopped.has(this.manifest.name)
+  }
+
+  get isDraining(): boolean {
+    return this.#owner.isDraining
+  }
+
+  get isStandby(): boolean {
+    return this.isPinned && this.#owner.isElsewhere(this.manifest)
+  }
+
+  admits(reason: InstancePolicy.StartReason): boolean {
+    return InstancePolicy.findObstacle(reason, this) === undefined
+  }
 
   get starting(): number {
     return this.#starts.size
@@ -150,23 +175,29 @@ export abstract class InstanceSet {
   }
 
   /** Returns a running or starting instance, or starts one if there is none. */
-  async warm(hooks: InstanceStart.Hooks): Promise<Started> {
+  async warm(reason: "deploy" | "check", hooks: InstanceStart.Hooks): Promise<Started> {
     const slot = this.slots.find(({ use }) => use !== "outdated")
-    return slot?.instance ?? [...this.#starts.values()].at(-1) ?? this.start({ hooks })
+    return slot?.instance ?? [...this.#starts.values()].at(-1) ?? this.start({ reason, hooks })
   }
 
   /** Starts instances until `count` are running, subject to limits and backoff. */
-  async warmTo(count: number, evicts = false): Promise<void> {
-    const missing = this.canStart(evicts) ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
+  async warmTo(count: number, reason: InstancePolicy.StartReason): Promise<void> {
+    const evicts = reason === "minimum"
+    const mayStart = this.admits(reason) && (this.parked !== undefined || this.canStart(evicts))
+    const missing = mayStart ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
     if (missing <= 0 && this.slots.length >= count) return
-    for (let i = 0; i < missing; i++) void this.start({ room: evicts ? undefined : "reclaimable" })
+    for (let i = 0; i < missing; i++) void this.start({ reason, room: evicts ? undefined : "reclaimable" })
     await Promise.all(this.#starts.values())
   }
 
   /** Starts instances until `count` are running, apart from outdated ones. Returns the errors. */
-  async startInBackground(count: number, room: InstanceStart.Room): Promise<ReadonlyArray<Executor.StartError>> {
+  async startInBackground(
+    count: number,
+    reason: InstancePolicy.StartReason,
+    room: InstanceStart.Room
+  ): Promise<ReadonlyArray<Executor.StartError>> {
     const missing = Math.min(count, this.limit) - this.countCurrent() - this.starting
-    for (let i = 0; i < missing; i++) void this.start({ room, background: new AbortController() })
+    for (let i = 0; i < missing; i++) void this.start({ reason, room, background: new AbortController() })
     return (await Promise.all(this.#starts.values())).filter(Executor.isStartError)
   }
 
@@ -182,8 +213,10 @@ export abstract class InstanceSet {
 
   /** Continues the idle time of an instance that this pool has taken over from, so that a move does not reset it. The
    * instances that have started since `requestedAt` have none of their own. */
-  inheritIdleTime(idleSince: number, requestedAt: number): void {
+  inherit({ idleMs, isDormant }: InstancePolicy.Predecessor, requestedAt: number): void {
+    const idleSince = this.#owner.now() - idleMs
     for (const slot of this.slots) {
+      slot.wasDormant ||= isDormant === true
       const isNew = slot.startedAt >= requestedAt && slot.idleSince === slot.startedAt && slot.inflight === 0
       if (slot.use === "serving" && (isNew || idleSince > slot.idleSince)) slot.idleSince = idleSince
     }
@@ -192,7 +225,7 @@ export abstract class InstanceSet {
 
   /** Replaces one instance once its successor is ready. If the successor fails to start, the instance keeps serving. */
   async replace(slot: Slot): Promise<Executor.StartError | undefined> {
-    const started = await this.start()
+    const started = await this.start({ reason: "replacement" })
     if (Executor.isStartError(started)) return started
     // A slow transfer may keep the old instance running for much longer than a restart should take.
     const patience = Clock.sleep(this.#owner, this.manifest.limits.timeoutMs + restartPatienceMs, { ref: false })
@@ -210,6 +243,33 @@ export abstract class InstanceSet {
     const deadline = now() + this.manifest.limits.timeoutMs
     while (!slot.hasEnded && now() < deadline && !await slot.instance.isIdle(drainPollMs)) await pause()
     if (!slot.hasEnded) await slot.instance.stop(reason)
+  }
+
+  /** Takes the only instance out of the routing table, and leaves it running. */
+  park(slot: Slot): void {
+    this.slots.length = 0
+    this.parked = slot
+    this.#owner.link.notify("stopped", this.manifest.version)
+  }
+
+  /** Returns the parked instance to service, if there is one. */
+  resume(): Executor.Instance | undefined {
+    const slot = this.parked
+    if (slot === undefined) return undefined
+    this.parked = undefined
+    this.slots.push(slot)
+    this.#owner.link.notify("started", this.manifest.version)
+    this.heard(slot, this.#owner.now())
+    return slot.instance
+  }
+
+  /** Ends an instance's probation. If its first call has failed, the next one gets a new instance. */
+  endProbation(slot: Slot, hasFailed: boolean): void {
+    slot.isOnProbation = false
+    if (!hasFailed || slot.use === "withdrawn") return
+    this.#owner.log("info", "replacing a restored instance whose first call failed", this.fields(slot))
+    void this.retire(slot, "its first call failed")
+    this.refill()
   }
 
   /** Stops sending calls to the running instances. The caller must stop them. */
@@ -243,7 +303,7 @@ export abstract class InstanceSet {
     const idle = await slot.instance.isIdle(idleWithinMs)
     slot.recordWork({ _tag: "Working", until: this.#owner.now() + workMs })
     // The instance may have received a call or exited during the check.
-    if (!idle || slot.inflight + slot.connections > 0 || !this.slots.includes(slot)) return false
+    if (!idle || slot.inflight + slot.connections > 0 || slot.use === "withdrawn") return false
     await this.stop(slot, reason)
     return true
   }
@@ -252,10 +312,10 @@ export abstract class InstanceSet {
   protected async lingerOrStop(slot: Slot): Promise<void> {
     const { idleSince } = slot
     slot.recordWork({ _tag: "Checking" })
-    const isDormant = await slot.instance.isDormant?.(dormantWithinMs)
+    const activity = await slot.inspect()
     slot.recordWork({ _tag: "Unknown" })
     if (slot.idleSince !== idleSince || slot.inflight > 0) return
-    if (isDormant === true) slot.recordWork({ _tag: "Dormant", idleSince })
+    if (activity === "dormant") slot.recordWork({ _tag: "Dormant", idleSince })
     else await this.stopIfIdle(slot, "idle")
   }
 
@@ -276,6 +336,10 @@ export abstract class InstanceSet {
   }
 
   #remove(slot: Slot): void {
+    if (this.parked === slot) {
+      this.parked = undefined
+      return slot.changeUse("withdrawn")
+    }
     const at = this.slots.indexOf(slot)
     if (at === -1) return
     this.slots.splice(at, 1)
@@ -284,7 +348,39 @@ export abstract class InstanceSet {
     if (this.slots.length === 0) this.#owner.link.notify("stopped", this.manifest.version)
   }
 
-  start(options: StartOptions = {}): Promise<Started> {
+  #refusalOf(reason: InstancePolicy.StartReason): Executor.StartError | undefined {
+    const obstacle = InstancePolicy.findObstacle(reason, this)
+    return obstacle && new Executor.StartError({ reason: "closed", message: InstancePolicy.explanations[obstacle] })
+  }
+
+  /** Starts an instance that gets no calls, to see whether a replacement would work. The caller must stop it. */
+  async startTrial(): Promise<Executor.Instance> {
+    const refusal = this.#refusalOf("replacement")
+    if (refusal !== undefined) throw refusal
+    return InstanceStart.run(this.#owner, this.manifest, {
+      room: {
+        manifest: this.manifest,
+        since: this.#owner.now(),
+        need: () => "free",
+        waiting: () => 0,
+        patienceMs: () => 0
+      },
+      hooks: undefined,
+      domains: this.#domains,
+      isBackground: false,
+      isEssential: false
+    })
+  }
+
+  /** The only way for an instance to join the pool. */
+  start(options: StartOptions): Promise<Started> {
+    const error = this.#refusalOf(options.reason)
+    if (error !== undefined) {
+      this.#giveUp(error)
+      return Promise.resolve(error)
+    }
+    const resumed = this.resume()
+    if (resumed !== undefined) return Promise.resolve(resumed)
     const started = this.#begin(options)
     this.#starts.set(options, started)
     return started
@@ -310,7 +406,7 @@ export abstract class InstanceSet {
       const how = { hooks, room, isEssential, domains: this.#domains, isBackground: background !== undefined }
       const instance = await InstanceStart.run(this.#owner, this.manifest, how)
       this.#starts.delete(options)
-      this.#onStarted(instance)
+      this.#onStarted(instance, options.reason)
       return instance
     } catch (cause) {
       const error = InstanceStart.asStartError(cause)
@@ -325,11 +421,12 @@ export abstract class InstanceSet {
     }
   }
 
-  #onStarted(instance: Executor.Instance): void {
+  #onStarted(instance: Executor.Instance, startReason: InstancePolicy.StartReason): void {
     if (this.slots.length === 0) this.settledAt = this.#owner.now()
     this.#failures = 0
     KeepWarm.recordStart(this.usage, instance.initMs)
-    const slot = new Slot(instance, this.#owner.now())
+    const slot = new Slot(instance, this.#owner.now(), startReason)
+    slot.isOnProbation = InstancePolicy.needsProbation(startReason)
     this.slots.push(slot)
     instance.onSuperseded = () => void this.#supersede(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
@@ -340,6 +437,7 @@ export abstract class InstanceSet {
 
   /** Moves an instance out of its group's process. If the successor fails to start, the executor asks again. */
   async #supersede(slot: Slot): Promise<void> {
+    if (this.parked === slot) return this.retire(slot, "replaced")
     if (this.#superseded.has(slot) || !this.slots.includes(slot) || !this.canStart(true)) return
     this.#superseded.add(slot)
     await this.replace(slot)
@@ -386,6 +484,11 @@ export abstract class InstanceSet {
       this.fullUntil = this.#owner.now() + minBackoffMs
       this.#owner.onCapacityError(error, this.slots.length === 0)
     } else this.#backOff(error)
+    this.#giveUp(error)
+  }
+
+  /** Hands the queued calls back, unless another instance can take them. */
+  #giveUp(error: Executor.StartError): void {
     if (this.slots.length > 0 || this.starting > 0) return
     this.#owner.link.notify("leaseEnd", this.manifest.version)
     this.onUnavailable(error)

@@ -44,6 +44,7 @@ export class LocalDispatch implements Owner<Call> {
   env: Readonly<Record<string, string>> = {}
   readonly secrets: SecretInjector
   readonly routes: Owner<Call>["routes"]
+  readonly stopped: ReadonlyMap<string, string>
   readonly volumes: VolumeGate
   readonly eviction: Eviction
   readonly leases: LeaseRenewal
@@ -68,6 +69,7 @@ export class LocalDispatch implements Owner<Call> {
       onChange: (change, isUser) => lifecycle.moves.rotations.onChange(change, isUser)
     })
     this.routes = options.values.view("domain")
+    this.stopped = options.values.view("stopped")
     this.volumes = new VolumeGate(options, lifecycle)
     options.values.subscribe<Volume.Location>("volume", (name, location) => this.volumes.update(name, location))
     this.executor.groupListener = GroupLog.make(options.log)
@@ -81,10 +83,19 @@ export class LocalDispatch implements Owner<Call> {
     return this.#wasAble && !this.executor.isAble
   }
 
+  get isDraining(): boolean {
+    return this.#lifecycle.draining
+  }
+
+  isElsewhere(manifest: Link.Version): boolean {
+    return this.#lifecycle.sticky.isElsewhere(manifest)
+  }
+
   run(call: Call, slot: Slot): void {
     const now = this.now()
     if (slot.isQuiet(now)) call.pool.ping(slot, now)
     slot.inflight++
+    slot.calls++
     call.slot = slot
     call.isOnCanary = call.info.canaries?.isHere === true
     call.accept()
@@ -194,6 +205,8 @@ export class LocalDispatch implements Owner<Call> {
   }
 
   onStartFailed(call: Call, error: Executor.StartError): void {
+    const message = this.stopped.get(call.pool.manifest.name)
+    if (message !== undefined) return this.#lifecycle.fail(call, "unavailable", { message })
     if (error.reason === "no-volume") {
       const { manifest } = call.pool
       if (!this.volumes.isDisplaced(manifest) && this.volumes.isHere(manifest.name)) {

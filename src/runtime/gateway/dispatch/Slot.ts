@@ -8,6 +8,7 @@
  * A member of a group is never considered stuck. Another copy would start on the same event loop, and the group's own
  * watchdog finds the member that is blocking it. */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type { Activity, StartReason } from "./InstancePolicy.ts"
 
 /** A busy instance that has been silent this long is pinged before its next call. */
 export const quietMs = 10
@@ -19,6 +20,7 @@ export const stuckMs = 250
 export const deadMs = 1000
 /** The same, for a member of a group. Its process is usually just busy, and restarting the member would add to that. */
 const sharedDeadMs = 30_000
+const dormantWithinMs = 2000
 
 export type Health =
   | { readonly _tag: "Responsive" }
@@ -48,6 +50,15 @@ export class Slot {
   /** Identifies the instance in session tags. It is not a secret. */
   readonly tag = Math.floor(Math.random() * 2 ** 48).toString(36)
   readonly startedAt: number
+  readonly reason: StartReason
+  /** The number of calls that it has received. */
+  calls = 0
+  /** True until the outcome of its first call is known. See `InstancePolicy.needsProbation`. */
+  isOnProbation = false
+  /** True if it has ever been dormant, so that its top-level code is known to leave nothing running. */
+  wasDormant = false
+  /** When it was last asked whether it is dormant. */
+  inspectedAt = -Infinity
   inflight = 0
   /** Open WebSockets, long-lived streams and slow uploads, which `inflight` excludes. */
   connections = 0
@@ -61,8 +72,9 @@ export class Slot {
   #checkAt: number | undefined
   #wasStuck = false
 
-  constructor(instance: Executor.Instance, now: number) {
+  constructor(instance: Executor.Instance, now: number, reason: StartReason = "call") {
     this.instance = instance
+    this.reason = reason
     this.startedAt = this.idleSince = this.#heardAt = now
   }
 
@@ -105,6 +117,16 @@ export class Slot {
   /** Whether the instance is known to have background work, or is being asked about it. */
   mayBeWorking(now: number): boolean {
     return this.#work._tag === "Checking" || (this.#work._tag === "Working" && this.#work.until > now)
+  }
+
+  /** Finds out what stopping the instance would interrupt. The result holds until its next call. */
+  async inspect(): Promise<Activity> {
+    const { calls } = this
+    const isDormant = this.inflight + this.connections === 0 && await this.instance.isDormant?.(dormantWithinMs)
+    this.wasDormant ||= isDormant === true
+    if (this.connections > 0) return "connected"
+    if (isDormant === true && this.calls === calls) return "dormant"
+    return this.reason === "check" && this.calls === 0 ? "unused" : "active"
   }
 
   /** Whether the instance is responsive enough to receive calls. */

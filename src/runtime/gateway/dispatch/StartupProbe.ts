@@ -14,6 +14,7 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
+import * as InstancePolicy from "./InstancePolicy.ts"
 
 const maxConcurrent = 2
 const maxLines = 20
@@ -60,7 +61,7 @@ export class StartupProbe {
     const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest, isPrewarm, domains))
       .finally(() => isLimited && this.#release())
     if (outcome._tag === "Started" && instances > 1 && !isStatic) {
-      await this.#options.dispatcher.pool(manifest).warmTo(instances)
+      await this.#options.dispatcher.pool(manifest).warmTo(instances, "check")
     }
     check.write(this.#options.masks?.startupResult(outcome) ?? outcome)
   }
@@ -115,8 +116,10 @@ export class StartupProbe {
 
   async #try(manifest: Link.Version, isPrewarm: boolean, domains: ReadonlyArray<string>): Promise<Link.StartupResult> {
     const { dispatcher, isKnown } = this.#options
-    if (dispatcher.draining) return refused("closed", "the node is shutting down")
     const pool = dispatcher.pool(manifest)
+    const purpose = isPrewarm ? "check" : "deploy"
+    const obstacle = InstancePolicy.findObstacle(purpose, pool)
+    if (obstacle !== undefined) return refused("closed", InstancePolicy.explanations[obstacle])
     pool.beginCheck(domains)
     const output = this.#outputs.get(manifest.version) ?? { lines: [], warnings: new Set() }
     if (this.#isOpen(manifest.version)) this.#outputs.set(manifest.version, output)
@@ -145,11 +148,11 @@ export class StartupProbe {
       return { ...refused(reason, message), exitCode, lines: last, tookMs: Math.round(dispatcher.now() - began) }
     }
     const wasRunning = pool.slots.some(({ use }) => use !== "outdated")
-    let started = await pool.warm(hooks)
+    let started = await pool.warm(purpose, hooks)
     // Retry once, because another function may have crashed the host process, or a concurrent deploy of the same
     // version may have canceled the startup.
     if (Executor.isStartError(started) && retryableReasons.has(started.reason) && !ending.signal.aborted) {
-      started = await pool.warm(hooks)
+      started = await pool.warm(purpose, hooks)
     }
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message, started.exitCode)

@@ -123,16 +123,20 @@ export class StickyRouting {
   }
 
   /** Returns the node that a pinned version runs on. */
-  ownerOf({ manifest }: Pool): Link.NodeRef | undefined {
+  ownerOf({ manifest }: Pick<Pool, "manifest">): Link.NodeRef | undefined {
     return manifest.options?.volumes === undefined ? this.#findOwner() : this.#findHolder(manifest.name)
+  }
+
+  isElsewhere(manifest: Link.Version): boolean {
+    const owner = this.ownerOf({ manifest })
+    return owner !== undefined && owner.id !== this.#options.self
   }
 
   /** If a version should now run on another node, moves it there once the local instance's calls have finished. */
   sweep(pool: Pool, { connections, moves }: Parts, now: number): void {
     const owner = this.ownerOf(pool)
-    pool.isStandby = owner !== undefined && owner.id !== this.#options.self
     const [slot] = pool.slots
-    if (owner === undefined || !pool.isStandby || slot === undefined || pool.isBeingChecked) return
+    if (owner === undefined || owner.id === this.#options.self || slot === undefined || pool.isBeingChecked) return
     if (slot.connections > 0) connections.closeLocal(pool)
     if (slot.inflight + slot.connections + pool.queue.size > 0 || slot.mayBeWorking(now)) return
     moves.vacate(pool, slot, owner.id)

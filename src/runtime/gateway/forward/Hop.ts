@@ -228,11 +228,13 @@ export const encodePrewarm = (version: string, count?: number, move?: Move): Uin
 const readMove = (value: unknown): Move | undefined => {
   if (!isRecord(value) || !isRecord(value["history"])) return undefined
   const reason = Warm.reasons.find((each) => each === value["reason"])
-  const { deviationMs, gapMs, idleMs, sinceUseMs, sizeMb, startMs, uses } = value["history"]
+  const { deviationMs, gapMs, idleMs, isDormant, sinceUseMs, sizeMb, startMs, uses } = value["history"]
   const history = { deviationMs, gapMs, idleMs, sinceUseMs, sizeMb, startMs, uses }
   const isHistory = (fields: typeof history): fields is Warm.History =>
     Object.values(fields).every((field) => typeof field === "number" && field >= 0 && field <= Number.MAX_SAFE_INTEGER)
-  return reason !== undefined && isHistory(history) ? { reason, history } : undefined
+  return reason !== undefined && isHistory(history)
+    ? { reason, history: { ...history, ...typeof isDormant === "boolean" && { isDormant } } }
+    : undefined
 }
 
 export const decodePrewarm = (

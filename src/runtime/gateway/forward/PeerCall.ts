@@ -77,7 +77,8 @@ export class PeerCall extends BufferedCall {
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
-    if (this.info.upgrade === true) this.#status = Hop.decodeReplyHead(raw, true)?.status
+    const { upgrade } = this.info
+    if (upgrade === true || this.slot?.isOnProbation === true) this.#status = Hop.decodeReplyHead(raw, upgrade)?.status
     else this.#head = raw
     const head = Hop.encodeReply(execution, raw, this.pool.load)
     if (this.#large) this.#stream.write(Hop.prefixed(head))

@@ -80,16 +80,15 @@ export class PeerListener {
 
   /** Pre-warms a version, unless doing so would require evicting another instance. */
   async #warm(stream: Mux.MuxStream, version: string, count: number): Promise<void> {
-    const { dispatcher, self, versionOf } = this.#options
+    const { dispatcher, versionOf } = this.#options
     const manifest = versionOf(version)
-    const found = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
-    // During an upgrade, nodes before 0.7.0 also ask for versions that are pinned to another node.
-    const pool = found?.isPinned === true && dispatcher.sticky.ownerOf(found)?.id !== self ? undefined : found
+    const found = manifest && dispatcher.pool(manifest)
+    const pool = found?.admits("spread") === true ? found : undefined
     // Start a single instance first, so that a slow or broken version wastes only one start.
-    await pool?.warmTo(1)
+    await pool?.warmTo(1, "spread")
     if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.prewarmCode("refused"), "")
     stream.end()
-    await pool.warmTo(count)
+    await pool.warmTo(count, "spread")
   }
 
   /** Takes over a version from a peer. The start goes ahead even if the peer exits. */

@@ -9,14 +9,15 @@ import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
+import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
 import { slowHopMs } from "../dispatch/Locality.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"
 import type { Slot } from "../dispatch/Slot.ts"
 import * as Hop from "../forward/Hop.ts"
-import type { PeerPool } from "../forward/PeerPool.ts"
 import { CanaryCopies } from "./CanaryCopies.ts"
+import { Copies, type Options } from "./Copies.ts"
 import { Rotations } from "./Rotations.ts"
-import { type Options as WarmerOptions, patienceMs, type Request, Warmer } from "./Warmer.ts"
+import { patienceMs, type Request, Warmer } from "./Warmer.ts"
 import * as WarmSet from "./WarmSet.ts"
 
 const pollMs = 100
@@ -34,15 +35,14 @@ const visitedMs = 60_000
 const bootMs = 30_000
 /** How long a leaving node gives a request to be delivered, if it does not wait for the response. */
 const deliveryMs = 200
-
-export interface Options extends WarmerOptions {
-  readonly peers: PeerPool
-  readonly routes: RouteCache.RouteCache
-}
+/** How often a handler that has never been dormant is asked again, and how long a listing waits for the answers. */
+const inspectEveryMs = 20_000
+const inspectMs = 500
 
 export class Moves {
   readonly warmer: Warmer
   readonly canaryCopies: CanaryCopies
+  readonly copies: Copies
   readonly rotations: Rotations
   readonly #options: Options
   /** The moves whose old instances may stop, by version. */
@@ -58,6 +58,7 @@ export class Moves {
   constructor(options: Options) {
     this.#options = options
     this.warmer = new Warmer(options)
+    this.copies = new Copies(options)
     this.rotations = new Rotations(options, this.warmer)
     this.canaryCopies = new CanaryCopies(options, (to, request) => this.send(to, request))
   }
@@ -77,13 +78,25 @@ export class Moves {
 
   /** Lists the versions that run here or are about to. A leaving node accepts no further moves. It also lists what it
    * has evicted for its successor on this machine, which will have the memory for that. */
-  list(isLeaving: boolean): ReadonlyArray<Warm.Version> {
+  async list(isLeaving: boolean): Promise<ReadonlyArray<Warm.Version>> {
     const { dispatcher: { eviction, pools }, now } = this.#options
+    await this.#findDormant()
     const running = [...pools.values()].filter((pool) => pool.slots.length > 0 && pool.stage === "current")
     const displaced = isLeaving && this.#sharedAt !== undefined ? eviction.listDisplaced(this.#sharedAt - bootMs) : []
     const all = [...displaced, ...this.warmer.orphans, ...running.map((pool) => WarmSet.describe(pool, now()))]
     if (isLeaving) this.warmer.close()
     return [...new Map(all.map((warm) => [warm.version, warm])).values()]
+  }
+
+  /** Only a handler that has been dormant may start again after its idle timeout. */
+  async #findDormant(): Promise<void> {
+    const { dispatcher: { pools }, now } = this.#options
+    const unknown = [...pools.values()].flatMap((pool) => pool.allowsLingering ? pool.slots : [])
+      .filter((slot) => !slot.wasDormant && slot.inflight === 0 && now() - slot.inspectedAt >= inspectEveryMs)
+    if (unknown.length === 0) return
+    for (const slot of unknown) slot.inspectedAt = now()
+    const answers = Promise.all(unknown.map((slot) => slot.inspect()))
+    await Promise.race([answers, Clock.sleep(this.#options, inspectMs, { ref: false })])
   }
 
   /** Accepts a move from a peer. */
@@ -94,7 +107,9 @@ export class Moves {
     this.#departures.delete(version)
     // Calls that arrive during the start go to the old instance at once.
     if (reason === "handover" || reason === "balance") RouteCache.add(routes, version, from, now())
-    return this.warmer.warm({ ...request, from: from.id })
+    // A node on 0.7.0 does not say, but it keeps an instance past its idle timeout only if that is dormant.
+    const { idleMs, isDormant = reason !== "restore" && idleMs >= request.manifest.limits.idleMs } = request.history
+    return this.warmer.warm({ ...request, history: { ...request.history, isDormant }, from: from.id })
   }
 
   async move(move: Warm.Move): Promise<Warm.Outcome> {
@@ -123,8 +138,7 @@ export class Moves {
     if (outcome !== "warm" || pool.slots.length === 0 || reason === "restore") return outcome
     const isRegistered = await this.#poll(() => this.#isRegistered(pool, to))
     await Clock.sleep(this.#options, replicationMs)
-    // Sessions and reservations would start another instance here, so theirs run until the node drains.
-    const mayStop = isRegistered && !pool.isSticky && pool.minimum === 0 &&
+    const mayStop = isRegistered && InstancePolicy.admitStop("handover", pool, "active") === "stop" &&
       await this.#poll(async () => reason === "balance" ? this.#isFree(pool, to) : pool.queue.size === 0)
     if (!this.#isReachable(to)) return "refused"
     if (!mayStop || this.#departures.get(pool.manifest.version) !== move) {
@@ -218,10 +232,13 @@ export class Moves {
   async #isFree(pool: Pool, to: string): Promise<boolean> {
     const { now, peers } = this.#options
     const isNearVisitors = peers.distanceMs(to) >= slowHopMs && now() - pool.balancer.calledAt < visitedMs
-    const isUnused = () => !WarmSet.isAttached(pool) && pool.queue.size + pool.starting === 0 && !pool.isHeld(now())
+    const isUnused = () => pool.queue.size + pool.starting === 0 && !pool.isHeld(now())
     if (pool.slots.length === 0 || isNearVisitors || !isUnused()) return false
-    const idle = await Promise.all(pool.slots.map(({ instance }) => instance.isIdle(switchMs)))
-    return !idle.includes(false) && isUnused()
+    const countCalls = () => pool.slots.reduce((sum, { calls }) => sum + calls, 0)
+    const before = countCalls()
+    const activities = await Promise.all(pool.slots.map((slot) => slot.inspect()))
+    return isUnused() && countCalls() === before &&
+      activities.every((activity) => InstancePolicy.admitStop("balance", pool, activity) === "stop")
   }
 
   /** Once the routing table lists the successor, no lookup can find the version without an instance. */

@@ -100,6 +100,7 @@ export class Rotations {
     const old = pool.slots.filter(({ use }) => isNewValue || use === "outdated")
     const earlier = pool.slots.length === 0 ? this.#unfinished.get(manifest.version) : undefined
     if (isNewValue) pool.resetBackoff()
+    if (isNewValue && pool.parked !== undefined) retire(pool, [pool.parked])
     if (old.length === 0 && earlier === undefined) return
     const rotation = { manifest, history: WarmSet.historyOf(pool, now()), at: now(), ...earlier, isGradual }
     this.#unfinished.set(manifest.version, rotation)
@@ -109,7 +110,7 @@ export class Rotations {
     // `VolumeGate` withdraws the user of a volume when its successor begins to start, as soon as that holds up no visitor.
     const isExclusive = Volume.isExclusive(manifest)
     if (serving.length > 0 && (isExclusive || (pool.isSingle && !isGradual))) {
-      if (pool.stage !== "removed" && !pool.isStandby) void pool.start()
+      void pool.start({ reason: "replacement" })
       if (isExclusive) setTimer(manifest.limits.timeoutMs, () => retire(pool, serving), { ref: false })
       else retire(pool, serving)
     } else if (!isGradual) setTimer(overlapMs, () => retire(pool, serving), { ref: false })

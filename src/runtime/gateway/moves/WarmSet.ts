@@ -2,10 +2,11 @@
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
+import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
 import * as KeepWarm from "../dispatch/KeepWarm.ts"
 
 /** Below this utilization, an instance that another node already runs can take over a pool's calls. */
-const lightLoad = 0.1
+export const lightLoad = 0.1
 
 const usageOf = ({ deviationMs, gapMs, sinceUseMs, startMs, uses }: Warm.History, now: number): KeepWarm.Usage => ({
   usedAt: now - sinceUseMs,
@@ -33,6 +34,7 @@ export const historyOf = (pool: Pool, now: number): Warm.History => {
     ...usage,
     sinceUseMs: now - usedAt,
     idleMs: isIdle ? Math.min(...slots.map(({ idleSince }) => now - idleSince)) : 0,
+    isDormant: slots.some(({ wasDormant }) => wasDormant),
     sizeMb: Math.max(0, ...slots.map(({ instance }) => instance.memoryMb ?? 0)) || Executor.guessMemoryMb(pool.manifest)
   }
 }
@@ -50,8 +52,11 @@ export const describe = (pool: Pool, now: number): Warm.Version => {
   }
 }
 
-export const isAttached = ({ isSticky, minimum, slots }: Pool): boolean =>
-  isSticky || minimum > 0 || slots.some(({ connections }) => connections > 0)
+/** Whether a pool has to stay even if its instances turn out to be dormant. */
+const isAttached = (pool: Pool): boolean =>
+  pool.slots.some(({ connections }) =>
+    InstancePolicy.admitStop("balance", pool, connections > 0 ? "connected" : "dormant") !== "stop"
+  )
 
 /** Adds another node's history of the function to this node's. */
 export const adopt = (pool: Pool, history: Warm.History, now: number): void =>

@@ -13,6 +13,7 @@ import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import type { Eviction } from "../dispatch/Eviction.ts"
 import type { Forwarder } from "../dispatch/Forwarder.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
+import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
 import type { Room } from "../dispatch/InstanceStart.ts"
 import * as KeepWarm from "../dispatch/KeepWarm.ts"
 import type { LocalDispatch } from "../dispatch/LocalDispatch.ts"
@@ -202,15 +203,14 @@ export class Warmer {
   #admit(entry: Entry): "start" | "unready" | Warm.Outcome {
     const { dispatcher, now, self } = this.#options
     const pool = dispatcher.pool(entry.manifest)
-    const isCurrent = entry.reason === "rotation" ||
-      FunctionIndex.stageOf(dispatcher.directory, pool.manifest) === "current"
-    if (!isCurrent || pool.stage === "removed" || dispatcher.stopped.has(pool.manifest.name)) return "skipped"
-    const lifetimeMs = pool.allowsLingering ? KeepWarm.lingerMs : pool.idleMs
-    if (pool.slots.length === 0 && this.#describe(entry).history.idleMs >= lifetimeMs) return "skipped"
+    if (entry.reason !== "rotation") pool.stage = FunctionIndex.stageOf(dispatcher.directory, pool.manifest)
+    const predecessor = pool.slots.length === 0 ? this.#describe(entry).history : undefined
+    const obstacle = InstancePolicy.findObstacle(entry.reason, pool, predecessor)
+    if (obstacle !== undefined && obstacle !== "standby") return obstacle === "draining" ? "refused" : "skipped"
     if (pool.isFailing(now())) return "failed"
     if (pool.isPinned && dispatcher.sticky.ownerOf(pool)?.id !== self) return "unready"
-    if (dispatcher.draining || dispatcher.local.isExecutorDown) return "refused"
-    if (pool.starting + pool.countCurrent() >= entry.instances) return "start"
+    if (dispatcher.local.isExecutorDown) return "refused"
+    if (pool.parked !== undefined || pool.starting + pool.countCurrent() >= entry.instances) return "start"
     // A request for a canary's copy may come from a node that has never measured the version.
     if (entry.reason !== "canary") dispatcher.local.executor.memory?.expect(pool.manifest, entry.history.sizeMb)
     return dispatcher.eviction.offers(this.#roomOf(entry, pool), pool.manifest) ? "start" : "unready"
@@ -256,7 +256,9 @@ export class Warmer {
     const isCovered = (isOrphan(entry) || isInterrupted) && await this.#runsElsewhere(entry)
     const pool = dispatcher.pool(entry.manifest)
     const wasCold = pool.slots.length + pool.starting === 0
-    const errors = isCovered ? [] : await pool.startInBackground(entry.instances, this.#roomOf(entry, pool))
+    const errors = isCovered
+      ? []
+      : await pool.startInBackground(entry.instances, entry.reason, this.#roomOf(entry, pool))
     if (isCovered) this.#settle(entry, "skipped")
     else if (pool.countCurrent() > 0) {
       this.#progressAt = now()
@@ -280,7 +282,7 @@ export class Warmer {
 
   #onWarm(pool: Pool, entry: Entry, wasCold: boolean): void {
     const now = this.#options.now()
-    pool.inheritIdleTime(now - this.#describe(entry).history.idleMs, entry.queuedAt)
+    pool.inherit(this.#describe(entry).history, entry.queuedAt)
     if (entry.reason === "balance") pool.settledAt = now
     else if (wasCold && entry.reason !== "rotation") pool.settledAt = undefined
     this.#settle(entry, "warm")

@@ -11,6 +11,7 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
+import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { isInterrupted } from "../dispatch/InstanceStart.ts"
 import { OutputMask, OutputWatch } from "./OutputMask.ts"
@@ -100,12 +101,12 @@ export class TaskRelay {
   }
 
   /** Calls `start` with the version's volume, variables and secrets. */
-  #launch<A extends Executor.Instance | Executor.Task>(
+  #launch(
     manifest: Link.Version,
-    kind: "instance" | "task" | "release",
-    start: (launch: Prepared, secrets: Environment) => Promise<A>,
+    kind: "task" | "release",
+    start: (launch: Prepared, secrets: Environment) => Promise<Executor.Task>,
     onChange?: () => void
-  ): Promise<A> {
+  ): Promise<Executor.Task> {
     const { env, secrets, volumes } = this.#dispatcher.local
     const use = (values: Environment) =>
       volumes.use(manifest, kind, (volume) => start({ volume, env: { ...env, ...manifest.env, ...values } }, values))
@@ -115,10 +116,10 @@ export class TaskRelay {
   async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {
     for (const pool of this.#dispatcher.pools.values()) {
       const slots = [...pool.slots]
-      if (pool.manifest.name !== name || slots.length === 0 || pool.stage !== "current" || pool.isStandby) {
-        continue
-      }
-      if (!await this.#isStable(pool.manifest)) return TaskLink.failed("a new instance did not start and keep running")
+      if (pool.manifest.name !== name) continue
+      if (pool.parked !== undefined) void pool.retire(pool.parked, "replaced")
+      if (slots.length === 0 || pool.stage !== "current" || !pool.admits("replacement")) continue
+      if (!await this.#isStable(pool)) return TaskLink.failed("a new instance did not start and keep running")
       for (const slot of slots) {
         if (reply.isCanceled) return TaskLink.stopped
         if (slot.use === "outdated" || slot.use === "withdrawn") continue
@@ -131,13 +132,12 @@ export class TaskRelay {
   }
 
   /** Watches an instance that receives no calls, as a deploy does. */
-  async #isStable(manifest: Link.Version): Promise<boolean> {
+  async #isStable(pool: Pool): Promise<boolean> {
+    const { manifest } = pool
     const stableMs = Stability.instanceMs(manifest.options)
     if (stableMs === 0 || Volume.isExclusive(manifest)) return true
     const { local } = this.#dispatcher
-    const bundlePath = await local.bundle(manifest)
-    const start = (launch: Prepared) => local.executor.start({ ...manifest, ...launch, bundlePath })
-    const instance = await this.#launch(manifest, "instance", start).catch((error: Error) => {
+    const instance = await pool.startTrial().catch((error: Error) => {
       const { name, version } = manifest
       const level = Executor.isStartError(error) && isInterrupted(error.reason) ? "info" : "error"
       local.log(level, "could not start an instance", { function: name, version, cause: error.message })

@@ -9,6 +9,7 @@ import { freePort } from "../Calls.ts"
 import * as Systemd from "../Systemd.ts"
 import * as Images from "./Images.ts"
 import * as Machine from "./Machine.ts"
+import * as MixedLoad from "./MixedLoad.ts"
 import * as Trial from "./Trial.ts"
 
 const example = (name: string) => Fs.readFileSync(Path.join(Installed.root, "examples/systemd", name), "utf8")
@@ -54,17 +55,20 @@ describe("a cluster under systemd that finds a newer release", () => {
       Promise.all(systems.map((system) => system.run(command[0] ?? "", ...command.slice(1))))
     await all("mkdir", "-p", "/srv/releases")
     await all("systemctl", "start", "shoal.socket", "shoal.service")
-    const trial = new Trial.Trial(here, { key, urls: places.map(({ http }) => `http://127.0.0.1:${http}`) })
+    const urls = places.map(({ http }) => `http://127.0.0.1:${http}`)
+    const trial = new Trial.Trial(here, { key, urls })
     await trial.whole()
     await trial.deploy()
+    await MixedLoad.deploy(trial, folder)
     const runs = () => all("systemctl", "show", "--value", "--property=MainPID,NRestarts", "shoal")
     const before = await runs()
     const file = `shoal-${Images.versions.next}.tgz`
     const offer = ["install", "-D", "-m", "644", `/var/lib/private/${file}`, `/srv/releases/${file}`] as const
-    await trial.forth(async () => {
-      for (const { name } of places) Fs.copyFileSync(Path.join(releases, file), Path.join(folder, name, "disk", file))
-      await all(...offer)
-    })
+    await MixedLoad.during(urls, () =>
+      trial.forth(async () => {
+        for (const { name } of places) Fs.copyFileSync(Path.join(releases, file), Path.join(folder, name, "disk", file))
+        await all(...offer)
+      }))
     assert.deepStrictEqual(await runs(), before)
 
     await systems.pop()?.[Symbol.asyncDispose]()
@@ -74,6 +78,6 @@ describe("a cluster under systemd that finds a newer release", () => {
       await again.run("systemctl", "start", "shoal.socket", "shoal.service")
     }
     await trial.settled(Images.versions.next)
-    await trial.back()
+    await MixedLoad.during(urls, () => trial.back())
   })
 })

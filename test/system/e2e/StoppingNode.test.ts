@@ -1,0 +1,56 @@
+/** Functions keep their node's services until they have exited. */
+import { describe, expect, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { LocalCluster, request, shoal, waitUntil } from "./LocalCluster.ts"
+
+/** Waits until the HTTP listener refuses connections. curl is not redirected to the local listener. */
+const prelude = (name: string) =>
+  `import { exec } from "node:child_process"
+const { SHOAL_SERVER } = process.env
+const enqueue = (body) => fetch(SHOAL_SERVER + "/async-function/sink", { method: "POST", body })
+process.on("SIGTERM", () => enqueue("${name} exit").then(() => process.exit()))
+const work = async (send) => {
+  console.log("${name} is waiting")
+  while (!await new Promise((done) => exec("sleep 0.2; curl -s --noproxy '*' " + SHOAL_SERVER + "/healthz", done)));
+  await send("${name} call")
+  return (await fetch(SHOAL_SERVER + "/function/sink")).text()
+}
+`
+const handler =
+  `export default { fetch: async (_, env, context) => new Response(await work((text) => context.enqueue("sink", text))) }`
+const server = `import { createServer } from "node:http"
+createServer(async (_, response) => response.end(await work(enqueue))).listen(process.env.PORT)`
+const sink = `export default async (request) => {
+  console.log("received " + await request.text())
+  return new Response(new URL(request.url).origin)
+}`
+
+describe("A stopping node", () => {
+  it("accepts the jobs and calls of its instances after it has closed its listener", async ({ onTestFinished }) => {
+    const cluster = await LocalCluster.empty({ env: { SHOAL_LINGER: "0s" } })
+    onTestFinished(() => cluster.stop())
+    const node = await cluster.add("n1")
+    const deploy = async (name: string, source: string, ...flags: ReadonlyArray<string>) => {
+      const folder = Path.join(cluster.folder, name)
+      Fs.mkdirSync(folder)
+      Fs.writeFileSync(Path.join(folder, "index.mjs"), source)
+      const { code, stderr } = await shoal(["deploy", folder, "--server", node.http, ...flags])
+      expect(code, stderr).toBe(0)
+    }
+    await deploy("sink", sink)
+    await deploy("alone", prelude("alone") + handler)
+    await deploy("grouped", prelude("grouped") + handler, "--group", "all")
+    await deploy("app", prelude("app") + server, "--runtime", "process")
+    const names = ["alone", "grouped", "app"]
+    const calls = Promise.all(names.map((name) => request(`${node.http}/function/${name}`)))
+    await waitUntil("the calls to begin", () => names.every((name) => node.stderr.includes(`${name} is waiting`)))
+    node.kill("SIGTERM")
+    expect((await calls).map(({ body }) => body)).toEqual(names.map(() => node.http))
+    await waitUntil("the node to exit", () => !node.alive)
+    expect(node.exit).toBe(0)
+    const next = await cluster.add("n1")
+    await expect.poll(() => [...new Set(next.stderr.match(/(?<=received )\w+ \w+/g))].sort())
+      .toEqual(names.flatMap((name) => [`${name} call`, `${name} exit`]).sort())
+  })
+})
