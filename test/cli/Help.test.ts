@@ -1,6 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Option from "effect/Option"
+import { kebabCase } from "effect/String"
+import * as OptionFlags from "../../src/cli/options/OptionFlags.ts"
 import * as Help from "../../src/cli/parser/Help.ts"
+import * as HelpGroups from "../../src/cli/parser/HelpGroups.ts"
 
 const doc: Help.Doc = {
   description: "Deploy functions from files",
@@ -77,4 +80,9 @@ describe("Help.render", () => {
   it("renders headings in bold when color is enabled", () => {
     assert.include(Help.render(doc, { color: true }), "\u001b[1mUSAGE\u001b[0m")
   })
+})
+
+it("gives each option's flag a heading", () => {
+  const flags = Object.keys({ ...OptionFlags.limits, ...OptionFlags.flags }).map((key) => ({ name: kebabCase(key) }))
+  assert.deepStrictEqual(HelpGroups.ofFlags("deploy", flags).at(-1), ["OTHER FLAGS", []])
 })

@@ -12,7 +12,7 @@ import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
-import * as Options from "../../platform/functions/options/Options.ts"
+import * as VersionLevel from "../../platform/functions/VersionLevel.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as AdminDomain from "../client/AdminDomain.ts"
 import * as OldNodes from "../client/OldNodes.ts"
@@ -112,8 +112,10 @@ const sendBundle = Effect.fnUntraced(function*(server: URL, wanted: DeployReques
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
   const { options } = wanted.bundle
-  const needed = Options.levelOf(options)
-  if (needed.level >= FeatureLevel.v3.level) yield* OldNodes.reject(server, Options.describe(options), needed)
+  const needed = VersionLevel.of({ options })
+  if (needed !== undefined && needed.level.level >= FeatureLevel.v3.level) {
+    yield* OldNodes.reject(server, needed.feature, needed.level)
+  }
   if (wanted.bundle.needsScripts === true) yield* OldNodes.reject(server, "running a start script", FeatureLevel.v2)
   if (runtime === "worker") return yield* post(server, wanted)
   const sending = Effect.andThen(

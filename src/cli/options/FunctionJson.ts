@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as DomainPattern from "../../platform/domains/DomainPattern.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
+import * as OptionDefaults from "../../platform/functions/options/OptionDefaults.ts"
 import { Options } from "../../platform/functions/options/Options.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import * as Tasks from "../../platform/functions/options/Tasks.ts"
@@ -55,20 +56,30 @@ export const Limits = Schema.Struct(
 )
 
 const Connections = Schema.Struct({
-  max: field(open.max, "Maximum open connections per node.", "maxConnections", 10_000),
-  idleMs: field(open.idleMs, "The idle timeout of a connection.", "connectionIdle", 600_000),
+  max: field(open.max, "Maximum open connections per node.", "maxConnections", OptionDefaults.connections.max),
+  idleMs: field(open.idleMs, "The idle timeout of a connection.", "connectionIdle", OptionDefaults.connections.idleMs),
   drainMs: field(open.drainMs, "The grace period during a deploy or node shutdown.", "connectionDrain", {
-    text: "30000, or 0 with `singleInstance`"
+    text: `${OptionDefaults.connections.drainMs}, or 0 with \`singleInstance\``
   }),
   streams: field(Schema.Boolean, "Treats streaming responses as connections.", "longStreams", false)
 })
 
 const Hosts = jobs.callbackHosts.annotateKey({ normalize: (host: string) => host.toLowerCase() })
 const Jobs = Schema.Struct({
-  attempts: field(jobs.attempts, "Maximum attempts before a job is marked as dead.", "jobAttempts", 10),
-  backoffMs: field(jobs.backoffMs, "The delay before the first retry. It then doubles.", "jobBackoff", 1000),
+  attempts: field(
+    jobs.attempts,
+    "Maximum attempts before a job is marked as dead.",
+    "jobAttempts",
+    OptionDefaults.jobs.attempts
+  ),
+  backoffMs: field(
+    jobs.backoffMs,
+    "The delay before the first retry. It then doubles.",
+    "jobBackoff",
+    OptionDefaults.jobs.backoffMs
+  ),
   concurrency: field(jobs.concurrency, "Maximum concurrent jobs across the cluster.", "jobConcurrency", {
-    text: "up to 64 per node"
+    text: `up to ${OptionDefaults.jobs.concurrency} per node`
   }),
   callbackHosts: field(Hosts, "The hosts that may receive [callbacks](jobs.md#callbacks).", "callbackHost")
 })

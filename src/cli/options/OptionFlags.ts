@@ -1,6 +1,7 @@
 /** The flags of `shoal deploy` and `shoal update` that set limits and options. Each key is its flag's name in camel case.
  *
  * Every command loads this file at startup, so it contains only the help. `FunctionJson` links each flag to a field. */
+import { connections, jobs } from "../../platform/functions/options/OptionDefaults.ts"
 import { type Flag, type FlagText, text, texts, toggle } from "../parser/Cli.ts"
 
 /** `usage` is a flag's name and the placeholder for its value. */
@@ -41,21 +42,37 @@ export const flags = {
     "14s, or 10s for a worker"
   ),
   shutdownGrace: one("shutdown-grace DURATION", "Time for an instance to exit after SIGTERM", "5s, or 2s for a worker"),
-  maxConnections: one("max-connections N", "Maximum open WebSockets and long-lived streams per node", "10000"),
-  connectionIdle: one("connection-idle DURATION", "Idle timeout for WebSockets and long-lived streams", "10m"),
+  maxConnections: one(
+    "max-connections N",
+    "Maximum open WebSockets and long-lived streams per node",
+    `${connections.max}`
+  ),
+  connectionIdle: one(
+    "connection-idle DURATION",
+    "Idle timeout for WebSockets and long-lived streams",
+    `${connections.idleMs / 60_000}m`
+  ),
   connectionDrain: one(
     "connection-drain DURATION",
     "Grace period for open connections during a deploy or node shutdown",
-    "30s"
+    `${connections.drainMs / 1000}s`
   ),
   longStreams: toggle("long-streams", "Exempt streaming responses from --timeout and --concurrency"),
   buffering: one("buffering on|off", "Buffer request and response bodies for slow clients", "all but live streams"),
   affinity: one("affinity KIND", "Pin each session to one instance: cookie or header:NAME"),
   singleInstance: toggle("single-instance", "Run a single instance across the cluster"),
   group: one("group NAME", "Share an instance with the other handlers in this group, which must trust each other"),
-  jobAttempts: one("job-attempts N", "Maximum attempts before a job is marked as dead", "10"),
-  jobBackoff: one("job-backoff DURATION", "Delay before a job's first retry; it doubles after each failure", "1s"),
-  jobConcurrency: one("job-concurrency N", "Maximum concurrent jobs across the cluster", "up to 64 per node"),
+  jobAttempts: one("job-attempts N", "Maximum attempts before a job is marked as dead", `${jobs.attempts}`),
+  jobBackoff: one(
+    "job-backoff DURATION",
+    "Delay before a job's first retry; it doubles after each failure",
+    `${jobs.backoffMs / 1000}s`
+  ),
+  jobConcurrency: one(
+    "job-concurrency N",
+    "Maximum concurrent jobs across the cluster",
+    `up to ${jobs.concurrency} per node`
+  ),
   callbackHost: many("callback-host HOST", "Allow job callbacks to HOST, HOST:PORT or *.HOST; repeatable"),
   schedule: many("schedule CRON", "Run the function on a cron schedule, such as \"0 3 * * *\"; repeatable"),
   timezone: one("timezone ZONE", "IANA time zone for schedules", "UTC"),

@@ -21,6 +21,7 @@ import * as Uplinks from "../../library/cluster/state/Uplinks.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import type * as Link from "../functions/protocol/Link.ts"
+import * as VersionLevel from "../functions/VersionLevel.ts"
 import * as Aliases from "./Aliases.ts"
 import type { Assets } from "./Assets.ts"
 import { Author } from "./Author.ts"
@@ -376,8 +377,9 @@ const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"],
   // `hashedAssets` is a default, so it is dropped rather than rejected.
   const { hashedAssets: _, ...explicit } = given ?? {}
   const field = Options.toField(isOpen(cluster, FeatureLevel.v2) ? given : explicit)
-  if (field.options === undefined) return field
-  const gate = checkFeature(cluster, Options.levelOf(field.options), Options.describe(field.options))
+  const needed = VersionLevel.of(field)
+  if (needed === undefined) return field
+  const gate = checkFeature(cluster, needed.level, needed.feature)
   return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field
 })
 

@@ -13,7 +13,7 @@ import { NoMaster } from "../../library/cluster/ClusterError.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import * as Options from "../functions/options/Options.ts"
+import * as VersionLevel from "../functions/VersionLevel.ts"
 import type { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, NotDurable } from "./CatalogRpc.ts"
@@ -216,28 +216,29 @@ const verify = Effect.fnUntraced(function*({ writer }: Node, manifest: Manifest.
   })
 })
 
+/** Restores have always accepted the options of level 2 at level 1, so that case only gets a warning. */
+const checkLevel = Effect.fnUntraced(function*({ peers, recordStore }: Node, manifest: Manifest.Manifest) {
+  const { name, options, version } = manifest
+  const needed = VersionLevel.of(manifest)
+  if (needed === undefined) return
+  const cluster = { view: yield* peers.view, state: recordStore.state }
+  const action = `restoring the ${options === undefined ? "instance limits" : "options"} of ${name}`
+  yield* Effect.fromResult(
+    checkFeature(cluster, needed.level === FeatureLevel.v2 ? FeatureLevel.v1 : needed.level, action)
+  )
+  const gate = checkFeature(cluster, needed.level, needed.feature)
+  if (gate._tag === "Success") return
+  const fields = { function: name, version, cause: gate.failure.message }
+  yield* Effect.annotateLogs(Effect.logWarning("restoring options that older nodes ignore"), fields)
+})
+
 const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, given: RestoreOptions) {
   const { assets, peers, sync } = node
   const { name } = given.snapshot
   yield* checkSupport(node)
   const versions = yield* Effect.forEach(given.snapshot.versions, (manifest) => verify(node, manifest))
   const options = { ...given, snapshot: { ...given.snapshot, versions } }
-  for (const draft of versions) {
-    const { maxConcurrency, maxIdleMs, maxInstances, maxTimeoutMs, minInstances } = draft.limits
-    if ((draft.options ?? minInstances ?? maxInstances ?? maxConcurrency ?? maxIdleMs ?? maxTimeoutMs) !== undefined) {
-      const current = { view: yield* peers.view, state: node.recordStore.state }
-      const settings = draft.options === undefined ? "instance limits" : "options"
-      const { level: needed } = Options.levelOf(draft.options ?? {})
-      const level = needed >= FeatureLevel.v5.level
-        ? FeatureLevel.v5
-        : (maxIdleMs ?? maxTimeoutMs) !== undefined
-        ? FeatureLevel.v4
-        : maxConcurrency !== undefined || needed >= FeatureLevel.v3.level
-        ? FeatureLevel.v3
-        : FeatureLevel.v1
-      yield* Effect.fromResult(checkFeature(current, level, `restoring the ${settings} of ${name}`))
-    }
-  }
+  for (const manifest of versions) yield* checkLevel(node, manifest)
   const { write } = yield* planAt(node, options)
   yield* Effect.forEach(bundlesOf(write?.versions ?? []), (digest) => distribute(node, digest))
   // Check only the live version. An old version with native add-ons for another platform must not block the restore.

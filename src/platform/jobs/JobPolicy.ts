@@ -2,10 +2,11 @@
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import type { Manifest } from "../functions/Manifest.ts"
+import * as OptionDefaults from "../functions/options/OptionDefaults.ts"
 import type { Outcome } from "../functions/protocol/JobLink.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 
-export const defaults = { attempts: 10, backoffMs: 1000, concurrency: 64 }
+export const defaults = OptionDefaults.jobs
 
 /** The maximum size of a job's request body, and of the response body that a callback receives. */
 export const maxBodyBytes = 1024 * 1024

@@ -4,7 +4,6 @@
  * must be omitted. The admin API returns options to clients, so an option must never contain a secret. */
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
-import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../Lifecycle.ts"
 import * as Volume from "../protocol/Volume.ts"
 import * as IntRange from "./IntRange.ts"
@@ -118,33 +117,3 @@ export const canonical = (value: unknown): unknown => {
 /** Returns the `options` field to spread into a manifest or request. Returns an empty object if no option is set. */
 export const toField = (options: Options = {}): { readonly options?: Options } =>
   Object.keys(options).length === 0 ? {} : { options }
-
-/** The options that Shoal 0.3.0 supports. */
-const original = /^(?:secrets|schedules|connections|affinity|singleInstance|jobs|keepPrefix|runtime|static)$/
-
-/** Lists the options that require `FeatureLevel.v2`. */
-const needsV2 = (options: Options): ReadonlyArray<string> =>
-  Object.keys(options).filter((name) => name in Options.fields && !original.test(name))
-
-/** Lists the options that require `FeatureLevel.v3`. */
-const needsV3 = (options: Options): ReadonlyArray<string> => [
-  ...Object.keys(options).filter((name) => /^(?:keptEnv|volumes|buffering)$/.test(name)),
-  ...options.schedules?.some(({ command }) => command !== undefined) === true ? ["command"] : []
-]
-
-/** Lists the options that require `FeatureLevel.v5`. */
-const needsV5 = (options: Options): ReadonlyArray<string> => options.group === undefined ? [] : ["group"]
-
-/** Returns the feature level of the newest option. */
-export const levelOf = (options: Options): FeatureLevel.FeatureLevel => {
-  if (needsV5(options).length > 0) return FeatureLevel.v5
-  if (needsV3(options).length > 0) return FeatureLevel.v3
-  return needsV2(options).length > 0 ? FeatureLevel.v2 : FeatureLevel.v1
-}
-
-/** Formats the names of the newest options for the start of an error message, as in `using "domains"`. */
-export const describe = (options: Options): string => {
-  const newest = [needsV5(options), needsV3(options), needsV2(options)].find(({ length }) => length > 0) ??
-    Object.keys(options)
-  return `using ${newest.map((name) => `"${name}"`).join(" and ")}`
-}

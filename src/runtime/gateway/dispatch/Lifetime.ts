@@ -9,6 +9,7 @@
  * Time spent waiting for the client never counts toward the timeout. `Pace` limits it instead.
  *
  * Invariants: M5 (every phase has a time limit). */
+import * as OptionDefaults from "../../../platform/functions/options/OptionDefaults.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Pace from "./Pace.ts"
 
@@ -18,8 +19,8 @@ export type Phase = "waiting" | "responding" | "streaming" | "flushing"
 const defaultTimeoutMs = 30_000
 /** Added to an app's default timeout, so that a 30-second long poll is answered in time. */
 const longPollSlackMs = 2000
-const defaultIdleMs = 600_000
-const defaultDrainMs = 30_000
+const defaultIdleMs = OptionDefaults.connections.idleMs
+const defaultDrainMs = OptionDefaults.connections.drainMs
 /** How long an upload, or a download of known length, may keep a replaced instance running. */
 const transferDrainMs = 3_600_000
 /** A client is slow once it has held up a transfer for this long. Fast clients never cause the extra work. */

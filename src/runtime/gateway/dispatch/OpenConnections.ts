@@ -1,11 +1,12 @@
 /** Counts WebSockets and long-lived streams. Once open, they have their own limit instead of the concurrency limit.
  *
  * Invariants: M5 (connections are limited per version and per node). */
+import * as OptionDefaults from "../../../platform/functions/options/OptionDefaults.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 
-const defaultMax = 10_000
+const defaultMax = OptionDefaults.connections.max
 const maxPerNode = 20_000
 
 export const limitOf = ({ options }: Link.Version): number => options?.connections?.max ?? defaultMax
