@@ -58,8 +58,8 @@ const prepare = Effect.fnUntraced(function*(flags: Flags) {
     })
   }
   if (flags.group !== undefined) {
-    const group = yield* DeployOption.decodeFlag("group", Options.Group, flags.group)
-    yield* OldNodes.reject(server, Options.describe({ group }), FeatureLevel.v5)
+    yield* DeployOption.decodeFlag("group", Options.Group, flags.group)
+    yield* OldNodes.reject(server, `using "group"`, FeatureLevel.v5)
   }
   const changes = { env: nonEmpty(env), limits: nonEmpty(limits), domains: nonEmpty(domains) }
   return { flags, server, changes }

@@ -29,6 +29,7 @@ import { Secrets } from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
 import type { Stats } from "../telemetry/stats/CallStats.ts"
 import { Tokens } from "../tokens/Tokens.ts"
+import * as Pacing from "../upgrade/Pacing.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"
 import { Upgrades } from "../upgrade/Upgrades.ts"
 import type * as Volumes from "../volumes/Volumes.ts"
@@ -133,7 +134,10 @@ export const make = Effect.fnUntraced(function*(
     ...VolumeRoutes.make(placer),
     "cluster.doctor": () => doctor.checkup,
     "cluster.baseline": ({ payload: { functions, node } }) =>
-      Effect.flatMap(examiner, (_) => _.record(node, functions)),
+      Effect.flatMap(
+        examiner,
+        ({ findStarved, record }) => Effect.andThen(Pacing.awaitTurn(findStarved), record(node, functions))
+      ),
     "cluster.verify": ({ payload: { accept, baseline, node } }) =>
       Effect.flatMap(examiner, (_) => _.verify(node, baseline, accept)),
     "cluster.logs": (request) => LogRoute.read(logs, request),

@@ -13,6 +13,8 @@ export const maxGraceMs = 300_000
 
 /** The time allowed for fetching and copying a version's files. It does not count toward the startup time. */
 export const filesMs = 180_000
+/** How long a start may wait for a core. That does not count toward the startup time either. */
+export const maxCpuWaitMs = 120_000
 /** How long a failed start waits for its instance to exit before it is reported. */
 export const failedStopMs = 6000
 /** How long a new process version without a health check must keep running before it goes live. */
@@ -28,7 +30,7 @@ export const startupMs = (options: Options = {}): number =>
 /** The time limit for a version's startup check. */
 export const checkMs = (options: Options = {}): number =>
   ((options.runtime ?? options.static) === undefined ? 0 : filesMs + stableMs) + startupMs(options) + failedStopMs +
-  marginMs
+  maxCpuWaitMs + marginMs
 
 /** The time limit for a request that runs a startup check, for callers that do not know the version's options. The
  * check runs twice if the first node becomes unavailable. */

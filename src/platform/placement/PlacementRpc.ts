@@ -21,6 +21,7 @@ const Reserved = Schema.Array(Schema.Tuple([Schema.String, Schema.Int]))
 
 const NodeLoad = Schema.Struct({
   spareCores: Schema.Finite,
+  cpuShortage: Schema.optionalKey(Schema.Finite),
   freeMb: Schema.Finite,
   spareMb: Schema.optionalKey(Schema.Finite),
   totalMb: Schema.Finite,

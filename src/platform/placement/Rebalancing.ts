@@ -52,6 +52,9 @@ const look = Effect.fnUntraced(function*({ gateway, survey, view }: Parts, key: 
   return nodes.filter(({ id }) => isPeer(id))
 })
 
+/** The pause between rounds while a node is short of CPU, because each move costs a start. */
+const shortagePauseMs = 30_000
+
 /** Runs rounds until the sample has nothing more to move. Returns the number of attempted moves. */
 const settle = Effect.fnUntraced(function*(parts: Parts, key: string, joinedMs: Effect.Effect<number>) {
   const { self } = yield* parts.view
@@ -59,7 +62,8 @@ const settle = Effect.fnUntraced(function*(parts: Parts, key: string, joinedMs: 
   const nameOf = ({ donor, receiver }: MovePlanner.Transfer): string => `${donor} ${receiver}`
   let total = 0
   while (parts.gateway.index.canaries === undefined) {
-    const open = MovePlanner.transfers(yield* look(parts, key), self).filter((each) => !exhausted.has(nameOf(each)))
+    const nodes = yield* look(parts, key)
+    const open = MovePlanner.transfers(nodes, self).filter((each) => !exhausted.has(nameOf(each)))
     if (open.length === 0) break
     yield* Effect.forEach(
       MovePlanner.pace(open),
@@ -71,7 +75,8 @@ const settle = Effect.fnUntraced(function*(parts: Parts, key: string, joinedMs: 
       }),
       { concurrency: "unbounded" }
     )
-    yield* Effect.sleep(MovePlanner.roundPauseMs)
+    const isShortOfCpu = nodes.some(({ cpuShortage }) => cpuShortage !== undefined)
+    yield* Effect.sleep(isShortOfCpu ? shortagePauseMs : MovePlanner.roundPauseMs)
   }
   return total
 })

@@ -38,7 +38,7 @@ interface OutdatedPool {
 const findOutdated = Effect.fnUntraced(function*(nodes: ReadonlyArray<Placement.Node>) {
   const catalog = yield* Catalog
   const found: Array<OutdatedPool> = []
-  for (const { id, pools, unstarted = [] } of nodes) {
+  for (const { cpuShortage, id, pools, unstarted = [] } of nodes) {
     const unfinished = [
       ...pools.filter((pool) => (pool.outdated ?? 0) > 0),
       ...unstarted.map((_) => ({ ..._, outdated: 0 }))
@@ -46,7 +46,8 @@ const findOutdated = Effect.fnUntraced(function*(nodes: ReadonlyArray<Placement.
     for (const { name, outdated = 0, version } of unfinished) {
       const record = Option.getOrUndefined(yield* catalog.describe(name))
       const manifest = record && CatalogState.manifestOf(record, version)
-      const startupMs = Lifecycle.startupMs(manifest?.options)
+      const startupMs = Lifecycle.startupMs(manifest?.options) +
+        (cpuShortage === undefined ? 0 : Lifecycle.maxCpuWaitMs)
       found.push({
         outdated: { function: name, version, node: id, instances: outdated, startupMs },
         secrets: manifest && Object.values(manifest.options?.secrets ?? {})

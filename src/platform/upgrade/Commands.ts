@@ -80,7 +80,7 @@ export const begin = (
 }
 
 /** Extra time allowed per node, on top of the plan's deadline. */
-const timePerNodeMs = 10_000
+export const timePerNodeMs = 10_000
 
 /** Once the release is promoted, sets a new deadline that leaves enough time to replace every node. */
 export const extendDeadline = (

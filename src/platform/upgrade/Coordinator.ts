@@ -14,6 +14,7 @@ import type * as RolloutState from "../rollout/RolloutState.ts"
 import * as Commands from "./Commands.ts"
 import { Infrastructure } from "./Infrastructure.ts"
 import { LocalNode } from "./LocalNode.ts"
+import * as Pacing from "./Pacing.ts"
 import * as Planner from "./Planner.ts"
 import type { Release } from "./Release.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
@@ -42,6 +43,7 @@ export const start = Effect.fnUntraced(function*(store: UpgradeStore) {
   const infrastructure = yield* Infrastructure
   const own = yield* LocalNode
   const gate = yield* UpgradeGate.make
+  const mustWait = Pacing.make(Effect.flatMap(yield* UpgradeGate.Examiner, (_) => _.findStarved))
   let refusedAt: number | undefined
 
   const handOver = (to: string) =>
@@ -77,6 +79,9 @@ export const start = Effect.fnUntraced(function*(store: UpgradeStore) {
       refusedAt
     })
     if (action._tag === "Wait") return false
+    if (action._tag === "Write" && Pacing.mayDelay(upgrade, action.record.upgrade, at) && (yield* mustWait)) {
+      return false
+    }
     if (action._tag === "HandOver") yield* handOver(action.to)
     else yield* Effect.andThen(gate.prepare(record, action.record), write(action.record))
     return action._tag === "Write"

@@ -16,6 +16,8 @@ import * as UpgradeRecord from "./UpgradeRecord.ts"
 export interface Examiner {
   /** `changed` names functions that the change affects directly. They are started even if they are idle. */
   readonly record: (node: string, changed?: ReadonlyArray<string>) => Effect.Effect<Baseline.Baseline>
+  /** Names the nodes that are short of CPU. */
+  readonly findStarved: Effect.Effect<ReadonlyArray<string>>
   readonly verify: (
     node: string,
     baseline: Baseline.Baseline,

@@ -17,6 +17,7 @@ import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
 import * as RouteCache from "./dispatch/RouteCache.ts"
+import * as ScalingPolicy from "./dispatch/ScalingPolicy.ts"
 import { StartupProbe } from "./dispatch/StartupProbe.ts"
 import { Sweeper } from "./dispatch/Sweeper.ts"
 import * as Drain from "./Drain.ts"
@@ -44,6 +45,8 @@ export interface Tuning {
   readonly waitMs: number
   readonly resolveMs: number
   readonly bundleMs: number
+  /** How long a node that starts with functions sheds no calls. */
+  readonly catchUpMs: number
   readonly adminMs: number
   /** How long to skip a peer after a connection failure. */
   readonly skipMs: number
@@ -74,6 +77,7 @@ export const tuning: Tuning = {
   waitMs: 15,
   resolveMs: 3000,
   bundleMs: 120_000,
+  catchUpMs: ScalingPolicy.catchUpMs,
   adminMs: 30_000,
   skipMs: 1000,
   connectMs: 5000,
@@ -343,6 +347,7 @@ const makeHandlers = ({ dispatcher, known, masks, metrics, peers, router }: Part
       known.delayedBy = change.delayedBy
       known.rejection = change.rejection
       if (!change.whole) return
+      if (!known.catalog && router.directory.versions.size > 0) dispatcher.local.catchUp()
       known.catalog = true
       capacity.expectHandlers(known.members.length)
       dispatcher.updateStages()

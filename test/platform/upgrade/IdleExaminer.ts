@@ -7,6 +7,7 @@ export const layer = Layer.succeed(
   Examiner,
   Effect.succeed({
     record: () => Effect.succeed({ started: [], served: [], outcomes: [] }),
+    findStarved: Effect.succeed([]),
     verify: () => Effect.succeed([])
   })
 )

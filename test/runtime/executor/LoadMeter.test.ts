@@ -1,10 +1,15 @@
 import { assert, describe, it } from "@effect/vitest"
+import * as CpuWait from "../../../src/os/CpuWait.ts"
 import * as LoadMeter from "../../../src/runtime/executor/guest/LoadMeter.ts"
 
 /** Returns a function that runs one call after a pause, and returns its report. The worker has had 20 light calls. */
 const makeWorker = () => {
   const state = { now: 0, activeMs: 0, started: 0 }
-  const meter = new LoadMeter.LoadMeter(() => state.activeMs, () => state.now)
+  const meter = new LoadMeter.LoadMeter({
+    activeMs: () => state.activeMs,
+    now: () => state.now,
+    cpuWait: () => CpuWait.none
+  })
   const call = ({ costMs = 1, isNeeded = false, pauseMs = 100 } = {}): LoadMeter.Report | undefined => {
     state.now += pauseMs
     meter.resume()
@@ -37,4 +42,18 @@ describe("LoadMeter", () => {
     assert.isBelow(call()?.utilization ?? 1, 0.1)
     assert.isUndefined(call())
   })
+})
+
+it.each([
+  { name: "waits for a core", usage: { ranMs: 10, waitedMs: 90 }, costMs: 10 },
+  { name: "blocks on a child process", usage: { ranMs: 1, waitedMs: 4 }, costMs: 96 },
+  { name: "has also waited earlier", usage: { ranMs: 500, waitedMs: 500 }, costMs: 50 }
+])("charges $costMs of 100 ms to a call that $name", ({ costMs, usage }) => {
+  let now = 0
+  const meter = new LoadMeter.LoadMeter({ activeMs: () => now, now: () => now, cpuWait: () => usage })
+  const reports = [1, 2].map((started) => {
+    now += 100
+    return LoadMeter.decode(meter.report(started, true) ?? new Uint8Array(12))
+  })
+  assert.deepStrictEqual(reports[1], { started: 2, costMs, utilization: 1 })
 })

@@ -157,7 +157,8 @@ const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes>
   cluster.functions = options.functions.map(Fakes.functionOf)
   const nodes: Array<Node> = []
   for (let at = 0; at < (options.count ?? 1); at++) {
-    const tuning = options.tuning ?? {}
+    // Most tests are about a node that has been running for a while.
+    const tuning = { catchUpMs: 0, ...options.tuning }
     const id = `n${at + 1}`
     const { clients, handler, isRestart = false, prepare, telemetry } = options
     const settings = { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry, network, prepare }

@@ -25,6 +25,7 @@ export class Fleet {
   readonly notifications: Array<string> = []
   readonly brokenVersions = new Set<string>()
   readonly defects = new Defects()
+  readonly shortOfCpu = new Set<number>()
   readonly firewalled = new Set<string>()
   /** Why the release source cannot be read. */
   sourceError: string | undefined
@@ -103,7 +104,7 @@ export class Fleet {
       const image = {
         version: initialVersion,
         key: this.key.text,
-        placement: { isFull: () => this.isFull(number), startOn }
+        placement: { isFull: () => this.isFull(number), isShortOfCpu: () => this.shortOfCpu.has(number), startOn }
       }
       const machine = new SimMachine(number, image, this.#environment)
       this.machines.set(number, machine)

@@ -88,6 +88,7 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics, values: Valu
     pingAfterIdleMs: 1,
     locateMs: 1,
     waitMs: 1,
+    catchUpMs: 0,
     bundleMs: 1
   }
   const hello = () => {

@@ -31,6 +31,7 @@ export interface Image {
    * instance unless `isFull` returns true, and moves a version to another node with `startOn`. */
   readonly placement?: {
     readonly isFull: () => boolean
+    readonly isShortOfCpu?: () => boolean
     readonly startOn: (node: string, name: string, version: string) => void
   }
 }

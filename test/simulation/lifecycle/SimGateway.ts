@@ -69,7 +69,8 @@ export class SimGateway {
     this.#placement = placement
     gateway.handle({
       ...placement && {
-        measure: (_, { end }) => end(this.#measure(placement.isFull())),
+        measure: (_, { end }) =>
+          end({ ...this.#measure(placement.isFull()), ...placement.isShortOfCpu?.() === true && { cpuShortage: 0.9 } }),
         reserve: (reserved) => this.#reserved = reserved,
         startupCheck: ({ manifest }, { write }) => {
           this.#start(manifest)

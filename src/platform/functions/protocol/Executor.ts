@@ -12,7 +12,7 @@ import type * as TaskLink from "./TaskLink.ts"
 import type { Mount } from "./Volume.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
- * `init-timeout`: loading timed out. `capacity`: the node lacks memory or has too many instances. `closed`: the executor
+ * `init-timeout`: loading timed out. `capacity`: the node lacks memory or CPU, or has too many instances. `closed`: the executor
  * is shutting down. `missing-secret`: a secret is not set or cannot be decrypted. `no-volume`: this node may not
  * use the volume. The remaining reasons mean that the instance exited while loading (see `ExitReason`). */
 export const startReasons = [
@@ -166,6 +166,8 @@ export interface ExitReason {
   readonly exitCode?: number | undefined
   /** True if the machine lacked the resources to spawn the process, or the memory to keep it running. */
   readonly lacksRoom?: boolean
+  /** Set if the node gave up waiting for the instance, which a shortage of CPU can cause too. */
+  readonly isSilent?: boolean
 }
 
 /** The stream errors of a group's member that allow a retry. `unread`: the call has not started and never will.
@@ -259,6 +261,8 @@ export interface Executor {
   /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean
   readonly memory?: Memory
+  /** Set while the node is short of CPU: the share of their runnable time that its threads wait for a core. */
+  readonly cpuShortage?: number | undefined
   /** The versions that run outside their group. */
   readonly separations?: ReadonlyArray<Group.Separation>
   /** The number of instances that share a group's process. They do not count toward `limit`. */

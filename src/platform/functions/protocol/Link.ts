@@ -133,6 +133,8 @@ export interface PoolLoad {
 /** A node's spare capacity and the versions that it runs. */
 export interface NodeLoad {
   readonly spareCores: number
+  /** See `Executor.cpuShortage`. Not sent by nodes before 0.8.0. */
+  readonly cpuShortage?: number
   readonly freeMb: number
   /** The part of `freeMb` that an instance can use without causing another to stop. Not sent by nodes before 0.7.0. */
   readonly spareMb?: number

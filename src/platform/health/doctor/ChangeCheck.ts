@@ -21,6 +21,7 @@ import * as CallCheck from "./CallCheck.ts"
 import { ProbeRpc } from "./ProbeRpc.ts"
 
 const maxFunctions = 16
+const maxAsked = 8
 /** Gateways report their calls every second. */
 const glanceMs = 1500
 const watchMs = 8000
@@ -87,11 +88,26 @@ const makeStarts = Effect.gen(function*() {
       return (load?.pools ?? []).filter(({ instances }) => instances > 0).sort((a, b) => rank(b) - rank(a))
         .map(({ name }) => name)
     })
-  return { start, listRunning }
+  /** Asks the nodes that have started last, because a rolling change has just given them work. A node that does not
+   * respond is left to the other checks. */
+  const findStarved = Effect.flatMap(cluster.view, ({ members }) => {
+    const youngest = members.filter(({ status }) => status === "alive").sort((a, b) => b.startedAt - a.startedAt)
+    return Effect.filter(
+      youngest.slice(0, maxAsked).map(({ id }) => id),
+      (id) =>
+        Effect.match(call({ id, within: "3 seconds" }, (_) => _.PlacementLoad()), {
+          onSuccess: (load) => load?.cpuShortage !== undefined,
+          onFailure: () => false
+        }),
+      { concurrency: maxAsked }
+    )
+  })
+  return { start, listRunning, findStarved }
 })
 
 export const make = Effect.gen(function*() {
-  const [{ findFailing, findServed }, { listRunning, start }] = [yield* makeCalls, yield* makeStarts]
+  const { findFailing, findServed } = yield* makeCalls
+  const { findStarved, listRunning, start } = yield* makeStarts
   const { call } = yield* PeerClient.make(ProbeRpc)
   const readOutcomes = (id: string) =>
     Effect.catchIf(
@@ -139,5 +155,5 @@ export const make = Effect.gen(function*() {
     return starts.flat().length > 0 ? starts.flat() : yield* findFailing(baseline.served.filter(isWanted))
   })
 
-  return { record, verify } satisfies Examiner
+  return { record, verify, findStarved } satisfies Examiner
 })

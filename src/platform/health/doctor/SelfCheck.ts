@@ -23,6 +23,7 @@ import * as Absences from "./Absences.ts"
 import * as CallCheck from "./CallCheck.ts"
 import * as Check from "./Check.ts"
 import * as CoreChecks from "./CoreChecks.ts"
+import * as CpuCheck from "./CpuCheck.ts"
 import * as ExitCheck from "./ExitCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as GroupCheck from "./GroupCheck.ts"
@@ -99,13 +100,14 @@ const checkCalls = Effect.gen(function*() {
   return CallCheck.examine(ledger, now, find).filter(Check.isFailure).slice(0, maxFailing)
 })
 
-/** Warns about the members that moved out of their group, and updates `separatedMembers`, which has no series until
- * the first one does. */
-const watchGroups = Effect.map(LocalGateway, (gateway) => {
+/** Warns about a shortage of CPU, and about the members that moved out of their group. `separatedMembers` has no
+ * series until the first one does. */
+const watchLoad = Effect.map(LocalGateway, (gateway) => {
   let hasSeries = false
   return Effect.gen(function*() {
-    const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "1 second"))
+    const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "2 seconds"))
     if (load === null) return
+    yield* CpuCheck.report(load.cpuShortage)
     const separations = yield* VersionsInUse.filter(load.separations ?? [])
     yield* Problems.replace("groups", GroupCheck.faults(separations).slice(0, maxFailing))
     hasSeries ||= separations.length > 0
@@ -124,7 +126,7 @@ export const make = Effect.gen(function*() {
   const checkName = yield* watchName
   const gateway = yield* LocalGateway
   const provide = Effect.provideContext(yield* Effect.context<Activity | Catalog>())
-  const countSeparated = provide(yield* watchGroups)
+  const checkLoad = provide(yield* watchLoad)
   /** The nodes whose links failed their last test. */
   let suspects: ReadonlyArray<string> = []
 
@@ -190,13 +192,13 @@ export const make = Effect.gen(function*() {
     findAbsent: (isExcused) => Effect.map(monotonicTime, (time) => Absences.examine(absences, time, isExcused)),
     examine: (targets) =>
       Effect.map(
-        Effect.all([checkMachine(targets), checkPublic(true), checkCounters, countSeparated], { concurrency: 2 }),
+        Effect.all([checkMachine(targets), checkPublic(true), checkCounters, checkLoad], { concurrency: 2 }),
         ([facts, { outcomes, problems }, counted]) => ({ facts, outcomes, problems: [...problems, ...counted] })
       ),
     routine: Effect.fnUntraced(function*(round) {
       yield* checkCounters
       if (round % 2 === 1) return
-      yield* countSeparated
+      yield* checkLoad
       const due = round % linkRounds === 2 ? neighborsOf(yield* cluster.view).slice(0, 1).map(({ id }) => id) : []
       yield* Effect.all([checkMachine([...suspects.slice(0, maxRetested), ...due]), checkPublic(false)], {
         concurrency: 2

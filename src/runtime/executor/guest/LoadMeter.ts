@@ -3,6 +3,7 @@
  *
  * A report consists of three big-endian u32 values: calls started, microseconds per call, and utilization in
  * thousandths. */
+import * as CpuWait from "../../../os/CpuWait.ts"
 import * as Frame from "../../../platform/functions/protocol/Frame.ts"
 
 export const SampleMs = 25
@@ -10,6 +11,8 @@ export const SampleMs = 25
 const Decay = 0.7
 /** Below this utilization, no scaling decision depends on the exact figures. */
 const lightUtilization = 0.1
+/** A sample with less busy time is not worth asking the kernel about. */
+const minWaitMs = 2
 
 export interface Report {
   /** The number of calls started so far, modulo 2^32. */
@@ -24,9 +27,18 @@ export const decode = (bytes: Uint8Array): Report => ({
   utilization: Math.min(1, Frame.readU32(bytes, 8) / 1000)
 })
 
+export interface Sources {
+  /** Returns the instance's total busy time. */
+  readonly activeMs?: () => number
+  /** Measures the part of it that was spent waiting for a core. */
+  readonly cpuWait?: CpuWait.Meter
+  readonly now?: () => number
+}
+
 export class LoadMeter {
   readonly #bytes = new Uint8Array(12)
   readonly #activeMs: () => number
+  readonly #cpuWait: CpuWait.Meter
   readonly #now: () => number
   #at: number
   #active: number
@@ -37,11 +49,12 @@ export class LoadMeter {
   #utilization = 0
   #reported = { costMs: 0, utilization: 0 }
 
-  /** `activeMs` returns the instance's total busy time. */
-  constructor(
+  constructor({
     activeMs = (): number => performance.eventLoopUtilization().active,
+    cpuWait = CpuWait.makeMeter(CpuWait.ownThread),
     now = (): number => performance.now()
-  ) {
+  }: Sources = {}) {
+    this.#cpuWait = cpuWait
     this.#activeMs = activeMs
     this.#now = now
     this.#at = now()
@@ -79,12 +92,20 @@ export class LoadMeter {
       this.#costMs < 2 * costMs && costMs < 2 * this.#costMs
   }
 
+  /** A wait for a core keeps the event loop busy, but is not part of a call's cost. The measurement can cover earlier
+   * samples too, so only its share of this one counts. */
+  #waitedMs(busyMs: number): number {
+    if (busyMs < minWaitMs) return 0
+    const usage = this.#cpuWait()
+    return Math.min(usage.waitedMs, busyMs * CpuWait.shareOf(usage))
+  }
+
   #sample(started: number, now: number): void {
     const active = this.#activeMs()
     const busyMs = Math.max(0, active - this.#active)
     // The first call includes lazy initialization, so its duration is not representative.
     if (started > 1) {
-      this.#busyMs = this.#busyMs * Decay + busyMs
+      this.#busyMs = this.#busyMs * Decay + busyMs - this.#waitedMs(busyMs)
       this.#calls = this.#calls * Decay + started - this.#started
       this.#costMs = this.#busyMs / this.#calls
     }

@@ -6,6 +6,9 @@
 import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"
+import * as Clock from "../../../os/Clock.ts"
+import { CpuClock } from "../../../os/CpuClock.ts"
+import * as CpuWait from "../../../os/CpuWait.ts"
 import * as Memory from "../../../os/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -15,6 +18,7 @@ import * as HostMessages from "../channel/HostMessages.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
 import { ExecutorWorker, type Host, lost } from "./ExecutorWorker.ts"
 import type * as Launcher from "./Launcher.ts"
+import { describeStarvation } from "./StartFailure.ts"
 
 export interface Options {
   readonly runtime: keyof typeof runtimes
@@ -65,7 +69,7 @@ const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
 interface Booting {
   readonly path: string
-  readonly timer: NodeJS.Timeout
+  readonly cancelTimer: Clock.Cancel
   readonly resolve: (worker: ExecutorWorker) => void
   readonly reject: (reason: Executor.ExitReason) => void
   socket: Net.Socket | undefined
@@ -155,15 +159,23 @@ export class ExecutorHost implements Host {
       return promise
     }
     const startedAt = performance.now()
-    const timer = setTimeout(
-      () => this.#failBoot(id, { kind: "crashed", message: "timed out waiting for the instance to boot" }),
-      Math.max(runtimes[this.runtime].bootTimeoutMs, bootMargin * (firstBootMs ?? slowestBootMs))
+    const meter = CpuWait.makeMeter(() =>
+      CpuWait.threadsOf(this.runtime === "worker" ? this.pid : this.#groups.get(id))
     )
+    const clock = new CpuClock(Clock.system, meter, Lifecycle.maxCpuWaitMs)
+    const timeoutMs = Math.max(runtimes[this.runtime].bootTimeoutMs, bootMargin * (firstBootMs ?? slowestBootMs))
+    const cancelTimer = clock.setTimer(timeoutMs, () =>
+      this.#failBoot(
+        id,
+        clock.hasLost(timeoutMs)
+          ? { kind: "crashed", message: describeStarvation(clock.waitedMs), lacksRoom: true }
+          : { kind: "crashed", message: "timed out waiting for the instance to boot" }
+      ))
     if (this.runtime === "worker" && firstBootMs === undefined) {
       // The caller handles a failure.
       promise.then(() => firstBootMs ??= Math.min(slowestBootMs, performance.now() - startedAt), () => {})
     }
-    this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
+    this.#booting.set(id, { path, cancelTimer, resolve, reject, socket: undefined })
     this.#send({ _tag: "Spawn", id, path, memoryMb, ...boot, app })
     return promise
   }
@@ -210,6 +222,13 @@ export class ExecutorHost implements Host {
     const leader = this.#groups.get(id)
     if (leader !== undefined) return ProcessGroup.activityOf(leader)
     return thread === undefined ? undefined : ProcessGroup.threadActivityOf(thread)
+  }
+
+  /** A handler in a shared host has one thread. Any other worker has its processes to itself. */
+  threadsOf({ id, thread }: ExecutorWorker): CpuWait.Threads {
+    if (this.runtime === "process") return CpuWait.threadsOf(this.#groups.get(id))
+    if (this.launcher.monitor !== undefined) return CpuWait.threadsOf(thread)
+    return thread === undefined ? [] : [`${this.pid}/task/${thread}`]
   }
 
   killWorker(id: number, graceMs = 0): void {
@@ -342,7 +361,7 @@ export class ExecutorHost implements Host {
     const booting = this.#booting.get(id)
     if (booting === undefined) return
     this.#booting.delete(id)
-    clearTimeout(booting.timer)
+    booting.cancelTimer()
     const worker = new ExecutorWorker(this, id, socket, booting.socket === undefined ? booting.path : undefined)
     worker.thread = thread
     this.#workers.set(id, worker)
@@ -353,7 +372,7 @@ export class ExecutorHost implements Host {
     const booting = this.#booting.get(id)
     if (booting === undefined) return
     this.#booting.delete(id)
-    clearTimeout(booting.timer)
+    booting.cancelTimer()
     booting.socket?.destroy()
     this.killWorker(id)
     booting.reject(reason)

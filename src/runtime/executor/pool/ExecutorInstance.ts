@@ -1,11 +1,13 @@
 /** The node's handle to a worker thread that runs a function.
  *
  * Invariants: F1 (calling a stopped instance fails the call's stream instead of throwing). */
+import type * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"
+import type { CpuWatch } from "./CpuWatch.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
 import { loadError, oversized, startError } from "./StartFailure.ts"
 
@@ -15,6 +17,8 @@ const SilentMs = 60
 export interface Loading {
   readonly began: number
   readonly nice: number
+  /** Measures `timeoutMs`. */
+  readonly clock: Clock.Clock
   readonly timeoutMs: number
   /** See `CompileCache.read`. */
   readonly compiled: Uint8Array | undefined
@@ -32,6 +36,7 @@ export class ExecutorInstance implements Executor.Instance {
   readonly exited: Promise<Executor.ExitReason>
   readonly #worker: ExecutorWorker
   readonly #spec: Executor.StartSpec
+  readonly #cpu: CpuWatch
   #initMs = 0
   #sent = 0
   #report: LoadMeter.Report = { started: 0, costMs: 0, utilization: 0 }
@@ -43,6 +48,7 @@ export class ExecutorInstance implements Executor.Instance {
     readonly worker: ExecutorWorker
     readonly spec: Executor.StartSpec
     readonly start: "prewarmed" | "cold"
+    readonly cpu: CpuWatch
   }) {
     this.id = nextId(made.spec.name)
     this.name = made.spec.name
@@ -51,6 +57,7 @@ export class ExecutorInstance implements Executor.Instance {
     this.exited = made.worker.retired
     this.#worker = made.worker
     this.#spec = made.spec
+    this.#cpu = made.cpu
     made.worker.onLoad = (payload) => {
       this.#report = LoadMeter.decode(payload)
       this.#reportedAt = performance.now()
@@ -101,7 +108,7 @@ export class ExecutorInstance implements Executor.Instance {
   }
 
   /** Loads the bundle. Resolves to a new entry for the `CompileCache`, if there is one. Rejects with `StartError`. */
-  init({ began, compiled, nice, timeoutMs }: Loading): Promise<Uint8Array | undefined> {
+  init({ began, clock, compiled, nice, timeoutMs }: Loading): Promise<Uint8Array | undefined> {
     const { bundlePath, env, limits: { memoryMb }, name, version } = this.#spec
     const isCached = compiled !== undefined
     const head: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice, isCached }
@@ -113,12 +120,13 @@ export class ExecutorInstance implements Executor.Instance {
       reject(ended === undefined ? oversized() : startError(ended.kind, ended.message, ended.exitCode))
       return promise
     }
-    const timer = setTimeout(
-      () => reject(startError("init-timeout", `${name} did not load within ${timeoutMs} ms`)),
-      timeoutMs
+    this.#cpu.note(this.#worker)
+    const cancelTimer = clock.setTimer(
+      timeoutMs,
+      () => reject(startError("init-timeout", `${name} did not load within ${timeoutMs} ms`))
     )
     stream.onError = (code, message) => {
-      clearTimeout(timer)
+      cancelTimer()
       reject(loadError(code, message, this.#worker.reason))
     }
     const chunks: Array<Uint8Array> = []
@@ -129,7 +137,7 @@ export class ExecutorInstance implements Executor.Instance {
       stream.consumed(chunk.length)
     }
     stream.onEnd = this.#worker.onListening = () => {
-      clearTimeout(timer)
+      cancelTimer()
       this.#initMs = performance.now() - began
       this.#worker.host.serve(this.#worker.id)
       resolve(chunks.length > 0 && room >= 0 ? Buffer.concat(chunks.splice(0)) : undefined)
@@ -145,6 +153,7 @@ export class ExecutorInstance implements Executor.Instance {
 
   call(head: Executor.CallHead): Mux.MuxStream {
     const { upstream } = this.#worker
+    this.#cpu.note(this.#worker)
     if (upstream !== undefined && !this.isClosed) {
       const stream = upstream.call(head)
       this.#measure()

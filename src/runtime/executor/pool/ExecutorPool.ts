@@ -5,6 +5,7 @@
  * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`. Invariants: F1, F2, M5. */
 import * as Os from "node:os"
 import * as Clock from "../../../os/Clock.ts"
+import { CpuClock } from "../../../os/CpuClock.ts"
 import * as Memory from "../../../os/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
@@ -13,6 +14,7 @@ import type * as Group from "../../../platform/functions/protocol/Group.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import { CompileCache } from "./CompileCache.ts"
+import { CpuWatch } from "./CpuWatch.ts"
 import type { ExecutorHost } from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
@@ -26,7 +28,14 @@ import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import { Quarantine } from "./Quarantine.ts"
 import { Spares } from "./Spares.ts"
-import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "./StartFailure.ts"
+import {
+  addSyntaxLocation,
+  closedError,
+  describeStarvation,
+  isReason,
+  sandboxFailure,
+  startError
+} from "./StartFailure.ts"
 import { demandOf, type Slot, StartQueue } from "./StartQueue.ts"
 
 export interface Options {
@@ -46,6 +55,8 @@ export interface Options {
   readonly listenMs?: number
   /** How long an app in the process runtime may take to exit after SIGTERM. Default: 5,000. */
   readonly graceMs?: number
+  /** How long a start or a health check may wait for a core on top of its time limit. Default: 120,000. */
+  readonly maxCpuWaitMs?: number
   /** Times health checks, backoff and the supply of spare workers. Processes always run on the system's clock. */
   readonly clock?: Clock.Clock
   /** Default: the machine's memory and the limits of the node's cgroups. */
@@ -67,6 +78,7 @@ interface Settings {
   readonly initTimeoutMs: number
   readonly listenMs: number
   readonly graceMs: number
+  readonly maxCpuWaitMs: number
   readonly nice: number
   readonly onLog: (log: Executor.Log) => void
 }
@@ -90,6 +102,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly #spares: Spares
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
+  readonly #cpu = new CpuWatch(Clock.system)
   #compileCache: CompileCache | undefined
   #groups: Groups | undefined
   /** The number of starts that have no worker yet. */
@@ -102,6 +115,7 @@ export class ExecutorPool implements Executor.Executor {
       initTimeoutMs: options.initTimeoutMs ?? Lifecycle.defaults.worker.startupMs,
       listenMs: options.listenMs ?? Lifecycle.defaults.process.startupMs,
       graceMs: options.graceMs ?? Lifecycle.defaults.process.graceMs,
+      maxCpuWaitMs: options.maxCpuWaitMs ?? Lifecycle.maxCpuWaitMs,
       nice: options.nice ?? 10,
       onLog: options.onLog ?? (() => {})
     }
@@ -151,6 +165,10 @@ export class ExecutorPool implements Executor.Executor {
 
   get bootFailure(): string | undefined {
     return this.#spares.lastFailure
+  }
+
+  get cpuShortage(): number | undefined {
+    return this.#cpu.shortage
   }
 
   get isAble(): boolean {
@@ -269,7 +287,7 @@ export class ExecutorPool implements Executor.Executor {
     const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
     track(worker)
     slot.measure = () => worker.host.activityOf(worker)
-    const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start })
+    const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start, cpu: this.#cpu })
     this.#instances.set(worker, instance)
     void worker.exited.then(() => {
       this.#instances.delete(worker)
@@ -283,19 +301,25 @@ export class ExecutorPool implements Executor.Executor {
     const cancel = (): void => void instance.stop("the instance's startup was canceled")
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
+    const makeClock = (): CpuClock => new CpuClock(Clock.system, worker.makeCpuMeter(), this.#settings.maxCpuWaitMs)
+    const loading = makeClock()
+    // Waits for a core are real time, which means nothing on a simulated clock.
+    const clocks = this.#clock === Clock.system ? { admission: loading, makeClock } : undefined
+    const { now } = clocks?.admission ?? this.#clock
     try {
       const { initTimeoutMs, nice } = this.#settings
       const { startupMs: configured } = spec.options ?? {}
-      const deadline = this.#clock.now() + startupMs
+      const deadline = now() + startupMs
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
-      this.#save(worker, spec, await instance.init({ began, nice, timeoutMs, compiled: await cached }))
-      await this.#admit(spec, instance, deadline - this.#clock.now(), (reason) => worker.retire(reason))
+      this.#save(worker, spec, await instance.init({ began, nice, timeoutMs, clock: loading, compiled: await cached }))
+      await this.#admit(spec, instance, deadline - now(), (reason) => worker.retire(reason), clocks)
     } catch (error) {
       if (this.#closed) throw closedError()
       const stopped = instance.stop("the instance failed to start")
       await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
+      if (loading.hasLost(startupMs)) throw startError("capacity", describeStarvation(loading.waitedMs))
       throw isApp(spec) ? error : await addSyntaxLocation(error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
@@ -308,11 +332,16 @@ export class ExecutorPool implements Executor.Executor {
     { domains, isEssential, name, options }: Executor.StartSpec,
     instance: Executor.Instance,
     withinMs: number,
-    retire: (reason: Executor.ExitReason) => void
+    retire: (reason: Executor.ExitReason) => void,
+    clocks?: { readonly admission: Clock.Clock; readonly makeClock: () => Clock.Clock }
   ): Promise<void> {
     if (options?.health === undefined) return
     const target = { clock: this.#clock, instance, path: options.health, ...HealthCheck.hostsOf(domains) }
-    const excused = await HealthCheck.admit(target, withinMs, isEssential)
+    const excused = await HealthCheck.admit(
+      { ...target, clock: clocks?.admission ?? this.#clock },
+      withinMs,
+      isEssential
+    )
     if (excused !== undefined) {
       const text = `started late, because its health path only redirects and ${excused}; make it return 2xx`
       const { id, version } = instance
@@ -327,7 +356,12 @@ export class ExecutorPool implements Executor.Executor {
         version
       })
     }
-    HealthCheck.watch(target, (message) => retire({ kind: "crashed", message }), excused !== undefined)
+    HealthCheck.watch(
+      target,
+      (message) => retire({ kind: "crashed", message }),
+      excused !== undefined,
+      clocks?.makeClock
+    )
   }
 
   #locate(name: string, path: string): string | undefined {

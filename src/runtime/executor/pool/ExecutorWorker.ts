@@ -1,6 +1,9 @@
 /** The node's connection to one worker, which is a thread or a process of an `ExecutorHost`. Invariants: F1, F2. */
 import type * as Net from "node:net"
 import * as BufferPool from "../../../os/BufferPool.ts"
+import * as Clock from "../../../os/Clock.ts"
+import { CpuClock } from "../../../os/CpuClock.ts"
+import * as CpuWait from "../../../os/CpuWait.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"
@@ -21,6 +24,7 @@ export interface Host {
   serve(id: number): void
   measure(id: number, started: number): void
   activityOf(worker: ExecutorWorker): Activity | undefined
+  threadsOf(worker: ExecutorWorker): CpuWait.Threads
   kill(reason: Executor.ExitReason): void
   killWorker(id: number, graceMs: number): void
   killGroup(id: number): void
@@ -31,6 +35,8 @@ export interface Host {
 const DrainPollMs = 20
 /** How long to wait for the host to report why a connection closed. */
 const ExitReasonTimeoutMs = 2000
+/** How long an exiting worker may wait for a core before that counts against it. */
+const maxExitWaitMs = 30_000
 
 export class ExecutorWorker {
   readonly id: number
@@ -62,7 +68,7 @@ export class ExecutorWorker {
   readonly #retire: (reason: Executor.ExitReason) => void
   readonly #pings = new Set<() => void>()
   #gone = false
-  #timer: NodeJS.Timeout | undefined
+  #cancelTimer: Clock.Cancel | undefined
   #latePath: string | undefined
 
   constructor(host: Host, id: number, socket: Net.Socket, latePath?: string) {
@@ -92,7 +98,7 @@ export class ExecutorWorker {
     socket.on("error", () => {})
     socket.on("close", () => {
       // Wait for the host to report why the worker exited, which usually takes only a moment.
-      if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ExitReasonTimeoutMs)
+      if (!this.#gone) this.#cancelTimer ??= Clock.system.setTimer(ExitReasonTimeoutMs, () => this.kill(lost))
     })
   }
 
@@ -109,6 +115,10 @@ export class ExecutorWorker {
     return this.upstream?.calls.size ?? this.mux.inflight
   }
 
+  makeCpuMeter(): CpuWait.Meter {
+    return CpuWait.makeMeter(() => this.#gone ? [] : this.host.threadsOf(this))
+  }
+
   /** Updates `memoryMb`, unless the host does so often enough by itself. */
   remeasure(): void {
     this.host.launcher.monitor?.measure()
@@ -121,8 +131,8 @@ export class ExecutorWorker {
     this.upstream = new Upstream({
       host,
       port,
-      onUnresponsive: (message) => this.kill({ kind: "crashed", message }),
-      onStuck: (message) => this.retire({ kind: "crashed", message })
+      onUnresponsive: (message) => this.kill({ kind: "crashed", message, isSilent: true }),
+      onStuck: (message) => this.retire({ kind: "crashed", message, isSilent: true })
     })
     this.onListening?.()
   }
@@ -170,10 +180,11 @@ export class ExecutorWorker {
   kill(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.reason ??= reason
-    clearTimeout(this.#timer)
+    this.#cancelTimer?.()
     this.host.killWorker(this.id, this.graceMs)
     this.#failCalls(this.reason)
-    this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + this.host.killMarginMs)
+    const clock = new CpuClock(Clock.system, this.makeCpuMeter(), maxExitWaitMs)
+    this.#cancelTimer = clock.setTimer(this.graceMs + this.host.killMarginMs, () => this.host.killFor(this))
   }
 
   /** Like `kill`, but without the grace period. */
@@ -197,7 +208,7 @@ export class ExecutorWorker {
   ended(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.#gone = true
-    clearTimeout(this.#timer)
+    this.#cancelTimer?.()
     this.reason ??= reason
     this.#failCalls(this.reason)
     this.#socket.destroy()

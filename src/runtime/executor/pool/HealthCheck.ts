@@ -1,5 +1,6 @@
 /** Calls an instance's health path, first to admit the instance and then to watch it. Invariants: F2. */
 import * as Clock from "../../../os/Clock.ts"
+import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 
@@ -115,7 +116,7 @@ const request = ({ clock, instance }: Target, { host, path, protocol }: Address,
         ["user-agent", "shoal-health-check"],
         ...protocol === "https:" ? [["x-forwarded-proto", "https"] as const] : []
       ]),
-      timeoutMs: withinMs + 1000,
+      timeoutMs: withinMs + Lifecycle.maxCpuWaitMs + 1000,
       depth: 0,
       origin: `${protocol}//${host}`,
       client: "127.0.0.1",
@@ -163,13 +164,18 @@ export const admit = async (target: Target, withinMs: number, isEssential = fals
 }
 
 /** Checks the instance until it exits, or until it has failed several times in a row, which calls `retire`. If
- * `admit` excused a failure, a redirect passes until the instance has been healthy once. */
-export const watch = (target: Target, retire: (cause: string) => void, isExcused = false): void => {
+ * `admit` excused a failure, a redirect passes until the instance has been healthy once. `makeClock` times each check. */
+export const watch = (
+  target: Target,
+  retire: (cause: string) => void,
+  isExcused = false,
+  makeClock = (): Clock.Clock => target.clock
+): void => {
   const { clock, instance, path } = target
   let hasExited = false
   let mayRedirect = isExcused
   const next = async (failures: number): Promise<void> => {
-    const failure = await check(target, timeoutMs)
+    const failure = await check({ ...target, clock: makeClock() }, timeoutMs)
     if (hasExited) return
     mayRedirect &&= failure !== undefined
     const count = failure === undefined || (mayRedirect && failure.isRedirected) ? 0 : failures + 1

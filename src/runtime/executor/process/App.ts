@@ -8,6 +8,9 @@ import * as Path from "node:path"
 import process from "node:process"
 import { Readable } from "node:stream"
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises"
+import * as Clock from "../../../os/Clock.ts"
+import { CpuClock } from "../../../os/CpuClock.ts"
+import * as CpuWait from "../../../os/CpuWait.ts"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import * as UnsavedData from "../../../platform/functions/UnsavedData.ts"
@@ -79,7 +82,7 @@ export class App {
   /** Reports the CPU load of an app that has received `started` calls on its port. */
   measure(started: number): void {
     const { id, send } = this.#options
-    this.#meter ??= new LoadMeter(() => this.#group?.cpuMs ?? 0)
+    this.#meter ??= new LoadMeter({ activeMs: () => this.#group?.cpuMs ?? 0, cpuWait: () => CpuWait.none })
     this.#meter.resume()
     send({ _tag: "Load", id, report: [...this.#meter.report(started, true) ?? []] })
   }
@@ -196,11 +199,13 @@ export class App {
 
   async #awaitPort(signal: AbortSignal): Promise<string | undefined> {
     const { listenMs } = this.#options
-    const timer = setTimeout(() => {
+    // The node limits the wait for a core, and reports a shortage as its own failure.
+    const meter = CpuWait.makeMeter(() => CpuWait.threadsOf(this.#group?.pid))
+    const cancelTimer = new CpuClock(Clock.system, meter, 2 * Lifecycle.maxCpuWaitMs).setTimer(listenMs, () => {
       this.#hasTimedOut = true
       this.#end(Command.explainTimeout(listenMs))
-    }, listenMs)
-    return Ports.waitUntilOpen(this.#port, signal).finally(() => clearTimeout(timer))
+    })
+    return Ports.waitUntilOpen(this.#port, signal).finally(cancelTimer)
   }
 
   async #announce(host: string): Promise<void> {

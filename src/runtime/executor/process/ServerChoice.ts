@@ -4,6 +4,7 @@
  * `script` nor `readsPort` keep the first candidate that they offer. */
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as CpuWait from "../../../os/CpuWait.ts"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Control from "../channel/Control.ts"
@@ -30,10 +31,20 @@ const isLegacy = ({ readsPort, script }: Launch): boolean => readsPort === undef
 
 const warn = (text: string): void => console.warn(Lifecycle.warningPrefix + text)
 
+/** Once the deadline is near, postpones it by the time that the app has waited for a core. The earlier commands of a
+ * start script are assumed to have waited in the same proportion. The node limits the total. */
+const deadlineOf = ({ deadline, listenMs }: Options): number => {
+  if (Date.now() < deadline - portWaitMs) return deadline
+  const usage = CpuWait.makeMeter(() => CpuWait.threadsOf("self"))()
+  const earlierMs = Math.max(0, performance.timeOrigin - (deadline - listenMs))
+  return deadline + usage.waitedMs + earlierMs * CpuWait.shareOf(usage)
+}
+
 /** Gives the app time to listen on `PORT`, unless it has no pending work that could lead to that. */
-const awaitPort = async ({ deadline, launch, port }: Options): Promise<void> => {
+const awaitPort = async (options: Options): Promise<void> => {
+  const { launch, port } = options
   if (launch.readsPort !== true) return
-  const until = Math.min(Date.now() + portWaitMs, deadline)
+  const until = Math.min(Date.now() + portWaitMs, deadlineOf(options))
   for (let idlePolls = 0; idlePolls < 3 && Date.now() < until && !ListenInterceptor.hasAssigned();) {
     await Promise.race([sleep(pollMs), ListenInterceptor.opened])
     await new Promise((resolve) => setImmediate(resolve))
@@ -61,7 +72,7 @@ const preferPort = async (options: Options): Promise<Handler | undefined> => {
 }
 
 const findHandler = async (options: Options): Promise<Handler> => {
-  const { about, deadline, launch, listenMs, module, port } = options
+  const { about, launch, listenMs, module, port } = options
   const early = await preferPort(options)
   if (early !== undefined) return early
   const exported = ListenInterceptor.hasAssigned() && launch.imports !== true
@@ -76,10 +87,14 @@ const findHandler = async (options: Options): Promise<Handler> => {
     return HandlerDetection.awaitServer(about)
   }
   const found = new AbortController()
-  const opened = Ports.waitUntilOpen(port, found.signal)
-  const waits = [ListenInterceptor.wait(Math.max(1, deadline - Date.now())), opened]
+  const waits = [Ports.waitUntilOpen(port, found.signal)]
   if (!isLegacy(launch)) waits.push(options.finished(found.signal).then(() => undefined))
-  const host = await Promise.race(waits)
+  let host: string | undefined
+  let deadline: number
+  do {
+    deadline = deadlineOf(options)
+    host = await Promise.race([ListenInterceptor.wait(Math.max(1, deadline - Date.now())), ...waits])
+  } while (Date.now() >= deadline - pollMs && Date.now() < deadlineOf(options) - pollMs)
   found.abort()
   const handler = await preferPort(options) ?? await HandlerDetection.detect(undefined, about) ??
     await proxyTo(host, options)

@@ -55,7 +55,7 @@ export class Capacity {
     this.#hostCores ??= Os.cpus().length || cores
     // Reduce the spare capacity if the machine is overloaded, for example by other programs.
     const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
-    const { members = 0, memory } = local.executor
+    const { cpuShortage, members = 0, memory } = local.executor
     const separations = local.executor.separations?.filter(({ version }) => this.#index.versions.has(version)) ?? []
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
@@ -73,6 +73,7 @@ export class Capacity {
       isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,
       pools,
+      ...cpuShortage !== undefined && { cpuShortage },
       ...unstarted.length > 0 && { unstarted },
       ...rotated.length > 0 && { rotated },
       ...separations.length > 0 && { separations }

@@ -372,7 +372,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0 && slot.isQuiet(now)) this.ping(slot, now)
     if (late) slot.resetPingTimeout(now)
     if (slot.takeDueCheck(now)) this.check(slot)
-    const action = slot.diagnose(now)
+    const action = slot.diagnose(now, this.#owner.executor.cpuShortage !== undefined)
     if (action === "kill") void this.kill(slot)
     if (action !== "reroute") return
     if (slot.markStuck()) {

@@ -454,7 +454,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...details, cause })
       // Some apps deliberately exit after serving a request.
       const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
-      if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind, true)
+      const isStarved = reason.isSilent === true && this.#owner.executor.cpuShortage !== undefined
+      if (!isDeliberate && !isStarved && reason.lacksRoom !== true) this.#noteCrash(reason.kind, true)
     }
     this.refill()
   }

@@ -30,6 +30,7 @@ export interface Options extends Clock.Clock, Pick<SecretOptions, "masks" | "uns
   readonly metrics: GatewayMetrics
   readonly log: Owner<Call>["log"]
   readonly bundleMs: number
+  readonly catchUpMs: number
   readonly tracing?: Tracing | undefined
 }
 
@@ -243,6 +244,11 @@ export class LocalDispatch implements Owner<Call> {
     const { isFull, limit } = this.executor
     const remedy = missingMb !== undefined ? "add memory or a node" : isFull ? limit.remedy : "add a node"
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
+  }
+
+  /** See `ScalingPolicy.catchUpMs`. */
+  catchUp(): void {
+    this.catchUpUntil = this.now() + this.#options.catchUpMs
   }
 
   async bundle(manifest: Link.Version, directory?: string): Promise<string> {

@@ -26,8 +26,8 @@ const shortQueueMs = 25
 const staleMs = 1000
 /** How many calls may queue beyond those that the instances have room for. */
 export const maxQueue = 512
-/** How long a restarted node has to work off the calls that arrived while it was down. They come in one burst, which
- * says nothing about a function's capacity, so only `maxCatchUpQueue` and their timeouts limit them. */
+/** How long a new or restarted node has to work off its first calls. They come in one burst while its functions start,
+ * which says nothing about a function's capacity, so only `maxCatchUpQueue` and their timeouts limit them. */
 export const catchUpMs = 30_000
 export const maxCatchUpQueue = 4096
 /** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */

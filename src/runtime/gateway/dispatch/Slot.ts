@@ -21,6 +21,8 @@ export const deadMs = 1000
 /** The same, for a member of a group. Its process is usually just busy, and restarting the member would add to that. */
 const sharedDeadMs = 30_000
 const dormantWithinMs = 2000
+/** While the node is short of CPU, a shorter silence means nothing. */
+const starvedMs = 10_000
 
 export type Health =
   | { readonly _tag: "Responsive" }
@@ -145,11 +147,13 @@ export class Slot {
     return "pingedAt" in this.#health && sentAt >= this.#health.pingedAt
   }
 
-  /** Returns what the instance's silence calls for. */
-  diagnose(now: number): "none" | "reroute" | "kill" {
+  /** Returns what the instance's silence calls for. On a node that is short of CPU, it is probably waiting for a core,
+   * and another start would add to the shortage. */
+  diagnose(now: number, isShortOfCpu = false): "none" | "reroute" | "kill" {
     const health = this.#health
     if (health._tag !== "Pinged" && health._tag !== "Stuck") return "none"
     if (this.instance.isShared === true) return health.isDoomed && this.#silence(now) >= sharedDeadMs ? "kill" : "none"
+    if (isShortOfCpu && this.#silence(now) < starvedMs) return "none"
     if (health.isDoomed && this.#silence(now) >= deadMs) return "kill"
     return health._tag === "Pinged" && this.#silence(now) >= stuckMs ? "reroute" : "none"
   }

@@ -217,14 +217,16 @@ export class Moves {
   /** A successor on this machine may lack the memory until this node has exited, and keeps the request until then. So this
    * node waits only while it has an instance to serve calls with, and its successor makes progress. */
   async #awaitTwin(pool: Pool, sent: Promise<Warm.Outcome>): Promise<Warm.Outcome> {
-    const { now } = this.#options
-    const stallMs = patienceMs + Lifecycle.startupMs(pool.manifest.options)
+    const { dispatcher: { local: { executor } }, now } = this.#options
+    const stallMs = (): number =>
+      patienceMs + Lifecycle.startupMs(pool.manifest.options) +
+      (executor.cpuShortage === undefined ? 0 : Lifecycle.maxCpuWaitMs)
     this.#twinProgressAt = now()
     do {
       const outcome = await Promise.race([sent, Clock.sleep(this.#options, deliveryMs)])
       if (outcome === "warm") this.#twinProgressAt = now()
       if (outcome !== undefined) return outcome
-    } while (pool.slots.length > 0 && now() - this.#twinProgressAt < stallMs)
+    } while (pool.slots.length > 0 && now() - this.#twinProgressAt < stallMs())
     return "skipped"
   }
 

@@ -3,6 +3,7 @@ import * as Executor from "../../../../src/platform/functions/protocol/Executor.
 import type * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
 import * as ScalingPolicy from "../../../../src/runtime/gateway/dispatch/ScalingPolicy.ts"
 import * as Slot from "../../../../src/runtime/gateway/dispatch/Slot.ts"
+import * as Gateway from "../../../../src/runtime/gateway/Gateway.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
@@ -128,15 +129,16 @@ describe("Dispatcher", () => {
   })
 
   describe.each([
-    { kind: "a function", options: {} },
-    { kind: "a single-instance function", options: { singleInstance: true as const } }
-  ])("after a restart, $kind", ({ options }) => {
+    { kind: "a function", options: {}, start: { isRestart: true } },
+    { kind: "a single-instance function", options: { singleInstance: true as const }, start: { isRestart: true } },
+    { kind: "a function on a new socket", options: {}, start: { tuning: { catchUpMs: Gateway.tuning.catchUpMs } } }
+  ])("after a restart, $kind", ({ options, start }) => {
     const functions = [{ ...Fakes.manifestOf("hello", { concurrency: 2, instances: 1, timeoutMs: 60_000 }), options }]
 
     it("works off a backlog that exceeds the queue's size and time limits", async () => {
       const { handler, held } = holding()
       let respond = handler
-      await using nodes = await Nodes.simulate({ handler: (...call) => respond(...call), functions, isRestart: true })
+      await using nodes = await Nodes.simulate({ handler: (...call) => respond(...call), functions, ...start })
       const calls = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
       await nodes.clock.until(() => held.length === 2)
       for (const queued of [ScalingPolicy.maxQueue, ScalingPolicy.maxQueue + 50]) {
@@ -151,7 +153,7 @@ describe("Dispatcher", () => {
 
     it("sheds calls again once it has had time to catch up", async () => {
       const { handler, held } = holding()
-      await using nodes = await Nodes.simulate({ handler, functions, isRestart: true })
+      await using nodes = await Nodes.simulate({ handler, functions, ...start })
       const running = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
       await nodes.clock.until(() => held.length === 2)
       const queued = Nodes.call(nodes.first, path)
