@@ -128,6 +128,8 @@ describe("StartupCheck", () => {
         { startImmediately: true }
       )
       yield* TestClock.adjust("18 seconds")
+      assert.isUndefined(waiting.pollUnsafe(), "the instance may be waiting for a core")
+      yield* TestClock.adjust("2 minutes")
       assert.deepInclude(yield* Fiber.join(waiting), { reason: "capacity" })
     }))
 
