@@ -129,8 +129,9 @@ export const run = async (
       }
     }
   }
+  // A member without secrets still needs its neighbors' masked.
   const start = () =>
-    options?.secrets === undefined
+    (options?.secrets ?? options?.group) === undefined
       ? launch(spec)
       : resources.secrets.start(manifest, (values) => launch({ ...spec, env: override(env, values) }))
   try {

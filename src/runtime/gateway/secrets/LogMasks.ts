@@ -1,33 +1,61 @@
 /** Masks secrets in function output and errors before they leave the gateway thread. This applies to every runtime.
  *
- * A function's output is checked only against the secrets that its own instances received. This includes old values
- * that a draining instance still holds. For a function without secrets, the only cost is one map lookup per line. */
+ * A function's output is checked against the secrets that its own instances received, and those of its group. This
+ * includes old values that a draining instance still holds. For any other function, the only cost is one map lookup per
+ * line. */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Mask from "../../../platform/secrets/Mask.ts"
 import type { Log } from "../Log.ts"
+import { FormSet } from "./FormSet.ts"
 
 type Entry = Parameters<Log>[0]
 
-export class LogMasks {
-  /** For each function, counts the instances that hold each form of a secret (see `Mask.formsOf`). */
-  readonly #functions = new Map<string, Map<string, number>>()
+/** The secrets of a group, or of a function outside any group. */
+interface Holder {
+  readonly forms: FormSet
+  instances: number
+}
 
-  /** Masks values in a function's output until the returned function is called. */
-  add(name: string, values: ReadonlyArray<string>): () => void {
+const mask = (text: string, holders: Iterable<Holder>): string =>
+  Mask.apply(text, [...holders].flatMap(({ forms }) => forms.candidatesFor(text)))
+
+export class LogMasks {
+  readonly #holders = new Map<string, Holder>()
+  /** Counts each function's instances by holder. Its versions may be in different groups. */
+  readonly #functions = new Map<string, Map<Holder, number>>()
+
+  /** Masks values in the output of a function and its group, and the group's values in the function's output, until the
+   * returned function is called. */
+  add(name: string, values: ReadonlyArray<string>, group?: string): () => void {
+    const key = group === undefined ? `function ${name}` : `group ${group}`
     const forms = values.flatMap(Mask.formsOf)
-    this.#count(name, forms, 1)
-    return () => this.#count(name, forms, -1)
+    const holder = this.#holders.get(key) ?? { forms: new FormSet(), instances: 0 }
+    const counts = this.#functions.get(name) ?? new Map<Holder, number>()
+    const count = (change: 1 | -1): void => {
+      holder.forms.count(forms, change)
+      holder.instances += change
+      counts.set(holder, (counts.get(holder) ?? 0) + change)
+    }
+    this.#holders.set(key, holder)
+    this.#functions.set(name, counts)
+    count(1)
+    return () => {
+      count(-1)
+      if (holder.instances === 0) this.#holders.delete(key)
+      if (counts.get(holder) === 0) counts.delete(holder)
+      if (counts.size === 0) this.#functions.delete(name)
+    }
   }
 
   output(line: Executor.Log): Executor.Log {
-    const forms = this.#functions.get(line.name)
-    return forms === undefined ? line : { ...line, text: Mask.apply(line.text, forms.keys()) }
+    const text = this.text(line.name, line.text)
+    return text === line.text ? line : { ...line, text }
   }
 
   text(name: string, text: string): string {
-    const forms = this.#functions.get(name)
-    return forms === undefined ? text : Mask.apply(text, forms.keys())
+    const holders = this.#functions.get(name)
+    return holders === undefined ? text : mask(text, holders.keys())
   }
 
   /** Masks a gateway log entry, whose `cause` and `message` fields may quote a function's error. An entry about a whole
@@ -35,12 +63,12 @@ export class LogMasks {
   entry(entry: Entry): Entry {
     const { function: name, group } = entry.fields
     const isAboutGroup = name === undefined && group !== undefined
-    const forms = isAboutGroup ? this.#listAll() : [...this.#functions.get(String(name))?.keys() ?? []]
-    if (forms.length === 0) return entry
+    const holders = [...isAboutGroup ? this.#holders.values() : this.#functions.get(String(name))?.keys() ?? []]
+    if (holders.length === 0) return entry
     const fields = { ...entry.fields }
     for (const key of ["cause", "message"]) {
       const text = fields[key]
-      if (typeof text === "string") fields[key] = Mask.apply(text, forms)
+      if (typeof text === "string") fields[key] = mask(text, holders)
     }
     return { ...entry, fields }
   }
@@ -49,23 +77,7 @@ export class LogMasks {
    * functions are masked. */
   startupResult(result: Link.StartupResult): Link.StartupResult {
     if (result._tag !== "NotStarted") return result
-    const forms = this.#listAll()
-    const mask = (text: string): string => Mask.apply(text, forms)
-    return { ...result, message: mask(result.message), lines: result.lines.map(mask) }
-  }
-
-  #listAll(): ReadonlyArray<string> {
-    return [...this.#functions.values()].flatMap((counts) => [...counts.keys()])
-  }
-
-  #count(name: string, forms: ReadonlyArray<string>, change: 1 | -1): void {
-    const counts = this.#functions.get(name) ?? new Map<string, number>()
-    for (const form of forms) {
-      const count = (counts.get(form) ?? 0) + change
-      if (count === 0) counts.delete(form)
-      else counts.set(form, count)
-    }
-    if (counts.size === 0) this.#functions.delete(name)
-    else this.#functions.set(name, counts)
+    const maskAll = (text: string): string => mask(text, this.#holders.values())
+    return { ...result, message: maskAll(result.message), lines: result.lines.map(maskAll) }
   }
 }

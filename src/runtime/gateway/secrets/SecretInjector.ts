@@ -67,7 +67,7 @@ export class SecretInjector {
     while (true) {
       const secrets = await this.#resolve(manifest)
       const isCurrent = () => referencesOf(manifest).every(([variable, name]) => this.#read(name) === secrets[variable])
-      const unmask = this.#options.masks?.add(manifest.name, Object.values(secrets))
+      const unmask = this.#options.masks?.add(manifest.name, Object.values(secrets), manifest.options?.group)
       const unmaskMs = manifest.limits.timeoutMs + lateOutputMs
       const release = () => void (unmask && this.#options.clock.setTimer(unmaskMs, unmask, { ref: false }))
       try {
