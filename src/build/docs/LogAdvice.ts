@@ -209,7 +209,8 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "a group wrote a line that belongs to no member",
       "No action is needed, unless the line reports an error. It comes from Node.js, or from a callback that ran "
-      + "[outside its member's context](../functions/groups.md#differences)."
+      + "[outside its member's context](../functions/groups.md#what-can-still-cross). The line may also name a shared "
+      + "object that was changed and restored."
     ],
     [
       "not enough capacity to run a function's minimum number of instances",

@@ -125,11 +125,16 @@ const tidy = (stack: string): string => {
   return plain.replace(pattern, (text) => known.get(text) ?? text)
 }
 
+const hiddenName = "shoalWrapper"
+
+/** Leaves a wrapper out of stack traces. Any other frame of Shoal's ends the trace. */
+export const hide = <A extends Function>(wrapper: A): A => Object.defineProperty(wrapper, "name", { value: hiddenName })
+
 export const install = (): void => {
   const plain: typeof Error.prepareStackTrace = Reflect.get(Error, "prepareStackTrace")
   if (plain === undefined) return
   Error.prepareStackTrace = (error, frames) => {
-    const stack: unknown = plain(error, frames)
+    const stack: unknown = plain(error, frames.filter((frame) => frame.getFunctionName?.() !== hiddenName))
     return typeof stack === "string" ? tidy(stack) : stack
   }
 }

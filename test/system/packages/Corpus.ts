@@ -7,23 +7,28 @@ import * as Path from "node:path"
 const folder = Path.resolve(import.meta.dirname, "../../../node_modules/.cache/packages")
 const lockfile = Fs.readFileSync(Path.join(import.meta.dirname, "package-lock.json"), "utf8")
 
-const copy = (names: ReadonlyArray<string>): void => {
+const copy = (names: ReadonlyArray<string>, { from, to } = { from: import.meta.dirname, to: folder }): void => {
   for (const name of names) {
-    Fs.rmSync(Path.join(folder, name), { recursive: true, force: true })
-    Fs.cpSync(Path.join(import.meta.dirname, name), Path.join(folder, name), { recursive: true })
+    Fs.rmSync(Path.join(to, name), { recursive: true, force: true })
+    Fs.cpSync(Path.join(from, name), Path.join(to, name), { recursive: true })
   }
 }
 
-/** Returns the `node_modules` directory, which is reused until the lockfile changes. */
-export const modules = (): string => {
-  const stamp = Path.join(folder, "node_modules/.installed.json")
-  if (!Fs.existsSync(stamp) || Fs.readFileSync(stamp, "utf8") !== lockfile) {
-    copy(["package.json", "package-lock.json", ".npmrc"])
-    execFileSync("npm", ["ci"], { cwd: folder, stdio: ["ignore", "inherit", "inherit"] })
-    Fs.writeFileSync(stamp, lockfile)
+/** Installs a project's dependencies. Returns the `node_modules` directory, which is reused until the lockfile changes. */
+export const install = (from: string, command: "ci" | "install" = "ci"): string => {
+  const to = Path.join(folder, "..", Path.basename(from))
+  const locked = Fs.readFileSync(Path.join(from, "package-lock.json"), "utf8")
+  const stamp = Path.join(to, "node_modules/.installed.json")
+  if (!Fs.existsSync(stamp) || Fs.readFileSync(stamp, "utf8") !== locked) {
+    copy(["package.json", "package-lock.json"], { from, to })
+    copy([".npmrc"], { from: import.meta.dirname, to })
+    execFileSync("npm", [command], { cwd: to, stdio: ["ignore", "inherit", "inherit"] })
+    Fs.writeFileSync(stamp, locked)
   }
   return Path.dirname(stamp)
 }
+
+export const modules = (): string => install(import.meta.dirname)
 
 /** Copies packages and their dependencies into a project, as `npm install` would. */
 export const addTo = (project: string, names: ReadonlyArray<string>): void => {

@@ -21,6 +21,9 @@ export interface Separation {
   readonly detail: string
 }
 
+export const describe = ({ detail, group, name }: Separation): string =>
+  `${name} runs outside the group ${group}, because ${detail}`
+
 export const isFault = (cause: Cause): boolean => cause !== "busy" && cause !== "unshareable"
 
 /** A group's process has stalled or died, and its members start again in a new one. */

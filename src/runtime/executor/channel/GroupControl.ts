@@ -33,6 +33,11 @@ export type Request<Start> =
 /** The error code of a `Load` stream whose member must run alone. The message says why. */
 export const unshareable = "unshareable"
 export const tooSlow = "too-slow"
+/** The error code of a `Load` stream that timed out while waiting for a core. Another attempt gets more time. */
+export const starved = "starved"
+
+/** How long the thread pool may make no progress. */
+export const poolBlockedMs = 3000
 
 /** Members have positive IDs. */
 export const noMember = 0
@@ -46,6 +51,10 @@ export type Report =
   /** The member has thrown an uncaught exception, and only finishes its calls. */
   | { readonly _tag: "Threw"; readonly member: number; readonly message: string }
   | { readonly _tag: "Unshareable"; readonly member: number; readonly message: string }
+  /** The member must start again, because a shared object changed while it ran. */
+  | { readonly _tag: "Outdated"; readonly member: number }
+  /** Like `Stalled`, for the thread pool. */
+  | { readonly _tag: "PoolBlocked"; readonly member: number; readonly started: number }
   /** The member is to blame if the process dies now. */
   | { readonly _tag: "Running"; readonly member: number }
   /** The member keeps delaying the others. */
@@ -86,7 +95,8 @@ export const parse = (value: unknown, maxMessage: number): Report | undefined =>
     return { _tag, sizes, guesses, total, weighed }
   }
   if (!isInteger(member)) return undefined
-  if (_tag === "Running" || _tag === "Blocking") return { _tag, member }
+  if (_tag === "Running" || _tag === "Blocking" || _tag === "Outdated") return { _tag, member }
+  if (_tag === "PoolBlocked" && isInteger(started)) return { _tag, member, started }
   if (_tag === "Exited" && isInteger(code)) return { _tag, member, code }
   if (_tag === "Stalled" && isInteger(started)) return { _tag, member, started, isOutOfMemory: isOutOfMemory === true }
   return (_tag === "Threw" || _tag === "Unshareable") && typeof message === "string"

@@ -3,11 +3,11 @@
  *
  * Each thread writes its own cell before it reads the other's, so at least one of them sees the other's write. */
 
-const cells = { isClosed: 0, stream: 1, isLoading: 2, evaluatingSince: 3, evaluated: 4 }
+const cells = { isClosed: 0, stream: 1, isLoading: 2, deadline: 3, evaluated: 4 }
 
 /** Members may replace `Date.now`. The result wraps around, and is never 0. */
 const { now } = Date
-const stamp = (): number => now() | 1
+const stamp = (afterMs = 0): number => (now() + afterMs) | 1
 
 export class Fence {
   readonly buffer: SharedArrayBuffer
@@ -27,25 +27,25 @@ export class Fence {
     this.#cells[cells.isLoading] = 1
   }
 
-  /** How long a bundle's top-level code has been running, or 0 if none is. */
-  get evaluatingMs(): number {
-    const since = Atomics.load(this.#cells, cells.evaluatingSince)
-    return since === 0 ? 0 : (stamp() - since) | 0
+  /** The time until a bundle's top-level code times out, if any is running. */
+  get remainingMs(): number | undefined {
+    const deadline = Atomics.load(this.#cells, cells.deadline)
+    return deadline === 0 ? undefined : (deadline - stamp()) | 0
   }
 
   /** The member whose top-level code is running, if there is one. */
   get evaluatingMember(): number | undefined {
-    const isRunning = Atomics.load(this.#cells, cells.evaluatingSince) !== 0
+    const isRunning = Atomics.load(this.#cells, cells.deadline) !== 0
     return isRunning ? Atomics.load(this.#cells, cells.evaluated) : undefined
   }
 
-  evaluate<A>(member: number, job: () => A): A {
+  evaluate<A>({ member, timeoutMs }: { readonly member: number; readonly timeoutMs: number }, job: () => A): A {
     Atomics.store(this.#cells, cells.evaluated, member)
-    Atomics.store(this.#cells, cells.evaluatingSince, stamp())
+    Atomics.store(this.#cells, cells.deadline, stamp(timeoutMs))
     try {
       return job()
     } finally {
-      Atomics.store(this.#cells, cells.evaluatingSince, 0)
+      Atomics.store(this.#cells, cells.deadline, 0)
     }
   }
 

@@ -5,23 +5,38 @@ import { setFlagsFromString } from "node:v8"
 import { Worker } from "node:worker_threads"
 import type * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
+import * as FetchClasses from "../guest/FetchClasses.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as HandlerRuntime from "../guest/HandlerRuntime.ts"
 import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
+import * as LogCapture from "../guest/LogCapture.ts"
 import { post } from "../guest/MessagePipe.ts"
+import { ChangeGuard } from "./ChangeGuard.ts"
 import { Fence } from "./Fence.ts"
 import { GroupServer } from "./GroupServer.ts"
+import * as Locks from "./Locks.ts"
 import { Marker } from "./Marker.ts"
-import * as MemberGlobals from "./MemberGlobals.ts"
+import * as Member from "./Member.ts"
 import * as MemberModule from "./MemberModule.ts"
 import * as MemberProcess from "./MemberProcess.ts"
 import * as MemberUrl from "./MemberUrl.ts"
 import * as Ownership from "./Ownership.ts"
 import * as Probe from "./Probe.ts"
+import * as SharedObjects from "./SharedObjects.ts"
 import * as Subscriptions from "./Subscriptions.ts"
+import { ThreadPool } from "./ThreadPool.ts"
 import type * as Watchdog from "./Watchdog.ts"
 
+const report = (report: GroupControl.Report): void => post({ _tag: "Report", report })
+
 const retire = (cause: string): void => post({ _tag: "Retired", cause })
+
+const sendLine = (line: Control.Line): void => {
+  const member = Member.current()
+  // The rest of an abandoned load would only report errors that the function does not have alone.
+  if (member?.isLeaving === true && member.isUnloaded) return
+  post({ _tag: "Line", line: { ...line, member: member?.id ?? GroupControl.noMember } })
+}
 
 const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
   Object.defineProperty(globalThis, Symbol.for(Probe.key), { value: probe })
@@ -37,25 +52,28 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   const fence = new Fence()
   const marker = new Marker(path)
   const probe = new Probe.Probe()
+  const guard = new ChangeGuard({
+    replaceProcess: retire,
+    warn: (text) => LogCapture.currentCall.exit(() => console.warn(text))
+  })
   const server = new GroupServer({
     fence,
+    guard,
     marker,
-    report: (report) => post({ _tag: "Report", report }),
+    report,
     onEnter: (member) => {
+      guard.enter(member)
       probe.enter(member)
       marker.update(member.id)
     },
-    measure: (member, job) => probe.measure(member, () => fence.evaluate(member.id, job)),
+    measure: (member, job) => probe.measure(member, job),
     onWeighed: (member) => probe.weigh(member),
     onResize: (mb) => probe.resize(mb),
     // The process leads its own group, which includes the members' child processes.
     onClose: () => setTimeout(() => process.kill(0, "SIGKILL"), HandlerRuntime.orphanMs)
   })
   startWatchdog({ ...settings, fence: fence.buffer, probe: Probe.key }, probe)
-  HandlerRuntime.install(
-    nice,
-    (line) => post({ _tag: "Line", line: { ...line, member: FunctionScope.current()?.id ?? GroupControl.noMember } })
-  )
+  HandlerRuntime.install(nice, sendLine)
   // A module that loaded in a member's scope would belong to that member.
   await Promise.all([
     import("../adapters/Listener.ts"),
@@ -66,14 +84,21 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   await HandlerRuntime.warm()
   ListenInterceptor.install()
   if (settings.markMs > 0) marker.follow(settings.markMs)
-  Ownership.install(({ start }) => retire(`an unloaded version of ${start.name} kept running`))
+  Ownership.install({
+    pool: new ThreadPool((member) => report({ _tag: "PoolBlocked", member, started: fence.close() })),
+    onCallback: (member) => guard.enter(member),
+    onLingering: ({ start }) => retire(`an unloaded version of ${start.name} kept running`)
+  })
   Subscriptions.install()
-  MemberGlobals.install()
+  Locks.install()
+  FetchClasses.exportWebSocket()
   MemberProcess.install({
     findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.noMember),
     onOrphan: retire
   })
   syncBuiltinESMExports()
+  FunctionScope.protect()
+  SharedObjects.install(guard)
   // V8's cache would keep every unloaded module, with its state. The flag is set last, because it also makes V8 reject the
   // compiled code of Node's built-in modules.
   setFlagsFromString("--no-compilation-cache")

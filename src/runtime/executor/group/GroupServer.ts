@@ -13,6 +13,7 @@ import * as HandlerDetection from "../guest/HandlerDetection.ts"
 import * as LocalServer from "../guest/LocalServer.ts"
 import { NodeConnection } from "../guest/NodeConnection.ts"
 import * as Priority from "../host/Priority.ts"
+import type { ChangeGuard } from "./ChangeGuard.ts"
 import type { Fence } from "./Fence.ts"
 import type { Marker } from "./Marker.ts"
 import * as Member from "./Member.ts"
@@ -23,6 +24,7 @@ const refusalMs = 25
 
 export interface Options {
   readonly fence: Fence
+  readonly guard: ChangeGuard
   readonly marker: Pick<Marker, "noteWrite">
   readonly report: (report: GroupControl.Report) => void
   readonly onEnter: Member.Group["onEnter"]
@@ -50,11 +52,8 @@ export class GroupServer implements Member.Group {
     this.connection = new NodeConnection({
       onOpen: (stream, text) => text.startsWith("{") ? this.#onRequest(stream, text) : this.#onCall(stream, text),
       onClose: options.onClose,
-      // Nothing that an unloaded member schedules ever runs.
-      schedule: (onPending) => (isWhole) =>
-        Member.current()?.isUnloaded === true
-          ? FunctionScope.run(undefined, () => onPending(isWhole))
-          : onPending(isWhole)
+      // All members' output is written together, so no member's overrides may apply, and its unload must not cancel it.
+      schedule: (onPending) => (isWhole) => FunctionScope.run(undefined, () => onPending(isWhole))
     })
   }
 
@@ -114,16 +113,22 @@ export class GroupServer implements Member.Group {
   }
 
   async #load(member: Member.Member, stream: Mux.MuxStream): Promise<void> {
+    const { fence, guard, measure } = this.#options
     try {
-      Priority.lower(member.start.nice)
+      FunctionScope.run(undefined, () => Priority.lower(member.start.nice))
       stream.head(new Uint8Array())
       this.connection.mux?.flush()
-      this.#options.fence.noteLoad()
-      const loading = MemberModule.load(member, (evaluate) => this.#options.measure(member, evaluate))
+      fence.noteLoad()
+      const loading = MemberModule.load(
+        member,
+        guard,
+        (timeoutMs, evaluate) => measure(member, () => fence.evaluate({ member: member.id, timeoutMs }, evaluate))
+      )
       this.#options.onResize(member.sizeMb)
       const handler = await HandlerDetection.find(await loading, member.start)
       // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
       await new Promise((resolve) => setImmediate(resolve))
+      guard.check()
       member.serve(handler)
     } catch (error) {
       member.failStart(error)

@@ -4,6 +4,7 @@
 import { EventEmitter } from "node:events"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
@@ -17,6 +18,10 @@ import { Resources } from "./Resources.ts"
 
 const shutdownEvents = ["SIGTERM", "beforeExit", "exit"]
 const shutdownPollMs = 20
+const errorEvents = ["uncaughtException", "unhandledRejection"]
+
+/** Stands for Shoal's error handling among a member's listeners. Some packages exit if they find no listener. */
+export const defaultListener = (): void => {}
 
 /** Unwinds the stack of a member that has called `process.exit`. */
 class Exit extends Error {}
@@ -47,16 +52,23 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   sizeMb = 0
   readonly #group: Group
   #state: State
+  #isLeaving = false
 
   constructor(id: number, start: Control.StartHead, group: Group, stream: Mux.MuxStream) {
     this.id = id
     this.start = start
     this.#group = group
     this.#state = { _tag: "Loading", stream }
+    for (const event of errorEvents) this.events.on(event, defaultListener)
   }
 
   get isLoading(): boolean {
     return this.#state._tag === "Loading"
+  }
+
+  /** Whether it has asked for an instance of its own. */
+  get isLeaving(): boolean {
+    return this.#isLeaving
   }
 
   get isUnloaded(): boolean {
@@ -73,7 +85,7 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   }
 
   get isIdle(): boolean {
-    return !this.run(Call.hasBackgroundWork)
+    return !FunctionScope.run(this, Call.hasBackgroundWork)
   }
 
   get isDormant(): boolean {
@@ -101,8 +113,20 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   readonly retire = (message: string): void => this.#group.report({ _tag: "Threw", member: this.id, message })
 
   /** Asks for an instance of the member's own. A member that is still loading gives up at once. */
-  leave(message: string, code = GroupControl.unshareable): void {
-    if (this.#state._tag === "Serving") this.#group.report({ _tag: "Unshareable", member: this.id, message })
+  leave(message: string): void {
+    if (this.#isLeaving || this.isUnloaded) return
+    this.#isLeaving = true
+    this.#group.report({ _tag: "Unshareable", member: this.id, message })
+    this.abortLoad(GroupControl.unshareable, message)
+  }
+
+  /** Asks for a fresh copy in the group. */
+  restart(): void {
+    this.abortLoad(Executor.displaced, "a shared object changed while it was loading")
+    if (this.#state._tag === "Serving" && !this.#isLeaving) this.#group.report({ _tag: "Outdated", member: this.id })
+  }
+
+  abortLoad(code: string, message: string): void {
     if (this.#state._tag !== "Loading") return
     this.#state.stream.error(code, message)
     this.unload()
@@ -142,11 +166,11 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
 
   unload(message = "the instance stopped"): void {
     if (this.isUnloaded) return
-    this.run(LogCapture.flush)
-    this.#state = { _tag: "Unloaded", at: performance.now() }
-    this.events.removeAllListeners()
-    this.locals.clear()
+    FunctionScope.run(this, LogCapture.flush)
     FunctionScope.run(undefined, () => {
+      this.#state = { _tag: "Unloaded", at: performance.now() }
+      this.events.removeAllListeners()
+      this.locals.clear()
       this.#group.remove(this, message)
       // The caller may be in the middle of creating a resource.
       process.nextTick(() => this.resources.close())
@@ -172,3 +196,15 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
 
 /** Returns the member whose code is running. */
 export const current = (): Member | undefined => FunctionScope.current() as Member | undefined
+
+export type Method = (this: object, ...values: ReadonlyArray<unknown>) => unknown
+type Patch = (member: Member, self: object, values: ReadonlyArray<unknown>, original: Method) => unknown
+
+/** Replaces a shared method for members. */
+export const patch = (owner: object, name: string, forMember: Patch): void => {
+  const original: Method = Reflect.get(owner, name)
+  Reflect.set(owner, name, function(this: object, ...values: ReadonlyArray<unknown>): unknown {
+    const member = current()
+    return member === undefined ? original.apply(this, [...values]) : forMember(member, this, values, original)
+  })
+}

@@ -9,11 +9,16 @@ import process from "node:process"
 import { pathToFileURL } from "node:url"
 import Vm from "node:vm"
 import * as GroupControl from "../channel/GroupControl.ts"
-import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as StackTraces from "../StackTraces.ts"
+import { BundleScope } from "./BundleScope.ts"
+import type { ChangeGuard } from "./ChangeGuard.ts"
+import { LoadTimeout } from "./LoadTimeout.ts"
 import * as Member from "./Member.ts"
 import * as MemberUrl from "./MemberUrl.ts"
+import * as Prelude from "./Prelude.ts"
 import { evaluateMs } from "./StallDetector.ts"
+import * as Starvation from "./Starvation.ts"
+import * as Warnings from "./Warnings.ts"
 
 /** A member's memory, as a constant and as a multiple of its source's size. */
 const baseMb = 0.15
@@ -21,27 +26,55 @@ const sourceFactor = 8
 const mapMark = "\n//# sourceMappingURL=data:"
 const loadsFiles = "it loads modules from files"
 
-const wrap = async (exports: Readonly<Record<string, unknown>>): Promise<Vm.Module> => {
-  const module = new Vm.SyntheticModule(Object.keys(exports), () => {
-    for (const [name, value] of Object.entries(exports)) module.setExport(name, value)
-  })
-  if (module.status === "unlinked") await module.link(() => module)
-  await module.evaluate()
-  return module
+const timeout = new LoadTimeout()
+
+/** Presents a core module's exports as an ES module. */
+class Builtin {
+  readonly ready: Promise<Vm.Module>
+  readonly #module: Vm.SyntheticModule
+  readonly #exports: object
+  readonly #names: ReadonlyArray<string>
+
+  constructor(exports: object, names: ReadonlyArray<string>) {
+    this.#exports = exports
+    this.#names = names.filter((name) => name !== "default")
+    this.#module = new Vm.SyntheticModule([...this.#names, "default"], () => this.sync())
+    this.ready = this.#evaluate()
+  }
+
+  sync(): void {
+    const emitWarning: unknown = Reflect.get(this.#exports, "emitWarning")
+    this.#module.setExport("default", this.#exports)
+    // Some exports have getters that are deprecated.
+    Warnings.suppress(() => {
+      for (const name of this.#names) {
+        this.#module.setExport(name, name === "emitWarning" ? emitWarning : Reflect.get(this.#exports, name))
+      }
+    })
+  }
+
+  async #evaluate(): Promise<Vm.Module> {
+    if (this.#module.status === "unlinked") await this.#module.link(() => this.#module)
+    await this.#module.evaluate()
+    return this.#module
+  }
 }
 
-const builtins = new Map<string, Promise<Vm.Module>>()
-/** The named exports of these modules are values that each member has its own of. */
-const ownBuiltins = FunctionScope.local(() => new Map<string, Promise<Vm.Module>>())
+/** A member's globals and its imports of core modules. */
+class Imports {
+  readonly scope: BundleScope
+  readonly #builtins = new Map<object, Builtin>()
 
-const importBuiltin = (specifier: string): Promise<Vm.Module> => {
-  const id = specifier.startsWith("node:") ? specifier : `node:${specifier}`
-  const isOwn = id === "node:process"
-  const cache = isOwn ? ownBuiltins() : builtins
-  const load = async (): Promise<Vm.Module> => wrap({ ...await import(id), ...isOwn && { env: process.env } })
-  const module = cache.get(id) ?? (isOwn ? load() : FunctionScope.run(undefined, load))
-  cache.set(id, module)
-  return module
+  constructor(member: Member.Member, guard: ChangeGuard) {
+    this.scope = new BundleScope(member, guard, () => this.#builtins.forEach((builtin) => builtin.sync()))
+  }
+
+  get(id: string): Promise<Vm.Module> {
+    const exports: object = Object(this.scope.getBuiltin(id))
+    const builtin = this.#builtins.get(exports) ?? new Builtin(exports, Object.keys(process.getBuiltinModule(id) ?? {}))
+    this.#builtins.set(exports, builtin)
+    return builtin.ready
+  }
 }
 
 const isBuiltin = (specifier: string): boolean => Module.isBuiltin(specifier) && !specifier.startsWith("internal/")
@@ -64,7 +97,7 @@ const readSource = (path: string): string => {
   return path.endsWith(".ts") ? Module.stripTypeScriptTypes(text) : text
 }
 
-const compile = (member: Member.Member): Vm.SourceTextModule => {
+const compile = (member: Member.Member, imports: Imports): Vm.SourceTextModule => {
   const { bundlePath: filename } = member.start
   const url = pathToFileURL(filename).href
   const fragment = MemberUrl.fragmentOf(member.id)
@@ -73,13 +106,27 @@ const compile = (member: Member.Member): Vm.SourceTextModule => {
   StackTraces.follow(filename, fragment)
   const resolve = (specifier: string): string =>
     /^(?:\.{0,2}\/|[a-z]+:)/.test(specifier) ? new URL(specifier, url).href : resolveBare(specifier, filename)
-  return new Vm.SourceTextModule(source, {
+  const options: Vm.SourceTextModuleOptions = {
     identifier: url + fragment,
-    initializeImportMeta: (meta) =>
-      Object.assign(meta, { url, filename, dirname: Path.dirname(filename), main: false, resolve }),
+    lineOffset: -1,
+    initializeImportMeta: (meta) => {
+      const bind: BundleScope["bind"] = (variables) => {
+        Reflect.deleteProperty(meta, Prelude.hook)
+        imports.scope.bind(variables)
+      }
+      Object.assign(meta, {
+        url,
+        filename,
+        dirname: Path.dirname(filename),
+        main: false,
+        resolve,
+        [Prelude.hook]: bind
+      })
+    },
     importModuleDynamically: (specifier, _, attributes) =>
-      isBuiltin(specifier) ? importBuiltin(specifier) : importFile(specifier, filename, attributes)
-  })
+      isBuiltin(specifier) ? imports.get(specifier) : importFile(specifier, filename, attributes)
+  }
+  return Prelude.compile(source, (text) => new Vm.SourceTextModule(text, options))
 }
 
 const resolveBare = (specifier: string, filename: string): string =>
@@ -88,19 +135,27 @@ const resolveBare = (specifier: string, filename: string): string =>
 /** Resolves to the bundle's exports. Call it in the member's scope. `measure` wraps the top-level code. */
 export const load = async (
   member: Member.Member,
-  measure: (evaluate: () => Promise<void>) => Promise<void>
+  guard: ChangeGuard,
+  measure: (timeoutMs: number, evaluate: () => Promise<void>) => Promise<void>
 ): Promise<unknown> => {
-  const module = compile(member)
+  const imports = new Imports(member, guard)
+  const module = compile(member, imports)
   await module.link((specifier) => {
-    if (isBuiltin(specifier)) return importBuiltin(specifier)
+    if (isBuiltin(specifier)) return imports.get(specifier)
     member.leave(loadsFiles)
     throw new Error(loadsFiles)
   })
+  const began = performance.now()
+  const timeoutMs = timeout.at(began)
+  const starvedMs = Starvation.measure()
   try {
-    await measure(() => module.evaluate({ timeout: evaluateMs }))
+    await guard.evaluate(member, () => measure(timeoutMs, () => module.evaluate({ timeout: timeoutMs })))
   } catch (error) {
     if (Reflect.get(Object(error), "code") !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error
-    member.leave(`it blocked the event loop for ${evaluateMs / 1000} s while loading`, GroupControl.tooSlow)
+    const now = performance.now()
+    if (timeout.expire({ now, elapsedMs: now - began, starvedMs: starvedMs() }) === "starved") {
+      member.abortLoad(GroupControl.starved, "the node is too short of CPU time to load it")
+    } else member.abortLoad(GroupControl.tooSlow, `it blocked the event loop for ${evaluateMs / 1000} s while loading`)
     throw error
   }
   return module.namespace
@@ -110,7 +165,7 @@ export const install = async (): Promise<void> => {
   // The first use of these features warns that they are experimental.
   const emitWarning: unknown = Reflect.get(process, "emitWarning")
   Object.assign(process, { emitWarning: () => {} })
-  await Promise.all([wrap({}), importFile("node:os", import.meta.filename, {})])
+  await Promise.all([new Builtin({}, []).ready, importFile("node:os", import.meta.filename, {})])
   Object.assign(process, { emitWarning })
   Module.registerHooks({
     resolve: (specifier, context, next) => {

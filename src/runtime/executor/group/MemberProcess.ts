@@ -7,9 +7,8 @@ import * as FunctionScope from "../guest/FunctionScope.ts"
 import { environmentOf } from "../guest/HandlerRuntime.ts"
 import * as Uncaught from "../guest/Uncaught.ts"
 import * as StackTraces from "../StackTraces.ts"
+import * as Locks from "./Locks.ts"
 import * as Member from "./Member.ts"
-
-type Method = (...values: ReadonlyArray<unknown>) => unknown
 
 const listenerMethods = ("on once off addListener removeListener prependListener prependOnceListener " +
   "removeAllListeners listeners rawListeners listenerCount").split(" ")
@@ -18,14 +17,12 @@ const listenerMethods = ("on once off addListener removeListener prependListener
 const override = (
   name: string,
   method: (member: Member.Member, values: ReadonlyArray<unknown>, shared: () => unknown) => unknown
-): void => {
-  const original: Method = Reflect.get(process, name)
-  Reflect.set(process, name, (...values: ReadonlyArray<unknown>): unknown => {
-    const member = Member.current()
-    const shared = () => original.apply(process, [...values])
-    return member === undefined ? shared() : method(member, values, shared)
-  })
-}
+): void =>
+  Member.patch(
+    process,
+    name,
+    (member, _, values, original) => method(member, values, () => original.call(process, ...values))
+  )
 
 const separateEnvironment = (): void => {
   const shared = process.env
@@ -41,16 +38,21 @@ const separateEnvironment = (): void => {
   })
   // A thread would otherwise copy the variables of the process.
   WorkerThreads.Worker = new Proxy(WorkerThreads.Worker, {
-    construct: (Worker, [file, options], Target) =>
-      Reflect.construct(Worker, [file, { ...options, env: options?.env ?? { ...process.env } }], Target)
+    construct: (Worker, [file, options], Target) => {
+      const isShared = options?.env === WorkerThreads.SHARE_ENV
+      if (isShared) Member.current()?.leave("it shares its variables with a thread")
+      Locks.noteUse("threads")
+      const env = (isShared ? undefined : options?.env) ?? { ...process.env }
+      return Reflect.construct(Worker, [file, { ...options, env }], Target)
+    }
   })
 }
 
 const separateListeners = (): void => {
   for (const name of listenerMethods) {
-    override(name, ({ events }, values) => {
+    Member.patch(process, name, ({ events }, self, values) => {
       const result: unknown = Reflect.apply(Reflect.get(events, name), events, values)
-      return result === events ? process : result
+      return result === events ? self : result
     })
   }
   override("emit", ({ events }, [event, ...values], shared) => {
@@ -80,20 +82,48 @@ export interface Options {
   readonly onOrphan: (description: string) => void
 }
 
+type FatalHandler = (error: unknown, isFromPromise: boolean) => boolean
+
 const routeErrors = ({ findIn, onOrphan }: Options): void => {
+  /** The member whose error is being handled again, outside its scope. */
+  let failed: Member.Member | undefined
   const route = (event: string, handle: typeof Uncaught.onException) => (error: unknown, detail: unknown): void => {
-    const member = Member.current() ?? findIn(StackTraces.describe(error))
+    const member = failed ?? Member.current() ?? findIn(StackTraces.describe(error))
     if (member === undefined) return handle({ failStart: () => false, retire: onOrphan }, error)
-    member.run(() => {
-      try {
-        if (!member.events.emit(event, error, detail)) handle(member, error)
-      } catch (next) {
-        Uncaught.onException(member, next)
-      }
-    })
+    try {
+      member.run(() => {
+        const isHandled = member.events.listeners(event).some((listener) => listener !== Member.defaultListener)
+        if (isHandled && failed === undefined) member.events.emit(event, error, detail)
+        else handle(member, error)
+      })
+    } catch (next) {
+      // The member's own patches may be what failed.
+      FunctionScope.run(undefined, () => Uncaught.onException(member, next))
+    }
   }
   process.on("uncaughtException", route("uncaughtException", Uncaught.onException))
   process.on("unhandledRejection", route("unhandledRejection", Uncaught.onRejection))
+  // Node.js ends the process if this handler throws, and it runs a member's monitors and its wrapper of `process.emit`.
+  const handleFatal: FatalHandler = Reflect.get(process, "_fatalException")
+  const survive: FatalHandler = (error, isFromPromise) => {
+    const member = Member.current()
+    const retry = (cause: unknown): boolean => {
+      failed = member
+      // An unhandled error sets this flag, which turns off `process.nextTick`.
+      const isHandled = FunctionScope.run(
+        undefined,
+        () => Reflect.set(process, "_exiting", false) && handleFatal(cause, isFromPromise)
+      )
+      failed = undefined
+      return isHandled
+    }
+    try {
+      return handleFatal(error, isFromPromise) || retry(error)
+    } catch (next) {
+      return retry(new AggregateError([error, next], "the handling of an uncaught exception failed"))
+    }
+  }
+  Object.defineProperty(process, "_fatalException", { value: survive, configurable: false })
 }
 
 export const install = (options: Options): void => {

@@ -2,11 +2,14 @@
 import * as AsyncHooks from "node:async_hooks"
 import type * as Http from "node:http"
 import process from "node:process"
+import { promiseHooks } from "node:v8"
 import { NodeHttp } from "../../../os/NodeHttp.ts"
 import * as FetchClasses from "../guest/FetchClasses.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Member from "./Member.ts"
 import * as Resources from "./Resources.ts"
+import { requestTypes, type ThreadPool } from "./ThreadPool.ts"
+import * as Warnings from "./Warnings.ts"
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
 
@@ -14,6 +17,8 @@ type Method = (...values: ReadonlyArray<unknown>) => unknown
 const lingerMs = 2000
 const maxLateOperations = 20
 
+/** `runInAsyncScope` calls the `before` hook while the previous context is still current. */
+const scopeOwners = new WeakMap<object, Member.Member>()
 const nodeTimers = new WeakSet<object>()
 const lateOperations = FunctionScope.local(() => ({ count: 0 }))
 
@@ -34,33 +39,49 @@ const adopt = (member: Member.Member, type: string, resource: object): void => {
   else if (type.endsWith("SERVERWRAP")) member.leave("it listens on a socket")
 }
 
-const watchResources = (onLingering: (member: Member.Member) => void): void => {
-  const init = (_id: number, type: string, _trigger: number, resource: object): void => {
+export interface Options {
+  readonly pool: ThreadPool
+  /** Called before each of a member's callbacks. */
+  readonly onCallback: (member: Member.Member) => void
+  readonly onLingering: (member: Member.Member) => void
+}
+
+const watchResources = ({ onCallback, onLingering, pool }: Options): void => {
+  const init = (id: number, type: string, _trigger: number, resource: object): void => {
     const member = type === "TickObject" || type === "PROMISE" ? undefined : Member.current()
     if (member === undefined) return
     if (Resources.isTracked(type)) return adopt(member, type, resource)
+    if (type !== "Microtask" && resource instanceof AsyncHooks.AsyncResource) scopeOwners.set(resource, member)
+    if (requestTypes.has(type)) pool.add(id, { member: member.id, resource })
     if (!member.isUnloaded) return
     if (type === "Immediate") process.nextTick(clearImmediate, resource)
     else if (member.unloadedMs > lingerMs && ++lateOperations().count === maxLateOperations) onLingering(member)
   }
+  const enter = (member = Member.current()): void => {
+    if (member !== undefined) onCallback(member)
+  }
+  const before = (id: number): void => {
+    pool.complete(id)
+    enter(scopeOwners.get(AsyncHooks.executionAsyncResource()))
+  }
   // Older versions of Node.js ignore the option, and only run slower.
-  const hook = { init, trackPromises: false }
+  const hook = { init, before, trackPromises: false }
   AsyncHooks.createHook(hook).enable()
+  // This costs far less than tracking promises in the hook above.
+  promiseHooks.onBefore(() => enter())
 }
 
-/** A pooled connection would end with the member that opened it, perhaps during another member's request. */
+/** An agent holds credentials, and connections that end with the member that opened them. */
 const separateHttpAgents = (): void => {
-  const { prototype } = NodeHttp.Agent
-  const addRequest: Method = Reflect.get(prototype, "addRequest")
-  const agents = FunctionScope.local(() => new Map<Http.Agent, Http.Agent>())
-  const isGlobal = (agent: Http.Agent): boolean =>
-    agent === process.getBuiltinModule(Reflect.get(agent, "protocol") === "https:" ? "https" : "http").globalAgent
-  Reflect.set(prototype, "addRequest", function(this: Http.Agent, ...values: ReadonlyArray<unknown>) {
-    if (Member.current() === undefined || !isGlobal(this)) return addRequest.apply(this, [...values])
-    const own = agents().get(this) ?? Reflect.construct(this.constructor, [Reflect.get(this, "options")])
-    agents().set(this, own)
-    return addRequest.apply(own, [...values])
-  })
+  for (const module of [NodeHttp, process.getBuiltinModule("node:https")]) {
+    const { Agent, globalAgent } = module
+    const options: Http.AgentOptions = Reflect.get(globalAgent, "options")
+    const own = FunctionScope.local(() => ({ agent: new Agent({ ...options }) }))
+    Object.defineProperty(module, "globalAgent", { get: () => own().agent, set: (agent) => own().agent = agent })
+  }
+  // `http.request` finds its default agent here.
+  const internal = Warnings.suppress(() => process.getBuiltinModule("_http_agent"))
+  Object.defineProperty(internal, "globalAgent", { get: () => NodeHttp.globalAgent })
 }
 
 const separateFetchAgents = (): void => {
@@ -73,18 +94,8 @@ const separateFetchAgents = (): void => {
   shared.dispatch = (...values) => own().dispatch(...values)
 }
 
-/** Every member's requests would go through a replacement. */
-const guardHttpAgents = (): void => {
-  for (const module of [NodeHttp, process.getBuiltinModule("node:https")]) {
-    const { globalAgent } = module
-    const set = (): unknown => Member.current()?.refuse("it replaces the global HTTP agent")
-    Object.defineProperty(module, "globalAgent", { get: () => globalAgent, set })
-  }
-}
-
-export const install = (onLingering: (member: Member.Member) => void): void => {
-  watchResources(onLingering)
-  guardHttpAgents()
+export const install = (options: Options): void => {
+  watchResources(options)
   separateHttpAgents()
   separateFetchAgents()
 }

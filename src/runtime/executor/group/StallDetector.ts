@@ -15,6 +15,8 @@ const halfLifeMs = 10_000
 const lateMs = 300
 /** The garbage that a member may create in one stall, beyond its memory limit. */
 const slackMb = 96
+/** On an overloaded machine, neighbors wait no longer than this for a member that has itself used `blockingMs`. */
+const starvedStallMs = 3 * stallMs
 const windowSamples = 40
 
 export interface Sample {
@@ -37,11 +39,6 @@ export interface Timing {
   readonly starvedMs: number
 }
 
-/** Returns how much of a period counts toward a stall. Starvation is not a member's fault, but its neighbors must not
- * wait indefinitely on an overloaded machine either. */
-export const countStalled = (elapsedMs: number, starvedMs: number): number =>
-  Math.max(elapsedMs / 3, elapsedMs - starvedMs)
-
 /** The watchdog completes a `Stalled` verdict from the `Fence`. */
 export type Verdict =
   | Extract<GroupControl.Report, { readonly _tag: "Running" | "Blocking" | "Usage" }>
@@ -51,7 +48,9 @@ export class StallDetector {
   readonly #limitMb: number
   /** The first sample of the current stall, or else the latest sample. */
   #first: Sample | undefined
+  /** The length of the current stall, without and with the time spent waiting for a core. */
   #stalledMs = 0
+  #waitedMs = 0
   #suspect = GroupControl.noMember
   readonly #scores = new Map<number, number>()
   readonly #counts = new Map<number, number>()
@@ -79,8 +78,8 @@ export class StallDetector {
       member !== GroupControl.noMember
     const isLate = timing.delayMs - timing.starvedMs >= lateMs && member !== GroupControl.noMember
     const stalledMs = isStalled || isLate ? Math.min(lateMs, timing.elapsedMs - timing.starvedMs) : 0
-    const totalMs = this.#stalledMs + Math.min(lateMs, countStalled(timing.elapsedMs, timing.starvedMs))
-    this.#stalledMs = isStalled ? totalMs : 0
+    this.#stalledMs = isStalled ? this.#stalledMs + stalledMs : 0
+    this.#waitedMs = isStalled ? this.#waitedMs + stalledMs + timing.starvedMs : 0
     if (!isStalled) this.#first = sample
     const verdicts: Array<Verdict> = []
     const suspect = isStalled ? member : GroupControl.noMember
@@ -93,7 +92,8 @@ export class StallDetector {
     if (!isStalled) return verdicts
     const grownMb = usedMb - first.usedMb
     const isOutOfMemory = grownMb > sample.limitMb + slackMb || (usedMb > this.#limitMb && grownMb > slackMb / 4)
-    if (isOutOfMemory || this.#stalledMs >= (isLoading ? loadingStallMs : stallMs)) {
+    const limitMs = isLoading ? loadingStallMs : this.#waitedMs >= starvedStallMs ? blockingMs : stallMs
+    if (isOutOfMemory || this.#stalledMs >= limitMs) {
       verdicts.push({ _tag: "Stalled", member, isOutOfMemory })
     }
     return verdicts

@@ -4,17 +4,10 @@ import { PerformanceObserver } from "node:perf_hooks"
 import process from "node:process"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Member from "./Member.ts"
+import * as Origin from "./Origin.ts"
 
-type Method = (this: object, ...values: ReadonlyArray<unknown>) => unknown
-type Patch = (member: Member.Member, self: object, values: ReadonlyArray<unknown>, original: Method) => unknown
-
-const patch = (owner: object, name: string, forMember: Patch): void => {
-  const original: Method = Reflect.get(owner, name)
-  Reflect.set(owner, name, function(this: object, ...values: ReadonlyArray<unknown>): unknown {
-    const member = Member.current()
-    return member === undefined ? original.apply(this, [...values]) : forMember(member, this, values, original)
-  })
-}
+/** These entries describe the process or carry only a label. Others, such as `http`, hold the neighbors' requests. */
+const harmlessEntries: ReadonlySet<unknown> = new Set(["gc", "mark", "measure", "node"])
 
 const invoke = (self: object, name: string, ...values: ReadonlyArray<unknown>): unknown =>
   Reflect.apply(Reflect.get(self, name), self, values)
@@ -28,20 +21,20 @@ const findActivePrototype = (): object => {
 
 const separateChannels = (): void => {
   const prototype = findActivePrototype()
-  const filters = FunctionScope.local(() => new WeakMap<object, Method>())
-  patch(prototype, "subscribe", (member, channel, [listener], subscribe) => {
+  const filters = FunctionScope.local(() => new WeakMap<object, Member.Method>())
+  Member.patch(prototype, "subscribe", (member, channel, [listener], subscribe) => {
     if (typeof listener !== "function") return subscribe.call(channel, listener)
     const filter = filters().get(listener) ?? ((...values) => Member.current() === member && listener(...values))
     filters().set(listener, filter)
     member.resources.defer(filter, channel, () => invoke(channel, "unsubscribe", filter))
     return subscribe.call(channel, filter)
   })
-  patch(prototype, "unsubscribe", (member, channel, [listener], unsubscribe) => {
+  Member.patch(prototype, "unsubscribe", (member, channel, [listener], unsubscribe) => {
     const filter = filters().get(Object(listener))
     if (filter !== undefined) member.resources.cancel(filter, channel)
     return unsubscribe.call(channel, filter ?? listener)
   })
-  patch(prototype, "bindStore", (member, channel, [store, transform], bindStore) => {
+  Member.patch(prototype, "bindStore", (member, channel, [store, transform], bindStore) => {
     const own = (data: unknown): unknown =>
       Member.current() !== member ? undefined : typeof transform === "function" ? transform(data) : data
     member.resources.defer(Object(store), channel, () => invoke(channel, "unbindStore", store))
@@ -51,14 +44,17 @@ const separateChannels = (): void => {
 
 export const install = (): void => {
   separateChannels()
-  patch(PerformanceObserver.prototype, "observe", (member, observer, values, observe) => {
+  Member.patch(PerformanceObserver.prototype, "observe", (member, observer, values, observe) => {
+    const { entryTypes, type }: { readonly entryTypes?: unknown; readonly type?: unknown } = Object(values[0])
+    const shared = [entryTypes ?? type].flat().find((each) => !harmlessEntries.has(each))
+    if (typeof shared === "string") return member.leave(`${Origin.subjectOf(member)} observes all ${shared} entries`)
     member.resources.defer(observer, observer, () => invoke(observer, "disconnect"))
     return observe.apply(observer, [...values])
   })
   // A hook runs for every member's callbacks.
-  patch(
+  Member.patch(
     process.getBuiltinModule("node:async_hooks"),
     "createHook",
-    (member) => member.refuse("it installs an async hook")
+    (member) => member.refuse(`${Origin.subjectOf(member)} installs an async hook`)
   )
 }

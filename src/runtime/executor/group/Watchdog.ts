@@ -4,7 +4,6 @@
 import { Session } from "node:inspector/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as KernelFiles from "../../../os/KernelFiles.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as MessagePipe from "../guest/MessagePipe.ts"
 import { Fence } from "./Fence.ts"
@@ -12,6 +11,7 @@ import { findId } from "./MemberUrl.ts"
 import * as MemoryLedger from "./MemoryLedger.ts"
 import type * as Probe from "./Probe.ts"
 import * as StallDetector from "./StallDetector.ts"
+import * as Starvation from "./Starvation.ts"
 
 const quietIntervalMs = 200
 /** The time allowed for a full garbage collection. */
@@ -37,17 +37,6 @@ const attribute = (node: ProfileNode, sizes: Map<number, number>, outer?: number
   if (member !== undefined) sizes.set(member, (sizes.get(member) ?? 0) + node.selfSize / 2 ** 20)
   for (const child of node.children) attribute(child, sizes, member)
   return sizes
-}
-
-/** Returns a function that measures how long the main thread has waited for a core since its last call, on Linux. */
-const measureStarvation = (): () => number => {
-  const read = (): number => Number(KernelFiles.read("/proc/self/schedstat").split(" ")[1] ?? 0) / 1e6
-  let last = read()
-  return () => {
-    const before = last
-    last = read()
-    return last - before
-  }
 }
 
 const largest = (sizes: ReadonlyMap<number, number>): ReadonlyArray<readonly [number, number]> =>
@@ -85,17 +74,18 @@ export class Watchdog {
     this.#session.connectToMainThread()
     // A failure ends this thread, which `WatchdogMain` reports.
     void this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes })
-    const starvedMs = measureStarvation()
+    const starvedMs = Starvation.measure()
     let sampledAt = performance.now()
     while (true) {
       await this.#avoidTimeout()
       const askedAt = performance.now()
+      const wasStalled = this.#stall !== undefined
       const sample = await this.#await(this.#ask("sample"))
       this.#running = sample.member
       const now = performance.now()
       const timing = { elapsedMs: now - sampledAt, delayMs: now - askedAt, starvedMs: starvedMs() }
       // Native code that has stalled the loop is interrupted as soon as it returns.
-      if (this.#stall !== undefined && timing.delayMs >= StallDetector.stallMs) {
+      if (!wasStalled && this.#stall !== undefined && timing.delayMs - timing.starvedMs >= StallDetector.stallMs) {
         this.#act({ _tag: "Stalled", member: sample.member, isOutOfMemory: false })
       }
       for (const verdict of this.#stalls.record(sample, timing)) this.#act(verdict)
@@ -107,7 +97,7 @@ export class Watchdog {
 
   /** Sends no probe while a load is about to time out; see `#onProbeError`. */
   async #avoidTimeout(): Promise<void> {
-    while (Math.abs(this.#fence.evaluatingMs - StallDetector.evaluateMs) < timeoutMarginMs) {
+    while (Math.abs(this.#fence.remainingMs ?? timeoutMarginMs) < timeoutMarginMs) {
       await sleep(StallDetector.intervalMs)
     }
   }
@@ -117,9 +107,13 @@ export class Watchdog {
   #await<A>(answer: Promise<A>, extraMs = 0): Promise<A> {
     let waitedMs = -extraMs
     let starvedMs: (() => number) | undefined
+    let tickedAt = performance.now()
     const timer = setInterval(() => {
-      starvedMs ??= measureStarvation()
-      waitedMs += StallDetector.countStalled(StallDetector.intervalMs, starvedMs())
+      const elapsedMs = performance.now() - tickedAt
+      tickedAt += elapsedMs
+      starvedMs ??= Starvation.measure()
+      // The kernel reports a wait only once it has ended, so this may take back earlier ticks.
+      waitedMs += (elapsedMs - starvedMs()) * Math.min(1, StallDetector.intervalMs / elapsedMs)
       if (waitedMs < (this.#fence.isLoading ? StallDetector.loadingStallMs : StallDetector.stallMs)) return
       this.#act({ _tag: "Stalled", member: GroupControl.noMember, isOutOfMemory: false })
     }, StallDetector.intervalMs)

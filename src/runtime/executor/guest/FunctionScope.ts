@@ -16,6 +16,10 @@ export const current = (): Scope | undefined => storage.getStore()
 /** Runs `job`, and everything that it starts, in a scope or outside all of them. */
 export const run = <A>(scope: Scope | undefined, job: () => A): A => storage.run(scope, job)
 
+/** Makes the functions above independent of later changes to `AsyncLocalStorage.prototype`. */
+export const protect = (): void =>
+  void Object.defineProperties(storage, Object.getOwnPropertyDescriptors(AsyncLocalStorage.prototype))
+
 /** Returns a getter for state that each scope has its own copy of. The state is created on first use. */
 export const local = <A>(make: () => A): () => A => {
   let unscoped: { value: A } | undefined

@@ -184,15 +184,14 @@ const replaceConsole = (): void => {
   })
 }
 
-const replaceStreams = (): void => {
-  for (const [stream, number] of [[process.stdout, 1], [process.stderr, 2]] as const) {
-    const decoder = new TextDecoder()
-    stream.write = (chunk: Uint8Array | string, ...rest: ReadonlyArray<unknown>): boolean => {
-      writer().text(number, StdioCapture.decode(decoder, chunk, rest[0]))
-      const done = rest.at(-1)
-      if (typeof done === "function") queueMicrotask(() => done())
-      return true
-    }
+/** Creates the `write` method for stdout or stderr. */
+export const makeWrite = (stream: 1 | 2): (chunk: Uint8Array | string, ...rest: ReadonlyArray<unknown>) => boolean => {
+  const decoder = new TextDecoder()
+  return (chunk, ...rest) => {
+    writer().text(stream, StdioCapture.decode(decoder, chunk, rest[0]))
+    const done = rest.at(-1)
+    if (typeof done === "function") queueMicrotask(() => done())
+    return true
   }
 }
 
@@ -201,7 +200,8 @@ const replaceStreams = (): void => {
 export const install = (to: Sink, { hasPipes = false } = {}): void => {
   sink = to
   replaceConsole()
-  replaceStreams()
+  process.stdout.write = makeWrite(1)
+  process.stderr.write = makeWrite(2)
   if (!hasPipes) StdioCapture.install((stream, text) => writer().text(stream, text))
   process.on("exit", flush)
 }

@@ -126,7 +126,7 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
       `{
       const connect = () => require("net").connect(${server.port}, "127.0.0.1").on("close", connect)
       const loop = () => setImmediate(loop)
-      connect(), loop(), setInterval(() => Math.ticks++, 1), Math.ticks = 0
+      connect(), loop(), setInterval(() => performance.mark("tick"), 1)
       require("child_process").spawn(process.execPath, ["-e", 'require("net").connect(${server.port}, "127.0.0.1")'])
     }; 0`
     )
@@ -137,7 +137,13 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
     await waitUntil("the connections", () => server.sockets.size === 2)
     for (const response of server.held) response.end("released")
     assert.deepStrictEqual(await held, ["released", "got"])
-    assert.strictEqual(await evaluate(staying, "Math.ticks = 0, sleep(50).then(() => Math.ticks)"), 0)
+    assert.strictEqual(
+      await evaluate(
+        staying,
+        `performance.clearMarks(), sleep(50).then(() => performance.getEntriesByName("tick").length)`
+      ),
+      0
+    )
     assert.strictEqual(server.sockets.size, 2)
     assert.deepStrictEqual(log.seen, [])
   })
@@ -195,6 +201,8 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
       const data = globalThis.cache = Array.from({ length: 50_000 }, (_, i) => i + 0.5)
       const get = fetch
       globalThis.fetch = (...values) => data && get(...values)
+      const { max } = Math
+      Math.max = (...all) => data && max(...all)
       process.on("SIGHUP", () => data)
       subscribe("undici:request:create", () => data)
       setInterval(() => data, 1000)
@@ -223,7 +231,7 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
       const neighbor = await start()
       let isSuperseded = false
       neighbor.onSuperseded = () => isSuperseded = true
-      const code = `const data = ${data}, { max } = Math\nMath.max = (...all) => data && max(...all)\n${evaluator}`
+      const code = `const data = ${data}\nrequire("worker_threads").parentPort.on("kept", () => data)\n${evaluator}`
       for (let round = 0; !isSuperseded; round++) {
         assert.isBelow(round, 40)
         await (await start(code, { name: "wrapper" })).stop("replaced")

@@ -39,7 +39,12 @@ export const makeFixture = () => {
     const sandboxes = mode === "with" ? await (isolated ??= Sandboxes.open(isolation)) : undefined
     const pool = ExecutorPool.make({ spares: 0, initTimeoutMs: 120_000, onLog: log.onLog, sandboxes, ...options })
     const failures: Array<Group.Failure> = []
-    pool.groupListener = { onSeparation: () => {}, onLine: () => {}, onFailure: (failure) => failures.push(failure) }
+    const notes: Array<string> = []
+    pool.groupListener = {
+      onSeparation: () => {},
+      onLine: (_, text) => notes.push(text),
+      onFailure: (failure) => failures.push(failure)
+    }
     onTestFinished(() => pool.close())
     const write = (code = evaluator, changes: Partial<Executor.StartSpec> = {}) =>
       folder.write(code, { options: { group: "g" }, ...changes })
@@ -47,6 +52,7 @@ export const makeFixture = () => {
       pool,
       log,
       failures,
+      notes,
       write,
       start: (...values: Parameters<typeof write>) => pool.start(write(...values)),
       causes: () => pool.separations.map(({ cause, version }) => [version, cause])

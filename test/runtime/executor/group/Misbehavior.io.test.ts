@@ -147,8 +147,13 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
 
   it.each([
     ["listens on a socket", `(await import("node:net")).createServer().listen(0)`],
-    ["redefines a shared global", `Object.defineProperty(globalThis, "escape", { value: String })`],
-    ["replaces the global agent", `require("https").globalAgent = new (require("https").Agent)()`],
+    ["changes a class of Node.js", `require("net").Socket.prototype.setNoDelay = function() { return this }`],
+    ["changes a setting of the process", `require("dns").setDefaultResultOrder("ipv6first")`],
+    [
+      "shares its variables",
+      `{ const { Worker, SHARE_ENV } = require("worker_threads"); new Worker("", { eval: true, env: SHARE_ENV }) }`
+    ],
+    ["observes all requests", `new PerformanceObserver(() => {}).observe({ type: "http" })`],
     ["installs an async hook", `(await import("node:async_hooks")).createHook({})`],
     ["loads a file", `await import(import.meta.url + "?again").catch(() => {})`]
   ])("starts alone if it %s", async (_, code) => {

@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Prng from "../../../../src/library/swim/Prng.ts"
 import * as GroupControl from "../../../../src/runtime/executor/channel/GroupControl.ts"
 import { Fence } from "../../../../src/runtime/executor/group/Fence.ts"
+import { LoadTimeout } from "../../../../src/runtime/executor/group/LoadTimeout.ts"
 import { MemoryLedger } from "../../../../src/runtime/executor/group/MemoryLedger.ts"
 import { type Sample, StallDetector, type Timing } from "../../../../src/runtime/executor/group/StallDetector.ts"
 import * as GroupPolicy from "../../../../src/runtime/executor/pool/groups/GroupPolicy.ts"
@@ -40,11 +41,28 @@ describe("StallDetector", () => {
     assert.deepStrictEqual(watch(9, (turn) => ({ turn, ...turn === 4 && { elapsedMs: 9000, delayMs: 9000 } })), {})
   })
 
-  it("still gives up on a starved loop that never yields", () =>
-    assert.approximately(watch(200, () => ({ starvedMs: 49 }))["Stalled 7"] ?? 0, 6000, 50))
+  it("gives up on a starved loop that never yields, but only once it has really blocked the others", () => {
+    assert.approximately(watch(200, () => ({ starvedMs: 45 }))["Stalled 7"] ?? 0, 6000, 50)
+    assert.strictEqual(watch(600, () => ({ starvedMs: 49 }))["Stalled 7"], 25_000)
+    assert.hasAllKeys(watch(2000, () => ({ starvedMs: 50 })), ["Running 7"])
+    assert.hasAllKeys(watch(2000, () => ({ starvedMs: 49, isLoading: true })), ["Running 7"])
+  })
 
   it("gives up at once on a stall that fills the heap", () =>
     assert.strictEqual(watch(10, (at) => ({ usedMb: 10 + 80 * at }))["Full 7"], 150))
+})
+
+describe("LoadTimeout", () => {
+  it("blames a load only for the time that it ran, and extends the timeout while cores are scarce", () => {
+    const timeout = new LoadTimeout()
+    assert.deepStrictEqual([timeout.expire({ now: 0, elapsedMs: 3000, starvedMs: 500 }), timeout.at(1)], [
+      "blocked",
+      3000
+    ])
+    assert.strictEqual(timeout.expire({ now: 0, elapsedMs: 3000, starvedMs: 2900 }), "starved")
+    assert.deepStrictEqual([timeout.at(1), timeout.at(60_000)], [90_000, 3000])
+    assert.strictEqual(timeout.expire({ now: 0, elapsedMs: 90_000, starvedMs: 87_000 }), "blocked")
+  })
 })
 
 describe("MemoryLedger", () => {

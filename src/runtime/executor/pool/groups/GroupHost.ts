@@ -21,7 +21,8 @@ const unloadMarginMs = 10_000
 const overLimitMs = 1000
 /** An unloaded member's last lines arrive through another pipe. */
 const lateLinesMs = 1000
-/** A stalled process must not take CPU time from its successor, which has every member to load. */
+/** A stalled process must not take CPU time from its successor, which has every member to load, unless a
+ * neighbor still has a call to finish there. */
 const stalledNice = 19
 /** If the node needs memory, the process returns it whenever this much has been unloaded. That unload waits for it. */
 const releaseMb = 8
@@ -194,6 +195,8 @@ export class GroupHost {
         return void (this.#isOpen && (this.#suspect = report.member))
       case "Stalled":
         return this.#onStalled(report)
+      case "PoolBlocked":
+        return this.#onPoolBlocked(report)
       default: {
         const member = this.#members.get(report.member)
         return member === undefined || member.isClosed ? undefined : this.#onMisfit(member, report)
@@ -211,7 +214,7 @@ export class GroupHost {
       void member.retire({ kind: "crashed", message: report.message })
     } else {
       if (report._tag === "Unshareable") separate(member, "unshareable", report.message)
-      else separate(member, "blocking", "it kept blocking the event loop")
+      if (report._tag === "Blocking") separate(member, "blocking", "it kept blocking the event loop")
       member.onSuperseded?.()
     }
   }
@@ -314,14 +317,27 @@ export class GroupHost {
   }
 
   #onStalled({ isOutOfMemory, member, started }: GroupControl.Report & { readonly _tag: "Stalled" }): void {
-    const culprit = this.#findCulprit(member)
+    // Once it has a culprit, a stalled process is in no state to judge the other members.
+    const isSettled = !this.#isOpen && this.#suspect !== GroupControl.noMember && member !== this.#suspect
+    const culprit = isSettled ? undefined : this.#findCulprit(member)
     const detail = isOutOfMemory ? "it filled the heap" : `it blocked the event loop for over ${stallMs / 1000} s`
     if (culprit !== undefined) this.#options.separate(culprit, isOutOfMemory ? "memory" : "blocking", detail)
     if (isOutOfMemory) void culprit?.kill({ kind: "out-of-memory", message: detail }, 0)
     const cause = isOutOfMemory ? "its heap was full" : "its event loop was blocked"
     this.#close(cause, started)
     if (isOutOfMemory) this.worker.kill({ kind: "out-of-memory", message: cause })
-    else this.worker.host.lowerPriority(this.worker, stalledNice)
+    else if (this.#members.values().every((each) => each.member === this.#suspect || each.inflight === 0)) {
+      this.worker.host.lowerPriority(this.worker, stalledNice)
+    }
+  }
+
+  #onPoolBlocked({ member, started }: GroupControl.Report & { readonly _tag: "PoolBlocked" }): void {
+    if (!this.#isOpen) return
+    const culprit = this.#findCulprit(member)
+    const detail = `it blocked the thread pool for over ${GroupControl.poolBlockedMs / 1000} s`
+    if (culprit !== undefined) this.#options.separate(culprit, "unshareable", detail)
+    const name = culprit?.spec.name ?? this.#formerNames.get(member) ?? "a former member"
+    this.#close(`its thread pool was blocked by file or DNS operations of ${name}`, started)
   }
 
   /** Lets the members start again elsewhere. With `started`, it does not wait for calls that can be repeated. */

@@ -7,7 +7,7 @@ import * as Bounded from "../../../../os/Bounded.ts"
 import * as Clock from "../../../../os/Clock.ts"
 import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
-import type * as Group from "../../../../platform/functions/protocol/Group.ts"
+import * as Group from "../../../../platform/functions/protocol/Group.ts"
 import type * as Control from "../../channel/Control.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"
 import * as HostEnvironment from "../HostEnvironment.ts"
@@ -99,6 +99,7 @@ export class Groups {
       const outcome = await this.#try(spec, group, began)
       if (!("_tag" in outcome)) return outcome
       if (outcome._tag === "Unshareable") this.#separate(spec, outcome.cause, outcome.detail)
+      if (outcome._tag === "Starved" && attempt === maxAttempts) throw startError("capacity", outcome.detail)
     }
     return undefined
   }
@@ -254,7 +255,7 @@ export class Groups {
     const separation = { name, version, group: options.group, cause, detail }
     Bounded.set(this.#separations, version, { separation, at: this.#options.clock.now() }, maxRemembered)
     this.#options.listener()?.onSeparation(separation)
-    const text = `${Lifecycle.warningPrefix}${name} runs outside the group ${options.group}, because ${detail}`
+    const text = Lifecycle.warningPrefix + Group.describe(separation)
     spec.onLog?.({ instance: name, name, version, level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
   }
 

@@ -32,6 +32,7 @@ export interface Loading {
 export type Refusal =
   | { readonly _tag: "Unshareable"; readonly cause: "blocking" | "unshareable"; readonly detail: string }
   | { readonly _tag: "HostLost" }
+  | { readonly _tag: "Starved"; readonly detail: string }
 
 export interface Options {
   readonly link: GroupLink
@@ -155,6 +156,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
     }
     stream.onError = (code, message) => {
       if (code === Executor.displaced) resolve({ _tag: "HostLost" })
+      else if (code === GroupControl.starved) resolve({ _tag: "Starved", detail: message })
       else if (code === GroupControl.tooSlow) resolve({ _tag: "Unshareable", cause: "blocking", detail: message })
       else if (code === GroupControl.unshareable) resolve({ _tag: "Unshareable", cause: code, detail: message })
       else if (code === "timeout") reject(new Executor.StartError({ reason: "init-timeout", message }))

@@ -1,0 +1,211 @@
+/** Makes each change to a shared object the member's own, and moves the member out unless the change is `Harmless`.
+ *
+ * Changes through a `View`, an accessor of `Overrides` or `Object.defineProperty` are intercepted. Any other is found by
+ * comparing the shared objects with their `Snapshot`. That is too slow for every call of a busy group, so it happens
+ * around each load, between two members as often as a budget allows, and within `intervalMs` of any member's code.
+ *
+ * Invariants: M5 (one timer, and none while no member runs). */
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import * as LogCapture from "../guest/LogCapture.ts"
+import * as Harmless from "./Harmless.ts"
+import type * as Member from "./Member.ts"
+import * as Origin from "./Origin.ts"
+import { Overrides, type Target } from "./Overrides.ts"
+import * as Primordials from "./Primordials.ts"
+import * as Snapshot from "./Snapshot.ts"
+
+const intervalMs = 250
+/** The comparisons between two members that a group can save up. It earns one in each interval. */
+const maxCredit = 32
+/** The comparisons that are spent on finding the author of a change that no trap can catch. */
+const searchCredit = 1000
+/** The comparisons for the asynchronous part of a load. */
+const loadCredit = 16
+/** The most changes whose authors are looked up in the bundles. */
+const maxTraced = 8
+const maxPath = 120
+
+const { now } = Date
+const { setTimeout: setTimer } = globalThis
+
+export interface Options {
+  /** Moves all members to a new process. */
+  readonly replaceProcess: (cause: string) => void
+  /** Writes to the node's log. */
+  readonly warn: (text: string) => void
+}
+
+const nameOf = ({ key, owner }: Pick<Snapshot.Change, "key" | "owner">): string =>
+  (key === undefined ? owner.path : Harmless.pathOf(owner.path, key)).slice(0, maxPath)
+
+export class ChangeGuard {
+  readonly overrides: Overrides = new Overrides((member, target, descriptor) =>
+    this.intercept(member, target, descriptor)
+  )
+  readonly #options: Options
+  /** The members that have run since the last comparison, by ID. */
+  #suspects = Primordials.makeTable<Member.Member>()
+  #latest: Member.Member | undefined
+  #credit = maxCredit
+  #loadCredit = 0
+  #creditedAt = now()
+  #isScheduled = false
+  #isEvaluating = false
+  #isReplaced = false
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  /** Whether a bundle's top-level code is running, which no neighbor can interrupt. */
+  get isEvaluating(): boolean {
+    return this.#isEvaluating
+  }
+
+  /** Call it before a member's code runs. */
+  enter(member: Member.Member): void {
+    const latest = this.#latest
+    if (member === latest || this.#isEvaluating) return
+    if (latest !== undefined && this.#spend(latest.isLoading || member.isLoading)) this.check()
+    this.#suspects[member.id] = this.#latest = member
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    FunctionScope.run(undefined, () => LogCapture.currentCall.exit(() => setTimer(this.#onTimer, intervalMs).unref()))
+  }
+
+  /** Runs a bundle's top-level code, and settles its changes before any other code can see them. */
+  evaluate<A>(member: Member.Member, job: () => A): A {
+    if (Object.values(this.#suspects).some((suspect) => suspect !== member)) this.check()
+    this.#loadCredit = loadCredit
+    this.enter(member)
+    return FunctionScope.run(undefined, () =>
+      this.overrides.hide(() => {
+        this.#isEvaluating = true
+        try {
+          return FunctionScope.run(member, job)
+        } finally {
+          this.#isEvaluating = false
+          this.check()
+          this.enter(member)
+        }
+      }))
+  }
+
+  /** Compares the shared objects with their snapshot. */
+  check(): void {
+    const suspects = this.#suspects
+    this.#suspects = Primordials.makeTable()
+    this.#latest = undefined
+    if (this.#isReplaced) return
+    const began = now()
+    FunctionScope.run(undefined, () => {
+      const changes = Snapshot.revert().filter((change) => !this.#keepForAll(change))
+      if (changes.length > 0) this.#settle(changes, Object.values(suspects).filter((each) => each !== undefined))
+    })
+    // On an overloaded machine, one slow comparison must not pay for the next.
+    this.#creditedAt += now() - began
+  }
+
+  /** Handles a change that has not reached the shared object. Throws if it cannot work in a group. */
+  intercept(member: Member.Member, target: Target, descriptor: PropertyDescriptor | undefined): void {
+    FunctionScope.run(undefined, () => {
+      if (this.overrides.isPossible(target) || Harmless.isUnused(nameOf(target))) {
+        return this.#adopt(member, target, descriptor)
+      }
+      member.refuse(`${Origin.subjectOf(member, descriptor)} changes ${nameOf(target)}`)
+    })
+  }
+
+  /** Moves a member out after a change that cannot be undone, and moves its neighbors to a new process. */
+  abandon(member: Member.Member | undefined, action: string, descriptor?: PropertyDescriptor): void {
+    member?.leave(`${Origin.subjectOf(member, descriptor)} ${action}`)
+    this.#isReplaced = true
+    this.#options.replaceProcess(`${member?.start.name ?? "a member"} ${action}, which cannot be undone`)
+  }
+
+  readonly #onTimer = (): void => {
+    this.#isScheduled = false
+    if (this.#latest !== undefined) this.check()
+  }
+
+  #spend(isForLoad: boolean): boolean {
+    if (isForLoad && this.#loadCredit-- > 0) return true
+    const earned = (now() - this.#creditedAt) / intervalMs
+    this.#creditedAt += earned * intervalMs
+    const room = maxCredit - this.#credit
+    if (earned > 0 && room > 0) this.#credit += earned < room ? earned : room
+    if (this.#credit < 1) return false
+    this.#credit--
+    return true
+  }
+
+  #keepForAll(change: Snapshot.Change): boolean {
+    const { descriptor, key, owner } = change
+    if (key === undefined || !Harmless.isForAll(nameOf(change), descriptor?.value)) return false
+    Reflect.set(owner.object, key, descriptor?.value)
+    Snapshot.redefine(owner, key, Primordials.describe(owner.object, key))
+    return true
+  }
+
+  #settle(changes: ReadonlyArray<Snapshot.Change>, suspects: ReadonlyArray<Member.Member>): void {
+    const isCertain = suspects.length === 1
+    const traced = changes.map((change, at) => ({
+      ...change,
+      author: isCertain ? suspects[0] : at < maxTraced ? Origin.findAuthor(suspects, change.descriptor) : undefined
+    }))
+    const permanent = traced.find(({ isUndone }) => !isUndone)
+    if (permanent !== undefined) this.abandon(permanent.author, `changes ${nameOf(permanent)}`, permanent.descriptor)
+    for (const change of traced) {
+      if (!change.isUndone) continue
+      if (!isCertain) this.#trap(change, change.author === undefined ? suspects : [])
+      if (change.author !== undefined) this.#charge(change.author, change)
+    }
+    const [main] = changes
+    if (isCertain || permanent !== undefined || main === undefined) return
+    // Each suspect may have lost a change of its own, or kept a reference to a neighbor's.
+    const names = suspects.slice(0, 5).map(({ start }) => start.name).join(", ")
+    this.#options.warn(
+      `${nameOf(main)} was changed and has been restored; restarting the ${suspects.length} members that ran ` +
+        `meanwhile, such as ${names || "none"}`
+    )
+    for (const suspect of suspects) suspect.restart()
+  }
+
+  /** Prepares to identify the author of a change when it makes that change again. */
+  #trap({ descriptor, key, owner }: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): void {
+    if (key === undefined || descriptor === undefined || !this.overrides.trap({ owner, key })) {
+      this.#credit = searchCredit
+    } else if (typeof descriptor.value === "function" && this.#findHidden({ owner, key }) === "nothing") {
+      // The author's running calls may need their polyfill.
+      for (const suspect of suspects) this.overrides.put(suspect, { owner, key }, descriptor)
+    }
+  }
+
+  #charge(member: Member.Member, change: Snapshot.Change): void {
+    const { descriptor, key, owner } = change
+    const isOwn = key !== undefined && this.overrides.isPossible({ owner, key })
+    if (isOwn) this.#adopt(member, { owner, key }, descriptor)
+    else this.#expel(member, change, descriptor)
+  }
+
+  #adopt(member: Member.Member, target: Target, given: PropertyDescriptor | undefined): void {
+    // A library that saved the accessor restores the original with it.
+    const descriptor = this.overrides.isAccessor(target, given) ? this.overrides.original(target) : given
+    const isRepeated = target.key in this.overrides.of(member, target.owner).descriptors
+    const hides = this.#findHidden(target)
+    this.overrides.put(member, target, descriptor)
+    if (isRepeated || Harmless.canStay({ ...target, hides, isLoading: member.isLoading })) return
+    this.#expel(member, target, descriptor)
+  }
+
+  #expel(member: Member.Member, change: Pick<Snapshot.Change, "key" | "owner">, descriptor?: PropertyDescriptor): void {
+    if (!member.isLeaving) member.leave(`${Origin.subjectOf(member, descriptor)} changes ${nameOf(change)}`)
+  }
+
+  #findHidden(target: Target): Harmless.Override["hides"] {
+    const original = this.overrides.original(target)
+    if (original !== undefined) return original.set === undefined ? "value" : "setter"
+    const parent = Snapshot.find(target.owner.prototype)
+    return parent === undefined ? "nothing" : this.#findHidden({ owner: parent, key: target.key })
+  }
+}

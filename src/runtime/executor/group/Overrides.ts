@@ -1,0 +1,178 @@
+/** Holds the values that members have given to shared properties, each for itself.
+ *
+ * A bundle reads its overrides through its `View`s. Node.js and prototype lookups read the shared object, so an
+ * overridden property also becomes an accessor there, which answers for the running member.
+ *
+ * Invariants: M5 (an accessor is removed with its last member, unless it is one of `maxTraps`). */
+import * as Member from "./Member.ts"
+import * as Primordials from "./Primordials.ts"
+import * as Snapshot from "./Snapshot.ts"
+
+const maxTraps = 1024
+
+/** One member's overrides for one object. */
+export interface Own {
+  /** Null stands for a deleted property. */
+  readonly descriptors: Primordials.Table<PropertyDescriptor | null>
+  onChange?: (key: Primordials.Key) => void
+}
+
+export interface Target {
+  readonly owner: Snapshot.Shared
+  readonly key: Primordials.Key
+}
+
+interface Slot extends Target {
+  readonly original: PropertyDescriptor | undefined
+  readonly accessor: PropertyDescriptor
+  /** By member ID. */
+  readonly holders: Primordials.Table<Own>
+  /** The number of holders, plus one for a trap. */
+  uses: number
+}
+
+type OnAssign = (member: Member.Member, target: Target, descriptor: PropertyDescriptor) => void
+
+let isBypassed = false
+
+/** Runs a synchronous job for which the accessors return the original values. */
+export const bypass = <A>(job: () => A): A => {
+  const wasBypassed = isBypassed
+  isBypassed = true
+  try {
+    return job()
+  } finally {
+    isBypassed = wasBypassed
+  }
+}
+
+export class Overrides {
+  readonly #slots = new Map<Snapshot.Shared, Map<Primordials.Key, Slot>>()
+  readonly #owned = new WeakMap<Member.Member, Map<Snapshot.Shared, Own>>()
+  readonly #traps = new Set<Slot>()
+  readonly #onAssign: OnAssign
+
+  /** `onAssign` is called instead of an assignment to one of the accessors. */
+  constructor(onAssign: OnAssign) {
+    this.#onAssign = onAssign
+  }
+
+  of(member: Member.Member, owner: Snapshot.Shared): Own {
+    const all = this.#owned.get(member) ?? new Map<Snapshot.Shared, Own>()
+    const own = all.get(owner) ?? { descriptors: Primordials.makeTable() }
+    this.#owned.set(member, all.set(owner, own))
+    return own
+  }
+
+  /** Returns the property that a member without an override has. */
+  original(target: Target): PropertyDescriptor | undefined {
+    const slot = this.#find(target)
+    return slot === undefined ? Snapshot.recorded(target.owner, target.key) : slot.original
+  }
+
+  isAccessor(target: Target, descriptor: PropertyDescriptor | undefined): boolean {
+    return descriptor?.get !== undefined && descriptor.get === this.#find(target)?.accessor.get
+  }
+
+  /** Whether the shared property can become an accessor. Every object would inherit one from `Object.prototype`, and V8
+   * does not call one for the stack trace limit. */
+  isPossible(target: Target): boolean {
+    const { key, owner: { isExtensible, object } } = target
+    if (object === Object.prototype || (object === Error && key === "stackTraceLimit")) return false
+    return this.original(target)?.configurable ?? isExtensible
+  }
+
+  /** Defines a property for one member, or deletes it if there is no descriptor. */
+  put(member: Member.Member, target: Target, descriptor: PropertyDescriptor | undefined): void {
+    const { key, owner } = target
+    const own = this.of(member, owner)
+    own.descriptors[key] = descriptor === undefined ? null : { ...descriptor }
+    own.onChange?.(key)
+    // Node.js reads flags such as `noDeprecation` from `process`, but no other addition to a namespace.
+    const isUnread = owner.kind === "namespace" && owner.path !== "process" && !(key in owner.object)
+    if (isUnread || member.isUnloaded || !this.isPossible(target)) return
+    const slot = this.#open(target)
+    if (slot.holders[member.id] !== undefined) return
+    slot.holders[member.id] = own
+    slot.uses++
+    member.resources.defer(slot, slot, () => {
+      delete slot.holders[member.id]
+      if (--slot.uses > 0) return
+      this.#slots.get(owner)?.delete(key)
+      Snapshot.redefine(owner, key, slot.original)
+    })
+  }
+
+  /** Intercepts all later assignments to a property. Returns false if that is impossible, or was already the case. */
+  trap(target: Target): boolean {
+    if (!this.isPossible(target) || this.#traps.size >= maxTraps) return false
+    const slot = this.#open(target)
+    if (this.#traps.has(slot)) return false
+    this.#traps.add(slot)
+    slot.uses++
+    return true
+  }
+
+  /** Runs a synchronous job without the accessors of other members, which would mislead a polyfill's feature tests. */
+  hide<A>(job: () => A): A {
+    const slots = [...this.#slots].flatMap(([{ kind }, slots]) => kind === "namespace" ? [] : [...slots.values()])
+    for (const { key, original, owner } of slots) Snapshot.redefine(owner, key, original)
+    try {
+      return job()
+    } finally {
+      for (const { accessor, key, owner } of slots) Snapshot.redefine(owner, key, accessor)
+    }
+  }
+
+  #find({ key, owner }: Target): Slot | undefined {
+    return this.#slots.get(owner)?.get(key)
+  }
+
+  #open(target: Target): Slot {
+    const { key, owner } = target
+    const known = this.#find(target)
+    if (known !== undefined) return known
+    const fields = { owner, key, original: this.original(target), holders: Primordials.makeTable<Own>() }
+    const slot: Slot = { ...fields, accessor: makeAccessor(fields, this.#onAssign), uses: 0 }
+    this.#slots.set(owner, (this.#slots.get(owner) ?? new Map()).set(key, slot))
+    Snapshot.redefine(owner, key, slot.accessor)
+    return slot
+  }
+}
+
+const makeAccessor = (slot: Omit<Slot, "accessor" | "uses">, onAssign: OnAssign): PropertyDescriptor => {
+  const { holders, key, original, owner: { object, prototype } } = slot
+  /** A member's accessor may wrap this one, and then expects the original. */
+  let isNested = false
+  const findOwn = (): PropertyDescriptor | null | undefined =>
+    isNested || isBypassed ? undefined : holders[Member.current()?.id ?? 0]?.descriptors[key]
+  const callOwn = (accessor: Function, receiver: unknown, values: ReadonlyArray<unknown>): unknown => {
+    isNested = true
+    try {
+      return Primordials.apply(accessor, receiver, values)
+    } finally {
+      isNested = false
+    }
+  }
+  function get(this: unknown): unknown {
+    const own = findOwn()
+    if (own) return own.get === undefined ? own.value : callOwn(Primordials.get(own, "get") as Function, this, [])
+    if (own === undefined && original !== undefined) return Primordials.read(original, this)
+    return prototype === null ? undefined : Primordials.get(prototype, key, this)
+  }
+  function set(this: unknown, value: unknown): void {
+    const own = findOwn()
+    const member = Member.current()
+    const visible = own ?? original
+    if (visible?.set !== undefined && (own || this !== object)) {
+      callOwn(Primordials.get(visible, "set") as Function, this, [value])
+    } else if (this !== object) {
+      if (Primordials.isObject(this)) Primordials.put(this, key, Primordials.assigned(value))
+    } else if (member !== undefined && visible?.writable !== false) {
+      onAssign(member, slot, { ...Primordials.assigned(value), enumerable: visible?.enumerable ?? true })
+    }
+  }
+  // By this convention, packages such as get-intrinsic recognize an accessor that stands for a value.
+  if (original?.get === undefined) Object.assign(get, { originalValue: original?.value })
+  return { get, set, configurable: true, enumerable: original?.enumerable ?? false }
+}

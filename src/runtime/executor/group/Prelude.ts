@@ -1,0 +1,47 @@
+/** Declares a member's globals as variables of its bundle, in a line that is added when the bundle loads. PURE. */
+
+/** Accesses one of the declared variables. */
+export interface Variable {
+  readonly get: () => unknown
+  readonly set: (value: unknown) => void
+}
+
+/** The property of `import.meta` that the prelude passes its variables to. */
+export const hook = "bindGlobals"
+
+const always = "globalThis global process console fetch require module exports __dirname __filename".split(" ")
+/** Each name may cost another compilation, if the bundle turns out to declare it. */
+const maxAssigned = 16
+const assignment = /\bglobal(?:This)?\.([A-Za-z_]\w*)\s*(?:\?\?|\|\|)?=(?!=)/g
+/** Packages detect a browser by the error that reading one of these throws. */
+const browserNames: ReadonlySet<string> = new Set(["window", "self", "document"])
+
+/** Lists the globals that a bundle visibly assigns to, and does not visibly declare. */
+const findAssigned = (source: string): ReadonlyArray<string> => {
+  const names = new Set(source.matchAll(assignment).map(([, name = ""]) => name)).difference(browserNames)
+  if (names.size === 0) return []
+  const declaration = new RegExp(`\\n(?:var|let|const|class|function) (${[...names].join("|")})[ (;,]`, "g")
+  for (const [, name = ""] of source.matchAll(declaration)) names.delete(name)
+  return [...names].slice(0, maxAssigned)
+}
+
+const lineOf = (names: ReadonlyArray<string>): string =>
+  names.map((name) => `let ${name};`).join("") +
+  `import.meta.${hook}({${names.map((name) => `${name}:{get:()=>${name},set:$=>{${name}=$}}`).join()}});\n`
+
+/** Calls `parse` with the prelude and the source. The parser itself reports the names that a bundle already declares. */
+export const compile = <A>(source: string, parse: (text: string) => A): A => {
+  const body = source.replace(/^\uFEFF?#!/, "//")
+  let names = [...new Set([...always, ...findAssigned(source)])]
+  while (true) {
+    try {
+      return parse(lineOf(names) + body)
+    } catch (error) {
+      const declared = /Identifier '(\w+)' has already been declared/.exec(String(error))?.[1]
+      // Otherwise, an assigned name may be a reserved word.
+      const rest = names.filter((name) => declared === undefined ? always.includes(name) : name !== declared)
+      if (rest.length === names.length) throw error
+      names = rest
+    }
+  }
+}
