@@ -225,7 +225,10 @@ const checkGroup = (bundle: Bundle, { inspectPort }: Flags): Effect.Effect<Bundl
     name,
     group,
     obstacle: isProcess ? `${found} because ${reason}` : found,
-    alternative: isProcess && worksInWorker === true ? "Deploy it with --runtime worker" : undefined
+    // A member that loads a module from a file can only move out.
+    alternative: isProcess && worksInWorker === true && bundle.hasUnbundled !== true
+      ? "Deploy it with --runtime worker"
+      : undefined
   })
   const inherited = bundle.live?.options?.group === group ? `, and run \`shoal update ${name} --reset group\`` : ""
   return Effect.fail(new CommandError({ message: message + inherited, reason: "not-bundled" }))

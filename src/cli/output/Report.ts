@@ -31,7 +31,7 @@ export const Status = Schema.Struct({
 export type Status = typeof Status.Type
 
 export const Function = Schema.Struct({
-  ...pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls", "options").fields,
+  ...pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls", "options", "movedOut").fields,
   activity: Schema.optionalKey(ActivityReport.Activity)
 })
 export type Function = typeof Function.Type
@@ -99,6 +99,9 @@ const warmCell = ({ activity, calls, stopped, warm }: Function): Table.Cell => {
   return warm.length > 0 ? warm.toSorted().join(", ") : { text: hasRun ? "nowhere now" : "nowhere yet", color: "dim" }
 }
 
+const groupCell = ({ movedOut, options }: Function): Table.Cell =>
+  movedOut === undefined ? options?.group ?? "-" : { text: `${options?.group} (moved out)`, color: "yellow" }
+
 /** Lists the functions in the given order. */
 export const functions = (list: ReadonlyArray<Function>, style: Table.Style): string => {
   if (list.length === 0) return "no functions; deploy one with `shoal deploy FILE`"
@@ -118,7 +121,7 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
     list.map((fn) => [
       fn.name,
       shortVersion(fn.version ?? "-"),
-      ...hasGroups ? [fn.options?.group ?? "-"] : [],
+      ...hasGroups ? [groupCell(fn)] : [],
       warmCell(fn),
       ...events.length > 0 ? [`${fn.calls?.coldStarts ?? 0}`, `${fn.calls?.evictions ?? 0}`] : [],
       ...activity ? ActivityReport.cells(fn.activity) : []
@@ -135,6 +138,7 @@ export const Load = pick(
   "warm",
   "limits",
   "load",
+  "movedOut",
   "options",
   "processes",
   "stopped"
@@ -186,8 +190,11 @@ const processes = ({ options, processes = [], version }: typeof Load.Type, style
   return [...(rows.length === 0 ? [] : [Table.render(header, rows, style)]), ...counts].join("\n")
 }
 
-const membership = ({ name, options }: typeof Load.Type): string =>
-  options?.group === undefined ? "" : Table.clean(`${name} is in the group ${options.group}`)
+const membership = ({ movedOut = [], name, options }: typeof Load.Type): string =>
+  options?.group === undefined ? "" : [
+    `${name} is in the group ${options.group}`,
+    ...movedOut.map(({ detail, node }) => `it moved out on ${node}, because ${detail}`)
+  ].map((line) => Table.clean(line)).join("\n")
 
 export const load = (value: typeof Load.Type, style: Table.Style): string =>
   value.stopped === true

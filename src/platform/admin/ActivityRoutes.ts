@@ -10,10 +10,12 @@ import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
 import * as Pagination from "../api/Pagination.ts"
 import * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import type { FunctionRecord } from "../catalog/CatalogState.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import { Activity } from "../health/activity/Activity.ts"
 import * as ActivityView from "../health/ActivityView.ts"
 import * as VersionsInUse from "../health/doctor/VersionsInUse.ts"
+import type { Placer } from "../placement/Placer.ts"
 import { Stats } from "../telemetry/stats/CallStats.ts"
 import * as Listings from "./Listings.ts"
 
@@ -29,6 +31,12 @@ const readSource = Effect.gen(function*() {
   return { ...reading, unixMs, find: yield* VersionsInUse.read, warm: new Set(warm) } satisfies ActivityView.Source
 })
 
+/** Asks the nodes only if a function is grouped. */
+const findMovedOut = (records: ReadonlyArray<FunctionRecord>, placer: Placer["Service"]) =>
+  records.some(({ versions }) => versions.some(({ manifest }) => manifest.options?.group !== undefined))
+    ? Effect.map(placer.survey, Listings.markMovedOut)
+    : Effect.succeed(Listings.markMovedOut([]))
+
 const listVisible = (grant: Grant.Grant | undefined) =>
   Catalog.use(({ list }) => Effect.map(list, (all) => all.filter(({ name }) => Grant.covers(grant, "functions", name))))
 
@@ -43,54 +51,66 @@ const parseCount = (
     ? Effect.succeed(Number(text))
     : badRequest(`the \`${name}\` parameter must be an integer from ${min} to ${max}`)
 
-const list = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functions.list">) {
+const list = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functions.list">, placer: Placer["Service"]) {
   const page = yield* Pagination.of(query, yield* listVisible(grant), ({ name }) => name)
-  const [toListed, source] = yield* Effect.all([
+  const hasActivity = query.get("activity") === "true"
+  const [toListed, source, mark] = yield* Effect.all([
     Listings.makeListing(page.items, yield* Stats),
-    query.get("activity") === "true" ? readSource : Effect.undefined
-  ], { concurrency: 2 })
+    hasActivity ? readSource : Effect.undefined,
+    findMovedOut(hasActivity ? page.items : [], placer)
+  ], { concurrency: 3 })
   return yield* AdminResponse.page(page, (record): Schemas.Listed => ({
-    ...toListed(record),
+    ...mark(toListed(record)),
     ...source && { activity: ActivityView.summarize(source, record.name) }
   }))
 })
 
-const rank = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functions.ranking">) {
-  const key = query.get("sort") ?? "health"
-  if (!ActivityOrder.isKey(key)) {
-    return yield* badRequest(`the \`sort\` parameter must be one of ${ActivityOrder.keys.join(", ")}`)
+const rank = Effect.fnUntraced(
+  function*({ grant, query }: RouteRequest<"functions.ranking">, placer: Placer["Service"]) {
+    const key = query.get("sort") ?? "health"
+    if (!ActivityOrder.isKey(key)) {
+      return yield* badRequest(`the \`sort\` parameter must be one of ${ActivityOrder.keys.join(", ")}`)
+    }
+    const limit = yield* parseCount("limit", query.get("limit"), {
+      fallback: defaultLimit,
+      min: 1,
+      max: Schemas.maxPage
+    })
+    const offset = yield* parseCount("offset", query.get("offset"), { fallback: 0, min: 0, max: 1_000_000 })
+    const source = yield* readSource
+    const batches = yield* Effect.forEach(Arr.chunksOf(yield* listVisible(grant), batchSize), (records) =>
+      Effect.as(
+        Effect.yieldNow,
+        records.map((record) => ({ record, name: record.name, activity: ActivityView.summarize(source, record.name) }))
+      ))
+    const all = batches.flat()
+    const filter = query.get("filter") ?? ""
+    const matching = ActivityOrder.sort(all.filter((each) => ActivityOrder.matches(each, filter)), key)
+    const page = matching.slice(offset, offset + limit)
+    const records = page.map(({ record }) => record)
+    const [toListed, mark] = yield* Effect.all([
+      Listings.makeListing(records, yield* Stats),
+      findMovedOut(records, placer)
+    ], { concurrency: 2 })
+    return {
+      totals: ActivityView.totals(source, all),
+      matching: matching.length,
+      functions: page.map(({ activity, name, record }) => ({
+        ...mark(toListed(record)),
+        activity,
+        trend: ActivityView.trend(source, name)
+      }))
+    } satisfies Schemas.Ranking
   }
-  const limit = yield* parseCount("limit", query.get("limit"), { fallback: defaultLimit, min: 1, max: Schemas.maxPage })
-  const offset = yield* parseCount("offset", query.get("offset"), { fallback: 0, min: 0, max: 1_000_000 })
-  const source = yield* readSource
-  const batches = yield* Effect.forEach(Arr.chunksOf(yield* listVisible(grant), batchSize), (records) =>
-    Effect.as(
-      Effect.yieldNow,
-      records.map((record) => ({ record, name: record.name, activity: ActivityView.summarize(source, record.name) }))
-    ))
-  const all = batches.flat()
-  const filter = query.get("filter") ?? ""
-  const matching = ActivityOrder.sort(all.filter((each) => ActivityOrder.matches(each, filter)), key)
-  const page = matching.slice(offset, offset + limit)
-  const toListed = yield* Listings.makeListing(page.map(({ record }) => record), yield* Stats)
-  return {
-    totals: ActivityView.totals(source, all),
-    matching: matching.length,
-    functions: page.map(({ activity, name, record }) => ({
-      ...toListed(record),
-      activity,
-      trend: ActivityView.trend(source, name)
-    }))
-  } satisfies Schemas.Ranking
-})
+)
 
-export const handlers: Handlers<Activity | Catalog | Stats> = {
-  "functions.list": list,
-  "functions.ranking": rank,
+export const make = (placer: Placer["Service"]): Handlers<Activity | Catalog | Stats> => ({
+  "functions.list": (request) => list(request, placer),
+  "functions.ranking": (request) => rank(request, placer),
   "functions.activity": Effect.fnUntraced(function*({ params: { name } }) {
     if (Option.isNone(yield* (yield* Catalog).describe(name))) {
       return yield* notFound(`no function ${name.slice(0, 100)}`)
     }
     return ActivityView.history(yield* readSource, name)
   })
-}
+})

@@ -118,7 +118,7 @@ export const make = Effect.fnUntraced(function*(
     ...ClusterRoutes.make(reigns, upgrades !== undefined),
     ...DomainRoutes.handlers,
     ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController }),
-    ...ActivityRoutes.handlers,
+    ...ActivityRoutes.make(placer),
     ...GossipRoutes.make(membership),
     ...SecretRoutes.make(yield* Secrets, placer.survey),
     ...TokenRoutes.make(yield* Tokens),

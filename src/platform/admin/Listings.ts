@@ -110,6 +110,18 @@ const toListed = (
   }
 }
 
+type Nodes = Effect.Success<Placer["Service"]["survey"]>
+
+/** Returns a function that adds the nodes on which a listed function has moved out of its group. */
+export const markMovedOut = (nodes: Nodes): (listed: Schemas.Listed) => Schemas.Listed => {
+  const all = nodes.flatMap(({ id, separations = [] }) => separations.map((each) => ({ ...each, node: id })))
+  const byVersion = Map.groupBy(all, ({ version }) => version)
+  return (listed) => {
+    const movedOut = byVersion.get(listed.version ?? "")?.map(({ cause, detail, node }) => ({ node, cause, detail }))
+    return movedOut === undefined ? listed : { ...listed, movedOut }
+  }
+}
+
 const noCalls: Schemas.Calls = { total: 0, errors: 0, coldStarts: 0, evictions: 0, p50Ms: null, p99Ms: null }
 
 const activeRollouts = Effect.gen(function*() {
@@ -150,11 +162,12 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
   }
   const record = found.value
   const known = yield* readRuntimeState
-  const load = (yield* placer.survey).flatMap(({ id, pools }) =>
+  const nodes = yield* placer.survey
+  const load = nodes.flatMap(({ id, pools }) =>
     pools.filter((pool) => pool.name === name).map(({ isActive: _, name: __, ...pool }) => ({ node: id, ...pool }))
   )
   return {
-    ...toListed(record, known),
+    ...markMovedOut(nodes)(toListed(record, known)),
     load,
     ...yield* TaskRoutes.list(placer, record),
     versions: record.versions.map(({ manifest }) => ({

@@ -137,6 +137,8 @@ export const Listed = Struct({
   calls: optionalKey(Calls),
   /** Present if it was requested. Added in 0.7.0. */
   activity: optionalKey(ActivitySchemas.Activity),
+  /** The nodes that run this version outside its group, and why. A list has it only with `activity`. Added in 0.8.0. */
+  movedOut: optionalKey(Array(Struct({ node: String, cause: String, detail: String }))),
   /** Present while a rollout is in progress. */
   rollout: optionalKey(Share)
 })

@@ -100,6 +100,8 @@ export interface Bundled {
   readonly needsAssets?: boolean
   /** Whether an app that was assigned to the process runtime would also run in a worker thread. */
   readonly worksInWorker?: boolean
+  /** Whether such an app needs a package or an add-on that cannot be bundled. */
+  readonly hasUnbundled?: boolean
   /** The kind of app, if it affects the defaults or the hints shown to the user. */
   readonly style?: "framework" | "server" | "lambda" | "spa" | undefined
   /** Environment variables that the framework needs. */

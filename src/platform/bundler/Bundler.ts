@@ -74,7 +74,8 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   if (first !== undefined && options.runtime === undefined) {
     const worksInWorker = needs.every(({ worker }) => worker !== "none")
     const packed = await Packer.packModule(entry, bundle, options)
-    return { ...packed, ...common, reason: first.reason, worksInWorker }
+    const hasUnbundled = bundle.unbundled.some(({ isOptional }) => !isOptional)
+    return { ...packed, ...common, reason: first.reason, worksInWorker, hasUnbundled }
   }
   const reason = options.runtime === undefined ? "it is a self-contained handler" : requested
   const worker = { ...common, runtime: "worker", reason, code, inputs, warnings } as const

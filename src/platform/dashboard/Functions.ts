@@ -85,6 +85,7 @@ const row = (one: Item, nodes: ReadonlyArray<string>): Element => {
         { class: "name" },
         one.name,
         health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
+        one.movedOut && h("small", { class: "badge" }, " moved out"),
         one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
       ),
       renderSparkline(one),

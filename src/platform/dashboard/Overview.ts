@@ -104,7 +104,9 @@ const renderList = <A>(list: ReadonlyArray<A> | string = [], render: (item: A) =
 const fact = (name: string, ...items: ReadonlyArray<Child>): Child =>
   items.some(Boolean) && h("div", { key: name }, h("dt", {}, name), h("dd", {}, h("ul", {}, ...items)))
 
-export const view = ({ domains = [], limits, name, options = {}, stopped = false, warm }: Schemas.Listed): Element => {
+export const view = (
+  { domains = [], limits, movedOut = [], name, options = {}, stopped = false, warm }: Schemas.Listed
+): Element => {
   const runtime = options.static ? "static site" : `${options.runtime ?? "handler"}, ${limits.memoryMb} MB`
   const health = stopped
     ? "stopped; visitors see the maintenance page"
@@ -119,7 +121,12 @@ export const view = ({ domains = [], limits, name, options = {}, stopped = false
       "dl",
       {},
       fact("Runtime", h("li", {}, runtime)),
-      options.group !== undefined && fact("Group", h("li", {}, options.group)),
+      options.group !== undefined &&
+        fact(
+          "Group",
+          h("li", {}, options.group),
+          ...movedOut.map(({ detail, node }) => h("li", {}, `moved out on ${node}, because ${detail}`))
+        ),
       (stopped || (!options.static && options.web !== false)) && fact("Health", h("li", {}, health)),
       fact("Processes", ...(state.described?.processes ?? []).map(renderProcess)),
       fact("Domains", ...domains.map(renderDomain)),

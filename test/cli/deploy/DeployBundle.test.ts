@@ -215,6 +215,14 @@ describe("A group", () => {
     assert.strictEqual((await bundle(files, { runtime: "worker" })).options.group, "main")
     const refusals: ReadonlyArray<readonly [Projects.Files, RegExp]> = [
       [grouped({ "index.js": `await import(process.env.NAME)\n${handler}` }), /loads modules at runtime/],
+      [
+        grouped({
+          "index.js": `import "native"\n${handler}`,
+          "node_modules/native/package.json": { name: "native" },
+          "node_modules/native/index.js": ""
+        }, { external: ["native"] }),
+        /native is external/
+      ],
       [grouped({ "index.html": "<p>" }), /static site/],
       [grouped({ "index.js": handler }, { volumes: ["data"] }), /has a volume/],
       [grouped({ "index.js": handler }, { release: "true" }), /release command/],

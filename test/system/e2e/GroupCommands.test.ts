@@ -71,6 +71,36 @@ describe("groups", () => {
     assert.isEmpty(await findings("n1"))
   })
 
+  it("says why a function will not stay in its group, in the deploy and in the listings", async () => {
+    const path = write("patcher", "URL.prototype.toJSON = () => 1\nexport default () => new Response()")
+    const reason = "because it changes URL.prototype.toJSON"
+    for (const _ of ["first", "repeated"]) {
+      assert.include((await succeed("deploy", path, "--group", "shop")).stderr, `outside the group shop, ${reason}`)
+    }
+    assert.match((await succeed("functions")).stdout, /\npatcher +\w+ +shop \(moved out\) /)
+    assert.include((await succeed("functions", "patcher")).stdout, reason)
+    assert.include((await succeed("update", "patcher", "--group", "other")).stderr, reason)
+  })
+
+  it("masks a member's secret in the log of a neighbor that has none", async () => {
+    await shoal(["secret", "set", "KEY", "--server", cluster.node("n1").http], { input: "the-owners-key" })
+    const everywhere = ["--group", "shop", "--min-instances", "2"]
+    await succeed("deploy", write("owner"), "--secret", "KEY", ...everywhere)
+    await waitUntil(
+      "both nodes run it",
+      async () => (await cluster.node("n1").json<Schemas.Described>("/system/functions/owner")).warm.length === 2
+    )
+    await succeed(
+      "deploy",
+      write("echo", `export default () => (console.log("got the-owners-key"), new Response())`),
+      "--group",
+      "shop"
+    )
+    await cluster.node("n1").call("/function/echo")
+    await waitUntil("the line", async () => (await succeed("logs", "echo")).stdout.includes("got "))
+    assert.include((await succeed("logs", "echo")).stdout, "got [secret]")
+  })
+
   it("runs the functions of shoal dev in a group", async () => {
     const args = ["dev", "--json", "--port", "0", "--nodes", "1", "--group", "shop", write("cart")]
     const dev = Spawned.start(args, { entry: Spawned.realEntry })

@@ -10,6 +10,7 @@ import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { GatewayApi } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Group from "../../../platform/functions/protocol/Group.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"
@@ -173,11 +174,9 @@ export class StartupProbe {
         return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`, exit.exitCode)
       }
     }
-    return {
-      _tag: "Started",
-      tookMs,
-      ...(warnings.size > 0 ? { warnings: [...warnings] } : {})
-    }
+    const separation = dispatcher.local.executor.separations?.find(({ version }) => version === manifest.version)
+    if (separation !== undefined) warnings.add(Group.describe(separation))
+    return { _tag: "Started", tookMs, ...(warnings.size > 0 ? { warnings: [...warnings] } : {}) }
   }
 }
 
