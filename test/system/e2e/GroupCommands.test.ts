@@ -1,5 +1,6 @@
 /** Tests the commands that manage groups on real nodes. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type * as Schemas from "../../../src/platform/api/Schemas.ts"
@@ -23,7 +24,7 @@ const groupOf = async (name: string) =>
   (await cluster.node("n2").json<Schemas.Described>(`/system/functions/${name}`)).options?.group
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start(2)
+  cluster = await LocalCluster.start(2, { env: { SHOAL_KEY: randomBytes(32).toString("base64") } })
   await succeed("deploy", write("cart"), write("mail"))
 })
 afterAll(() => cluster.stop())

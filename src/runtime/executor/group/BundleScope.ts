@@ -5,7 +5,6 @@
 import Module from "node:module"
 import * as Path from "node:path"
 import process from "node:process"
-import { Writable } from "node:stream"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
 import * as StackTraces from "../StackTraces.ts"
@@ -28,15 +27,14 @@ const labeled = /^console\.(?:count|countReset|time|timeEnd|timeLog)$/
 const realGlobal = globalThis
 const { createRequire, isBuiltin } = Module
 const getBuiltinModule = process.getBuiltinModule.bind(process)
-const { stderr, stdout } = process
 
 export class BundleScope {
   readonly #member: Member
   readonly #guard: ChangeGuard
   readonly #onSync: () => void
   readonly #global: object
-  /** The member's views and streams, by the shared objects that they stand for. */
-  readonly #objects = new Map<unknown, object>()
+  /** The member's views, by the shared objects that they stand for. */
+  readonly #views = new Map<unknown, object>()
   /** The prelude's variables, with the values that the global object last had for them. */
   readonly #variables = Primordials.makeTable<Prelude.Variable & { known: unknown }>()
   #console: Console | undefined
@@ -113,7 +111,7 @@ export class BundleScope {
   }
 
   #viewOf(owner: Snapshot.Shared): object {
-    const known = this.#objects.get(owner.object)
+    const known = this.#views.get(owner.object)
     if (known !== undefined) return known
     const translated = Primordials.makeTable<{ readonly shared: unknown; readonly own: unknown }>()
     const view = View.make({
@@ -129,14 +127,13 @@ export class BundleScope {
         return translated[key].own
       }
     })
-    this.#objects.set(owner.object, view)
+    this.#views.set(owner.object, view)
     return view
   }
 
   #translate(owner: Snapshot.Shared, key: string, value: object): unknown {
     const shared = Snapshot.find(value)
     if (shared?.kind === "namespace") return this.#viewOf(shared)
-    if (value === stdout || value === stderr) return this.#streamOf(value)
     if (typeof value !== "function") return value
     const member = this.#member
     const path = `${owner.path}.${key}`
@@ -154,13 +151,5 @@ export class BundleScope {
     }
     const method = labeled.test(path) ? Reflect.get(this.#console ??= LogCapture.consoleOf(), key) : value
     return scoped.test(path) ? Binding.bind(member, method, this.#viewOf(owner)) : value
-  }
-
-  #streamOf(shared: object): object {
-    const stream = this.#objects.get(shared) ?? Object.assign(new Writable({ write: (_chunk, _, done) => done() }), {
-      write: Binding.bind(this.#member, LogCapture.makeWrite(shared === stdout ? 1 : 2), undefined)
-    })
-    this.#objects.set(shared, stream)
-    return stream
   }
 }

@@ -1,12 +1,15 @@
-/** Makes `process` act for the running member: its variables, its listeners, its uncaught errors and its exit. */
+/** Makes `process` act for the running member: its variables, streams, listeners, uncaught errors and exit. */
 import { readFileSync } from "node:fs"
 import process from "node:process"
+import { Writable } from "node:stream"
 import { parseEnv } from "node:util"
 import WorkerThreads from "node:worker_threads"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import { environmentOf } from "../guest/HandlerRuntime.ts"
+import * as LogCapture from "../guest/LogCapture.ts"
 import * as Uncaught from "../guest/Uncaught.ts"
 import * as StackTraces from "../StackTraces.ts"
+import * as Binding from "./Binding.ts"
 import * as Locks from "./Locks.ts"
 import * as Member from "./Member.ts"
 
@@ -46,6 +49,20 @@ const separateEnvironment = (): void => {
       return Reflect.construct(Worker, [file, { ...options, env }], Target)
     }
   })
+}
+
+const separateStreams = (): void => {
+  for (const [name, descriptor] of [["stdout", 1], ["stderr", 2]] as const) {
+    const shared = process[name]
+    const get = FunctionScope.local((): Writable => {
+      const member = Member.current()
+      if (member === undefined) return shared
+      const write = Binding.bind(member, LogCapture.makeWrite(descriptor), undefined)
+      return Object.assign(new Writable({ write: (_chunk, _encoding, done) => done() }), { write })
+    })
+    Object.defineProperty(process, name, { get })
+    Object.defineProperty(console, `_${name}`, { get, set: () => {} })
+  }
 }
 
 const separateListeners = (): void => {
@@ -129,6 +146,7 @@ const routeErrors = ({ findIn, onOrphan }: Options): void => {
 export const install = (options: Options): void => {
   routeErrors(options)
   separateEnvironment()
+  separateStreams()
   separateListeners()
   separateExit()
 }

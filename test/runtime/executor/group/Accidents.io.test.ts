@@ -57,6 +57,16 @@ describe("A member's code", () => {
     assert.match(String(await evaluate(b, `try { fail() } catch ({ stack }) { stack }`)), /at fail .*\.mjs:2:45/)
   })
 
+  it("has its own standard streams, which a pipe does not end", async () => {
+    const { a, b, log } = await openPair()
+    await evaluate(a, `require("stream").Readable.from(["piped\\n"]).pipe(process.stdout).columns = 5, sleep(20)`)
+    assert.strictEqual((await log.find("piped")).name, "a")
+    assert.deepStrictEqual(await evaluateAll([a, b], "[process.stdout.writableEnded, console._stdout.columns]"), [[
+      false,
+      5
+    ], [false, null]])
+  })
+
   it("has its own locks, also after a version was unloaded while it held one", async () => {
     const { a, b, start } = await openPair()
     const refresh = `navigator.locks.request("refresh", ({ name }) => sleep(50).then(() => name + process.env.KEY))`
