@@ -49,6 +49,9 @@ export class Store extends Context.Service<Store, {
   readonly location: (path: string) => string
   /** An optional, faster way to read several files. If a store does not provide it, `readEach` uses `read`. */
   readonly readSome?: (paths: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<Read>>
+  /** Returns a file's first few bytes, or undefined if it cannot be read.
+   * @internal */
+  readonly peek?: (path: string) => Uint8Array | undefined
 }>()("shoal/cluster/Store") {}
 
 /** The maximum file size in bytes. */

@@ -56,8 +56,8 @@ const walk = async (root: string, folder: string, prefix: string, found: Array<s
   }
 }
 
-/** The directories that apps write to, and the data directory of another node during an upgrade. */
-const foreign = new Set(["folders", "folders.old", "volumes/data", "next"])
+/** The directories that apps write to, the data directory of another node during an upgrade, and the releases. */
+const foreign = new Set(["folders", "folders.old", "volumes/data", "next", "programs"])
 
 const holdsState = (path: string): boolean =>
   [...DataSlots.state, "jobs", "logs", "volumes"].some((folder) => `${path}/`.startsWith(`${folder}/`))
@@ -122,12 +122,14 @@ const readBounded = async (file: string): Promise<Option.Option<Uint8Array>> => 
 const smallBytes = 64 * 1024
 const small = Buffer.alloc(smallBytes)
 
-/** Returns undefined if the file is too large or cannot be read. */
-const readSmall = (file: string): Uint8Array | undefined => {
+const peekBytes = 256
+
+/** Reads up to `limit` bytes. Returns undefined if that makes `smallBytes`, or the file cannot be read. */
+const readSmall = (file: string, limit = smallBytes): Uint8Array | undefined => {
   try {
     const descriptor = SyncFs.openSync(file, "r")
     try {
-      const size = SyncFs.readSync(descriptor, small, 0, smallBytes, 0)
+      const size = SyncFs.readSync(descriptor, small, 0, limit, 0)
       return size < smallBytes ? new Uint8Array(small.subarray(0, size)) : undefined
     } finally {
       SyncFs.closeSync(descriptor)
@@ -170,6 +172,7 @@ export const make = (root: string): Store["Service"] => {
     Effect.andThen(check("read", path), attempt("read", path, root, () => readBounded(at(path))))
   return Store.of({
     read,
+    peek: (path) => isPath(path) ? readSmall(at(path), peekBytes) : undefined,
     readSome: (paths) =>
       Effect.forEach(paths, (path): Effect.Effect<Read> => {
         const bytes = isPath(path) ? readSmall(at(path)) : undefined

@@ -211,18 +211,17 @@ export class BlobStore {
     )
   }
 
-  /** Verifies every file in the directory. */
-  readonly open: Effect.Effect<void, StoreError> = Effect.suspend(() =>
-    Effect.flatMap(
-      this.store.list(this.folder),
-      (paths) =>
-        readEach(
-          this.store,
-          paths,
-          (path, read) => Effect.asVoid(this.verifyRead(path.slice(this.folder.length), read))
-        )
-    )
-  )
+  /** Verifies the queued files that cannot wait, judging by their first bytes. */
+  verifyUrgent(isUrgent: (start: Uint8Array) => boolean): Effect.Effect<void> {
+    return Effect.suspend(() => {
+      const paths = [...this.unverified].map((digest) => this.at(digest)).filter((path) => {
+        const start = this.store.peek?.(path)
+        return start === undefined || isUrgent(start)
+      })
+      const verify = (path: string, read: Read) => Effect.asVoid(this.verifyRead(path.slice(this.folder.length), read))
+      return readEach(this.store, paths, verify)
+    })
+  }
 
   /** Indexes the directory without reading any files. */
   readonly scan: Effect.Effect<void, StoreError> = Effect.suspend(() =>

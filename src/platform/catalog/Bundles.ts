@@ -59,8 +59,9 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
   const whole = yield* withFetching(new BlobStore({ store, digests, folder: "bundles/", learn, spare }))
   const parts = yield* withFetching(new BlobStore({ store, digests, folder: "files/" }))
   yield* parts.blobs.scan
-  // If there are parts, read the bundles now to find out which parts are still referenced.
-  yield* parts.blobs.verifiedAt.size > 0 ? whole.blobs.open : whole.blobs.scanAndQueue
+  yield* whole.blobs.scanAndQueue
+  // If there are parts, read the indexes now to find out which parts are still referenced.
+  if (parts.blobs.verifiedAt.size > 0) yield* whole.blobs.verifyUrgent(AssetIndex.isIndex)
   const { verifiedAt: seen } = whole.blobs
   const partsOf = (digest: string) => partsByBundle.get(digest) ?? noParts
   const neededParts = () => new Set([...partsByBundle.values()].flat())

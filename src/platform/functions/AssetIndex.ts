@@ -150,7 +150,7 @@ const prefix = new TextEncoder().encode(head)
 /** Decodes an index without reading any parts. Succeeds with undefined for an ordinary bundle, and fails with a message
  * for an invalid index. */
 export const decodeStored = (bundle: Uint8Array): Result.Result<Stored | undefined, string> => {
-  if (bundle.length < prefix.length || prefix.some((byte, i) => bundle[i] !== byte)) return Result.succeed(undefined)
+  if (!isIndex(bundle)) return Result.succeed(undefined)
   if (bundle.length > maxIndexBytes) {
     return Result.fail(`the file list is ${bundle.length} bytes; the limit is ${maxIndexBytes}`)
   }
@@ -198,3 +198,6 @@ export const decode = (
     stored === undefined
       ? Result.succeed(undefined)
       : expand(stored, listOf(stored).map(({ digest }) => read(digest) ?? new Uint8Array(0))))
+
+/** Needs only a bundle's first bytes. */
+export const isIndex = (bundle: Uint8Array): boolean => prefix.every((byte, i) => bundle[i] === byte)
