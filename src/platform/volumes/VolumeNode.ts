@@ -209,15 +209,14 @@ const asOwner = Effect.fnUntraced(
       (current, record) => record && VolumePeers.ownerOf(current, record)
     )
     const before = yield* findOwner
-    const finish: Warnings = yield* parts.lock(name)(Effect.gen(function*() {
+    const outcome = yield* parts.lock(name)(Effect.gen(function*() {
       const owner = yield* findOwner
-      if (owner === undefined || owner === before || owner === parts.self) {
-        return Effect.succeed(yield* work)
-      }
-      const isThere = command._tag === "Replace" && command.from === undefined && command.to === owner
-      return isThere ? Effect.succeed([]) : parts.send(owner, command)
+      const hasMoved = owner !== undefined && owner !== before && owner !== parts.self
+      return hasMoved ? { _tag: "Moved" as const, owner } : { _tag: "Done" as const, warnings: yield* work }
     }))
-    return yield* finish
+    if (outcome._tag === "Done") return outcome.warnings
+    const isThere = command._tag === "Replace" && command.from === undefined && command.to === outcome.owner
+    return isThere ? [] : yield* parts.send(outcome.owner, command)
   }
 )
 
