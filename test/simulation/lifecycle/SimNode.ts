@@ -186,7 +186,8 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   const { failed, flushLogs } = Context.get(services, NodeBackground)
   const member = Context.get(services, Membership.Membership)
   const context = Context.merge(yield* Effect.context<Store>(), services)
-  yield* Background.fork("member list saving", Effect.provideContext(SavedMembers.savePeriodically(member), context))
+  const saving = Background.supervise("member list saving", SavedMembers.savePeriodically(member))
+  yield* Effect.forkScoped(Effect.provideContext(saving, context))
   options.onListening((request) => Effect.provideContext(gateway.handle(request), context), context)
 
   yield* Effect.raceAllFirst([Deferred.await(options.shutdown), member.conflict, failed])
