@@ -16,7 +16,7 @@ import * as Snapshot from "./Snapshot.ts"
 
 const intervalMs = 250
 /** The comparisons between two members that a group can save up. It earns one in each interval. */
-const maxCredit = 32
+const maxCredit = 16
 /** The comparisons that are spent on finding the author of a change that no trap can catch. */
 const searchCredit = 1000
 /** The comparisons for the asynchronous part of a load. */
@@ -45,10 +45,14 @@ export class ChangeGuard {
   readonly #options: Options
   /** The members that have run since the last comparison, by ID. */
   #suspects = Primordials.makeTable<Member.Member>()
+  /** The settings whose change for all members has been logged. */
+  readonly #announced = new Set<Primordials.Key>()
   #latest: Member.Member | undefined
   #credit = maxCredit
   #loadCredit = 0
   #creditedAt = now()
+  /** Whether the credit has run out in this interval. */
+  #isBusy = false
   #isScheduled = false
   #isEvaluating = false
   #isReplaced = false
@@ -70,6 +74,7 @@ export class ChangeGuard {
     this.#suspects[member.id] = this.#latest = member
     if (this.#isScheduled) return
     this.#isScheduled = true
+    this.#earn()
     FunctionScope.run(undefined, () => LogCapture.currentCall.exit(() => setTimer(this.#onTimer, intervalMs).unref()))
   }
 
@@ -97,13 +102,10 @@ export class ChangeGuard {
     this.#suspects = Primordials.makeTable()
     this.#latest = undefined
     if (this.#isReplaced) return
-    const began = now()
     FunctionScope.run(undefined, () => {
       const changes = Snapshot.revert().filter((change) => !this.#keepForAll(change))
       if (changes.length > 0) this.#settle(changes, Object.values(suspects).filter((each) => each !== undefined))
     })
-    // On an overloaded machine, one slow comparison must not pay for the next.
-    this.#creditedAt += now() - began
   }
 
   /** Handles a change that has not reached the shared object. Throws if it cannot work in a group. */
@@ -130,13 +132,18 @@ export class ChangeGuard {
 
   #spend(isForLoad: boolean): boolean {
     if (isForLoad && this.#loadCredit-- > 0) return true
-    const earned = (now() - this.#creditedAt) / intervalMs
-    this.#creditedAt += earned * intervalMs
+    if (this.#credit < 1) this.#isBusy = true
+    else this.#credit--
+    return !this.#isBusy
+  }
+
+  /** One more comparison in each interval would identify nothing in a busy group, which therefore earns none. */
+  #earn(): void {
+    const earned = (now() - this.#creditedAt) / intervalMs - (this.#isBusy ? 1 : 0)
     const room = maxCredit - this.#credit
     if (earned > 0 && room > 0) this.#credit += earned < room ? earned : room
-    if (this.#credit < 1) return false
-    this.#credit--
-    return true
+    this.#creditedAt = now()
+    this.#isBusy = false
   }
 
   #keepForAll(change: Snapshot.Change): boolean {
@@ -144,6 +151,8 @@ export class ChangeGuard {
     if (key === undefined || !Harmless.isForAll(nameOf(change), descriptor?.value)) return false
     Reflect.set(owner.object, key, descriptor?.value)
     Snapshot.redefine(owner, key, Primordials.describe(owner.object, key))
+    if (!this.#announced.has(key)) this.#options.warn(`a member has set ${nameOf(change)} for the whole group`)
+    this.#announced.add(key)
     return true
   }
 

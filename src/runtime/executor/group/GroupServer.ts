@@ -53,7 +53,11 @@ export class GroupServer implements Member.Group {
       onOpen: (stream, text) => text.startsWith("{") ? this.#onRequest(stream, text) : this.#onCall(stream, text),
       onClose: options.onClose,
       // All members' output is written together, so no member's overrides may apply, and its unload must not cancel it.
-      schedule: (onPending) => (isWhole) => FunctionScope.run(undefined, () => onPending(isWhole))
+      schedule: (onPending) => (isWhole) => {
+        const member = Member.current()
+        if (member?.isUnloaded || member?.hasOverrides) FunctionScope.run(undefined, () => onPending(isWhole))
+        else onPending(isWhole)
+      }
     })
   }
 

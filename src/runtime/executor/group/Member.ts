@@ -50,6 +50,8 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   inflight = 0
   /** The estimated memory of the member's code, in MiB. */
   sizeMb = 0
+  /** Whether shared objects behave differently in its scope. See `Overrides`. */
+  hasOverrides = false
   readonly #group: Group
   #state: State
   #isLeaving = false

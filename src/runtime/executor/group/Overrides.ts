@@ -94,6 +94,7 @@ export class Overrides {
     const slot = this.#open(target)
     if (slot.holders[member.id] !== undefined) return
     slot.holders[member.id] = own
+    member.hasOverrides = true
     slot.uses++
     member.resources.defer(slot, slot, () => {
       delete slot.holders[member.id]

@@ -81,9 +81,15 @@ describe.runIf(process.platform === "linux").each(["oldest", "newest"])("On the 
       // A load makes the next comparison happen at once.
       next = await start(code)
       const isOwn = async () => (await send(author, `isRemembered(${argument})`)).body === "true"
-      // If the neighbor is a suspect too, the change is undone, and traced when it is repeated.
-      const isUndone = error === undefined && !await isOwn()
-      if (isUndone) await send(author, `change(${argument})`)
+      // If the neighbor is a suspect too, the change is undone, and traced when it is repeated. An author that
+      // has replaced `eval` cannot be asked.
+      const isUndone = error === undefined && path.at(-1) !== "eval" && !await isOwn()
+      if (isUndone) {
+        await send(author, `change(${argument})`)
+        if ((await send(neighbor, `isRemembered(${argument})`)).body !== "true") {
+          await (await start(code)).stop("it has caused a comparison")
+        }
+      }
       const isHidden = (await send(neighbor, `isRemembered(${argument})`)).body === "true"
       const isKept = !isUndone || (await isOwn() && notes.splice(0).length > 0)
       await author.stop("done")
@@ -93,7 +99,9 @@ describe.runIf(process.platform === "linux").each(["oldest", "newest"])("On the 
         if (!isReported) problems.push(`${path.join(".")} ended the process: ${failures.at(-1)?.cause}`)
         neighbor = await start(code)
         next = await start(code)
-      } else if (!isHidden) problems.push(`${path.join(".")} is shared`)
+      } else if (!isHidden && !notes.includes(`a member has set ${path.join(".")} for the whole group`)) {
+        problems.push(`${path.join(".")} is shared`)
+      }
     }
     assert.deepStrictEqual(problems, [])
   })
