@@ -10,7 +10,7 @@ import { Watched } from "./Watched.ts"
 
 describe("a defect in a background loop", () => {
   it("is logged and reported, and the loop resumes", () => {
-    using fleet = new Watched(3, ["shop"])
+    using fleet = new Watched(1, ["shop"])
     // Let the tasks of a new node finish.
     fleet.world.runFor(600_000)
     const loops = fleet.defects.running
