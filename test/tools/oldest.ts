@@ -17,7 +17,7 @@ const tolerated: ReadonlyArray<RegExp> = [
 ]
 
 const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
-const args = [tsc, "-p", "tsconfig.oldest.json", "--checkers", "1", "--pretty", "false"]
+const args = [tsc, "-p", "test/tools/tsconfig.oldest.json", "--checkers", "1", "--pretty", "false"]
 const { status, stderr, stdout } = spawnSync(process.execPath, args, { cwd: root, encoding: "utf8" })
 const errors = stdout.split("\n").filter((line) => line.includes("error TS"))
 if (status !== 0 && errors.length === 0) throw new Error(`tsc exited with ${status}: ${stderr}`)

@@ -212,10 +212,12 @@ export class Drain {
   /** Resolves to false if the search that began at `since` has run out of time. */
   async #awaitQuiet(since: number): Promise<boolean> {
     const { listeners, now } = this.#parts
-    for (let ended: Call | undefined;; ended = await this.#work.awaitSlowCall(pollMs)) {
+    let ended: Call | undefined
+    while (true) {
       this.#work.closeIdle(this.#idleMs)
       if (QuietMoment.isQuiet(this.#work.describe(ended), now() - since)) return true
       if (now() - since >= (listeners.isShared ? searchMs : volumeSearchMs)) return false
+      ended = await this.#work.awaitSlowCall(pollMs)
     }
   }
 

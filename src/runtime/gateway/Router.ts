@@ -13,7 +13,6 @@ import * as Canaries from "./dispatch/Canaries.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as DispatchState from "./dispatch/DispatchState.ts"
 import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
-import * as ScalingPolicy from "./dispatch/ScalingPolicy.ts"
 import * as Hop from "./forward/Hop.ts"
 import * as Caller from "./http/Caller.ts"
 import * as Cors from "./http/Cors.ts"
@@ -143,7 +142,7 @@ export class Router {
       if (!canRoute() && !dispatcher.draining && dispatcher.now() < until) return
       cancel()
       this.#held = undefined
-      dispatcher.local.catchUpUntil = dispatcher.now() + ScalingPolicy.catchUpMs
+      dispatcher.local.catchUp()
       for (const exchange of held) if (!exchange.response.destroyed) this.#invoke(exchange, exchange.url)
     })
     this.server.once("close", cancel)
