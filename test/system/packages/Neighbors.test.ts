@@ -46,9 +46,9 @@ it.each(Object.entries(Cases.cases))("%s works as it does alone, and so do its n
         assert.isUndefined(error, `${name} in ${options.group ?? "no group"}: ${error?.message}`)
         responses.push(body)
       }
-      await log.until((line) => line.name === name && line.text.includes("the end"))
+      const end = await log.until((line) => line.name === name && line.text.includes("the end"))
       // Node.js prints a deprecation warning once for each process.
-      const lines = log.seen.filter((line) =>
+      const lines = log.seen.slice(0, log.seen.indexOf(end) + 1).filter((line) =>
         line.name === name && !/DeprecationWarning|--trace-deprecation/.test(line.text)
       ).map(({ level, text }) => `${level} ${text.replace(/\d+/g, "0")}`)
       assert.includeMembers([key], [...keysIn([...responses, ...lines].join())])
@@ -60,7 +60,9 @@ it.each(Object.entries(Cases.cases))("%s works as it does alone, and so do its n
       assert.lengthOf(keysIn(text), 1, summary)
       return `${keysIn(text).join()} ${summary}`
     })
-    return { separations, observed: { outcomes, requests: requests.sort(), failures, notes } }
+    // Bluebird raises this limit, which is documented as shared.
+    const unexpected = notes.filter((text) => !text.includes("has set Error.stackTraceLimit"))
+    return { separations, observed: { outcomes, requests: requests.sort(), failures, unexpected } }
   }
   const alone = await run({})
   const { observed, separations } = await run({ group: "g" })
