@@ -184,6 +184,7 @@ export class ChangeGuard {
   #trap({ descriptor, key, owner }: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): void {
     if (key === undefined || descriptor === undefined || !this.overrides.trap({ owner, key })) {
       this.#credit = searchCredit
+      this.#isBusy = false
     } else if (typeof descriptor.value === "function" && this.#findHidden({ owner, key }) === "nothing") {
       // The author's running calls may need their polyfill.
       for (const suspect of suspects) this.overrides.put(suspect, { owner, key }, descriptor)

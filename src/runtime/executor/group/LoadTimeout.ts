@@ -2,7 +2,7 @@
  * is short of CPU time. PURE. */
 import { evaluateMs, stallMs } from "./StallDetector.ts"
 
-const maxMs = 120_000
+export const maxMs = 120_000
 /** How long a measured shortage is expected to last. */
 const validMs = 60_000
 

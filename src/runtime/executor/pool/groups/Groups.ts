@@ -9,6 +9,7 @@ import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import * as Group from "../../../../platform/functions/protocol/Group.ts"
 import type * as Control from "../../channel/Control.ts"
+import * as LoadTimeout from "../../group/LoadTimeout.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"
 import * as HostEnvironment from "../HostEnvironment.ts"
 import type { Hosts } from "../Hosts.ts"
@@ -47,6 +48,12 @@ export interface Options {
   readonly admit: (spec: Executor.StartSpec, member: MemberInstance, withinMs: number) => Promise<void>
   readonly onLog: (log: Executor.Log) => void
   readonly listener: () => Group.Listener | undefined
+}
+
+interface Attempt {
+  readonly began: number
+  /** Extends the startup timeout after a starved load, so that the process can still reach its verdict. */
+  readonly extraMs: number
 }
 
 /** A process that is booting or running. */
@@ -94,11 +101,13 @@ export class Groups {
   /** Resolves to undefined if the function must run alone. Rejects with `StartError`. */
   async start(spec: Executor.StartSpec, group: string, began: number): Promise<Executor.Instance | undefined> {
     if (this.#options.hasGrant(spec.name)) this.#separate(spec, "unshareable", "it has a granted path")
+    let extraMs = 0
     for (let attempt = 1; this.#findSeparation(spec.version) === undefined; attempt++) {
       if (attempt > maxAttempts) throw startError("host-crash", "the group's process failed while it was loading")
-      const outcome = await this.#try(spec, group, began)
+      const outcome = await this.#try(spec, group, { began, extraMs })
       if (!("_tag" in outcome)) return outcome
       if (outcome._tag === "Unshareable") this.#separate(spec, outcome.cause, outcome.detail)
+      if (outcome._tag === "Starved") extraMs = LoadTimeout.maxMs
       if (outcome._tag === "Starved" && attempt === maxAttempts) throw startError("capacity", outcome.detail)
     }
     return undefined
@@ -113,7 +122,7 @@ export class Groups {
     await Promise.all([...this.#entries].flatMap(({ host }) => host?.stop("the executor closed") ?? []))
   }
 
-  async #try(spec: Executor.StartSpec, group: string, began: number): Promise<MemberInstance | Refusal> {
+  async #try(spec: Executor.StartSpec, group: string, attempt: Attempt): Promise<MemberInstance | Refusal> {
     if (this.#isClosed) throw closedError()
     const warnings: Array<string> = []
     const locate = (path: string) => this.#options.locate(spec.name, path)
@@ -139,7 +148,7 @@ export class Groups {
     for (const text of warnings) {
       this.#log(member, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
     }
-    return await this.#load(host, member, began) ?? member
+    return await this.#load(host, member, attempt) ?? member
   }
 
   /** The calls that a stalled process still holds matter less than the members that need its memory. */
@@ -159,10 +168,10 @@ export class Groups {
     memory.require({ ...spec, isSuccessor: true })
   }
 
-  async #load(host: GroupHost, member: MemberInstance, began: number): Promise<Refusal | undefined> {
+  async #load(host: GroupHost, member: MemberInstance, { began, extraMs }: Attempt): Promise<Refusal | undefined> {
     const { spec } = member
     const { admit, clock, nice, timesOf } = this.#options
-    const { startupMs: timeoutMs } = timesOf(spec)
+    const timeoutMs = timesOf(spec).startupMs + extraMs
     const cancel = (): void => void member.stop(canceled)
     spec.signal?.addEventListener("abort", cancel)
     try {
