@@ -158,7 +158,7 @@ const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes>
   const nodes: Array<Node> = []
   for (let at = 0; at < (options.count ?? 1); at++) {
     // Most tests are about a node that has been running for a while.
-    const tuning = { catchUpMs: 0, ...options.tuning }
+    const tuning = { ...options.isRestart !== true && { catchUpMs: 0 }, ...options.tuning }
     const id = `n${at + 1}`
     const { clients, handler, isRestart = false, prepare, telemetry } = options
     const settings = { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry, network, prepare }
