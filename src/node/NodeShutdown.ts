@@ -85,9 +85,10 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDow
   yield* step("save the member list", SavedMembers.save(member))
   yield* step("finish jobs", jobs.handOver) // before the rest, because running jobs still need this node's instances
   yield* step("hand over", Effect.all([retire, handOver, placer.handOver, saveVolumes], { concurrency: 4 }))
-  yield* step("wind down", Effect.map(Effect.andThen(link.drain, windDown), (moment) => departure = moment))
+  yield* step("wind down", Effect.map(Effect.andThen(link.endReads, windDown), (moment) => departure = moment))
   // Other nodes replace these processes only once this one has left.
   yield* step("stop background processes", placer.tasks.background?.stop ?? Effect.void)
+  yield* link.drain
   yield* departIf("before-drain")
   yield* step("drain calls", drain)
   yield* departIf("after-drain")

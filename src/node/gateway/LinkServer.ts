@@ -46,7 +46,9 @@ export const dropped = Metric.counter("shoal_link_dropped_total", {
 export class LinkServer extends Context.Service<LinkServer, {
   /** Serves a gateway until interrupted, starting with a snapshot of the view and the catalog. */
   readonly serve: (link: GatewayLink) => Effect.Effect<never>
-  /** Notifies every connected gateway that the node is leaving. */
+  /** Ends the admin streams that only read, such as followed logs, which would keep the node from becoming quiet. */
+  readonly endReads: Effect.Effect<void>
+  /** Ends all admin streams, and notifies every connected gateway that the node is leaving. */
   readonly drain: Effect.Effect<void>
 }>()("shoal/node/LinkServer") {}
 
@@ -71,8 +73,8 @@ interface Services {
   readonly gateway: LocalGateway["Service"]
   readonly runner: Placer["Service"]["runner"]
   readonly volumes: Volumes.Loader["Service"]["get"]
-  /** Completes when the node starts leaving. */
-  readonly leaving: Effect.Effect<void>
+  /** Completes when a leaving node ends the admin streams with this method. */
+  readonly leaving: (method: string) => Effect.Effect<void>
 }
 
 /** Runs the effects for the gateway's messages. `kind` labels logs and metrics. */
@@ -142,7 +144,7 @@ const makeHandlers = (
   admin: (request, reply) => {
     const starter = checks.starter(ResponseStreams.watchClient(reply))
     const handled = Effect.suspend(() => administration.handle(request, starter))
-    fork("admin", Effect.flatMap(handled, (response) => ResponseStreams.send(reply, response, leaving)))
+    fork("admin", Effect.flatMap(handled, (response) => ResponseStreams.send(reply, response, leaving(request.method))))
   },
   started: (version) => {
     enqueue("started", Effect.andThen(gateway.warmSetChanged.open, () => cluster.register(version)))
@@ -208,7 +210,8 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
 }, Effect.scoped)
 
 const make = Effect.gen(function*() {
-  const leaving = yield* Deferred.make<void>()
+  const readsEnd = yield* Deferred.make<void>()
+  const commandsEnd = yield* Deferred.make<void>()
   const services = {
     cluster: yield* ClusterManager,
     catalog: yield* Catalog,
@@ -217,7 +220,7 @@ const make = Effect.gen(function*() {
     gateway: yield* LocalGateway,
     runner: (yield* Placer).runner,
     volumes: (yield* Volumes.Loader).get,
-    leaving: Deferred.await(leaving)
+    leaving: (method: string) => Deferred.await(method === "GET" ? readsEnd : commandsEnd)
   }
   const links = new Set<GatewayLink>()
   return LinkServer.of({
@@ -227,9 +230,10 @@ const make = Effect.gen(function*() {
         () => serve(services, link),
         () => Effect.sync(() => links.delete(link))
       ),
+    endReads: Effect.asVoid(Deferred.done(readsEnd, Exit.void)),
     drain: Effect.sync(() => {
       links.forEach((link) => link.notify("draining", undefined))
-      Deferred.doneUnsafe(leaving, Exit.void)
+      for (const end of [readsEnd, commandsEnd]) Deferred.doneUnsafe(end, Exit.void)
     })
   })
 })

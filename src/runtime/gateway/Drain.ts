@@ -19,7 +19,8 @@ import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { advertisedKeepAliveMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
 import type { Log } from "./Log.ts"
-import { isSubscription, PendingWork } from "./PendingWork.ts"
+import { PendingWork } from "./PendingWork.ts"
+import { PortServers } from "./PortServers.ts"
 import * as QuietMoment from "./QuietMoment.ts"
 
 /** How long to wait for peers to confirm that they have stopped forwarding. */
@@ -61,6 +62,7 @@ export type Departure = "before-drain" | "after-drain"
 export class Drain {
   readonly #parts: Parts
   readonly #work: PendingWork
+  readonly #servers: PortServers
   /** Set once the node has wound down. */
   #search: { readonly since: number; readonly departure: Departure } | undefined
   /** A subscription that opens after this time gets no drain time, or its client could reconnect forever. */
@@ -70,6 +72,7 @@ export class Drain {
   constructor(parts: Parts) {
     this.#parts = parts
     this.#work = new PendingWork(parts)
+    this.#servers = new PortServers({ ...parts, work: this.#work, isLate: (call) => this.#isLate(call) })
   }
 
   /** Keeps serving until the slow work has ended. Returns at once if the node's calls can go elsewhere. */
@@ -82,6 +85,8 @@ export class Drain {
     dispatcher.closingUntil = this.#lateAt = now()
     this.#work.watch()
     await this.#linger(lingerMs)
+    // Clients cannot reconnect to a socket that closes, so all of their streams get the drain time.
+    if (!listeners.isShared) dispatcher.closingUntil = this.#lateAt = now()
     this.#logPending()
     if (!listeners.isShared) await this.#closeListeners(lingerMs)
     await this.#finishClosing()
@@ -103,6 +108,7 @@ export class Drain {
     dispatcher.draining = true
     if (this.#search === undefined) {
       dispatcher.closingUntil = Infinity
+      this.#work.watch()
       await this.#announce()
       await this.#linger(lingerMs)
       this.#logPending()
@@ -110,7 +116,13 @@ export class Drain {
     } else {
       if (this.#search.departure === "before-drain") await this.#announce()
       await this.#stopEarly(() => true)
+      if (listeners.isShared) await this.#servers.outlast()
       if (!await this.#awaitQuiet(this.#search.since)) this.#logBusy()
+      if (listeners.isShared && this.#servers.needListener) {
+        listeners.public?.stop()
+        await this.#announce()
+        await this.#servers.outlast()
+      }
       listeners.stop()
       dispatcher.closingUntil = Infinity
       this.#idleMs = Math.min(this.#idleMs, QuietMoment.requestMs)
@@ -119,7 +131,9 @@ export class Drain {
     await this.#finishClosing()
     // A timer may call the node for as long as its instance runs, so later calls are not awaited.
     const endedAt = now()
-    await this.#until(() => this.#work.listCalls().every((call) => call.arrivedAt > endedAt || isSubscription(call)))
+    await this.#until(() =>
+      this.#work.listCalls().every((call) => call.arrivedAt > endedAt || this.#work.isSubscription(call))
+    )
     await this.#awaitExits([])
     await dispatcher.local.executor.close()
   }
@@ -142,18 +156,13 @@ export class Drain {
     await this.#until(() => this.#work.listClients().length === 0 || now() >= until)
   }
 
-  /** Only Node.js instances reach `SHOAL_SERVER` through the local listener, so the HTTP listener outlasts the running
-   * calls of other servers. */
   async #closeListeners(lingerMs: number): Promise<void> {
     const { dispatcher, listeners, now } = this.#parts
-    const closedAt = now()
-    const needsListener = ({ arrivedAt, pool, slot }: Call): boolean =>
-      pool.isApp && slot?.hasEventLoop === false && (arrivedAt <= this.#lateAt || now() - closedAt < responsesMs)
     listeners.public?.stop()
     if (!listeners.isShared) {
-      this.#lateAt = Math.min(this.#lateAt, closedAt)
+      this.#lateAt = Math.min(this.#lateAt, now())
       if (dispatcher.hasLeft) await this.#stopEarly(({ hasEventLoop }) => !hasEventLoop)
-      await this.#until(() => !this.#work.listCalls().some((call) => needsListener(call) && !this.#isLate(call)))
+      await this.#servers.outlast()
     }
     listeners.stop()
     const sharedMs = listeners.isYielded ? handoverIdleMs : QuietMoment.requestMs
@@ -161,7 +170,7 @@ export class Drain {
   }
 
   #isLate(call: Call): boolean {
-    return call.arrivedAt > this.#lateAt && isSubscription(call)
+    return call.arrivedAt > this.#lateAt && this.#work.isSubscription(call)
   }
 
   /** An app may take long to exit, so those that no visitor needs here stop while the listeners are still open. */

@@ -3,7 +3,7 @@ import type * as Clock from "../../os/Clock.ts"
 import type { Call } from "./dispatch/Call.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { Client, ConnectionLimit } from "./http/ConnectionLimit.ts"
-import type * as QuietMoment from "./QuietMoment.ts"
+import * as QuietMoment from "./QuietMoment.ts"
 
 /** The end of a shorter call is not worth a look at all the others. */
 const slowMs = 200
@@ -21,9 +21,8 @@ interface Request {
   readonly isSubscription: boolean
 }
 
-/** Whether a call is unlikely to end by itself, and its client is expected to reconnect. That includes a download of
- * unknown length once it has outlasted its timeout. */
-export const isSubscription = (call: Call): boolean =>
+/** Includes a download of unknown length, once it has outlasted its timeout. */
+const looksEndless = (call: Call): boolean =>
   call.isSubscription ||
   (call.connection === "open" && call.info.method === "GET" && call.content === "other" &&
     call.lifetime.clientMs === 0 && call.lifetime.steppedAt >= call.deadline)
@@ -34,6 +33,8 @@ export class PendingWork {
   readonly #slowestMs = new Map<string, number>()
   /** When each client was first seen busy without a call. */
   readonly #transferring = new WeakMap<Client, number>()
+  /** The functions that have ended an event stream themselves, soon after it began. */
+  readonly #withShortStreams = new Set<string>()
   #onSlowCall: ((call: Call) => void) | undefined
 
   constructor(parts: Parts) {
@@ -43,13 +44,23 @@ export class PendingWork {
   /** Starts measuring how long calls take. */
   watch(): void {
     const { dispatcher, now } = this.#parts
-    dispatcher.onSettled = (call) => {
-      if (isSubscription(call)) return
+    dispatcher.onSettled = (call, outcome) => {
       const { name } = call.pool.manifest
       const ms = now() - call.arrivedAt
+      if (looksEndless(call)) {
+        if (outcome !== "ok" || call.content !== "events" || ms > QuietMoment.shortStreamMs) return
+        this.#withShortStreams.add(name)
+      }
       this.#slowestMs.set(name, Math.max(ms, this.#slowestMs.get(name) ?? 0))
       if (ms >= slowMs) this.#onSlowCall?.(call)
     }
+  }
+
+  /** Whether a call is unlikely to end by itself, and its client is expected to reconnect. */
+  isSubscription(call: Call): boolean {
+    const mayEnd = call.content === "events" && this.#withShortStreams.has(call.pool.manifest.name) &&
+      this.#parts.now() - call.arrivedAt <= QuietMoment.shortStreamMs
+    return looksEndless(call) && !mayEnd
   }
 
   /** Resolves when a slow call ends, before its client can send the next one, or else after `withinMs`. */
@@ -76,7 +87,7 @@ export class PendingWork {
         name: call.pool.manifest.name,
         arrivedAt: call.arrivedAt,
         client: call.client,
-        isSubscription: isSubscription(call)
+        isSubscription: this.isSubscription(call)
       })),
       ...this.#parts.dispatcher.uploads.list().map(({ arrivedAt, exchange, manifest }) => ({
         name: manifest.name,
@@ -101,8 +112,8 @@ export class PendingWork {
     const now = this.#parts.now()
     const requests = this.listRequests()
     const covered = new Set<unknown>([ended?.client, ...requests.map(({ client }) => client)])
-    const calls = requests.filter((request) => !request.isSubscription).map((request): QuietMoment.Work => ({
-      _tag: "Call",
+    const calls = requests.map((request): QuietMoment.Work => ({
+      _tag: request.isSubscription ? "Subscription" : "Call",
       ageMs: now - request.arrivedAt,
       slowestMs: this.#slowestMs.get(request.name)
     }))

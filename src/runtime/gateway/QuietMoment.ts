@@ -5,12 +5,16 @@
 export const requestMs = 1000
 /** The assumed duration of a call to a function that has not finished one yet. */
 const unknownMs = 1000
+/** An event stream that is no older than this may be a response that is about to end. */
+export const shortStreamMs = 10_000
 /** A busy node is never idle, so the acceptable delay grows by this much for each millisecond of the search. */
 const tolerance = 0.1
 
 export type Work =
   /** `slowestMs` is the longest call that its function has finished during the drain. */
   | { readonly _tag: "Call"; readonly ageMs: number; readonly slowestMs: number | undefined }
+  /** An event stream or a WebSocket, which the restart closes. */
+  | { readonly _tag: "Subscription"; readonly ageMs: number }
   /** A response that involves no function, or whose function has finished. */
   | { readonly _tag: "Transfer"; readonly ageMs: number }
   /** A connection on which a request may be about to arrive. */
@@ -21,6 +25,8 @@ const expectedMs = (work: Work): number => {
   switch (work._tag) {
     case "Call":
       return Math.max(work.ageMs, work.slowestMs ?? unknownMs)
+    case "Subscription":
+      return work.ageMs <= shortStreamMs ? unknownMs : 0
     case "Transfer":
       return work.ageMs
     case "Idle":

@@ -2,6 +2,7 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Clock from "../../../src/os/Clock.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import * as Drain from "../../../src/runtime/gateway/Drain.ts"
+import { shortStreamMs } from "../../../src/runtime/gateway/QuietMoment.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 
@@ -14,10 +15,18 @@ const functions: ReadonlyArray<Link.Version> = [
 ]
 
 const start = async ({ hasVolume = false } = {}) => {
-  /** `/events` never ends, and `/MS` responds after that time. */
+  /** `/events` never ends, `/events/MS` ends after that time, and `/MS` responds after that time. */
   const handler: Fakes.Handler = ({ url }, stream) => {
-    if (url !== "/events") return void nodes.clock.setTimer(Number(url.slice(1)), () => Fakes.reply(stream, "done"))
+    if (!url.startsWith("/events")) {
+      return void nodes.clock.setTimer(Number(url.slice(1)), () =>
+        Fakes.reply(stream, "done"))
+    }
     stream.head(Fakes.bytesOf(JSON.stringify({ status: 200, headers: [["content-type", "text/event-stream"]] })))
+    if (url === "/events") return
+    nodes.clock.setTimer(Number(url.slice("/events/".length)), () => {
+      stream.write(Fakes.bytesOf("done"))
+      stream.end()
+    })
   }
   const nodes = await Nodes.simulate({ functions, handler, count: 2, tuning: { sweepMs: 200 } })
   const { clock, first, network } = nodes
@@ -37,7 +46,12 @@ const start = async ({ hasVolume = false } = {}) => {
   }
   /** Calls again after each response, for as long as the node accepts connections. */
   const repeat = async (path: string, pauseMs = 0) => {
-    while (network.isListening(first.port)) await call(path).then(() => pauseMs > 0 ? sleep(pauseMs) : undefined)
+    const answers: Array<Nodes.Answer> = []
+    while (network.isListening(first.port)) {
+      answers.push(await call(path))
+      if (pauseMs > 0) await sleep(pauseMs)
+    }
+    return answers
   }
   /** `stallMs` is the time for which the socket had no reader. */
   const stop = async (isRestart = true) => {
@@ -60,7 +74,7 @@ describe("A node that restarts", () => {
     await site.sleep(31_000)
     const { stallMs, tookMs } = await site.stop()
     expect(tookMs).toBeGreaterThanOrEqual(30_000)
-    expect(tookMs).toBeLessThan(32_000)
+    expect(tookMs).toBeLessThan(32_000 + shortStreamMs)
     expect(stallMs).toBeLessThan(100)
     await Promise.all(visitors)
   })
@@ -94,6 +108,26 @@ describe("A node that restarts", () => {
     expect(site.first.log.filter(({ level }) => level === "warn")).toMatchObject([{ fields: { functions: "slow" } }])
     await Promise.all(visitors)
   })
+
+  it("lets event streams finish that end by themselves", async () => {
+    await using site = await start()
+    const visitors = [site.repeat("slow/events/3000"), site.repeat("slow/events/2300")]
+    await site.stop()
+    expect((await Promise.all(visitors)).flat().filter(({ cut }) => cut)).toEqual([])
+  })
+
+  it.for([true, false])(
+    "gives a server whose calls never pause the local listener (restart: %s)",
+    async (isRestart) => {
+      await using site = await start()
+      const visitors = [site.repeat("python/300"), site.sleep(50).then(() => site.repeat("python/400"))]
+      const atClose = site.clock.until(() => !site.network.isListening(site.first.port))
+        .then(() => site.first.executor.started.filter(({ isClosed }) => !isClosed).map(({ env }) => env))
+      await site.stop(isRestart)
+      expect((await atClose).map((env) => env["SHOAL_SERVER"] === env["SHOAL_LOCAL_SERVER"])).toEqual([true])
+      await Promise.all(visitors)
+    }
+  )
 
   it("keeps an idle connection for as long as it has told the client", async () => {
     await using site = await start()

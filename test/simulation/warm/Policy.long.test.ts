@@ -134,7 +134,7 @@ describe.runIf(process.platform === "linux")("An optional stop", () => {
     await cluster.deploy(timer, older)
     await cluster.clock.advance(1000)
     const stop = cluster.visit(["timer"], 3000)
-    await cluster.clock.advance(130_000)
+    await cluster.clock.advance(25_000)
     await cluster.deploy(timer, newer)
     await cluster.clock.advance(2 * minute)
     await stop()

@@ -67,7 +67,7 @@ export class Dispatcher implements CallLifecycle {
   hasLeft = false
   /** The calls that arrived until this time get only their drain time. */
   closingUntil = -Infinity
-  onSettled: ((call: Call) => void) | undefined
+  onSettled: ((call: Call, outcome: string) => void) | undefined
   /** The message for the visitors of each function that is stopped. */
   readonly stopped: ReadonlyMap<string, string>
   readonly #lookup: RouteLookup
@@ -186,7 +186,7 @@ export class Dispatcher implements CallLifecycle {
     if (call.done) return
     call.done = true
     call.close()
-    this.onSettled?.(call)
+    this.onSettled?.(call, outcome)
     const now = this.now()
     if (call.connection !== undefined) this.connections.remove(call)
     if (call.connection === "open") {

@@ -33,6 +33,8 @@ export interface FunctionState {
   readonly isStopped: boolean
   /** Whether this node is shutting down. */
   readonly isDraining: boolean
+  /** Whether it has also told its peers. Until then, it may serve for minutes. */
+  readonly hasLeft: boolean
   readonly isPinned: boolean
   /** Whether it is pinned to another node. */
   readonly isStandby: boolean
@@ -56,7 +58,8 @@ const obstacles = {
   pinned: ({ isPinned }) => isPinned,
   standby: ({ isStandby }) => isStandby,
   "own-idle": ({ hasDefaultIdle }) => !hasDefaultIdle,
-  draining: ({ isDraining }) => isDraining
+  draining: ({ isDraining }) => isDraining,
+  left: ({ hasLeft }) => hasLeft
 } satisfies Record<string, (state: FunctionState, before: Predecessor | undefined) => boolean>
 
 export type Obstacle = keyof typeof obstacles
@@ -69,7 +72,8 @@ export const explanations: Readonly<Record<Obstacle, string>> = {
   pinned: "it runs on only one node",
   standby: "it belongs on another node",
   "own-idle": "it has an idle timeout of its own",
-  draining: "the node is shutting down"
+  draining: "the node is shutting down",
+  left: "the node is shutting down"
 }
 
 const move: ReadonlyArray<Obstacle> = ["stopped", "replaced", "expired", "draining", "standby"]
@@ -77,7 +81,7 @@ const move: ReadonlyArray<Obstacle> = ["stopped", "replaced", "expired", "draini
 const prevents: Readonly<Record<StartReason, ReadonlyArray<Obstacle>>> = {
   call: ["stopped"],
   // An operator who deploys to a stopped function still needs to know whether the new version starts.
-  deploy: ["draining"],
+  deploy: ["left"],
   check: ["stopped", "draining"],
   spread: ["stopped", "draining", "standby"],
   distance: ["stopped", "replaced", "draining", "pinned"],

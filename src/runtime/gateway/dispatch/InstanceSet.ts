@@ -29,6 +29,7 @@ export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly isDraining: boolean
+  readonly hasLeft: boolean
   /** The functions that `shoal stop` keeps offline. */
   readonly stopped: ReadonlyMap<string, string>
   /** Whether a version is pinned to another node. */
@@ -123,6 +124,10 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
   get isDraining(): boolean {
     return this.#owner.isDraining
+  }
+
+  get hasLeft(): boolean {
+    return this.#owner.hasLeft
   }
 
   get isStandby(): boolean {
@@ -265,6 +270,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
   /** Ends an instance's probation. If its first call has failed, the next one gets a new instance. */
   endProbation(slot: Slot, hasFailed: boolean): void {
+    // A single instance must not serve beside its successor, so a later call decides.
+    if (hasFailed && this.isSingle && slot.inflight + slot.connections > 1) return
     slot.isOnProbation = false
     if (!hasFailed || slot.use === "withdrawn") return
     this.#owner.log("info", "replacing a restored instance whose first call failed", this.fields(slot))

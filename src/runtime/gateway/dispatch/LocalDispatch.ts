@@ -88,6 +88,10 @@ export class LocalDispatch implements Owner<Call> {
     return this.#lifecycle.draining
   }
 
+  get hasLeft(): boolean {
+    return this.#lifecycle.hasLeft
+  }
+
   isElsewhere(manifest: Link.Version): boolean {
     return this.#lifecycle.sticky.isElsewhere(manifest)
   }

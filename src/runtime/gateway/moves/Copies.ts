@@ -19,9 +19,9 @@ import * as WarmSet from "./WarmSet.ts"
 const reviewMs = 15_000
 /** The time between the reviews of an instance that was the only one at the last. */
 const soleReviewMs = 60_000
-/** A copy this young gives way before older ones, which have more in their memory. */
-const youngMs = 60_000
-/** An older copy gives way after this many reviews, if the others have not. */
+/** An instance counts as the original at this age, or once it has been the only one. It has more in its memory. */
+const youngMs = 120_000
+/** An original gives way after this many reviews, if the others have not. */
 const oldStrikes = 4
 /** Forwarding this many calls would cost more than the copy does, even if they are trivial. */
 const busyCallsPerSecond = 10
@@ -41,12 +41,15 @@ interface Period {
   readonly calls: number | undefined
   /** How many reviews in a row have found the copy needless. */
   strikes: number
+  /** Whether the last review found no other copy. */
+  isSole: boolean
   samples: number
   utilization: number
 }
 
 export class Copies {
   readonly #options: Options
+  readonly #originals = new WeakSet<Slot>()
   readonly #periods = new WeakMap<Slot, Period>()
 
   constructor(options: Options) {
@@ -69,14 +72,14 @@ export class Copies {
       const period = this.#periods.get(slot) ?? this.#begin(slot, undefined)
       period.samples++
       period.utilization += pool.policy.isHot ? 1 : pool.policy.utilization
-      const isSole = period.strikes === 0 && period.calls !== undefined
-      const isDue = now - period.since >= (isSole ? soleReviewMs : reviewMs) && !(isSole && period.calls === slot.calls)
+      const isUnchanged = period.strikes === 0 && period.calls === slot.calls
+      const isDue = now - period.since >= (period.isSole ? soleReviewMs : reviewMs) && !isUnchanged
       if (isDue && !pool.isHeld(now) && lookups++ < maxLookups) void this.#review(pool, slot, period)
     }
   }
 
   #begin(slot: Slot, calls: number | undefined): Period {
-    const period: Period = { since: this.#options.now(), calls, strikes: 0, samples: 0, utilization: 0 }
+    const period: Period = { since: this.#options.now(), calls, strikes: 0, isSole: false, samples: 0, utilization: 0 }
     this.#periods.set(slot, period)
     return period
   }
@@ -90,10 +93,12 @@ export class Copies {
       next.strikes = period.strikes
       return others.length === 0 ? void pool.resume() : this.#stopIfHarmless(pool, slot)
     }
-    if (others.length === 0 || this.#isSuspended || this.#isJustified(pool, slot, period, others)) return
+    next.isSole = others.length === 0
+    if (next.isSole) this.#originals.add(slot)
+    if (next.isSole || this.#isSuspended || this.#isJustified(pool, slot, period, others)) return
     next.strikes = period.strikes + 1
     const isPreferred = others.every(({ id }) => rank(version, id) < rank(version, self))
-    const isYoung = period.since - slot.startedAt < youngMs
+    const isYoung = !this.#originals.has(slot) && now() - slot.startedAt < youngMs
     if (next.strikes < (isYoung ? 1 : oldStrikes) + (isPreferred ? 1 : 0)) return
     if (InstancePolicy.admitStop("surplus", pool, slot.connections > 0 ? "connected" : "active") === "keep") return
     RouteCache.set(routes, version, others, now())

@@ -8,6 +8,7 @@ const handler: InstancePolicy.FunctionState = {
   stage: "current",
   isStopped: false,
   isDraining: false,
+  hasLeft: false,
   isPinned: false,
   isStandby: false,
   isBound: false,
@@ -30,6 +31,7 @@ const states = {
   replaced: { stage: "replaced" },
   removed: { stage: "removed" },
   draining: { isDraining: true },
+  left: { isDraining: true, hasLeft: true },
   expired: { before: { idleMs: 5 * minute, isDormant: false } },
   lingering: { before: { idleMs: 24 * 60 * minute, isDormant: true } },
   forgotten: { before: { idleMs: 25 * 60 * minute, isDormant: true } },
@@ -39,17 +41,17 @@ const states = {
 const all = Object.entries(states).map(([name, state]) => ({ name, before: undefined, ...handler, ...state }))
 
 describe("InstancePolicy", () => {
-  const move = "standby stopped replaced removed draining expired forgotten pastOwnIdle"
+  const move = "standby stopped replaced removed draining left expired forgotten pastOwnIdle"
   const refusals: Record<InstancePolicy.StartReason, string> = {
     call: "stopped",
-    deploy: "draining",
-    check: "stopped draining",
-    spread: "standby stopped draining",
-    distance: "pinned standby stopped replaced removed draining",
-    minimum: "standby stopped removed draining",
-    schedule: "ownIdle pinned standby stopped replaced removed draining pastOwnIdle",
+    deploy: "left",
+    check: "stopped draining left",
+    spread: "standby stopped draining left",
+    distance: "pinned standby stopped replaced removed draining left",
+    minimum: "standby stopped removed draining left",
+    schedule: "ownIdle pinned standby stopped replaced removed draining left pastOwnIdle",
     replacement: "standby stopped removed",
-    rotation: "standby stopped removed draining expired forgotten pastOwnIdle",
+    rotation: "standby stopped removed draining left expired forgotten pastOwnIdle",
     handover: move,
     balance: move,
     restore: move,
