@@ -96,7 +96,7 @@ export class Drain {
       // A single long call or transfer may be in the way.
       dispatcher.closingUntil = now()
       this.#logPending()
-      await this.#finishClosing()
+      await this.#finishClosing(() => QuietMoment.isQuiet(this.#work.describe(undefined), searchMs))
       this.#search = { ...this.#search, since: now() }
     }
     return this.#search.departure
@@ -195,8 +195,9 @@ export class Drain {
     await Promise.race([exited, Clock.sleep(this.#parts, exitMs, { ref: false })])
   }
 
-  /** Waits for the requests that arrived until `closingUntil`, and for their clients to read the responses. */
-  async #finishClosing(): Promise<void> {
+  /** Waits for the requests that arrived until `closingUntil`, and for their clients to read the responses, unless
+   * `isNeedless` first. */
+  async #finishClosing(isNeedless = (): boolean => false): Promise<void> {
     const { dispatcher, listener, now } = this.#parts
     const isFinal = dispatcher.closingUntil === Infinity
     const awaited = new Set<unknown>(this.#work.listClients())
@@ -213,9 +214,10 @@ export class Drain {
         else isBusy ||= client?.isLocal !== true
       }
       if (isBusy) until = now() + responsesMs
-      return !isBusy && (now() > until || (listAwaited().length === 0 && (!isFinal || listener.inflight === 0)))
+      const hasEnded = !isBusy && listAwaited().length === 0 && (!isFinal || listener.inflight === 0)
+      return hasEnded || now() > until || isNeedless()
     })
-    for (const client of listAwaited()) client.close()
+    for (const client of now() > until ? listAwaited() : []) client.close()
   }
 
   /** Resolves to false if the search that began at `since` has run out of time. */

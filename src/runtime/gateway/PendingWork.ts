@@ -21,16 +21,16 @@ interface Request {
   readonly isSubscription: boolean
 }
 
-/** Includes a download of unknown length, once it has outlasted its timeout. */
+/** Includes any response of unknown length, once it has outlasted both its timeout and a drain time. */
 const looksEndless = (call: Call): boolean =>
   call.isSubscription ||
-  (call.connection === "open" && call.info.method === "GET" && call.content === "other" &&
-    call.lifetime.clientMs === 0 && call.lifetime.steppedAt >= call.deadline)
+  (call.connection === "open" && call.content !== "sized" &&
+    call.lifetime.steppedAt >= call.deadline + call.pool.rules.drainMs)
 
 export class PendingWork {
   readonly #parts: Parts
-  /** The longest call that each function has finished since `watch`. */
-  readonly #slowestMs = new Map<string, number>()
+  /** The smoothed duration of each function's calls since `watch`. */
+  readonly #typicalMs = new Map<string, number>()
   /** When each client was first seen busy without a call. */
   readonly #transferring = new WeakMap<Client, number>()
   /** The functions that have ended an event stream themselves, soon after it began. */
@@ -51,7 +51,8 @@ export class PendingWork {
         if (outcome !== "ok" || call.content !== "events" || ms > QuietMoment.shortStreamMs) return
         this.#withShortStreams.add(name)
       }
-      this.#slowestMs.set(name, Math.max(ms, this.#slowestMs.get(name) ?? 0))
+      const before = this.#typicalMs.get(name) ?? ms
+      this.#typicalMs.set(name, before + (ms - before) / 4)
       if (ms >= slowMs) this.#onSlowCall?.(call)
     }
   }
@@ -115,7 +116,7 @@ export class PendingWork {
     const calls = requests.map((request): QuietMoment.Work => ({
       _tag: request.isSubscription ? "Subscription" : "Call",
       ageMs: now - request.arrivedAt,
-      slowestMs: this.#slowestMs.get(request.name)
+      typicalMs: this.#typicalMs.get(request.name)
     }))
     const others = this.listClients().filter((client) => !covered.has(client)).map((client): QuietMoment.Work => {
       if (client.idleSince(now) <= now) return { _tag: "Idle" }

@@ -11,8 +11,8 @@ export const shortStreamMs = 10_000
 const tolerance = 0.1
 
 export type Work =
-  /** `slowestMs` is the longest call that its function has finished during the drain. */
-  | { readonly _tag: "Call"; readonly ageMs: number; readonly slowestMs: number | undefined }
+  /** `typicalMs` is the recent duration of its function's calls. */
+  | { readonly _tag: "Call"; readonly ageMs: number; readonly typicalMs: number | undefined }
   /** An event stream or a WebSocket, which the restart closes. */
   | { readonly _tag: "Subscription"; readonly ageMs: number }
   /** A response that involves no function, or whose function has finished. */
@@ -24,7 +24,7 @@ export type Work =
 const expectedMs = (work: Work): number => {
   switch (work._tag) {
     case "Call":
-      return Math.max(work.ageMs, work.slowestMs ?? unknownMs)
+      return Math.max(work.ageMs, work.typicalMs ?? unknownMs)
     case "Subscription":
       return work.ageMs <= shortStreamMs ? unknownMs : 0
     case "Transfer":

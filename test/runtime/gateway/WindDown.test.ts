@@ -18,8 +18,7 @@ const start = async ({ hasVolume = false } = {}) => {
   /** `/events` never ends, `/events/MS` ends after that time, and `/MS` responds after that time. */
   const handler: Fakes.Handler = ({ url }, stream) => {
     if (!url.startsWith("/events")) {
-      return void nodes.clock.setTimer(Number(url.slice(1)), () =>
-        Fakes.reply(stream, "done"))
+      return void nodes.clock.setTimer(Number(url.slice(1)), () => Fakes.reply(stream, "done"))
     }
     stream.head(Fakes.bytesOf(JSON.stringify({ status: 200, headers: [["content-type", "text/event-stream"]] })))
     if (url === "/events") return
@@ -45,10 +44,10 @@ const start = async ({ hasVolume = false } = {}) => {
     return answer
   }
   /** Calls again after each response, for as long as the node accepts connections. */
-  const repeat = async (path: string, pauseMs = 0) => {
+  const repeat = async (path: string, pauseMs = 0, method = "GET") => {
     const answers: Array<Nodes.Answer> = []
     while (network.isListening(first.port)) {
-      answers.push(await call(path))
+      answers.push(await call(path, { method }))
       if (pauseMs > 0) await sleep(pauseMs)
     }
     return answers
@@ -128,6 +127,22 @@ describe("A node that restarts", () => {
       await Promise.all(visitors)
     }
   )
+
+  it("does not make visitors wait for endless responses to POST requests", async () => {
+    await using site = await start()
+    const subscribe = () => site.repeat("slow/events", 1000, "POST")
+    const visitors = [subscribe(), site.sleep(13_000).then(subscribe)]
+    await site.sleep(14_000)
+    expect((await site.stop()).stallMs).toBeLessThan(100)
+    await Promise.all(visitors)
+  })
+
+  it("is not held up by one slow call to a function that is usually fast", async () => {
+    await using site = await start()
+    const visitors = [site.call("page/8000"), site.repeat("page/70"), site.repeat("page/93")]
+    expect((await site.stop()).tookMs).toBeLessThan(11_000)
+    await Promise.all(visitors)
+  })
 
   it("keeps an idle connection for as long as it has told the client", async () => {
     await using site = await start()
