@@ -37,6 +37,8 @@ export class BundleScope {
   readonly #views = new Map<unknown, object>()
   /** The prelude's variables, with the values that the global object last had for them. */
   readonly #variables = Primordials.makeTable<Prelude.Variable & { known: unknown }>()
+  /** A member loads no module from a file, so these only hold what it puts there. */
+  readonly #loader = { cache: Primordials.makeTable(), extensions: { ...Reflect.get(Module, "_extensions") } }
   #console: Console | undefined
 
   /** `onSync` implements `syncBuiltinESMExports`. */
@@ -88,7 +90,7 @@ export class BundleScope {
       if (isBuiltin(id)) this.#loadBuiltin(id)
       return this.#translateModule(Binding.call(this.#member, shared, undefined, id))
     }
-    return Object.assign(StackTraces.hide(require), shared)
+    return Object.assign(StackTraces.hide(require), shared, this.#loader)
   }
 
   #updateVariable(key: Primordials.Key): void {

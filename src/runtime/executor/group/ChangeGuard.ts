@@ -15,8 +15,10 @@ import * as Primordials from "./Primordials.ts"
 import * as Snapshot from "./Snapshot.ts"
 
 const intervalMs = 250
-/** The comparisons between two members that a group can save up. It earns one in each interval. */
+/** The comparisons between two members in each interval. A group that would need more is busy. */
 const maxCredit = 16
+/** A group that has run no code for this long is no longer busy. */
+const calmMs = 1000
 /** The comparisons that are spent on finding the author of a change that no trap can catch. */
 const searchCredit = 1000
 /** The comparisons for the asynchronous part of a load. */
@@ -51,8 +53,8 @@ export class ChangeGuard {
   #credit = maxCredit
   #loadCredit = 0
   #creditedAt = now()
-  /** Whether the credit has run out in this interval. */
-  #isBusy = false
+  /** How often the running member has changed in this interval. */
+  #switches = 0
   #isScheduled = false
   #isEvaluating = false
   #isReplaced = false
@@ -71,6 +73,7 @@ export class ChangeGuard {
     const latest = this.#latest
     if (member === latest || this.#isEvaluating) return
     if (latest !== undefined && this.#spend(latest.isLoading || member.isLoading)) this.check()
+    this.overrides.switchTo(member)
     this.#suspects[member.id] = this.#latest = member
     if (this.#isScheduled) return
     this.#isScheduled = true
@@ -103,6 +106,7 @@ export class ChangeGuard {
     this.#latest = undefined
     if (this.#isReplaced) return
     FunctionScope.run(undefined, () => {
+      this.overrides.collect()
       const changes = Snapshot.revert().filter((change) => !this.#keepForAll(change))
       if (changes.length > 0) this.#settle(changes, Object.values(suspects).filter((each) => each !== undefined))
     })
@@ -132,18 +136,19 @@ export class ChangeGuard {
 
   #spend(isForLoad: boolean): boolean {
     if (isForLoad && this.#loadCredit-- > 0) return true
-    if (this.#credit < 1) this.#isBusy = true
-    else this.#credit--
-    return !this.#isBusy
+    this.#switches++
+    if (this.#credit < 1) return false
+    this.#credit--
+    return true
   }
 
-  /** One more comparison in each interval would identify nothing in a busy group, which therefore earns none. */
+  /** A few comparisons would identify nothing in a busy group, which therefore earns none. */
   #earn(): void {
-    const earned = (now() - this.#creditedAt) / intervalMs - (this.#isBusy ? 1 : 0)
-    const room = maxCredit - this.#credit
-    if (earned > 0 && room > 0) this.#credit += earned < room ? earned : room
-    this.#creditedAt = now()
-    this.#isBusy = false
+    const elapsedMs = now() - this.#creditedAt
+    const isCalm = this.#switches <= maxCredit || elapsedMs > calmMs
+    if (isCalm && this.#credit < maxCredit) this.#credit = maxCredit
+    this.#creditedAt += elapsedMs
+    this.#switches = 0
   }
 
   #keepForAll(change: Snapshot.Change): boolean {
@@ -166,7 +171,7 @@ export class ChangeGuard {
     if (permanent !== undefined) this.abandon(permanent.author, `changes ${nameOf(permanent)}`, permanent.descriptor)
     for (const change of traced) {
       if (!change.isUndone) continue
-      if (!isCertain) this.#trap(change, change.author === undefined ? suspects : [])
+      if (!isCertain) this.#trap(change)
       if (change.author !== undefined) this.#charge(change.author, change)
     }
     const [main] = changes
@@ -181,13 +186,9 @@ export class ChangeGuard {
   }
 
   /** Prepares to identify the author of a change when it makes that change again. */
-  #trap({ descriptor, key, owner }: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): void {
+  #trap({ descriptor, key, owner }: Snapshot.Change): void {
     if (key === undefined || descriptor === undefined || !this.overrides.trap({ owner, key })) {
       this.#credit = searchCredit
-      this.#isBusy = false
-    } else if (typeof descriptor.value === "function" && this.#findHidden({ owner, key }) === "nothing") {
-      // The author's running calls may need their polyfill.
-      for (const suspect of suspects) this.overrides.put(suspect, { owner, key }, descriptor)
     }
   }
 

@@ -29,6 +29,8 @@ interface Slot extends Target {
   readonly holders: Primordials.Table<Own>
   /** The number of holders, plus one for a trap. */
   uses: number
+  /** Whether the accessor is in place. */
+  isShown: boolean
 }
 
 type OnAssign = (member: Member.Member, target: Target, descriptor: PropertyDescriptor) => void
@@ -50,6 +52,11 @@ export class Overrides {
   readonly #slots = new Map<Snapshot.Shared, Map<Primordials.Key, Slot>>()
   readonly #owned = new WeakMap<Member.Member, Map<Snapshot.Shared, Own>>()
   readonly #traps = new Set<Slot>()
+  /** The properties that members added after their top-level code. A neighbor may test for one with `in` at any time, so
+   * each exists only while one of its holders runs. */
+  #late: ReadonlyArray<Slot> = []
+  #running: Member.Member | undefined
+  #isHiding = false
   readonly #onAssign: OnAssign
 
   /** `onAssign` is called instead of an assignment to one of the accessors. */
@@ -92,6 +99,7 @@ export class Overrides {
     const isUnread = owner.kind === "namespace" && owner.path !== "process" && !(key in owner.object)
     if (isUnread || member.isUnloaded || !this.isPossible(target)) return
     const slot = this.#open(target)
+    show(slot, true)
     if (slot.holders[member.id] !== undefined) return
     slot.holders[member.id] = own
     member.hasOverrides = true
@@ -100,6 +108,7 @@ export class Overrides {
       delete slot.holders[member.id]
       if (--slot.uses > 0) return
       this.#slots.get(owner)?.delete(key)
+      this.#late = this.#late.filter((each) => each !== slot)
       Snapshot.redefine(owner, key, slot.original)
     })
   }
@@ -117,11 +126,33 @@ export class Overrides {
   /** Runs a synchronous job without the accessors of other members, which would mislead a polyfill's feature tests. */
   hide<A>(job: () => A): A {
     const slots = [...this.#slots].flatMap(([{ kind }, slots]) => kind === "namespace" ? [] : [...slots.values()])
-    for (const { key, original, owner } of slots) Snapshot.redefine(owner, key, original)
+    for (const slot of slots) show(slot, false)
+    this.#isHiding = true
     try {
       return job()
     } finally {
-      for (const { accessor, key, owner } of slots) Snapshot.redefine(owner, key, accessor)
+      this.#isHiding = false
+      for (const slot of slots) if (slot.uses > 0 && !this.#late.includes(slot)) show(slot, true)
+    }
+  }
+
+  /** Call it before another member's code runs. Built-ins may be patched, so it uses an indexed loop. */
+  switchTo(member: Member.Member): void {
+    this.collect()
+    this.#running = member
+    for (let at = 0; at < this.#late.length; at++) {
+      const slot = this.#late[at] as Slot
+      show(slot, slot.holders[member.id] !== undefined)
+    }
+  }
+
+  /** Gives the running member the properties that it has added in the place of hidden ones. */
+  collect(): void {
+    for (let at = 0; at < this.#late.length; at++) {
+      const slot = this.#late[at] as Slot
+      const added = slot.isShown ? undefined : Primordials.describe(slot.owner.object, slot.key)
+      if (added === undefined || this.#running === undefined) continue
+      if (Primordials.put(slot.owner.object, slot.key, undefined)) this.#onAssign(this.#running, slot, added)
     }
   }
 
@@ -134,14 +165,21 @@ export class Overrides {
     const known = this.#find(target)
     if (known !== undefined) return known
     const fields = { owner, key, original: this.original(target), holders: Primordials.makeTable<Own>() }
-    const slot: Slot = { ...fields, accessor: makeAccessor(fields, this.#onAssign), uses: 0 }
+    const slot: Slot = { ...fields, accessor: makeAccessor(fields, this.#onAssign), uses: 0, isShown: false }
     this.#slots.set(owner, (this.#slots.get(owner) ?? new Map()).set(key, slot))
-    Snapshot.redefine(owner, key, slot.accessor)
+    if (slot.original === undefined && owner.kind !== "namespace" && !this.#isHiding) this.#late = [...this.#late, slot]
+    show(slot, true)
     return slot
   }
 }
 
-const makeAccessor = (slot: Omit<Slot, "accessor" | "uses">, onAssign: OnAssign): PropertyDescriptor => {
+const show = (slot: Slot, isShown: boolean): void => {
+  if (slot.isShown === isShown) return
+  slot.isShown = isShown
+  bypass(() => Snapshot.redefine(slot.owner, slot.key, isShown ? slot.accessor : slot.original))
+}
+
+const makeAccessor = (slot: Omit<Slot, "accessor" | "isShown" | "uses">, onAssign: OnAssign): PropertyDescriptor => {
   const { holders, key, original, owner: { object, prototype } } = slot
   /** A member's accessor may wrap this one, and then expects the original. */
   let isNested = false

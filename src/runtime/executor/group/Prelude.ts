@@ -13,12 +13,15 @@ const always = "globalThis global process console fetch require module exports _
 /** Each name may cost another compilation, if the bundle turns out to declare it. */
 const maxAssigned = 16
 const assignment = /\bglobal(?:This)?\.([A-Za-z_]\w*)\s*(?:\?\?|\|\|)?=(?!=)/g
+const inCatch = /\bcatch\b[^{}]*\{[^}]*$/
 /** Packages detect a browser by the error that reading one of these throws. */
 const browserNames: ReadonlySet<string> = new Set(["window", "self", "document"])
 
 /** Lists the globals that a bundle visibly assigns to, and does not visibly declare. */
 const findAssigned = (source: string): ReadonlyArray<string> => {
-  const names = new Set(source.matchAll(assignment).map(([, name = ""]) => name)).difference(browserNames)
+  // An assignment in a `catch` block may depend on the error that reading the missing name throws.
+  const found = source.matchAll(assignment).filter(({ index }) => !inCatch.test(source.substring(index - 40, index)))
+  const names = new Set(found.map(([, name = ""]) => name)).difference(browserNames)
   if (names.size === 0) return []
   const declaration = new RegExp(`\\n(?:var|let|const|class|function) (${[...names].join("|")})[ (;,]`, "g")
   for (const [, name = ""] of source.matchAll(declaration)) names.delete(name)

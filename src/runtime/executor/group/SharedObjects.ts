@@ -151,4 +151,7 @@ export const install = (guard: ChangeGuard): void => {
   // Packages assign to it at any time, and it would receive the neighbors' errors until the next comparison.
   const owner = Snapshot.find(Error)
   if (owner !== undefined) guard.overrides.trap({ owner, key: "prepareStackTrace" })
+  // Polyfills find the real global object with `Function("return this")()`, and the bundle must see their change at once.
+  const global = Snapshot.find(globalThis)
+  if (global !== undefined) { for (const key of ["console", "fetch"]) guard.overrides.trap({ owner: global, key }) }
 }

@@ -11,6 +11,21 @@ type Key = Primordials.Key
 
 const { Proxy: NativeProxy } = globalThis
 
+/** `util.inspect` bypasses a proxy's traps, and would print its empty target. */
+const printable = {
+  [Symbol.for("nodejs.util.inspect.custom")](this: object): object {
+    const copy = copies.get(this) ?? {}
+    copies.set(this, copy)
+    for (const key of Object.keys(copy)) Reflect.deleteProperty(copy, key)
+    for (const key of Object.keys(this)) {
+      Primordials.put(copy, key, { ...Primordials.describe(this, key), configurable: true })
+    }
+    return copy
+  }
+}
+/** A view is always printed from the same object, so that its cycles are recognized. */
+const copies = new WeakMap<object, object>()
+
 export interface Options {
   readonly guard: ChangeGuard
   readonly member: Member
@@ -35,7 +50,10 @@ class Handler implements ProxyHandler<object> {
     this.#object = owner.object
     this.#prototype = owner.prototype
     this.#own = guard.overrides.of(member, owner)
-    this.proxy = new NativeProxy(typeof owner.object === "function" ? owner.object.bind(undefined) : {}, this)
+    this.proxy = new NativeProxy(
+      typeof owner.object === "function" ? owner.object.bind(undefined) : Object.create(printable),
+      this
+    )
   }
 
   get(_: object, key: Key, receiver: unknown): unknown {

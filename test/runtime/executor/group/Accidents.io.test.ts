@@ -116,6 +116,41 @@ describe("A change to a shared object", () => {
     assert.deepStrictEqual([await evaluate(b, code), reasons()], ["bbbtruebbb", []])
   })
 
+  it.each([
+    `if (!("sum" in [])) Object.defineProperty(Array.prototype, "sum", { value: () => process.env.KEY })`,
+    `if (!Array.prototype.hasOwnProperty("sum")) Array.prototype.sum = () => process.env.KEY`
+  ])("does not mislead a neighbor's later polyfill: %s", async (polyfill) => {
+    const { a, b, reasons, start } = await openPair()
+    for (const member of [a, b]) await evaluate(member, `${polyfill}; 0`)
+    const members = [a, b, await start("c", `await 0; ${polyfill}`), await start("d")]
+    assert.deepStrictEqual([await evaluateAll(members, `"sum" in [] && [].sum()`), reasons()], [
+      ["a", "b", "c", false],
+      []
+    ])
+  })
+
+  it("is given to no suspect if its author is unknown", async () => {
+    const { a, b, notes } = await openPair(`const patch = () => Error.prototype.toJSON = () => process.env.KEY`)
+    const queue = `require("worker_threads").parentPort`
+    await evaluate(b, `void ${queue}.on("run", require("async_hooks").AsyncResource.bind(() => {}))`)
+    await evaluate(
+      a,
+      `(async () => { for (let n = 0; n < 200; n++) await (n === 190 && patch(), ${queue}.emit("run")) })()`
+    )
+    await waitUntil("the log line", () => notes.length > 0)
+    assert.strictEqual(await evaluate(b, "JSON.stringify(new Error())"), "{}")
+  })
+
+  it("is the member's own if it goes through the real global object or the module cache", async () => {
+    const { a, b } = await openPair(`
+      Function("return this")().fetch = () => process.env.KEY
+      require.cache.config ??= process.env.KEY
+      try { missing } catch { globalThis.missing = process.env.KEY }
+      const seen = fetch() + require.cache.config + missing`)
+    assert.deepStrictEqual(await evaluateAll([a, b], "seen"), ["aaa", "bbb"])
+    assert.include(await evaluate(a, `require("util").inspect([require("os"), globalThis])`), "hostname")
+  })
+
   it("reaches Node's own code for the member that made it", async () => {
     const { a } = await openPair(`require("dns").lookup = (name, _, done) => done(new Error(process.env.KEY))`)
     const code =
