@@ -204,8 +204,9 @@ export class ChangeGuard {
     const descriptor = this.overrides.isAccessor(target, given) ? this.overrides.original(target) : given
     const isRepeated = target.key in this.overrides.of(member, target.owner).descriptors
     const hides = this.#findHidden(target)
+    const isConcealed = this.overrides.canConceal(target)
     this.overrides.put(member, target, descriptor)
-    if (isRepeated || Harmless.canStay({ ...target, hides, isLoading: member.isLoading })) return
+    if (isRepeated || (isConcealed && Harmless.canStay({ ...target, hides, isLoading: member.isLoading }))) return
     this.#expel(member, target, descriptor)
   }
 

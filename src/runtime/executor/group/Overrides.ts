@@ -9,6 +9,8 @@ import * as Primordials from "./Primordials.ts"
 import * as Snapshot from "./Snapshot.ts"
 
 const maxTraps = 1024
+/** Each late property is added and removed whenever its holder takes a turn. */
+const maxLate = 12
 
 /** One member's overrides for one object. */
 export interface Own {
@@ -156,6 +158,15 @@ export class Overrides {
     }
   }
 
+  /** Whether a member can have a property without its neighbors finding it with `in`. */
+  canConceal(target: Target): boolean {
+    return this.#find(target) !== undefined || !this.#isLate(target) || this.#late.length < maxLate
+  }
+
+  #isLate(target: Target): boolean {
+    return !this.#isHiding && target.owner.kind !== "namespace" && this.original(target) === undefined
+  }
+
   #find({ key, owner }: Target): Slot | undefined {
     return this.#slots.get(owner)?.get(key)
   }
@@ -167,7 +178,7 @@ export class Overrides {
     const fields = { owner, key, original: this.original(target), holders: Primordials.makeTable<Own>() }
     const slot: Slot = { ...fields, accessor: makeAccessor(fields, this.#onAssign), uses: 0, isShown: false }
     this.#slots.set(owner, (this.#slots.get(owner) ?? new Map()).set(key, slot))
-    if (slot.original === undefined && owner.kind !== "namespace" && !this.#isHiding) this.#late = [...this.#late, slot]
+    if (this.#isLate(slot) && this.#late.length < maxLate) this.#late = [...this.#late, slot]
     show(slot, true)
     return slot
   }

@@ -20,7 +20,7 @@ const browserNames: ReadonlySet<string> = new Set(["window", "self", "document"]
 /** Lists the globals that a bundle visibly assigns to, and does not visibly declare. */
 const findAssigned = (source: string): ReadonlyArray<string> => {
   // An assignment in a `catch` block may depend on the error that reading the missing name throws.
-  const found = source.matchAll(assignment).filter(({ index }) => !inCatch.test(source.substring(index - 40, index)))
+  const found = source.matchAll(assignment).filter(({ index }) => !inCatch.test(source.substring(index - 400, index)))
   const names = new Set(found.map(([, name = ""]) => name)).difference(browserNames)
   if (names.size === 0) return []
   const declaration = new RegExp(`\\n(?:var|let|const|class|function) (${[...names].join("|")})[ (;,]`, "g")

@@ -151,6 +151,9 @@ export const install = (guard: ChangeGuard): void => {
   // Packages assign to it at any time, and it would receive the neighbors' errors until the next comparison.
   const owner = Snapshot.find(Error)
   if (owner !== undefined) guard.overrides.trap({ owner, key: "prepareStackTrace" })
+  // Handlers often add this during a call, with the same code, so a busy group could not tell who did.
+  const bigInt = Snapshot.find(BigInt.prototype)
+  if (bigInt !== undefined) guard.overrides.trap({ owner: bigInt, key: "toJSON" })
   // Polyfills find the real global object with `Function("return this")()`, and the bundle must see their change at once.
   const global = Snapshot.find(globalThis)
   if (global !== undefined) { for (const key of ["console", "fetch"]) guard.overrides.trap({ owner: global, key }) }

@@ -129,6 +129,12 @@ describe("A change to a shared object", () => {
     ])
   })
 
+  it("moves a member out that adds many properties after an await", async () => {
+    const { a, b, reasons } = await openPair("", `await 0; for (let n = 0; n < 100; n++) Math["f" + n] = () => n`)
+    assert.match(reasons().join(), /^b: it changes Math\.f\d+$/)
+    assert.deepStrictEqual(await evaluateAll([a, b], `"f99" in Math && Math.f99()`), [false, 99])
+  })
+
   it("is given to no suspect if its author is unknown", async () => {
     const { a, b, notes } = await openPair(`const patch = () => Error.prototype.toJSON = () => process.env.KEY`)
     const queue = `require("worker_threads").parentPort`
