@@ -114,10 +114,11 @@ export class Drain {
       this.#logPending()
       await this.#closeListeners(lingerMs)
     } else {
+      const searchedMs = now() - this.#search.since
       if (this.#search.departure === "before-drain") await this.#announce()
       await this.#stopEarly(() => true)
       if (listeners.isShared) await this.#servers.outlast()
-      if (!await this.#awaitQuiet(this.#search.since)) this.#logBusy()
+      if (!await this.#awaitQuiet(now() - Math.min(searchedMs, searchMs / 2))) this.#logBusy()
       if (listeners.isShared && this.#servers.needListener) {
         listeners.public?.stop()
         await this.#announce()

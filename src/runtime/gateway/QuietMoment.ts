@@ -3,7 +3,7 @@
 
 /** How long a client has to send its request, once the node has stopped accepting connections. */
 export const requestMs = 1000
-/** The assumed duration of a call to a function that has not finished one yet. */
+/** The assumed duration of work that has no precedent. */
 const unknownMs = 1000
 /** An event stream that is no older than this may be a response that is about to end. */
 export const shortStreamMs = 10_000
@@ -15,7 +15,7 @@ export type Work =
   | { readonly _tag: "Call"; readonly ageMs: number; readonly typicalMs: number | undefined }
   /** An event stream or a WebSocket, which the restart closes. */
   | { readonly _tag: "Subscription"; readonly ageMs: number }
-  /** A response that involves no function, or whose function has finished. */
+  /** A response that involves no function, such as a file or a deploy, or whose function has finished. */
   | { readonly _tag: "Transfer"; readonly ageMs: number }
   /** A connection on which a request may be about to arrive. */
   | { readonly _tag: "Idle" }
@@ -28,7 +28,7 @@ const expectedMs = (work: Work): number => {
     case "Subscription":
       return work.ageMs <= shortStreamMs ? unknownMs : 0
     case "Transfer":
-      return work.ageMs
+      return Math.max(work.ageMs, unknownMs)
     case "Idle":
       return requestMs
   }
