@@ -26,6 +26,8 @@ const loadCredit = 16
 /** The most changes whose authors are looked up in the bundles. */
 const maxTraced = 8
 const maxPath = 120
+/** The most properties that members can add for the whole group. */
+const maxShared = 256
 
 const { now } = Date
 const { setTimeout: setTimer } = globalThis
@@ -47,8 +49,8 @@ export class ChangeGuard {
   readonly #options: Options
   /** The members that have run since the last comparison, by ID. */
   #suspects = Primordials.makeTable<Member.Member>()
-  /** The settings whose change for all members has been logged. */
-  readonly #announced = new Set<Primordials.Key>()
+  /** The paths of the properties whose change for all members has been logged. */
+  readonly #announced = new Set<string>()
   #latest: Member.Member | undefined
   #credit = maxCredit
   #loadCredit = 0
@@ -107,8 +109,11 @@ export class ChangeGuard {
     if (this.#isReplaced) return
     FunctionScope.run(undefined, () => {
       this.overrides.collect()
-      const changes = Snapshot.revert().filter((change) => !this.#keepForAll(change))
-      if (changes.length > 0) this.#settle(changes, Object.values(suspects).filter((each) => each !== undefined))
+      const found = Snapshot.revert()
+      if (found.length === 0) return
+      const members = Object.values(suspects).filter((each) => each !== undefined)
+      const changes = found.filter((change) => !this.#keepForAll(change, members))
+      if (changes.length > 0) this.#settle(changes, members)
     })
   }
 
@@ -151,13 +156,23 @@ export class ChangeGuard {
     this.#switches = 0
   }
 
-  #keepForAll(change: Snapshot.Change): boolean {
+  #isSharedData(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): boolean {
     const { descriptor, key, owner } = change
-    if (key === undefined || !Harmless.isForAll(nameOf(change), descriptor?.value)) return false
+    if (typeof key !== "string" || descriptor?.enumerable !== true) return false
+    const isNew = !(key in owner.object) && this.#announced.size < maxShared
+    return (isNew || this.#announced.has(nameOf(change))) &&
+      Harmless.isSharedData(owner, descriptor.value, suspects.flatMap(({ start }) => Object.values(start.env)))
+  }
+
+  #keepForAll(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): boolean {
+    const { descriptor, key, owner } = change
+    if (key === undefined) return false
+    const path = nameOf(change)
+    if (!Harmless.isForAll(path, descriptor?.value) && !this.#isSharedData(change, suspects)) return false
     Reflect.set(owner.object, key, descriptor?.value)
     Snapshot.redefine(owner, key, Primordials.describe(owner.object, key))
-    if (!this.#announced.has(key)) this.#options.warn(`a member has set ${nameOf(change)} for the whole group`)
-    this.#announced.add(key)
+    if (!this.#announced.has(path)) this.#options.warn(`a member has set ${path} for the whole group`)
+    this.#announced.add(path)
     return true
   }
 

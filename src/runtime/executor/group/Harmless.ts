@@ -29,6 +29,17 @@ export const isForAll = (path: string, value: unknown): boolean =>
   typeof value === "number" &&
   (path === "events.defaultMaxListeners" || (path === "Error.stackTraceLimit" && value >= 10))
 
+/** JavaScript's objects that nothing inherits from, so only code that names an addition finds it. */
+const standalone = /^(?:Math|JSON|Reflect|Atomics|Intl)$/
+/** A shorter variable can occur in any text by chance. */
+const minVariableLength = 8
+
+/** Whether members share a value that one of them assigns to a new property. An object may hold credentials, and a boolean
+ * usually marks a patch that the neighbors do not have. */
+export const isSharedData = (owner: Owner, value: unknown, variables: ReadonlyArray<string>): boolean =>
+  standalone.test(owner.path) && (typeof value === "number" || (typeof value === "string" &&
+    !variables.some((each) => each.length < minVariableLength ? value === each : value.includes(each))))
+
 /** Whether a group ignores a property, so that Node.js need not see a member's value. */
 export const isUnused = (path: string): boolean => path === "process.exitCode"
 

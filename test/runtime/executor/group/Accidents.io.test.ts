@@ -129,6 +129,19 @@ describe("A change to a shared object", () => {
     ])
   })
 
+  it("is shared if it adds plain data to `Math`, but not a variable, a flag or an object", async () => {
+    const { a, b, reasons } = await openPair(`
+      Math.first ??= "from " + process.env.KEY.toUpperCase()
+      Math.loads = (Math.loads ?? 0) + 1
+      Math.key ??= process.env.KEY
+      if (!Math.isPatched) Math.isPatched = true, Math.client = { key: process.env.KEY }`)
+    assert.deepStrictEqual(await evaluateAll([a, b], "[Math.first, Math.loads, Math.key, Math.client.key]"), [
+      ["from A", 2, "a", "a"],
+      ["from A", 2, "b", "b"]
+    ])
+    assert.deepStrictEqual(reasons(), [])
+  })
+
   it("moves a member out that adds many properties after an await", async () => {
     const { a, b, reasons } = await openPair("", `await 0; for (let n = 0; n < 100; n++) Math["f" + n] = () => n`)
     assert.match(reasons().join(), /^b: it changes Math\.f\d+$/)
