@@ -1,7 +1,7 @@
 /** Makes each change to a shared object the member's own, and moves the member out unless the change is `Harmless`.
  *
  * Changes through a `View`, an accessor of `Overrides` or `Object.defineProperty` are intercepted. Any other is found by
- * comparing the shared objects with their `Snapshot`. That is too slow for every call of a busy group, so it happens
+ * comparing the shared objects with their `Snapshot`. A comparison is expensive, so the guard only runs one
  * around each load, between two members as often as a budget allows, and within `intervalMs` of any member's code.
  *
  * Invariants: M5 (one timer, and none while no member runs). */

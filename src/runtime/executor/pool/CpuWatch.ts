@@ -37,7 +37,7 @@ export class CpuWatch {
     return this.#share
   }
 
-  /** Notes that an instance has work. This runs for every call, so it only fills the sample. */
+  /** Adds a busy instance to the sample, if there is room. This is on the hot path. */
   note(subject: Subject): void {
     if (this.#meters.size > maxSampled || this.#meters.has(subject)) return
     if (this.#meters.size === 0) this.#begin()
