@@ -11,15 +11,22 @@ let isInstalled = false
 /** Set once the Fetch API has loaded. */
 let nativePrototype: object | undefined
 
-class LazyHeaders {
+/** Creates its subclass's instances with the native prototype, which is much faster than changing theirs afterward. */
+class NativeInstance {
+  constructor() {
+    if (nativePrototype !== undefined) return Object.create(nativePrototype)
+  }
+}
+
+class LazyHeaders extends NativeInstance {
   #state: HeaderList | Headers
   readonly #makeReal: (list: HeaderList) => Headers
 
   constructor(list: HeaderList, makeReal: (list: HeaderList) => Headers) {
+    super()
     this.#state = list
     this.#makeReal = makeReal
     LazyPrototype.bind(this)
-    if (nativePrototype !== undefined) Object.setPrototypeOf(this, nativePrototype)
   }
 
   static of(this: void, value: unknown): LazyHeaders | undefined {
