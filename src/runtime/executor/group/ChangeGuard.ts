@@ -76,7 +76,8 @@ export class ChangeGuard {
     if (member === latest || this.#isEvaluating) return
     if (latest !== undefined && this.#spend(latest.isLoading || member.isLoading)) this.check()
     this.overrides.switchTo(member)
-    this.#suspects[member.id] = this.#latest = member
+    this.#latest = member
+    this.#suspects[member.id] ??= member
     if (this.#isScheduled) return
     this.#isScheduled = true
     this.#earn()

@@ -152,7 +152,8 @@ export class Overrides {
   collect(): void {
     for (let at = 0; at < this.#late.length; at++) {
       const slot = this.#late[at] as Slot
-      const added = slot.isShown ? undefined : Primordials.describe(slot.owner.object, slot.key)
+      if (slot.isShown || !Primordials.hasOwn(slot.owner.object, slot.key)) continue
+      const added = Primordials.describe(slot.owner.object, slot.key)
       if (added === undefined || this.#running === undefined) continue
       if (Primordials.put(slot.owner.object, slot.key, undefined)) this.#onAssign(this.#running, slot, added)
     }
