@@ -142,6 +142,14 @@ describe("A change to a shared object", () => {
     assert.deepStrictEqual(reasons(), [])
   })
 
+  it("shares plain data only on the built-ins that nothing inherits from", async () => {
+    const owners = "[Math, JSON, Reflect, Atomics, Intl, Date, Array.prototype, globalThis]"
+    const { a, b, reasons } = await openPair(`for (const each of ${owners}) each.loads = (each.loads ?? 0) + 1`)
+    const loads = [2, 2, 2, 2, 2, 1, 1, 1]
+    assert.deepStrictEqual(await evaluateAll([a, b], `${owners}.map((each) => each.loads)`), [loads, loads])
+    assert.deepStrictEqual(reasons(), [])
+  })
+
   it("moves a member out that adds many properties after an await", async () => {
     const { a, b, reasons } = await openPair("", `await 0; for (let n = 0; n < 100; n++) Math["f" + n] = () => n`)
     assert.match(reasons().join(), /^b: it changes Math\.f\d+$/)

@@ -126,7 +126,7 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
       `{
       const connect = () => require("net").connect(${server.port}, "127.0.0.1").on("close", connect)
       const loop = () => setImmediate(loop)
-      connect(), loop(), setInterval(() => performance.mark("tick"), 1)
+      connect(), loop(), setInterval(() => Math.ticks++, 1), Math.ticks = 0
       require("child_process").spawn(process.execPath, ["-e", 'require("net").connect(${server.port}, "127.0.0.1")'])
     }; 0`
     )
@@ -137,13 +137,8 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
     await waitUntil("the connections", () => server.sockets.size === 2)
     for (const response of server.held) response.end("released")
     assert.deepStrictEqual(await held, ["released", "got"])
-    assert.strictEqual(
-      await evaluate(
-        staying,
-        `performance.clearMarks(), sleep(50).then(() => performance.getEntriesByName("tick").length)`
-      ),
-      0
-    )
+    assert.isAbove(Number(await evaluate(staying, "Math.ticks")), 0)
+    assert.strictEqual(await evaluate(staying, "Math.ticks = 0, sleep(50).then(() => Math.ticks)"), 0)
     assert.strictEqual(server.sockets.size, 2)
     assert.deepStrictEqual(log.seen, [])
   })
