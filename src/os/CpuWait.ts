@@ -40,7 +40,7 @@ export const threadsOf = (pid: number | "self" | undefined): Threads => {
 }
 
 const read = (thread: string): Usage => {
-  const [ranNs, waitedNs] = KernelFiles.read(`/proc/${thread}/schedstat`).split(" ")
+  const [ranNs, waitedNs] = KernelFiles.read(`/proc/${thread}/schedstat`, "utf8").split(" ")
   return { ranMs: Number(ranNs) / 1e6 || 0, waitedMs: Number(waitedNs) / 1e6 || 0 }
 }
 

@@ -2,9 +2,10 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 
-export const read = (path: string): string => {
+/** UTF-8 is faster, because Node.js reads it without allocating buffers, but it cannot represent every byte. */
+export const read = (path: string, encoding: "latin1" | "utf8" = "latin1"): string => {
   try {
-    return Fs.readFileSync(path, "latin1")
+    return Fs.readFileSync(path, encoding)
   } catch {
     return "" // This system does not have the file, or its process has exited.
   }

@@ -23,7 +23,7 @@ interface Scheduled {
 }
 
 const readThreads = (pid: number | undefined, file: string): ReadonlyArray<string> =>
-  Fs.globSync(`/proc/${pid}/task/*/${file}`).map(KernelFiles.read)
+  Fs.globSync(`/proc/${pid}/task/*/${file}`).map((path) => KernelFiles.read(path))
 
 const readScheduled = (pid: number | undefined): Scheduled => {
   const threads = readThreads(pid, "schedstat").map((text) => text.split(" "))
