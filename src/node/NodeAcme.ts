@@ -1,6 +1,6 @@
 /** Starts obtaining and renewing TLS certificates through ACME. Loaded only on nodes that have ACME settings. */
 import process from "node:process"
-import * as Background from "../library/cluster/Background.ts"
+import * as Background from "../library/actor/Background.ts"
 import * as RenewalLoop from "../platform/certificates/acme/RenewalLoop.ts"
 import { defaultDirectory } from "../platform/config/AcmeSettings.ts"
 import type { Acme } from "../platform/config/NodeConfig.ts"

@@ -298,7 +298,6 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "state updates may be lost",
       "The `reason` field names one of the [losses](../library/shared-map.md#losses) of an application's state."
     ],
-    ["state replication failed", "This is a bug. Restart the member, and report the logged error."],
     [
       "skipped a shutdown step that did not finish",
       "The `step` field names the step. Keep the data directory, and run `shoal doctor` on another node."

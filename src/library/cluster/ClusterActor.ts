@@ -14,6 +14,7 @@ import * as PubSub from "effect/PubSub"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../actor/Background.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Alarm from "../membership/Alarm.ts"
 import type { Change } from "../membership/Changes.ts"
@@ -177,7 +178,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const alarm = Alarm.make({ clock, scope, ring: () => mailbox.ring() })
   const perform = (output: Output) => execute({ shell, alarm, calls, replication, post }, output)
   const feed = yield* FiberHandle.make()
-  const follow = FiberHandle.run(feed, feedMembership(shell, post))
+  const follow = FiberHandle.run(feed, Background.supervise("membership feed", feedMembership(shell, post)))
   const consumer = makeConsumer(shell, perform, yield* Effect.context<never>())
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
   const recover = rebuild(shell).pipe(Effect.flatMap(consumer.handle), Effect.andThen(follow), Effect.asVoid)
@@ -323,15 +324,7 @@ const feedMembership = ({ membership, tiers }: Shell, post: Post): Effect.Effect
   return Effect.all([
     Stream.runForEach(membership.changes, (change) => Effect.andThen(takeChange(change, tiers, post), own)),
     membership.ready.pipe(Effect.andThen(own), Effect.andThen(post({ _tag: "Contacted" })))
-  ], { concurrency: "unbounded", discard: true }).pipe(
-    Effect.tapCause((cause) =>
-      Cause.hasInterruptsOnly(cause)
-        ? Effect.void
-        : Effect.logFatal("cluster manager stopped receiving membership changes").pipe(
-          Effect.annotateLogs({ cause: Cause.pretty(cause) })
-        )
-    )
-  )
+  ], { concurrency: "unbounded", discard: true })
 }
 
 const takeChange = (change: Change, { itemKey }: Tiers, post: Post): Effect.Effect<void> => {

@@ -8,6 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import process from "node:process"
+import * as Background from "../actor/Background.ts"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import * as Store from "../cluster/Store.ts"
 import * as Handlers from "../hooks/Handlers.ts"
@@ -137,7 +138,7 @@ export const layerFromEnv: Layer.Layer<Services, InvalidConfig | TransportError>
       if (handlers !== undefined) yield* Handlers.start(member, handlers)
       if (membersFile !== undefined) {
         yield* MembersFile.write(member, membersFile)
-        yield* Effect.forkScoped(MembersFile.keep(member, membersFile))
+        yield* Background.fork("members file", MembersFile.keep(member, membersFile))
       }
       return context
     })

@@ -14,6 +14,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as Background from "../actor/Background.ts"
 import * as LibraryLog from "../membership/LibraryLog.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { BootId, MemberId } from "../swim/Member.ts"
@@ -103,7 +104,10 @@ export const make = Effect.fnUntraced(function*<A, I>({ initial, name, schema }:
     }
   })
   const owners = PeerRpc.watchPeers((peer) => peer.id !== id && peer.serves.includes(service))
-  yield* Effect.forkScoped(LibraryLog.at(yield* LibraryLog.Level, Stream.runForEach(owners, reconcile)))
+  yield* Background.fork(
+    `subscriptions to ${name}`,
+    LibraryLog.at(yield* LibraryLog.Level, Stream.runForEach(owners, reconcile))
+  )
   const all = Effect.sync(() => new Map(values))
   return { set: (value) => update(() => value), update, all, changes: readers.stream(all) }
 })

@@ -10,6 +10,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../actor/Background.ts"
 import type { Change } from "../membership/Changes.ts"
 import * as Discovery from "../membership/Discovery.ts"
 import { Membership } from "../membership/Membership.ts"
@@ -198,7 +199,8 @@ const make = Effect.fnUntraced(function*(options: {
     directory.announced(self)
     return directory
   })
-  yield* Effect.forkScoped(
+  yield* Background.fork(
+    "peer directory",
     Stream.runForEach(membership.changes, (change) =>
       Effect.sync(() => {
         directory.apply(change)

@@ -24,6 +24,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Socket from "effect/socket/Socket"
 import * as Tracer from "effect/Tracer"
+import * as Background from "../actor/Background.ts"
 import { isRefusal } from "../membership/Refusal.ts"
 import { formatAddress, HandshakeFailed, Transport } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
@@ -331,7 +332,10 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
       const checkAll = Effect.suspend(() =>
         Effect.forEach([...checks], (check) => Effect.forkIn(check, scope), { discard: true })
       )
-      yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(livenessInterval), checkAll)))
+      yield* Background.fork(
+        "connection checks",
+        Effect.forever(Effect.andThen(Effect.sleep(livenessInterval), checkAll))
+      )
       const attempts = new Map<string, Attempt>()
       const evict = (key: string): Effect.Effect<void> =>
         Effect.suspend(() => {

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import type * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Background from "../actor/Background.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Codec } from "./Codec.ts"
 import { Forwarder } from "./Forwarder.ts"
@@ -15,7 +16,10 @@ import * as StatePart from "./StatePart.ts"
 /** The forwarder outlives the layer, because it may still have writes to restore. */
 const startForwarder = Effect.fnUntraced(function*(part: StatePart.StatePart) {
   const forwarder = part.forwarder = new Forwarder(part, yield* ClusterManager)
-  yield* Effect.forkIn(forwarder.run, part.holder.actor.scope)
+  yield* Effect.forkIn(
+    Background.supervise(`write recovery of ${part.holder.label}`, forwarder.run),
+    part.holder.actor.scope
+  )
   return forwarder
 }, Effect.uninterruptible)
 

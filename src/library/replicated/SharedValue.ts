@@ -5,6 +5,7 @@ import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import type * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Background from "../actor/Background.ts"
 import type { NotMaster } from "../cluster/ClusterError.ts"
 import * as Version from "../cluster/state/Version.ts"
 import { Codec } from "./Codec.ts"
@@ -126,7 +127,7 @@ export const make = Effect.fnUntraced(
     const { holder, master, reader, writer } = part
     const value = new Value(part, new Codec(schema), initial)
     yield* holder.provide(settings, value)
-    yield* Effect.forkScoped(value.stepAside)
+    yield* Background.fork(`schema check of ${name}`, value.stepAside)
     const onMaster = <B>(f: (value: A) => B): Effect.Effect<B, NotMaster> =>
       master.whenOpen((): Effect.Effect<B, string | NotMaster> => {
         // Once the layer has been built again, an update through this service would never be stored.

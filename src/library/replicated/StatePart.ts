@@ -7,6 +7,7 @@ import * as Metric from "effect/Metric"
 import * as PubSub from "effect/PubSub"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
+import * as Background from "../actor/Background.ts"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { PartUnavailable } from "../cluster/ClusterError.ts"
 import * as Reign from "../cluster/election/Reign.ts"
@@ -139,9 +140,9 @@ const run = Effect.fnUntraced(function*(part: StatePart, left: Effect.Effect<voi
     holder.dispatch()
   })
   yield* Effect.addFinalizer(() => Effect.andThen(holder.track("stale"), holder.track("untagged")))
-  yield* Effect.forkScoped(Stream.runForEach(holder.actor.views, () => observe))
-  yield* Effect.forkScoped(writer.publish)
-  yield* Effect.forkScoped(tick(part))
+  yield* Background.fork(`roles of ${holder.label}`, Stream.runForEach(holder.actor.views, () => observe))
+  yield* Background.fork(`batching of ${holder.label}`, writer.publish)
+  yield* Background.fork(`upkeep of ${holder.label}`, tick(part))
   yield* Effect.forkScoped(Effect.map(left, () => holder.dispatch({ _tag: "Retired" })))
   while (true) {
     const duty = yield* Queue.take(holder.resources.duties)
@@ -150,7 +151,7 @@ const run = Effect.fnUntraced(function*(part: StatePart, left: Effect.Effect<voi
     yield* writer.flush
     yield* FiberHandle.run(
       work,
-      Effect.tapDefect(workOf(part, duty), (defect) => Effect.logError("state replication failed", defect))
+      Background.supervise(`replication of ${holder.label}`, workOf(part, duty))
     )
   }
 }, Effect.scoped)

@@ -8,9 +8,9 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import * as Background from "../../library/cluster/Background.ts"
+import * as Background from "../../library/actor/Background.ts"
+import * as Problems from "../../library/actor/Problems.ts"
 import { LeftBehind } from "../../library/cluster/LeftBehind.ts"
-import * as Problems from "../../library/cluster/Problems.ts"
 
 /** This many crashes within `loopMs` fail `shoal doctor`. Fewer are a warning for `warnMs`. */
 const threshold = 3

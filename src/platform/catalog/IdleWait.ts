@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as Background from "../../library/cluster/Background.ts"
+import * as Background from "../../library/actor/Background.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
 import type { RecordStore } from "./RecordStore.ts"

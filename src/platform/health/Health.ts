@@ -3,7 +3,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Background from "../../library/cluster/Background.ts"
+import * as Background from "../../library/actor/Background.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import type * as Scope from "effect/Scope"
-import * as Problems from "../../library/cluster/Problems.ts"
+import * as Problems from "../../library/actor/Problems.ts"
 import type { FunctionRecord } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Manifest from "../functions/Manifest.ts"

@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"
-import * as Problems from "../../library/cluster/Problems.ts"
+import * as Problems from "../../library/actor/Problems.ts"
 
 export interface Stalls {
   /** Records a failed attempt. A stall ends by itself if no attempt fails for 30 seconds. */

@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as Background from "../../library/cluster/Background.ts"
+import * as Background from "../../library/actor/Background.ts"
 import * as Trust from "../../library/cluster/Trust.ts"
 
 export const runsJobs = (standing: Trust.Standing): boolean => standing !== "starting" && standing !== "rejected"

@@ -3,8 +3,8 @@
  * A node that is no longer responsible for a volume keeps its blobs until every node that is has confirmed its own
  * copy. Invariants: V2. */
 import * as Effect from "effect/Effect"
-import * as Background from "../../library/cluster/Background.ts"
-import * as Problems from "../../library/cluster/Problems.ts"
+import * as Background from "../../library/actor/Background.ts"
+import * as Problems from "../../library/actor/Problems.ts"
 import type { Store } from "../../library/cluster/Store.ts"
 import { graceMs } from "../catalog/BlobStore.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"

@@ -4,10 +4,11 @@ import { TestClock } from "effect/testing"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import * as Problems from "../../../src/library/cluster/Problems.ts"
+import * as Problems from "../../../src/library/actor/Problems.ts"
 import * as ErrorLog from "../../../src/node/storage/ErrorLog.ts"
 import type * as Line from "../../../src/platform/telemetry/logs/Line.ts"
 import * as LogStore from "../../../src/platform/telemetry/logs/LogStore.ts"
+import { Defects } from "../../simulation/lifecycle/Defects.ts"
 
 const folder = Effect.acquireRelease(
   Effect.sync(() => Fs.mkdtempSync(Path.join(tmpdir(), "shoal-error-log-"))),
@@ -52,6 +53,20 @@ describe("ErrorLog", () => {
           )
         })
       )))
+
+  it.live("keeps saving errors after a defect in its loop", () => {
+    const defects = new Defects()
+    return Effect.flatMap(folder, (dir) =>
+      run(
+        dir,
+        1,
+        Effect.fnUntraced(function*(store) {
+          store.write(line("error", "boom"))
+          assert.deepStrictEqual(yield* defects.failAll, ["error log"])
+          while (Fs.globSync("**/*.jsonl", { cwd: dir }).length === 0) yield* Effect.sleep(50)
+        })
+      )).pipe(Effect.provide(defects.layer))
+  })
 
   it.live("finds each failed request once, before and after a restart that tore a line", () =>
     Effect.gen(function*() {

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import * as Problems from "../../../src/library/cluster/Problems.ts"
+import * as Problems from "../../../src/library/actor/Problems.ts"
 import * as CrashLoops from "../../../src/platform/health/CrashLoops.ts"
 
 const messages = Effect.map(Problems.list, (problems) => problems.map(({ message }) => message).join())

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Problems from "../../../src/library/cluster/Problems.ts"
+import * as Problems from "../../../src/library/actor/Problems.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import type { Options } from "../../../src/platform/functions/options/Options.ts"

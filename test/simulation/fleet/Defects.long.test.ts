@@ -11,10 +11,12 @@ import { Watched } from "./Watched.ts"
 describe("a defect in a background loop", () => {
   it("is logged and reported, and the loop resumes", () => {
     using fleet = new Watched(1, ["shop"])
+    fleet.deploy(1, "mail", "mail", { options: { runtime: "process", processes: { worker: { count: 1 } } } })
     // Let the tasks of a new node finish.
     fleet.world.runFor(600_000)
     const loops = fleet.defects.running
     expect(loops).toEqual(expect.arrayContaining(["alert delivery", "heartbeat", "job repair", "minimum instances"]))
+    expect(loops).toContain("process worker of mail")
     for (const name of new Set(loops)) {
       fleet.log.length = 0
       fleet.defects.inject(name)

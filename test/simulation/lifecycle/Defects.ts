@@ -1,5 +1,8 @@
-/** Injects defects into the background tasks of simulated nodes. */
+/** Injects defects into background tasks. */
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Background from "../../../src/library/actor/Background.ts"
+import * as Problems from "../../../src/library/actor/Problems.ts"
 
 export class Defects {
   readonly #attempts = new Map<(defect: Effect.Effect<never>) => void, string>()
@@ -10,6 +13,22 @@ export class Defects {
       this.#attempts.set(resume, name)
       return Effect.sync(() => this.#attempts.delete(resume))
     })
+
+  readonly layer = Layer.merge(Layer.succeed(Background.Fault, this.await), Problems.layer)
+
+  /** Fails each task under `layer` in turn, and waits until it is reported and runs again. Returns their names. */
+  readonly failAll = Effect.gen({ self: this }, function*() {
+    yield* Effect.sleep(50)
+    const names = [...new Set(this.running)]
+    for (const name of names) {
+      // A task may have finished in the meantime.
+      if (!this.running.includes(name)) continue
+      this.inject(name)
+      while (!(yield* Problems.list).some(({ subject }) => subject === name)) yield* Effect.sleep(10)
+      while (!this.running.includes(name)) yield* Effect.sleep(50)
+    }
+    return names
+  })
 
   /** The name of each running task, once for each node that runs it. */
   get running(): ReadonlyArray<string> {

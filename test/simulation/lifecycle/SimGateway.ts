@@ -88,7 +88,15 @@ export class SimGateway {
       view: () => this.#hasView = true,
       draining: () => this.#isDraining = true,
       catalog: (change) => this.#update(change),
-      task: (_, { end }) => fork(Effect.map(this.#app.release, () => end({ kind: "exited", code: 0, message: "" }))),
+      task: (request, reply) => {
+        const end = (kind: "exited" | "stopped" | "timeout") => reply.end({ kind, code: 0, message: "" })
+        if (request._tag !== "Run" || request.label !== "worker") {
+          return fork(Effect.map(this.#app.release, () => end("exited")))
+        }
+        // A background process never exits by itself.
+        reply.onCancel = () => end("stopped")
+        return request.timeoutMs === undefined ? reply.write({ _tag: "Started" }) : end("timeout")
+      },
       sync: (_, reply) => reply.end(true)
     })
   }

@@ -83,8 +83,8 @@ const ofContract: Readonly<Record<string, Bug<Contract.Name, Trial.Property>>> =
     "picky",
     "converges",
     "replicated/SharedValue",
-    "yield* Effect.forkScoped(value.stepAside)",
-    ""
+    "value.stepAside",
+    "Effect.void"
   ),
   "replica-loads-late": mutant(
     "new-replicas",

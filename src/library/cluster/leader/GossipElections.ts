@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../actor/Background.ts"
 import * as Alarm from "../../membership/Alarm.ts"
 import { Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
 import { maxKeyBytes } from "../../swim/Message.ts"
@@ -105,7 +106,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const taken = Effect.catch(membership.conflict, (conflict) => exclude(nameInUse(conflict)))
   yield* Effect.raceAllFirst([follow, begin, taken]).pipe(
     Effect.ensuring(Effect.suspend(() => exclude(excluded ?? Leadership.none))),
-    Effect.forkScoped
+    (run) => Background.fork("gossip elections", run)
   )
   return elections
 })

@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../actor/Background.ts"
 import * as Alarm from "../../membership/Alarm.ts"
 import type { BootId } from "../../swim/Member.ts"
 import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
@@ -84,7 +85,7 @@ export const moveFailingWork: Effect.Effect<(failure: Failure) => Effect.Effect<
           for (const work of all.values()) FailingWork.observe(work, observation)
         })
       )
-    yield* Effect.forkScoped(Stream.runForEach(roles.changes, observe))
+    yield* Background.fork("leader task watch", Stream.runForEach(roles.changes, observe))
     return Effect.fnUntraced(function*({ name, ranMs }) {
       const work = all.get(name) ?? FailingWork.make()
       all.set(name, work)
@@ -138,7 +139,7 @@ export const make: Effect.Effect<
   })
   const follow = (now: ClusterRoles) =>
     Effect.forEach([...elections.all.values()], (election) => update(election, now), { discard: true })
-  yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
+  yield* Background.fork("node elections", Stream.runForEach(roles.changes, follow))
   // A handover ends every term on this member, so work that is still running keeps the role here.
   const stepDown = Effect.suspend(() =>
     internals !== undefined && campaigns.get(internals.actor) === 0 ? Effect.asVoid(handOver(internals)) : Effect.void

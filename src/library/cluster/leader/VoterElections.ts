@@ -9,6 +9,7 @@ import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Background from "../../actor/Background.ts"
 import * as Alarm from "../../membership/Alarm.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import type { Change } from "../../membership/Changes.ts"
@@ -162,7 +163,7 @@ export const make = Effect.fnUntraced(function*(
   const taken = Effect.catch(membership.conflict, (conflict) => exclude(nameInUse(conflict)))
   yield* Effect.raceAllFirst([follow, begin, taken, channel.run, Effect.eventually(vacated)]).pipe(
     Effect.ensuring(Effect.suspend(() => exclude(excluded ?? Leadership.none))),
-    Effect.forkScoped
+    (run) => Background.fork("voter elections", run)
   )
   return elections
 })

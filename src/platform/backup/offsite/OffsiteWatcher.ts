@@ -1,7 +1,7 @@
 /** Loads and starts `OffsiteRunner` once the catalog has a plan for off-site backups. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Background from "../../../library/cluster/Background.ts"
+import * as Background from "../../../library/actor/Background.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as Lazy from "../../lazy/Lazy.ts"
 

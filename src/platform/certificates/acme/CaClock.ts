@@ -3,7 +3,7 @@
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Problems from "../../../library/cluster/Problems.ts"
+import * as Problems from "../../../library/actor/Problems.ts"
 import * as AcmeClient from "./AcmeClient.ts"
 import * as AcmeError from "./AcmeError.ts"
 

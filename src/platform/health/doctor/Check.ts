@@ -1,5 +1,5 @@
 /** The results of a check: one problem for each subject that has one, or else a summary. PURE. */
-import type { Problem as Reported } from "../../../library/cluster/state/Problem.ts"
+import type { Problem as Reported } from "../../../library/actor/Problem.ts"
 
 /** `node` is the node that reported the problem. The checks of the whole cluster have none. */
 export type Problem = Reported & { readonly node?: string }

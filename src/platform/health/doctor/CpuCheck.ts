@@ -1,7 +1,7 @@
 /** Reports a shortage of CPU as a problem of the node, whichever functions it slows down. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import * as Problems from "../../../library/cluster/Problems.ts"
+import * as Problems from "../../../library/actor/Problems.ts"
 
 export const shortage = Metric.gauge("shoal_cpu_shortage", {
   description: "While this node is short of CPU, the share of time that its work waits for a core; otherwise 0"

@@ -1,8 +1,8 @@
 /** Runs the evaluation at once for `shoal doctor`. Unlike `Watch`, it asks every node directly, and tests their links. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Problems from "../../../library/actor/Problems.ts"
 import { Keys } from "../../../library/cluster/keys/Keys.ts"
-import * as Problems from "../../../library/cluster/Problems.ts"
 import { Membership } from "../../../library/membership/Membership.ts"
 import type * as Schemas from "../../api/Schemas.ts"
 import { Catalog } from "../../catalog/Catalog.ts"

@@ -2,7 +2,7 @@
  * `shoal doctor`, and hands the problems to the notifier. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Problems from "../../../library/cluster/Problems.ts"
+import * as Problems from "../../../library/actor/Problems.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import * as JobView from "../../api/JobView.ts"

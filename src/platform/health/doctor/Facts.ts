@@ -1,5 +1,5 @@
 /** The measurements that `Doctor` collects. PURE. */
-import type { Problem } from "../../../library/cluster/state/Problem.ts"
+import type { Problem } from "../../../library/actor/Problem.ts"
 import type { Status } from "../../../library/swim/Member.ts"
 import type { Replication } from "../../api/Schemas.ts"
 

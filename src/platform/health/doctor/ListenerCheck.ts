@@ -6,7 +6,7 @@
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import type { Problem } from "../../../library/cluster/state/Problem.ts"
+import type { Problem } from "../../../library/actor/Problem.ts"
 import { Store } from "../../../library/cluster/Store.ts"
 import { formatAddress } from "../../../library/membership/Transport.ts"
 import { formatList } from "../../api/NameList.ts"

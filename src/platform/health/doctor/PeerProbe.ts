@@ -1,9 +1,9 @@
 /** Asks another node about itself and its links. An older node answers as much as its release supports. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import type { Problem } from "../../../library/actor/Problems.ts"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
-import type { Problem } from "../../../library/cluster/Problems.ts"
 import type { MemberView } from "../../../library/cluster/state/ClusterView.ts"
 import type * as Peers from "../../../library/peers/Peers.ts"
 import * as CoreChecks from "./CoreChecks.ts"

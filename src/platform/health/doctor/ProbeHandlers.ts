@@ -1,8 +1,8 @@
 /** Serves `ProbeRpc`. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Problems from "../../../library/actor/Problems.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
-import * as Problems from "../../../library/cluster/Problems.ts"
 import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"

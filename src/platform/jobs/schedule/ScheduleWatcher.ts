@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
-import * as Background from "../../../library/cluster/Background.ts"
+import * as Background from "../../../library/actor/Background.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Lazy from "../../lazy/Lazy.ts"

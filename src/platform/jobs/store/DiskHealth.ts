@@ -6,7 +6,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import * as Problems from "../../../library/cluster/Problems.ts"
+import * as Problems from "../../../library/actor/Problems.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import type { JobStoreError } from "./JobStore.ts"
 import type { Condition, Roster } from "./Roster.ts"

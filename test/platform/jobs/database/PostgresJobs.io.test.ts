@@ -6,7 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
-import * as Problems from "../../../../src/library/cluster/Problems.ts"
+import * as Problems from "../../../../src/library/actor/Problems.ts"
 import { alwaysCurrent, Trust } from "../../../../src/library/cluster/Trust.ts"
 import * as PostgresClient from "../../../../src/platform/jobs/database/PostgresClient.ts"
 import * as PostgresJobs from "../../../../src/platform/jobs/database/PostgresJobs.ts"
@@ -14,6 +14,7 @@ import * as EmbeddedStore from "../../../../src/platform/jobs/store/EmbeddedStor
 import * as JobDisk from "../../../../src/platform/jobs/store/JobDisk.ts"
 import * as JobPeers from "../../../../src/platform/jobs/store/JobPeers.ts"
 import type { Service } from "../../../../src/platform/jobs/store/JobStore.ts"
+import { Defects } from "../../../simulation/lifecycle/Defects.ts"
 import { job, reach, suite, take } from "../store/Conformance.ts"
 import { LocalPostgres, password } from "../store/LocalPostgres.ts"
 
@@ -81,6 +82,16 @@ describe("the PostgreSQL store", () => {
       assert.deepStrictEqual((yield* reach(store, "old", "waiting")).element, { id: "old" })
       yield* reach(embedded, "old", "succeeded")
     }))
+
+  it.live("moves and runs jobs after a defect in each of its loops", () => {
+    const defects = new Defects()
+    return Effect.gen(function*() {
+      const { embedded, store } = yield* openEmpty
+      assert.includeMembers(yield* defects.failAll, ["job migration", "job database checks", "job database expiry"])
+      yield* embedded.enqueue(job("old"))
+      assert.strictEqual(yield* takeId(store), "old")
+    }).pipe(Effect.provide(defects.layer))
+  })
 
   it.live("finds and cancels a job that is still in the embedded store", () =>
     Effect.gen(function*() {

@@ -8,9 +8,9 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Bounded from "../../os/Bounded.ts"
-import type { Problem } from "./state/Problem.ts"
+import type { Problem } from "./Problem.ts"
 
-export { Problem } from "./state/Problem.ts"
+export { Problem } from "./Problem.ts"
 
 /** A problem, and the messages to log when it starts and ends if they are not the general ones. */
 export interface Report extends Problem {

@@ -1,4 +1,4 @@
-/** Supervises a node's background work. A fiber that nothing joins ends silently on a defect, and takes its feature with
+/** Supervises a member's background work. A fiber that nothing joins ends silently on a defect, and takes its feature with
  * it. Here, the defect is logged and reported as a problem, and the work starts again.
  *
  * Names appear in `shoal doctor`, so they are noun phrases such as "alert delivery". */
@@ -11,7 +11,6 @@ import type * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Problems from "./Problems.ts"
-import type { ClusterView } from "./state/ClusterView.ts"
 
 const minBackoffMs = 1000
 const maxBackoffMs = 30_000
@@ -21,6 +20,10 @@ const recoveredMs = 300_000
 export interface Options {
   /** Opens before each restart. A loop that closes a latch before each pass would otherwise skip the pass that failed. */
   readonly wake?: Latch.Latch
+}
+
+interface View {
+  readonly role: "master" | "replica" | "worker"
 }
 
 type Fork<R> = Effect.Effect<Fiber.Fiber<void>, never, R | Scope.Scope>
@@ -77,10 +80,10 @@ export const fork = <R>(name: string, task: Effect.Effect<unknown, never, R>, op
 /** Repeats `pass` while this node is the master. A pass that has begun finishes even if the node loses the role. */
 export const onMaster = <R>(
   name: string,
-  cluster: { readonly view: Effect.Effect<ClusterView>; readonly views: Stream.Stream<ClusterView> },
+  cluster: { readonly view: Effect.Effect<View>; readonly views: Stream.Stream<View> },
   pass: Effect.Effect<unknown, never, R>
 ): Fork<R> => {
-  const isMaster = ({ role }: ClusterView): boolean => role === "master"
+  const isMaster = ({ role }: View): boolean => role === "master"
   const elected = Stream.runHead(Stream.concat(Stream.filter(cluster.views, isMaster), Stream.never))
   return fork(name, Effect.forever(Effect.flatMap(cluster.view, (view) => isMaster(view) ? pass : elected)))
 }

@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Clock, Effect, Fiber, Latch, Logger } from "effect"
 import { TestClock } from "effect/testing"
-import * as Background from "../../../src/library/cluster/Background.ts"
-import * as Problems from "../../../src/library/cluster/Problems.ts"
+import * as Background from "../../../src/library/actor/Background.ts"
+import * as Problems from "../../../src/library/actor/Problems.ts"
 
 const isolated = Effect.provide([Problems.layer, Logger.layer([])])
 

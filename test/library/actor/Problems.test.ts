@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Logger } from "effect"
-import * as Problems from "../../../src/library/cluster/Problems.ts"
+import * as Problems from "../../../src/library/actor/Problems.ts"
 
 const full = { check: "disk", message: "the disk is full", remedy: "Free up space." }
 
