@@ -59,7 +59,8 @@ const routes = HttpRouter.use(Effect.fnUntraced(function*(router) {
 
   yield* router.add("GET", "/search/:user", search)
   yield* router.add("POST", "/export", exportOnce)
-  yield* router.add("GET", "/ready", Effect.map(leases.isReady, (isReady) => respond(isReady ? 200 : 503)))
+  const readiness = Effect.all([leases.isReady, SharedStores.isReady])
+  yield* router.add("GET", "/ready", Effect.map(readiness, (all) => respond(all.includes(false) ? 503 : 200)))
 }))
 
 HttpRouter.serve(routes, { disableLogger: true }).pipe(

@@ -2,14 +2,14 @@
 import { assert, it } from "@effect/vitest"
 import { Effect, Layer, Logger, Schema } from "effect"
 import { TestClock } from "effect/testing"
-import { Leader, Roles, SharedMap } from "../../src/index.ts"
+import { Leader, type Membership, Roles, SharedMap } from "../../src/index.ts"
 import { TestCluster } from "../../src/testing/index.ts"
 import { Defects } from "../simulation/lifecycle/Defects.ts"
 import { get, set, Stock } from "./replicated/Fixtures.ts"
 
 const names = ["a", "b", "c"]
 
-it.effect.each([
+it.effect.each<{ loop: string; strategy: Layer.Layer<Leader.Leader, Error, Membership.Membership | Roles.Roles> }>([
   { loop: "gossip elections", strategy: Leader.layer() },
   { loop: "voter elections", strategy: Leader.layerVoters({ voters: names }) },
   { loop: "node elections", strategy: Leader.layerNode }

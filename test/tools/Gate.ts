@@ -13,6 +13,7 @@ export const long: ReadonlyArray<string> = [
   "platform/rollout/RolloutController",
   "platform/upgrade/Releases",
   "simulation/fleet/Costs",
+  "simulation/fleet/Survivors",
   "simulation/Scenarios",
   "simulation/warm/Moves",
   "simulation/warm/Policy",

@@ -31,7 +31,7 @@ const nodeGroups: Groups = {
   "HTTP AND HTTPS": "http public public-tls acme-email acme-directory acme-ca admin-domain trust-proxy keep-alive "
     + "linger fast-http",
   SECURITY: "key-file key admin-auth isolation grant cgroup",
-  "CLUSTER NETWORK": "bind advertise join profile label rpc data datagram-size master-timeout",
+  "CLUSTER NETWORK": "bind advertise join profile label rpc data datagram-size master-timeout minority-timeout",
   "FUNCTIONS AND JOBS": "warm-restore queue",
   LOGS: "log-level request-log",
   "MEMBERSHIP AND EVENTS": "tag release members-file on event-handler handler-timeout",

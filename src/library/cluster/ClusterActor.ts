@@ -27,6 +27,7 @@ import type { LocalEvent, Notification, Request } from "./ClusterMailbox.ts"
 import * as ElectionState from "./election/ElectionState.ts"
 import * as Reign from "./election/Reign.ts"
 import * as ReignStore from "./election/ReignStore.ts"
+import * as Topology from "./election/Topology.ts"
 import * as HandoverParts from "./handover/HandoverParts.ts"
 import * as Metrics from "./Metrics.ts"
 import * as PeerAddress from "./PeerAddress.ts"
@@ -136,6 +137,7 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
     now: Alarm.monotonicMillis(clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: options.joining,
+    needsMajority: membership.waitsAsMinority,
     masterTimeoutMs: options.masterTimeoutMs,
     ...store.saved
   })
@@ -296,6 +298,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell): Effect.fn.Return<Loca
     now: Alarm.monotonicMillis(shell.clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: false,
+    needsMajority: shell.membership.waitsAsMinority,
     masterTimeoutMs: shell.options.masterTimeoutMs,
     floor: election.floor,
     reign: election.reign,
@@ -456,7 +459,6 @@ const persist = (
 const propagateReign = (executor: OutputContext, reign: Reign.Reign): Effect.Effect<void> => {
   const { replication, shell } = executor
   shell.options.onEpoch?.(reign.epoch)
-  shell.membership.follow?.(shell.tiers.itemKey, reign)
   const gossip = Effect.ignore(shell.membership.setItem(shell.tiers.itemKey, Reign.toBytes(reign)))
   return Metric.update(Metrics.reigns, 1).pipe(
     Effect.andThen(Metric.update(Metrics.epoch, reign.epoch)),
@@ -500,6 +502,9 @@ const publishView = (shell: Shell): Effect.Effect<void> =>
   Effect.suspend(() => {
     shell.unpublished = false
     const view = currentView(shell)
+    const { topology } = shell.state
+    const replicas = view.role === "master" ? topology.assignment.replicas : Topology.replicasOf(topology, view.self)
+    shell.membership.follow?.(shell.tiers.itemKey, view.reign, replicas)
     shell.published = { view, at: Alarm.monotonicMillis(shell.clock), isWaiting: false }
     return PubSub.publish(shell.viewHub, view).pipe(
       Effect.andThen(Metric.update(Metrics.role, roleNumber[view.role])),

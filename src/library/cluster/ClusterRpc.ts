@@ -86,7 +86,11 @@ export class ClusterRpc extends RpcGroup.make(
   /** Tells the master about a competing reign. The master responds with the reign that it now follows. */
   Rpc.make("ClusterContest", {
     payload: { reign: Reign.Wire },
-    success: Schema.Struct({ reign: Schema.UndefinedOr(Reign.Wire) }),
+    success: Schema.Struct({
+      reign: Schema.UndefinedOr(Reign.Wire),
+      /** Whether the node takes any role in that reign. Before 0.8.0, a replaced master takes none for 30 seconds. */
+      isMember: Schema.optionalKey(Schema.Boolean)
+    }),
     error: Schema.Union([Malformed, Busy])
   }),
   /** Asks a node to support the caller's claim to the master role. */

@@ -45,7 +45,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     }),
     ClusterContest: Effect.fnUntraced(function*({ reign }) {
       const from = yield* caller(actor, reign)
-      return { reign: yield* receiveReign(actor, reign, from) }
+      return { reign: yield* receiveReign(actor, reign, from), isMember: true }
     }),
     ClusterSupport: Effect.fnUntraced(function*({ claim }) {
       const from = yield* caller(actor, claim)

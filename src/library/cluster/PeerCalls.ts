@@ -154,7 +154,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
         )
       case "Contest":
         return call(output.to, messageTimeout, (client) => client.ClusterContest({ reign: output.reign })).pipe(
-          Effect.flatMap(({ reign }) => heard(directory, reign, output.to)),
+          Effect.flatMap(({ isMember, reign }) => heard(directory, reign, output.to, isMember)),
           Effect.ignore
         )
       case "AskSupport":
@@ -210,8 +210,8 @@ const isClientError = (error: unknown): error is RpcClientError.RpcClientError =
 const each = (to: ReadonlyArray<Run>, f: (to: Run) => Effect.Effect<void>): Effect.Effect<void> =>
   Effect.forEach(to, f, { concurrency: 64, discard: true })
 
-const heard = (directory: Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
-  reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from })
+const heard = (directory: Directory, reign: Reign | undefined, from: Run, isMember?: boolean): Effect.Effect<void> =>
+  reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from, isMember })
 
 /** A dummy claim that ranks below every real reign, so it is always rejected. */
 export const greeting = (self: Run): Reign => ({

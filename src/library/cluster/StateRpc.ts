@@ -111,10 +111,12 @@ const Sender = Schema.Struct({
   usage: Usage,
   /** On the sender's monotonic clock. */
   sentAt: Schema.Finite,
-  /** The highest sequence number among its acknowledged writes. Its next ones are stamped later, whatever the clocks. */
+  /** The highest sequence number that its earlier writes may have. Its next ones are stamped later, whatever the clocks. */
   after: Schema.Finite,
   /** The latest write that its own reads may have seen. A master that has yet to merge it has it repeat its reads. */
-  seen: Schema.optional(Stamp)
+  seen: Schema.optional(Stamp),
+  /** The highest sequence number that these writes may get. See `StampLimit`. A master before 0.8.0 ignores it. */
+  limit: Schema.optional(Schema.Finite)
 })
 export type Sender = typeof Sender.Type
 
@@ -130,7 +132,8 @@ const Outcome = Schema.Union([
     ttl,
     readAt: Schema.optionalKey(Stamp)
   }),
-  Schema.TaggedStruct("Rejected", { detail: Schema.String })
+  /** With `lateAt`, the write would have had that sequence number, which is past the sender's limit. It may be sent again. */
+  Schema.TaggedStruct("Rejected", { detail: Schema.String, lateAt: Schema.optionalKey(Schema.Finite) })
 ])
 export type Outcome = typeof Outcome.Type
 

@@ -132,7 +132,8 @@ export const layerFromEnv: Layer.Layer<Services, InvalidConfig | TransportError>
         profile,
         release,
         tags,
-        datagramBudget: datagramBytes
+        datagramBudget: datagramBytes,
+        minorityTimeout: config.minorityTimeoutMs
       })
       const member = Context.get(context, Membership.Membership)
       if (handlers !== undefined) yield* Handlers.start(member, handlers)

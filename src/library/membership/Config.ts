@@ -74,6 +74,9 @@ export interface Options {
   /** Scales how long a suspect has to prove that it is alive. The minimum timeout is this value × log10(members) ×
    * `probeInterval`. Must be at least 2. Default: lan 4, wan 6, local 3. */
   readonly suspicionMultiplier?: number | undefined
+  /** How long members wait before they replace a silent master or gossip leader, if they cannot reach most of the
+   * cluster. Set it above the outages that should not cause a second one. At most 1 hour. Default: no extra wait. */
+  readonly minorityTimeout?: Duration.Input | undefined
   /** The time between full state exchanges. Default: lan 30 s, wan 60 s, local 15 s. */
   readonly pushPullInterval?: Duration.Input | undefined
   /** How long to remember members that failed or left. Default: 24 h. */
@@ -123,6 +126,7 @@ export interface Config {
   readonly changesBuffer: number
   readonly maxStreamBytes: number
   readonly dialTimeoutMs: number
+  readonly minorityTimeoutMs?: number | undefined
   readonly identity?: Identity.Local | undefined
   readonly compression?: boolean | undefined
 }
@@ -168,15 +172,8 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
     ? undefined
     : Discovery.parseAddress(options.advertise, { anyPort: true })
   if (advertise !== undefined && Result.isFailure(advertise)) return invalid("advertise", advertise.failure.message)
-  if (advertise === undefined && unspecified.has(bind.success.host)) {
-    return invalid("advertise", `is required when bind is ${options.bind}, which other members cannot reach`)
-  }
-  if (advertise !== undefined && unspecified.has(advertise.success.host)) {
-    return invalid("advertise", `must be an address that other members can reach, not ${options.advertise}`)
-  }
-  if (advertise !== undefined && !Discovery.isIp(advertise.success.host)) {
-    return invalid("advertise", `must be an IP address, not the host name "${advertise.success.host}"`)
-  }
+  const unreachable = checkAdvertised(options, (advertise ?? bind).success.host)
+  if (unreachable !== undefined) return invalid("advertise", unreachable)
   const seeds = Discovery.parseSeeds(options.join ?? [])
   if (Result.isFailure(seeds)) return invalid("join", seeds.failure.message)
   const metadata = resolveMetadata(options)
@@ -187,6 +184,8 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   if (Result.isFailure(params)) return Result.fail(params.failure)
   const dialTimeoutMs = millis(options.dialTimeout ?? (options.profile === "wan" ? 3000 : 1000))
   if (dialTimeoutMs === undefined || dialTimeoutMs <= 0) return invalid("dialTimeout", "must be a positive duration")
+  const minorityTimeoutMs = millis(options.minorityTimeout ?? 0) ?? -1
+  if (minorityTimeoutMs < 0 || minorityTimeoutMs > 3_600_000) return invalid("minorityTimeout", "must be 0 to 1 hour")
   const mailbox = options.mailbox ?? 1024
   const changesBuffer = options.changesBuffer ?? 1024
   const maxStreamBytes = options.maxStreamBytes ?? 32 * 1024 * 1024
@@ -211,8 +210,18 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
     mailbox,
     changesBuffer,
     maxStreamBytes,
-    dialTimeoutMs
+    dialTimeoutMs,
+    minorityTimeoutMs
   })
+}
+
+/** Returns why other members could not use the host that this one would advertise. */
+const checkAdvertised = ({ advertise, bind }: Options, host: string): string | undefined => {
+  if (advertise === undefined) {
+    return unspecified.has(host) ? `is required when bind is ${bind}, which other members cannot reach` : undefined
+  }
+  if (unspecified.has(host)) return `must be an address that other members can reach, not ${advertise}`
+  return Discovery.isIp(host) ? undefined : `must be an IP address, not the host name "${host}"`
 }
 
 const resolveMetadata = (

@@ -151,10 +151,16 @@ export interface Service extends Added<Merging> {
   /** Whether this member has yet to reach any of its seeds, and is not a seed itself.
    * @internal */
   readonly isStranded?: () => boolean
-  /** Sets the leader that this member follows in the election `key`. If that leader fails along with most members, this
-   * member checks all its peers at once. Pass undefined when the election ends.
+  /** Sets the leader that this member follows in the election `key`. If that leader or one of the `replicas` that
+   * this member needs fails along with most members, it checks all its peers at once. Pass undefined when the election ends.
    * @internal */
-  readonly follow?: (key: string, leader: Run | undefined) => void
+  readonly follow?: (key: string, leader: Run | undefined, replicas?: ReadonlyArray<Run>) => void
+  /** Probes a peer out of turn, because a call that this member depends on has failed.
+   * @internal */
+  readonly check?: (peer: Run) => void
+  /** Whether `minorityTimeout` is set.
+   * @internal */
+  readonly waitsAsMinority?: boolean
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
   /** Completes on first contact with a peer, whichever side starts it. Also completes if there is no peer to contact, because there are no seeds,
@@ -259,7 +265,9 @@ const make = Effect.fnUntraced(function*(
     setItem: setItem(shell),
     roundTrips: shell.counters.roundTrips,
     isStranded: () => Swim.isStranded(swim),
-    follow: (key, leader) => RollCall.follow(swim, key, leader),
+    follow: (key, leader, replicas) => RollCall.follow(swim, key, leader, replicas),
+    check: (peer) => RollCall.check(swim, peer),
+    waitsAsMinority: swim.minorityTimeout > 0,
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
     ready: Deferred.await(signals.ready),
     conflict: Effect.mapError(

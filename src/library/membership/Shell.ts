@@ -306,6 +306,7 @@ const makeCore = Effect.fnUntraced(function*(
       meta: config.metadata.slice()
     },
     params: { ...config.params, ...forced },
+    minorityTimeout: config.minorityTimeoutMs,
     precedence: config.identity?.precedence,
     compression: compression?.name,
     seed: yield* Random.nextIntBetween(0, 0xffffffff),

@@ -2,8 +2,6 @@
  * each sender's monotonic clock and this member's. PURE. */
 import type { BootId } from "../swim/Member.ts"
 
-/** In milliseconds. */
-const maxDelay = 500
 const maxSenders = 4096
 
 export class Delays {
@@ -15,9 +13,9 @@ export class Delays {
     this.offsets.set(sender, now - sentAt)
   }
 
-  /** A request from an unknown sender counts as late. So does one whose clock has drifted, until it is calibrated again. */
-  isLate(sender: BootId, sentAt: number, now: number): boolean {
-    const offset = this.offsets.get(sender)
-    return offset === undefined || Math.abs(now - sentAt - offset) > maxDelay
+  /** A request's delay in milliseconds. It is infinite for an unknown sender, and includes any drift since the sender's
+   * clock was calibrated. */
+  of(sender: BootId, sentAt: number, now: number): number {
+    return Math.abs(now - sentAt - (this.offsets.get(sender) ?? Infinity))
   }
 }

@@ -12,6 +12,8 @@ export interface View {
   readonly tenure: number
   /** The latest reign that competed with this member's. */
   readonly rival: Reign.Reign | undefined
+  /** Changes whenever this master has been silent for so long that its witnesses may have replaced it. */
+  readonly lapses: number
   /** Whether this member is a replica, or the target of a handover. */
   readonly followsMaster: boolean
   /** Whether this member holds a spare copy: for `minMembers` or `spreadBy`, or because it is likely to hold the state once
@@ -86,8 +88,8 @@ export type Output = "Start" | "Release"
 
 /** A master's ticks are this far apart. All durations are in milliseconds. */
 export const tickInterval = 250
-/** A master whose tick is this late may have been replaced while its process was paused. */
-const maxTickGap = 750
+/** A master whose tick is this late was paused. Gossip may have replaced it, even if its witnesses are more patient. */
+const maxTickGap = 3 * tickInterval
 /** A member that no longer needs its copy keeps it current for this long, while the new replicas load theirs. */
 const lingerTime = 15_000
 const donorTime = 5000
@@ -141,15 +143,16 @@ const serve = (self: State, reign: Reign.Reign, now: number): State => ({
 const apply = (self: State, event: Event, now: number): State => {
   const { duty } = self
   switch (event._tag) {
-    case "Observed":
-      return { ...self, view: event.view, hasCopy: event.hasCopy }
+    case "Observed": {
+      const next = { ...self, view: event.view, hasCopy: event.hasCopy }
+      return duty._tag === "Serving" && event.view.lapses !== self.view.lapses ? recoverAgain(next, duty) : next
+    }
     case "Tick": {
       if (duty._tag === "Serving") {
         return isServing(self, now) ? { ...self, duty: { ...duty, tickAt: now } } : recoverAgain(self, duty)
       }
       const donors = self.donors.filter(({ at }) => event.isLoading || now - at < donorTime)
-      // Without a replica, this may be the only copy besides the master's.
-      const isSpare = !needsCopy(self) && self.view.replicas.length > 0 && event.isFresh &&
+      const isSpare = !needsCopy(self) && event.isFresh &&
         now - self.neededAt >= lingerTime
       return { ...self, donors, hasCopy: self.hasCopy && !isSpare }
     }

@@ -1,5 +1,5 @@
 /** Sends a member's writes to whichever member is master, and remembers them until they come back.
- * Invariants: S7. */
+ * Invariants: S7, S8. */
 import * as Effect from "effect/Effect"
 import { NoMaster, type NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
@@ -11,9 +11,13 @@ import type { BootId, Run } from "../swim/Member.ts"
 import * as Entries from "./Entries.ts"
 import type { Holder } from "./Holder.ts"
 import type { Master } from "./Master.ts"
-import type { OwnWrite } from "./OwnWrites.ts"
+import * as Outlook from "./Outlook.ts"
+import type { OwnWrite, OwnWrites } from "./OwnWrites.ts"
 import type { Reader } from "./Reader.ts"
+import { StampLimit } from "./StampLimit.ts"
 import * as WriteBatcher from "./WriteBatcher.ts"
+import { WriteOrder } from "./WriteOrder.ts"
+import type { Writer } from "./Writer.ts"
 
 type Outcomes = ReadonlyArray<Outcome>
 type Failure = NoMaster | PartUnavailable
@@ -23,11 +27,14 @@ interface Part {
   readonly holder: Holder
   readonly master: Master
   readonly reader: Reader
+  readonly writer: Writer
 }
 
 /** A write acknowledgment from 0.5.0. It has no stamp to wait for. */
 const unstamped: Outcome = { _tag: "Written", writer: "", sequence: 0 }
 
+/** How long a write waits behind earlier ones, or is repeated because it was late. */
+const retryTime = "5 seconds"
 const pruneInterval = "250 millis"
 
 /** Each kind of write has its own batches. A master on 0.5.0 refuses a whole batch if it needs anything new, a conditional
@@ -40,15 +47,28 @@ const kindOf = ({ expected, isRead, restores, ttl }: Write): Kind => {
   return ttl === undefined ? "plain" : "expiring"
 }
 
+/** A request that is waiting for a response. */
+interface Request {
+  readonly to: BootId
+  writes: ReadonlyArray<Write>
+}
+
+const isLate = (outcome: Outcome): boolean => outcome._tag === "Rejected" && outcome.lateAt !== undefined
+
 export class Forwarder {
   /** The reign whose orphaned writes have been sent. */
   private checkedReign: Reign.Reign | undefined
-  /** The requests that are waiting for a response, and the master that each went to. */
-  private readonly inFlight = new Set<{ readonly to: BootId }>()
+  private readonly inFlight = new Set<Request>()
   /** The latest master that turned out to run 0.5.0. */
   private legacy: BootId | undefined
-  /** The highest sequence number among this member's acknowledged writes. */
-  private after = 0
+  private readonly limit = new StampLimit()
+  private readonly order = new WriteOrder({
+    settled: (key) =>
+      this.part.holder.until(() =>
+        !this.inFlight.values().some(({ writes }) => writes.some((write) => write.key === key))
+      ),
+    withTimeout: (send) => this.withTimeout(send, "got no response to an earlier write to the key")
+  })
   private readonly part: Part
   private readonly reader: Reader
   private readonly manager: ClusterManager["Service"]
@@ -74,42 +94,68 @@ export class Forwarder {
 
   /** With `latest`, each attempt sends the write that this returns instead. */
   send(write: Write, latest?: () => Write): Effect.Effect<Outcome, NoMaster> {
-    return Effect.catchTag(
-      this.batches[kindOf(write)](write, latest),
+    const kind = kindOf(write)
+    const once = Effect.catchTag(
+      this.batches[kind](write, latest),
       "PartUnavailable",
       ({ detail }) => Effect.succeed<Outcome>({ _tag: "Rejected", detail })
     )
+    if (kind === "read" || kind === "restored") return once
+    const again = () =>
+      this.withTimeout(Effect.repeat(once, { while: isLate }), "has a master that responds too slowly")
+    return this.order.run(write, Effect.filterOrElse(once, (outcome) => !isLate(outcome), again))
+  }
+
+  private withTimeout(send: Effect.Effect<Outcome, NoMaster>, problem: string): Effect.Effect<Outcome, NoMaster> {
+    const { holder } = this.part
+    const orElse = () => new NoMaster({ reign: holder.reign, lastError: holder.describe(problem) })
+    return Effect.timeoutOrElse(send, { duration: retryTime, orElse })
   }
 
   /** A local master calls `take` only once it accepts writes, so that those interrupted during the wait are left out.
    * Conditional writes are sent again only if the last master is known to have refused them. */
   private sendAll(take: () => ReadonlyArray<Write>, kind: Kind): Effect.Effect<Outcomes, Failure> {
-    const { holder, master } = this.part
-    let isInDoubt = false
+    const { holder, master, writer } = this.part
+    /** The limit of the last request, for as long as its master may have applied it without saying so. */
+    let inDoubt: number | undefined
+    const abandon = () => this.limit.observe(kind === "read" || kind === "restored" ? 0 : inDoubt ?? 0)
     const attempt = (to: Run & { readonly reign: Reign.Reign }): Effect.Effect<Outcomes, Failure | NotMaster> => {
-      let writes: ReadonlyArray<Write> = []
+      abandon()
+      // A former master's calls to `modify` count among its earlier writes.
+      if (to.id !== holder.actor.self.id) this.limit.observe(writer.latest)
       const began = holder.now()
-      const request = { to: to.bootId }
+      const request: Request = { to: to.bootId, writes: [] }
       const sent = to.id === holder.actor.self.id
-        ? master.writeAll(to, () => writes = take(), { after: this.after, isRestoring: kind === "restored" })
+        ? master.writeAll(to, () => request.writes = take(), {
+          after: this.limit.after,
+          isRestoring: kind === "restored"
+        })
         : holder.call(to, undefined, (client) => {
-          isInDoubt = true
+          inDoubt = this.limit.at(holder.now(), holder.actor.peek(Outlook.maxDelay))
           return Effect.tapError(
-            this.call(client, to, writes = take()),
-            ({ _tag }) => Effect.sync(() => isInDoubt = _tag === "RpcClientError")
+            this.call(client, to, request.writes = take(), inDoubt),
+            ({ _tag }) => Effect.sync(() => inDoubt = _tag === "RpcClientError" ? inDoubt : undefined)
           )
         })
       return Effect.acquireUseRelease(
         Effect.sync(() => this.inFlight.add(request)),
-        () => Effect.tap(sent, (outcomes) => Effect.sync(() => this.remember(writes, outcomes, to.reign, began))),
-        () => Effect.sync(() => this.inFlight.delete(request))
+        () =>
+          Effect.tap(sent, (outcomes) => Effect.sync(() => this.remember(request.writes, outcomes, to.reign, began))),
+        (_, exit) =>
+          Effect.sync(() => {
+            if (exit._tag === "Failure") abandon()
+            this.inFlight.delete(request)
+            holder.notify()
+          })
       )
     }
     this.reader.start()
     return this.manager.masterCall(
       (to): Effect.Effect<Outcomes, Failure | NotMaster> => {
         if (kind !== "conditional" && kind !== "read") return attempt(to)
-        if (kind === "read" || !isInDoubt) return Effect.flatMap(this.awaitRestored(take()), () => attempt(to))
+        if (kind === "read" || inDoubt === undefined) {
+          return Effect.flatMap(this.awaitOrphans(take()), () => attempt(to))
+        }
         const lastError = holder.describe("lost its master during an update, which may have taken effect")
         return Effect.fail(new NoMaster({ reign: to.reign, lastError }))
       },
@@ -117,17 +163,19 @@ export class Forwarder {
     )
   }
 
-  /** An update must follow this member's earlier writes to its key, even if the master did not wait for them. */
-  private awaitRestored(writes: ReadonlyArray<Write>): Effect.Effect<void> {
+  /** An update must follow this member's earlier writes to its key, even if the master did not wait for them. Nor may it
+   * go back behind a read from a former master, until that has been reported as lost. */
+  private awaitOrphans(writes: ReadonlyArray<Write>): Effect.Effect<void> {
     const { holder } = this.part
-    const isRestored = ({ key }: Write) => {
-      const known = this.reader.own.get(key, holder.table.version)
-      return known === undefined || Reign.equals(known.by, holder.reign)
-    }
-    return holder.until(() => writes.every(isRestored))
+    const isSettled = (list: OwnWrites) =>
+      writes.every(({ key }) => {
+        const known = list.get(key, holder.table.version)
+        return known === undefined || Reign.equals(known.by, holder.reign)
+      })
+    return holder.until(() => isSettled(this.reader.own) && isSettled(this.reader.seen))
   }
 
-  private call(client: Client, to: Run, writes: ReadonlyArray<Write>) {
+  private call(client: Client, to: Run, writes: ReadonlyArray<Write>, limit: number) {
     const { holder } = this.part
     const { name, usage } = holder
     const callLegacy = () => {
@@ -149,7 +197,7 @@ export class Forwarder {
         })
       })
     }
-    const sender = { usage, sentAt: holder.now(), after: this.after, seen: holder.latestSeen }
+    const sender = { usage, sentAt: holder.now(), after: this.limit.after, seen: holder.latestSeen, limit }
     return this.legacy === to.bootId ? callLegacy() : Effect.catchCauseIf(
       client.StateWrite({ name, sender, writes }),
       (cause) => Peers.unknownProcedure(cause) !== undefined,
@@ -173,7 +221,7 @@ export class Forwarder {
         seen.delete(key)
       } else if (outcome?._tag === "Changed" && outcome.readAt !== undefined) {
         const { readAt } = outcome
-        this.after = Math.max(this.after, readAt.sequence)
+        this.limit.observe(readAt.sequence)
         const entry = Entries.make(
           key,
           outcome.text,
@@ -182,16 +230,18 @@ export class Forwarder {
         )
         seen.add({ entry, until: readAt, by, at, isUpdate: false })
       } else if (outcome?._tag === "Written") {
-        this.after = Math.max(this.after, outcome.sequence)
+        this.limit.observe(outcome.sequence)
         const expiresAt = outcome.ttl === undefined ? undefined : began + outcome.ttl
         const isRead = outcome.isRead ?? (expected === text && ttl === undefined)
         const list = isRead ? seen : own
         const entry = Entries.make(key, text, outcome, expiresAt)
         list.add({ entry, until: outcome, by, at, isUpdate: expected !== undefined })
+        if (!isRead) this.limit.calibrate(outcome.sequence, { sentAt: began, now: at })
+      } else if (outcome?._tag === "Rejected" && outcome.lateAt !== undefined) {
+        this.limit.calibrate(outcome.lateAt, { sentAt: began, now: at })
       }
     })
     if (!Reign.equals(by, holder.reign)) this.checkedReign = undefined
-    holder.notify()
   }
 
   private restore({ entry, isUpdate, until }: OwnWrite): Effect.Effect<void> {

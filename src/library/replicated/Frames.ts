@@ -7,6 +7,9 @@ import type { Batch } from "./Table.ts"
 
 /** A stamp is a sequence number, a lifetime that is negative if there is none, and an index into `writers`. */
 const stampSize = 18
+const noLifetime = -1
+/** The lifetime of the tombstone of an expired entry. Members before 0.8.0 take it for a removal. */
+const endedLifetime = -2
 
 /** `began` is when the request arrived. It is undefined for a member on 0.5.0. */
 export const encode = (chunk: Chunk, now: number, began: number | undefined): Frame => {
@@ -18,7 +21,10 @@ export const encode = (chunk: Chunk, now: number, began: number | undefined): Fr
   chunk.entries.forEach((entry, i) => {
     if (!writers.has(entry.writer)) writers.set(entry.writer, writers.size)
     view.setFloat64(stampSize * i, entry.sequence)
-    view.setFloat64(stampSize * i + 8, Entries.ttlAt(entry, now) ?? -1)
+    view.setFloat64(
+      stampSize * i + 8,
+      Entries.ttlAt(entry, now) ?? (entry.expiresAt === undefined ? noLifetime : endedLifetime)
+    )
     view.setUint16(stampSize * i + 16, writers.get(entry.writer) ?? 0)
   })
   const age = confirmedAt === -Infinity ? null : Math.max(0, now - confirmedAt)
@@ -71,6 +77,7 @@ export class Decoder {
         sequence: view.getFloat64(stampSize * i),
         writer: writers[view.getUint16(stampSize * i + 16)] ?? ""
       }
+      if (ttl === endedLifetime) return Entries.make(key, null, dot, now)
       return Entries.make(key, text, dot, ttl >= 0 ? start + ttl : undefined)
     }
     return { version, confirmedAt: age === null ? -Infinity : sentAt - age, entries: entries.map(toEntry) }

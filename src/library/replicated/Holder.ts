@@ -140,7 +140,7 @@ export class Holder {
   }
 
   private view(): Duty.View {
-    return this.actor.peek((cluster) => Outlook.viewOf(cluster, this.settings))
+    return this.actor.peek((cluster) => Outlook.viewOf(cluster, this.settings, this.now()))
   }
 
   /** Whether the state has been dropped from the application for good. */

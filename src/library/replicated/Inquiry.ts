@@ -82,8 +82,9 @@ export const ask = Effect.fnUntraced(
     if (status.detail && holder.now() - began < maxSkew / 2) yield* checkClock(holder, member, status.detail.time)
     return { ...toAnswer(status), member } satisfies Reply
   },
-  (reply, _holder, member, _offers?: Version.Version): Effect.Effect<Reply> =>
+  (reply, holder, member, _offers?: Version.Version): Effect.Effect<Reply> =>
     Effect.catch(reply, (error) => {
+      holder.actor.membership.check?.(member)
       const hasExited = error._tag === "Unreachable" && error.reason === "Refused"
       return Effect.succeed<Reply>({ _tag: hasExited ? "Exited" : "Silent", member })
     })

@@ -60,8 +60,10 @@ export class Master {
   get isServing(): boolean {
     const { holder } = this
     const { duty } = holder.state
+    const now = holder.now()
     return duty._tag === "Serving" && duty.reign === holder.reign &&
-      Duty.isServing(holder.state, holder.now())
+      Duty.isServing(holder.state, now) &&
+      holder.state.view.lapses === holder.actor.peek((cluster) => Outlook.lapses(cluster, now))
   }
 
   private get hasLease(): boolean {
@@ -115,7 +117,8 @@ export class Master {
   }
 
   /** Applies another member's writes. If they were held up, their sender may have given up and written the same keys
-   * through another master since. So it must first confirm its master, which also gives its interrupt time to arrive. */
+   * through another master since. A sender before 0.8.0 sets no limit on their stamps, so it must first confirm its
+   * master, which also gives its interrupt time to arrive. */
   receive(from: Run, writes: ReadonlyArray<Write>, sender: Sender | undefined): ReturnType<Master["writeAll"]> {
     const { holder } = this
     const isRestoring = writes.every(({ restores }) => restores !== undefined)
@@ -126,10 +129,9 @@ export class Master {
         ? write
         : { ...write, ttl: Math.max(0, write.ttl - (holder.now() - receivedAt)) }
     const aged = () => writes.map(age)
-    const apply = this.writeAll(from, aged, { after: sender?.after ?? 0, seen: sender?.seen, isRestoring })
-    if (sender === undefined || !this.hasRole || !this.delays.isLate(from.bootId, sender.sentAt, holder.now())) {
-      return apply
-    }
+    const apply = this.writeAll(from, aged, { after: 0, ...sender, isRestoring })
+    if (sender === undefined || sender.limit !== undefined || !this.hasRole) return apply
+    if (this.delays.of(from.bootId, sender.sentAt, holder.now()) <= holder.actor.peek(Outlook.maxDelay)) return apply
     return Effect.flatMap(Inquiry.ask(holder, from), (reply) => {
       if (reply._tag === "Answer") this.delays.calibrate(from.bootId, reply.sentAt, holder.now())
       return Survey.supportersOf([reply], holder.actor.self).length > 0
@@ -138,11 +140,11 @@ export class Master {
     })
   }
 
-  /** Applies a member's writes in one step, and stamps them later than `after`. */
+  /** Applies a member's writes in one step, and stamps them later than `after`, up to `limit`. */
   writeAll(
     from: Run,
     writes: () => ReadonlyArray<Write>,
-    { after, isRestoring, seen }: Pick<Sender, "after" | "seen"> & { readonly isRestoring: boolean }
+    { after, isRestoring, limit, seen }: Pick<Sender, "after" | "limit" | "seen"> & { readonly isRestoring: boolean }
   ): Effect.Effect<ReadonlyArray<Outcome>, NotMaster | PartUnavailable> {
     return this.whenOpen(() => {
       const conflicts: Array<string> = []
@@ -151,7 +153,7 @@ export class Master {
       const isBehind = seen !== undefined && !Version.covers(this.holder.table.held, seen)
       let size = 0
       const outcomes = writes().map((write): Outcome => {
-        const outcome = this.write(from, write, conflicts)
+        const outcome = this.write(from, write, conflicts, limit)
         if (outcome._tag !== "Changed") return outcome
         if (size > maxResponseSize || (isBehind && write.isRead === true)) {
           return { _tag: "Changed", text: Entries.noText, stamp: null }
@@ -164,12 +166,16 @@ export class Master {
   }
 
   /** Call it only from `whenOpen`. */
-  write(from: Run, write: Write, conflicts: Array<string> = []): Outcome {
+  write(from: Run, write: Write, conflicts: Array<string> = [], limit = Infinity): Outcome {
     const { holder, writer } = this
     const { expected, key, restores, text, ttl } = write
     if (restores !== undefined) return { _tag: "Written", ...this.restoration.apply(write, restores, conflicts) }
     const now = holder.now()
     const current = writer.get(key)
+    const sequence = writer.next(current?.sequence)
+    if (sequence > limit && write.isRead !== true) {
+      return { _tag: "Rejected", detail: holder.describe("got a write too late"), lateAt: sequence }
+    }
     const live = Entries.textAt(current, now) === null ? undefined : current
     const unapplied = expected === undefined ? undefined : this.compare(from, write, live, now)
     if (unapplied !== undefined) return unapplied
@@ -178,7 +184,8 @@ export class Master {
       return { _tag: "Rejected", detail: holder.describe("would be larger than 256 MiB; remove some keys") }
     }
     const kept = expected === undefined ? undefined : live?.expiresAt
-    const entry = writer.write(key, text, ttl === undefined ? kept : ttl < Entries.forever ? now + ttl : undefined)
+    const expiresAt = ttl === undefined ? kept : ttl < Entries.forever ? now + ttl : undefined
+    const entry = writer.write(key, text, expiresAt, sequence)
     return { _tag: "Written", writer: entry.writer, sequence: entry.sequence, ttl: Entries.ttlAt(entry, now) }
   }
 
@@ -191,7 +198,7 @@ export class Master {
     const isMatch = expectedStamp === undefined
       ? expected === text
       : expectedStamp?.writer === live?.writer && expectedStamp?.sequence === live?.sequence &&
-        (ttl ?? 0) <= expectedTtl + maxTtlError
+        (ttl === undefined || ttl <= expectedTtl + maxTtlError)
     // A member on 0.6.0 reads by writing the text that it expects.
     const isNoOp = expected === text && write.text === text && write.ttl === undefined
     if (write.isRead !== true && !isNoOp) {
@@ -251,7 +258,7 @@ export class Master {
         if (done) scan = undefined
         if (done) return
         if (Entries.textAt(value, now) === null && writer.get(value.key) === value) {
-          writer.put(Entries.absent(value.key))
+          writer.put(Entries.expired(value))
         }
       }
     }

@@ -50,6 +50,10 @@ export const make = (own: Version, other: Version): (ours: Entry, theirs: Entry)
     if (isAbsent(ours)) return here === "no" ? resolve(true, "yes") : resolve(false, here)
     const there = seenThere(ours)
     if (here !== there) return certainty[there] > certainty[here] ? resolve(true, there) : resolve(false, here)
+    // A copy that has seen the value has removed it, even if it only has the tombstone of an earlier removal.
+    if (here === "yes" && differs && (ours.text === null || theirs.text === null)) {
+      return resolve(theirs.text === null, here)
+    }
     if (here !== "no") return differs ? resolve(isLater(theirs, ours), here) : unchanged
     // A map that started empty beside an existing one knows nothing of the key's history, so it yields.
     return resolve(own.origin === other.origin ? isLater(theirs, ours) : other.origin < own.origin, "no")

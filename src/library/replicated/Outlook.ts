@@ -1,13 +1,10 @@
 /** Reads what a state needs to know from the cluster manager's state. PURE. */
+import * as ElectionState from "../cluster/election/ElectionState.ts"
 import * as Topology from "../cluster/election/Topology.ts"
 import * as HandoverDriver from "../cluster/handover/HandoverDriver.ts"
 import type { ClusterState } from "../cluster/state/ClusterState.ts"
-import * as Rendezvous from "../cluster/state/Rendezvous.ts"
 import type { BootId, Run } from "../swim/Member.ts"
 import type { View } from "./Duty.ts"
-
-/** How many replicas a member tries, starting with its own. */
-const maxReplicas = 3
 
 /** Whether `node` started after `other`, on another release. */
 const supersedes = (node: Topology.Node, other: Topology.Node): boolean =>
@@ -48,14 +45,27 @@ const extraHolders = (
   return extra
 }
 
-export const viewOf = ({ election, role, self, succession, topology }: ClusterState, placement: Placement): View => ({
+/** How long a write may be held up before its master could have been replaced, in milliseconds. It ignores a raised
+ * timeout, because gossip can replace a master sooner than that. */
+export const maxDelay = ({ topology: { active } }: ClusterState): number =>
+  ElectionState.baseTimeout(0, active.length) - ElectionState.beatInterval(active.length)
+
+export const lapses = ({ election, topology }: ClusterState, now: number): number =>
+  ElectionState.countLapses(election, topology, now)
+
+export const viewOf = (
+  { election, role, self, succession, topology }: ClusterState,
+  placement: Placement,
+  now: number
+): View => ({
   self,
   reign: election.reign,
   tenure: election.masterSince,
   rival: election.rival,
+  lapses: ElectionState.countLapses(election, topology, now),
   followsMaster: role === "replica" || HandoverDriver.isFollowing(succession),
   isStandby: isStandby(topology, self) || extraHolders(topology, placement).some(({ id }) => id === self.id),
-  replicas: Rendezvous.order(self.id, topology.assignment.replicas.filter(({ id }) => id !== self.id), maxReplicas)
+  replicas: Topology.replicasOf(topology, self.id)
 })
 
 /** The other members that a master asks about their copies. Those in `also` count even if they have left or failed. */

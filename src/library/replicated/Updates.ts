@@ -235,7 +235,9 @@ export class Updates<A> {
     if (entry === undefined) return unknown
     const { expiresAt, sequence, writer } = entry
     const text = Entries.textAt(entry, this.holder.now())
-    return { text, expiresAt, stamp: text === null ? null : { writer, sequence } }
+    return text === null
+      ? { text, expiresAt: undefined, stamp: null }
+      : { text, expiresAt, stamp: { writer, sequence } }
   }
 
   /** Returns the master's entry. If the master cannot compare lifetimes, it fails the calls that read them. */

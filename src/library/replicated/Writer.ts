@@ -62,25 +62,42 @@ export class Writer {
     this.observed = Math.max(this.observed, sequence)
   }
 
-  /** Returns a stamp that the next batch will cover. It is later than every write in this copy, and than `after`. */
-  stamp(after = 0): Version.Dot {
+  /** The sequence number of this member's latest stamp. */
+  get latest(): number {
+    return this.last.sequence
+  }
+
+  /** The sequence number for a write that is made now. It is later than every write in this copy, and than `after`. */
+  next(after = 0): number {
+    const { held = Version.initial } = this.holder.table
+    const { sequence } = this.last
+    const floor = sequence > this.published ? sequence : HybridClock.advance({ latest: Version.latest(held), now: 0 })
+    return Math.max(floor, after + 1, this.observed + 1, this.holder.sequenceNow())
+  }
+
+  /** Returns a stamp that the next batch will cover. */
+  stamp(sequence = this.next()): Version.Dot {
     const { actor, state: { duty }, table: { held = Version.initial } } = this.holder
-    let { sequence, writer } = this.last
-    if (sequence === this.published) {
-      // A writer's name stands for one line of history. If another copy has replaced that, a new line begins.
-      if (writer === "" || Version.sequenceOf(held, writer) !== sequence) {
-        writer = `${actor.self.bootId}.${++this.writers}`
-      }
-      sequence = HybridClock.advance({ latest: Version.latest(held), now: 0 })
+    let { writer } = this.last
+    // A writer's name stands for one line of history. If another copy has replaced that, a new line begins.
+    if (
+      this.last.sequence === this.published && (writer === "" || Version.sequenceOf(held, writer) !== this.published)
+    ) {
+      writer = `${actor.self.bootId}.${++this.writers}`
     }
     if ("reign" in duty) this.epoch = duty.reign.epoch
-    this.last = { writer, sequence: Math.max(sequence, after + 1, this.observed + 1, this.holder.sequenceNow()) }
+    this.last = { writer, sequence }
     this.touch()
     return this.last
   }
 
-  write(key: string, text: string | null, expiresAt?: number): Entries.Entry {
-    const entry = Entries.make(key, text, this.stamp(this.get(key)?.sequence), text === null ? undefined : expiresAt)
+  write(
+    key: string,
+    text: string | null,
+    expiresAt?: number,
+    sequence = this.next(this.get(key)?.sequence)
+  ): Entries.Entry {
+    const entry = Entries.make(key, text, this.stamp(sequence), text === null ? undefined : expiresAt)
     this.add(entry)
     return entry
   }

@@ -29,6 +29,11 @@ export const rows = {
     field: "datagramBytes",
     parse: MemberSettings.datagramSize
   },
+  minorityTimeout: {
+    usage: "--minority-timeout DURATION",
+    field: "minorityTimeoutMs",
+    parse: duration(3_600_000, "at most one hour, such as 30s")
+  },
   profile: {
     usage: "--profile lan|wan|local",
     default: "lan",

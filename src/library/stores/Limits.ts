@@ -53,7 +53,8 @@ export const tokenBucket = ({ allowOverflow, limit, refill, tokens }: {
 (state, now) => {
   if (limit === Infinity) return { result: [Infinity, 0] }
   const bucket = state?._tag === "Bucket" ? state : { tokens: limit, refilledAt: now }
-  const added = Math.max(0, Math.floor((now - bucket.refilledAt) / refill))
+  // The time per token rounds to zero for a very high limit.
+  const added = refill === 0 ? Infinity : Math.max(0, Math.floor((now - bucket.refilledAt) / refill))
   const available = Math.min(limit, bucket.tokens + added)
   const refilledAt = available >= limit ? now : bucket.refilledAt + added * refill
   const remaining = available - tokens

@@ -9,8 +9,10 @@ import * as Layer from "effect/Layer"
 import { KeyValueStore } from "effect/persistence/KeyValueStore"
 import * as Persistence from "effect/persistence/Persistence"
 import { RateLimiterStore } from "effect/persistence/RateLimiter"
+import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Shared from "../cluster/leader/Shared.ts"
 import * as RunningManager from "../cluster/RunningManager.ts"
@@ -59,11 +61,20 @@ const settingsOf = (options: ReadOptions): Readonly<Record<string, unknown>> => 
   replicateEvery: Duration.toMillis(options.replicateEvery ?? defaults.interval)
 })
 
+const openMaps = new WeakMap<ClusterActor["Service"], Set<Replicated.Readiness>>()
+
+/** The maps of a member's open stores. */
+const mapsOf = (actor: ClusterActor["Service"]): Set<Replicated.Readiness> => {
+  const maps = openMaps.get(actor) ?? new Set()
+  openMaps.set(actor, maps)
+  return maps
+}
+
 /** Opens a store's map. Layers with the same name share it, so that a program can provide them more than once. */
 const open = Effect.fnUntraced(function*<A, I, B>(
   kind: string,
   { name = "default", ...options }: ReadOptions & { readonly schema: Schema.Codec<A, I> },
-  make: (map: SharedMap<A>) => Effect.Effect<B, never, Membership>
+  make: (map: SharedMap<A>) => Effect.Effect<B, never, ClusterActor>
 ): Effect.fn.Return<B, InvalidOptions, ClusterManager | Scope.Scope> {
   const { actor } = yield* RunningManager.get
   const key = Context.Service<SharedMap<A>>(`shoal/${kind}/${name}`)
@@ -72,7 +83,11 @@ const open = Effect.fnUntraced(function*<A, I, B>(
     return yield* invalid("reads", `must be "latest" or "local"`)
   }
   const start = Layer.build(Replicated.layerMap(key, options)).pipe(
-    Effect.flatMap((built) => make(Context.get(built, key))),
+    Effect.map(Context.get(key)),
+    Effect.tap((map) =>
+      Effect.acquireRelease(Effect.sync(() => mapsOf(actor).add(map)), (maps) => Effect.sync(() => maps.delete(map)))
+    ),
+    Effect.flatMap((map) => Effect.provideService(make(map), ClusterActor, actor)),
     Effect.map((store) => ({ store, first: options }))
   )
   const shared = Shared.part(key.key, start, { usesLatest: true })
@@ -131,3 +146,15 @@ export const layerRateLimiterStore = (
     RateLimiterStore,
     open("RateLimiter", { ...options, schema: LimiterStore.Stored }, LimiterStore.make)
   )
+
+/** Whether every store that is open on this member can serve reads, and has loaded its copy if the member is meant to
+ * hold one. Use it in a readiness check, so that a deploy stops the old members only once the new ones have the data. */
+export const isReady: Effect.Effect<boolean, never, ClusterManager> = RunningManager.get.pipe(
+  Effect.flatMap(({ actor }) => Effect.forEach([...mapsOf(actor)], (map) => map.isReady)),
+  Effect.map((all) => !all.includes(false))
+)
+
+/** Waits until `isReady` is true. */
+export const ready: Effect.Effect<void, never, ClusterManager> = Effect.asVoid(
+  Effect.repeat(isReady, { until: (all) => all, schedule: Schedule.spaced("20 millis") })
+)

@@ -8,8 +8,8 @@ import { identity } from "effect/Function"
 import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { NoMaster } from "../cluster/ClusterError.ts"
-import { Membership } from "../membership/Membership.ts"
 import type { InvalidEntry } from "../replicated/MapCodec.ts"
 import { NoCopy } from "../replicated/Reader.ts"
 import type { SharedMap } from "../replicated/Replicated.ts"
@@ -64,15 +64,32 @@ const list = Effect.fnUntraced(function*(
   return [...keys].filter((key) => key.startsWith(entryPrefix)).map((key) => key.slice(entryPrefix.length))
 })
 
+/** Starts over if the master changes. Its successor restores writes in any order, so the marker could overtake some. */
+const withinOneReign = <A>(
+  actor: ClusterActor["Service"],
+  listing: Effect.Effect<A, Failure>
+): Effect.Effect<A, Failure> =>
+  Effect.gen(function*() {
+    const current = () => actor.peek(({ election }) => election.reign)
+    while (true) {
+      const reign = current()
+      const changed = Stream.runDrain(Stream.takeUntil(actor.views, () => current() !== reign))
+      const result = yield* Effect.raceFirst(Effect.asSome(listing), Effect.as(changed, Option.none()))
+      if (Option.isSome(result) && current() === reign) return result.value
+    }
+  })
+
 export const make = Effect.fnUntraced(function*(
   map: SharedMap<string>,
   reads: "latest" | "local"
-): Effect.fn.Return<TextStore, never, Membership> {
-  const { bootId } = yield* (yield* Membership).self
+): Effect.fn.Return<TextStore, never, ClusterActor> {
+  const actor = yield* ClusterActor
+  const { bootId } = actor.self
   // A member has one marker, so it runs one listing at a time.
   const lock = yield* Semaphore.make(1)
   let listings = 0
   const keys = Effect.suspend(() => list(map, { key: `listing/${bootId}`, value: String(++listings) })).pipe(
+    (listing) => withinOneReign(actor, listing),
     lock.withPermits(1),
     Effect.timeoutOrElse({
       duration: listingTimeout,

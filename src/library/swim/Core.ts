@@ -49,6 +49,10 @@ export interface Probe {
   readonly incarnation: number
   /** False for an extra probe sent to confirm a suspicion. */
   readonly regular: boolean
+  /** Whether a failed call asked for the probe. See `RollCall.check`. */
+  requested: boolean
+  /** Whether the target refused the stream. */
+  refused: boolean
   sentAt: number
   readonly interval: number
   readonly timeout: number
@@ -77,8 +81,15 @@ export interface CalledPeer extends Member.Run {
 export interface RollCall {
   /** The leaders that this member followed when the roll call began. */
   readonly leaders: ReadonlyArray<Member.Run>
+  /** The leaders, and the other peers that this member depends on. */
+  readonly needed: ReadonlyArray<Member.Run>
+  /** The suspicions that have expired, and wait for the roll call to end. */
+  readonly postponed: Set<Suspicion>
+  /** Set during the extra round that ends a roll call with such suspicions. */
+  isEnding: boolean
   /** Indexed by the sequence number of the peer's pings. */
   readonly called: Map<number, CalledPeer>
+  readonly startedAt: number
   round: number
   /** Set once the round has ended, until the received packets have been processed. */
   due: boolean
@@ -260,6 +271,12 @@ export interface Core {
   readonly flaps: Map<Member.MemberId, Flap>
   /** The leader that this member follows in each of its elections. */
   readonly leaders: Map<string, Member.Run>
+  /** The replicas that this member depends on in each of its elections. */
+  readonly replicas: Map<string, ReadonlyArray<Member.Run>>
+  /** The peers to probe in the next step. */
+  readonly unchecked: Map<Member.BootId, Member.Run>
+  /** How long a roll call waits for a leader while most peers are silent too, or 0. */
+  readonly minorityTimeout: number
   rollCall: RollCall | undefined
   // suspicion
   readonly suspicions: Map<number, Suspicion>
@@ -371,6 +388,7 @@ export const make = (options: {
   readonly compression?: string | undefined
   readonly identities?: Identities.Identities | undefined
   readonly capacity?: number | undefined
+  readonly minorityTimeout?: number | undefined
 }): Core => {
   const { now, params } = options
   const random = Prng.make(options.seed)
@@ -378,6 +396,7 @@ export const make = (options: {
     params,
     sizeOf: options.sizeOf,
     overhead: options.packetOverhead,
+    minorityTimeout: options.minorityTimeout ?? 0,
     precedence: options.precedence,
     compression: options.compression,
     random,
@@ -440,6 +459,8 @@ const makeProbingState = () => ({
   routes: new Map(),
   flaps: new Map(),
   leaders: new Map(),
+  replicas: new Map(),
+  unchecked: new Map(),
   rollCall: undefined
 })
 

@@ -23,7 +23,7 @@ const timeout = (core: Core.Core): number => core.params.probeTimeout * Awarenes
 
 /** Adds a `Suspect` message to a ping if the target is a suspect, so that the target can refute the suspicion
  * quickly. */
-const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): ReadonlyArray<Message.Message> => {
+export const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): ReadonlyArray<Message.Message> => {
   const suspicion = core.params.buddy ? core.suspicions.get(row) : undefined
   return suspicion === undefined ? [ping] : [ping, Suspicion.message(core, suspicion)]
 }
@@ -45,6 +45,8 @@ const begin = (core: Core.Core, row: number, regular: boolean): Core.Probe => {
     bootId: target.bootId,
     incarnation: Members.incarnation(core.table, row),
     regular,
+    requested: false,
+    refused: false,
     sentAt: core.now,
     interval: interval(core),
     timeout: timeout(core),
@@ -90,16 +92,17 @@ const succeed = (core: Core.Core, probe: Core.Probe): void => {
   Awareness.record(core.awareness, !probe.direct)
 }
 
-/** Probes a suspect outside the regular probe order, to confirm the suspicion sooner. */
-export const startExtra = (core: Core.Core, row: number): void => {
+/** Probes a member outside the regular order, unless too many probes are running. Returns that member's probe. */
+export const startExtra = (core: Core.Core, row: number): Core.Probe | undefined => {
   let running = 0
   for (const probe of core.probes.values()) {
-    if (probe.row === row) return
+    if (probe.row === row) return probe
     if (!probe.regular) running++
   }
-  if (running >= maxExtra) return
+  if (running >= maxExtra) return undefined
   const probe = begin(core, row, false)
   Core.timer(core, probe.interval, Core.Kind.extraEnd, probe.seq)
+  return probe
 }
 
 export const onExtraEnd = (core: Core.Core, seq: number): void => {
@@ -147,7 +150,7 @@ const isCurrent = (core: Core.Core, probe: Core.Probe): boolean =>
   Members.isActive(core.table, probe.row) && Members.identity(core.table, probe.row).bootId === probe.bootId
 
 /** Suspects the targets of failed probes. Call after processing all received packets. */
-export const judge = (core: Core.Core, onFailure: (core: Core.Core) => void): void => {
+export const judge = (core: Core.Core, onFailure: (core: Core.Core, needed?: Member.Run) => void): void => {
   if (core.judging.length === 0) return
   const judging = core.judging.splice(0)
   for (const probe of judging) {
@@ -166,8 +169,11 @@ export const judge = (core: Core.Core, onFailure: (core: Core.Core) => void): vo
     const incarnation = Math.max(probe.incarnation, Members.incarnation(core.table, probe.row))
     // The target raised its incarnation during the probe, so it is alive and this result is outdated.
     if (incarnation > probe.incarnation) continue
-    Rumor.claim(core, { id: target.id, bootId: probe.bootId, incarnation }, "suspect", { spread: true })
-    if (probe.regular) onFailure(core)
+    const peer = { id: target.id, bootId: probe.bootId, incarnation }
+    const hasExited = probe.requested && probe.refused
+    Rumor.claim(core, peer, hasExited ? "dead" : "suspect", { spread: true })
+    if (probe.requested) onFailure(core, peer)
+    else if (probe.regular) onFailure(core)
   }
 }
 
@@ -207,6 +213,11 @@ export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): 
 /** Adjusts the probes' send times so that a process pause does not count toward their timeouts. */
 export const shift = (core: Core.Core, by: number): void => {
   for (const probe of core.probes.values()) probe.sentAt += by
+}
+
+export const onRefused = (core: Core.Core, seq: number): void => {
+  const probe = core.probes.get(seq)
+  if (probe !== undefined) probe.refused = true
 }
 
 export const onNack = (core: Core.Core, seq: number): void => {

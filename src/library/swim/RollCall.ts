@@ -1,10 +1,10 @@
-/** Detects the loss of most members at once, for a member that needs a new leader. PURE.
+/** Detects the loss of most members at once, for a member that depends on a leader or on replicas. PURE.
  *
  * Regular probes visit one peer at a time, slow down when no relay responds, and rely on other members to confirm a
  * suspicion. With most members gone, that takes minutes. A failed probe therefore starts a roll call, which pings the
- * leaders that this member follows, then a sample of its peers, and then all of them, one step per probe interval.
+ * peers that this member needs, then a sample of its peers, and then all of them, one step per probe interval.
  *
- * The roll call ends as soon as the leaders or most peers have responded, so a cluster that is merely slow pays for a
+ * The roll call ends as soon as the needed peers or most peers have responded, so a cluster that is merely slow pays for a
  * few pings. The member that holds it may be the one that is cut off, so it gossips only the verdicts with better evidence
  * than silence: a refused connection, or a leader's failure to refute a suspicion.
  *
@@ -29,19 +29,69 @@ const streamRound = fullRound + 1
 /** The round in which silent peers are declared dead. */
 const lastRound = (core: Core.Core): number => Math.ceil(2 * core.params.suspicionAlpha)
 
-/** Sets the leader that this member follows in the election `key`, or withdraws from that election. */
-export const follow = (core: Core.Core, key: string, leader: Member.Run | undefined): void => {
+/** Whether `minorityTimeout` extends the roll call. */
+const awaitsLeader = (core: Core.Core, self: Core.RollCall): boolean =>
+  core.now < self.startedAt + core.minorityTimeout && silent(core, self).some(({ peer }) => isLeader(self, peer))
+
+/** Sets the leader and the replicas that this member depends on in the election `key`, or withdraws from that election. */
+export const follow = (
+  core: Core.Core,
+  key: string,
+  leader: Member.Run | undefined,
+  replicas: ReadonlyArray<Member.Run> = []
+): void => {
   if (leader === undefined || leader.bootId === core.self.bootId) core.leaders.delete(key)
   else core.leaders.set(key, leader)
+  if (replicas.length === 0) core.replicas.delete(key)
+  else core.replicas.set(key, replicas)
 }
 
-/** Starts a roll call after a failed probe, unless one is running or this member follows no leader. */
-export const start = (core: Core.Core): void => {
-  if (core.rollCall !== undefined || core.leaders.size === 0) return
-  const self: Core.RollCall = { leaders: [...core.leaders.values()], called: new Map(), round: 0, due: false }
+const follows = (core: Core.Core, bootId: Member.BootId): boolean =>
+  core.leaders.values().some((leader) => leader.bootId === bootId)
+
+/** Has the next step probe a peer that failed a call. If the probe fails too, a roll call starts, and a peer that refused
+ * its stream is declared dead without a suspicion. A leader is left to its election, which knows how long to wait. */
+export const check = (core: Core.Core, peer: Member.Run): void => {
+  if (core.unchecked.size < sampleSize && !follows(core, peer.bootId)) core.unchecked.set(peer.bootId, peer)
+}
+
+export const probeUnchecked = (core: Core.Core): void => {
+  for (const peer of core.status === "alive" ? core.unchecked.values() : []) {
+    const row = rowOf(core, peer)
+    const probe = row < 0 ? undefined : Probe.startExtra(core, row)
+    if (probe !== undefined) probe.requested = true
+  }
+  core.unchecked.clear()
+}
+
+/** Starts a roll call after a failed probe, unless one is running or this member depends on no peer. */
+export const start = (core: Core.Core, checked?: Member.Run): void => {
+  if (core.rollCall !== undefined) return
+  const leaders = [...core.leaders.values()]
+  const needed = leaders.concat(...core.replicas.values(), checked ?? [])
+  if (needed.length === 0) return
+  const self: Core.RollCall = {
+    leaders,
+    needed,
+    postponed: new Set(),
+    called: new Map(),
+    startedAt: core.now,
+    round: 0,
+    due: false,
+    isEnding: false
+  }
   core.rollCall = self
-  add(core, self, self.leaders.map((leader) => rowOf(core, leader)).filter((row) => row >= 0))
+  add(core, self, needed.map((peer) => rowOf(core, peer)).filter((row) => row >= 0))
   pingSilent(core, self)
+}
+
+/** With `minorityTimeout`, an expired suspicion waits for the roll call, which finds out which side this member is on.
+ * Returns whether it does. */
+export const postpone = (core: Core.Core, suspicion: Core.Suspicion): boolean => {
+  if (core.minorityTimeout === 0) return false
+  if (follows(core, suspicion.bootId)) start(core)
+  core.rollCall?.postponed.add(suspicion)
+  return core.rollCall !== undefined
 }
 
 /** Returns -1 unless the process is alive or suspect. */
@@ -78,16 +128,22 @@ const silent = (core: Core.Core, self: Core.RollCall) =>
   Array.from(self.called, ([seq, peer]) => ({ seq, peer, row: rowOf(core, peer) }))
     .filter(({ peer, row }) => row >= 0 && !hasResponded(core, peer))
 
-/** Whether the regular protocol can cope, because the leaders or most peers have responded. */
+/** Whether the regular protocol can cope, because the needed peers or most peers have responded. */
 const isNeedless = (core: Core.Core, self: Core.RollCall): boolean => {
   const present = [...self.called.values()].filter((peer) => hasResponded(core, peer))
-  if (self.leaders.every(({ bootId }) => present.some((peer) => peer.bootId === bootId))) return true
+  if (self.needed.every(({ bootId }) => present.some((peer) => peer.bootId === bootId))) return true
+  // A sample is not exact enough to decide whether to wait. This member counts toward its own side.
+  if (core.minorityTimeout > 0) return self.round >= fullRound && 2 * present.length >= self.called.size
   return self.round > 0 && 2 * present.length > self.called.size
 }
 
 const pingSilent = (core: Core.Core, self: Core.RollCall): void => {
   for (const { peer, row, seq } of silent(core, self)) {
-    Outgoing.sendOnly(core, Members.identity(core.table, row).address, [Probe.ping(core, seq, peer.id)])
+    Outgoing.sendOnly(
+      core,
+      Members.identity(core.table, row).address,
+      Probe.withAccusation(core, row, Probe.ping(core, seq, peer.id))
+    )
   }
   Core.timer(core, core.params.probeInterval, Core.Kind.rollCall)
 }
@@ -110,17 +166,29 @@ export const onTimer = (core: Core.Core): void => {
   if (core.rollCall !== undefined) core.rollCall.due = true
 }
 
-/** Runs the next round if it is due. Call after processing all received packets. */
-export const advance = (core: Core.Core): void => {
+/** Runs the next round if it is due. Call after processing all received packets. If that ends the roll call, it returns
+ * the suspicions that were postponed. */
+export const advance = (core: Core.Core): ReadonlyArray<Core.Suspicion> => {
   const self = core.rollCall
-  if (self?.due !== true) return
+  if (self?.due !== true) return []
   self.due = false
-  if (core.status !== "alive" || isNeedless(core, self)) {
-    core.rollCall = undefined
-    return
-  }
-  self.round++
-  if (self.round >= lastRound(core)) return conclude(core, self)
+  if (core.status !== "alive") core.rollCall = undefined
+  else if (isNeedless(core, self)) end(core, self)
+  else if (++self.round >= lastRound(core) && !awaitsLeader(core, self)) conclude(core, self)
+  else runRound(core, self)
+  return core.rollCall === undefined ? [...self.postponed] : []
+}
+
+/** The network may have healed since the last pings, so the postponed suspects get one more. */
+const end = (core: Core.Core, self: Core.RollCall): void => {
+  if (self.isEnding || self.postponed.size === 0) core.rollCall = undefined
+  else pingSilent(core, self)
+  // As in `conclude`. Otherwise, slow probes would add to the wait in the next outage.
+  if (self.round >= lastRound(core)) Awareness.apply(core.awareness, -core.awareness.score)
+  self.isEnding = true
+}
+
+const runRound = (core: Core.Core, self: Core.RollCall): void => {
   if (self.round <= fullRound) addSample(core, self, self.round < fullRound ? sampleSize : maxCalled)
   for (const { peer } of self.round >= fullRound ? silent(core, self) : []) {
     if (isLeader(self, peer)) announce(core, self, peer, "suspect")

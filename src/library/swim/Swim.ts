@@ -92,6 +92,9 @@ export interface Options {
   /** The name of the compression algorithm that the caller supports for user messages.
    * @internal */
   readonly compression?: string | undefined
+  /** See `Membership.Options`. In milliseconds.
+   * @internal */
+  readonly minorityTimeout?: number | undefined
   /** Lets simulated members share one identity store.
    * @internal */
   readonly identities?: Identities.Identities | undefined
@@ -212,6 +215,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
       break
     }
   }
+  if (core.unchecked.size > 0) RollCall.probeUnchecked(core)
   if (core.healed !== undefined) Recovery.heal(core)
   if (core.settle) Recovery.settle(core)
   if (core.checkSeeds) SeedSearch.schedule(core)
@@ -322,12 +326,15 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
 
 /** Acts on failed probes and expired suspicions once all received packets have been processed. */
 const judge = (core: Core.Core): void => {
-  RollCall.advance(core)
+  const postponed = RollCall.advance(core)
+  const dead = core.table.counts[2]
   Probe.judge(core, RollCall.start)
-  if (core.verdicts.length === 0) return
-  for (const suspicion of core.verdicts.splice(0)) {
+  if (core.table.counts[2] > dead) Recovery.scheduleDead(core, true)
+  if (core.verdicts.length + postponed.length === 0) return
+  for (const suspicion of [...postponed, ...core.verdicts.splice(0)]) {
     // Skip suspicions that have since ended or restarted. If we have left the cluster, suspicions wait until we rejoin.
     if (core.suspicions.get(suspicion.row) !== suspicion || !suspicion.due || core.status === "left") continue
+    if (!postponed.includes(suspicion) && RollCall.postpone(core, suspicion)) continue
     const { id } = Members.identity(core.table, suspicion.row)
     const { bootId, incarnation } = suspicion
     Rumor.claim(core, { id, bootId, incarnation }, "dead", { spread: true })
@@ -479,7 +486,10 @@ const onStreamClosed = (core: Core.Core, input: Extract<Input, { readonly _tag: 
   const stream = core.streams.get(id)
   if (stream === undefined) return
   core.streams.delete(id)
-  if (refused === true && stream.purpose === "ping") RollCall.onRefused(core, stream.argument)
+  if (refused === true && stream.purpose === "ping") {
+    Probe.onRefused(core, stream.argument)
+    RollCall.onRefused(core, stream.argument)
+  }
   if (stream.initiator && !stream.reported) Recovery.onOutcome(core, stream, error ?? "closed")
 }
 

@@ -97,7 +97,7 @@ const checkSupported = Effect.fnUntraced(function*({ recordStore, peers }: Depen
 const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
-  let [needed, unwritable] = [Durability.needed(others.length, 0), 0]
+  let [needed, absent] = [Durability.needed(others.length, 0), 0]
   const reasons: Array<string> = []
   const batches = Array.from(
     { length: Math.ceil(digests.length / maxKept) },
@@ -131,7 +131,7 @@ const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: str
       patienceMs = (yield* monotonicTime) - began + hedgeMs
     } else {
       reasons.push(`${id}: ${answer.failure.detail}`)
-      if (Durability.isDiskFailure(answer.failure)) needed = Durability.needed(others.length, ++unwritable)
+      if (Durability.isAbsent(answer.failure)) needed = Durability.needed(others.length, ++absent)
     }
   }
 }, Effect.scoped)

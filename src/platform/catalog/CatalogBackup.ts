@@ -103,7 +103,7 @@ const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest:
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
   const name = `bundle ${digest.slice(0, 12)}`
-  let [unwritable, needed] = [0, Durability.needed(others.length, 0)]
+  let [absent, needed] = [0, Durability.needed(others.length, 0)]
   yield* Effect.mapError(
     bundles.ensure(digest, view.self),
     ({ detail }) => new NotDurable({ name, copies: 0, needed, detail: `${view.self}: ${detail}` })
@@ -118,7 +118,7 @@ const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest:
     if (Result.isSuccess(result)) made++
     else {
       failures.push(`${id}: ${result.failure.detail}`)
-      if (Durability.isDiskFailure(result.failure)) needed = Durability.needed(others.length, ++unwritable)
+      if (Durability.isAbsent(result.failure)) needed = Durability.needed(others.length, ++absent)
     }
   }
   if (made < needed) return yield* new NotDurable({ name, copies: made, needed, detail: failures.join("; ") })

@@ -5,8 +5,11 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as ManagerInternals from "../../library/cluster/ManagerInternals.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../library/cluster/state/ClusterView.ts"
 import * as Uplinks from "../../library/cluster/state/Uplinks.ts"
@@ -23,11 +26,13 @@ type Call = PeerClient.PeerClient<RpcGroup.Rpcs<typeof CatalogRpc>>["call"]
 export class CatalogPeers extends Context.Service<CatalogPeers, {
   readonly view: Effect.Effect<ClusterView.ClusterView>
   readonly call: Call
-  /** Like `call`, for a request that makes the peer fetch files. Its timeout is extended while they keep moving. */
+  /** Like `call`, for an idempotent request that makes the peer fetch files. Its timeout is extended while they keep moving. */
   readonly transfer: Call
   /** Downloads a file. It uses a separate connection, so that heartbeats and lookups do not queue behind it. */
   readonly download: (id: string, digest: string) => Effect.Effect<Uint8Array, NoCopy | PeerClient.Unreachable>
   readonly progress: Progress
+  /** Has gossip probe a peer that did not respond, and then all the others if it has failed. */
+  readonly check: (id: string) => void
 }>()("shoal/catalog/CatalogPeers") {}
 
 /** Lists active peers in rank order: the master, replicas, workers, then suspects. Membership-only agents are excluded
@@ -57,6 +62,12 @@ export const hasValues = ({ members }: ClusterView.ClusterView, id: string): boo
 const maxFileLanes = 4
 const pollMs = 2000
 const firstChunkTimeout = "10 seconds"
+
+const isUnreachable = Schema.is(PeerClient.Unreachable)
+
+/** A process that is exiting closes its connections before it refuses new ones. */
+const mayBeExiting = (error: unknown): boolean =>
+  isUnreachable(error) && (error.reason === "Closed" || (error.reason === "Dial" && error.isDialTimeout !== true))
 
 const stalled = (progress: Progress, id: string, within: Duration.Input) =>
   Effect.andThen(
@@ -105,17 +116,30 @@ export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peer
     // Members that have just left are included, because they may still be handing over bundles.
     const { call } = yield* PeerClient.make(CatalogRpc, ({ status }) => status !== "dead")
     const progress = new Progress()
+    const actor = (yield* ManagerInternals.find(cluster))?.actor
+    const check = (id: string): void => {
+      const node = actor?.peek(({ topology }) => topology.nodes.get(Member.id(id)))
+      if (node !== undefined) actor?.membership.check?.(node)
+    }
     const transfer: Call = ({ within = Duration.infinity, ...target }, use) => {
       // Releases before 0.5.0 do not report progress, so they get only `within`.
       const ask = Effect.ignore(progress.follow(call(target, (client) => client.CatalogProgress())))
       const following = Effect.forever(Effect.delay(ask, Math.min(pollMs, Duration.toMillis(within) / 8)))
       const id = "id" in target ? target.id : target.member.id
-      return Effect.raceFirst(call(target, use), Effect.raceFirst(stalled(progress, id, within), following))
+      const request = Effect.retry(call(target, use), {
+        while: mayBeExiting,
+        schedule: Schedule.exponential(10),
+        times: 3
+      })
+      return Effect.tapError(
+        Effect.raceFirst(request, Effect.raceFirst(stalled(progress, id, within), following)),
+        (error) => Effect.sync(() => isUnreachable(error) && check(id))
+      )
     }
     const download = makeDownload(
       progress,
       ({ digest, ...target }, collect) => call(target, (client) => collect(client.CatalogBundle({ digest })))
     )
-    return CatalogPeers.of({ view: cluster.view, call, transfer, download, progress })
+    return CatalogPeers.of({ view: cluster.view, call, transfer, download, progress, check })
   })
 )

@@ -5,7 +5,7 @@
  * after preparing a write, the next master decides whether to commit it.
  *
  * Invariants: R1, R4 (an acknowledged write is on min(N, 3) disks, including the master's, where N excludes nodes
- * whose disks refused it). */
+ * that have exited or whose disks refused it). */
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -143,7 +143,8 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
   const holders: Array<MemberId> = []
   const missing = Durability.needed(ids.length, 0) - 1
   let unwritable = 0
-  if (missing === 0) return { holders, reasons, unwritable }
+  let exited = 0
+  if (missing === 0) return { exited, holders, reasons, unwritable }
   const deadline = deadlineOf(parts, change)
   const answers = yield* Queue.unbounded<
     { readonly id: MemberId; readonly answer: Effect.Success<ReturnType<typeof prepareOn>> }
@@ -173,15 +174,17 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
       else {
         reasons.push(`${id}: ${detailOf(answer.failure)}`)
         if (Durability.isDiskFailure(answer.failure)) unwritable++
+        if (Durability.hasExited(answer.failure)) exited++
       }
     }
   })
   const late = Effect.map(parts.peers.progress.stalled(deadline), () => {
+    silent.forEach(parts.peers.check)
     const ids = [...silent].sort().join(", ")
     reasons.push(`${ids} did not acknowledge the write within ${deadline}; run \`shoal doctor\``)
   })
   yield* Effect.raceAllFirst([late, Effect.andThen(asking, Effect.never), counting])
-  return { holders, reasons, unwritable }
+  return { exited, holders, reasons, unwritable }
 })
 
 const detailOf = (error: { readonly _tag: string; readonly detail?: string }): string => {
@@ -221,12 +224,13 @@ const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
   const own = refusal === undefined
     ? Effect.mapError(recordStore.prepare(record), ({ message }) => message)
     : Effect.fail(refusal)
-  const [prepared, { holders, reasons, unwritable }] = yield* Effect.all(
+  const [prepared, { exited, holders, reasons, unwritable }] = yield* Effect.all(
     [Effect.result(own), replicate(parts, change, others)],
     { concurrency: "unbounded" }
   )
   const made = holders.length
-  const [needed, target] = [Durability.needed(others.length, unwritable), Durability.needed(others.length, 0)]
+  const needed = Durability.needed(others.length, exited + unwritable)
+  const target = Durability.needed(others.length, exited)
   const failure = (copies: number, detail: string) => new NotDurable({ name: record.name, copies, needed, detail })
   if (Result.isFailure(prepared)) {
     const refused = failure(made, [`${view.self}: ${prepared.failure}`, ...reasons].join("; "))

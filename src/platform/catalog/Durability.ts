@@ -1,6 +1,7 @@
 /** Decides how many copies a write needs, and tells the caller when it got fewer than usual.
  *
- * A node whose disk refuses writes counts as absent, so it does no more harm than a dead node. Invariants: R4. */
+ * A node that has exited, or whose disk refuses writes, counts as absent, so it does no more harm than one that gossip
+ * has declared dead. Invariants: R4. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -11,12 +12,18 @@ import type { Shortfall } from "./CatalogRpc.ts"
  * must store it. */
 export const copies = 3
 
-/** The copies that a write needs, given the number of other nodes and how many of their disks refused it. */
-export const needed = (others: number, unwritable: number): number => Math.min(others + 1 - unwritable, copies)
+/** The copies that a write needs, given the number of other nodes and how many of them turned out to be absent. */
+export const needed = (others: number, absent: number): number => Math.min(others + 1 - absent, copies)
 
 /** Whether a peer could not store something because of its own disk. */
 export const isDiskFailure = (error: { readonly _tag: string; readonly disk?: boolean } | undefined): boolean =>
   error?._tag === "NoCopy" && error.disk === true
+
+/** Whether a peer refused the connection, which proves that its process has ended. */
+export const hasExited = (error: { readonly _tag: string; readonly reason?: string }): boolean =>
+  error._tag === "Unreachable" && error.reason === "Refused"
+
+export const isAbsent = (error: { readonly _tag: string }): boolean => isDiskFailure(error) || hasExited(error)
 
 /** Called after each of the current request's writes that has fewer copies than usual. */
 export const OnShortfall = Context.Reference<((shortfall: Shortfall) => void) | undefined>(

@@ -66,6 +66,8 @@ export interface NodeConfig {
   /** The minimum time that the master may be silent before it is replaced, in milliseconds. A master whose process has
    * exited is still replaced at once. Default: 900, or less in clusters of ten nodes or more. */
   readonly masterTimeoutMs?: number | undefined
+  /** How long nodes that cannot reach most of the cluster wait before they elect a master, in milliseconds. */
+  readonly minorityTimeoutMs?: number | undefined
   /** Maximum gossip datagram size, from 1,200 to 65,507 bytes, excluding IP and UDP headers. Default: 1,400. */
   readonly datagramBytes?: number | undefined
   /** Idle timeout for client connections, in milliseconds. Default: 620,000. It must exceed the load balancer's idle

@@ -175,6 +175,11 @@ export const rows = {
     field: "masterTimeoutMs",
     parse: duration(60_000, "at most one minute, such as 5s")
   },
+  minorityTimeout: {
+    ...member.minorityTimeout,
+    description: "How long nodes that are cut off from most of the cluster wait before they elect their own master",
+    defaultText: "no extra wait"
+  },
   tag: {
     ...member.tag,
     description: "Tag to advertise to other members; repeatable"

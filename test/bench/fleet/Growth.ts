@@ -21,6 +21,8 @@ export const defaults = {
 }
 
 const baseline = "0.5.0"
+/** A new node rebalances for 37 seconds, and the connections that it opens close after another 60. */
+const rebalancedMs = 110_000
 const goalShare = 0.35
 
 type Nodes = ReadonlyMap<number, number>
@@ -160,6 +162,7 @@ type Options = typeof defaults
 const runSize = async (cluster: Cluster, size: number, { functions, idle, jobs, settle }: Options): Promise<Cost> => {
   const [isFirst, name] = [cluster.nodes.size === 0, `hello${size}`]
   await cluster.growTo(size)
+  const grownAt = performance.now()
   if (isFirst && functions > 0) {
     const deploy = (index: number) => Fleet.deploy(`idle${index}`, Fleet.hello(index), { node: cluster.last })
     await cluster.send("idle functions", Array(functions).keys(), deploy)
@@ -168,7 +171,7 @@ const runSize = async (cluster: Cluster, size: number, { functions, idle, jobs, 
   await cluster.exercise(name)
   const enqueue = () => Fleet.request(cluster.last, `/async-function/${name}`, "x")
   if (jobs > 0) await cluster.send("five jobs", Array(5).keys(), enqueue)
-  await sleep(settle * 1000)
+  await sleep(Math.max(settle * 1000, grownAt + rebalancedMs - idle * 1000 - performance.now()))
   const cost = await measureIdle(cluster.nodes, idle * 1000)
   await cluster.checkEpoch()
   return cost

@@ -386,7 +386,7 @@ export class ControlSim {
           () => ({ _tag: "Contested", ask: 0, from: self, reign: output.reign }),
           (answer) => {
             if (answer?._tag !== "Acknowledged" || answer.reign === undefined) return
-            this.step(node, { _tag: "ReignHeard", reign: answer.reign, from: output.to })
+            this.step(node, { _tag: "ReignHeard", reign: answer.reign, from: output.to, isMember: true })
           }
         )
       case "SendVerdict":

@@ -73,6 +73,30 @@ describe("a merge", () => {
     assert.deepStrictEqual(contents(home.entries), new Map([["rewritten", "new"]]))
   })
 
+  it.each(["old", "between"])("does not revive a key whose later tombstone is gone, when %s merges", (merger) => {
+    const [home, old, between] = [empty(), empty(), empty()]
+    write(home, "home", "key", null)
+    merge(old, "old", home, ["key"])
+    write(home, "home", "key", "value")
+    merge(between, "between", home, ["key"])
+    commit(home, "home", [Entries.absent("key")])
+    merge(old, "old", home, ["key"])
+    const [into, from] = merger === "old" ? [old, between] : [between, old]
+    assert.isEmpty(merge(into, merger, from, ["key"]))
+    assert.isEmpty(contents(into.entries))
+  })
+
+  it("keeps a removal's tombstone on a replica, however many entries expire", () => {
+    const home = empty()
+    write(home, "home", "removed", null)
+    const dot = { writer: "home", sequence: clock }
+    const entries = Array.from({ length: 20 }, (_, i) => Entries.expired(Entries.make(`${i}`.padEnd(1e6), "", dot, 0)))
+    const chunk = { version: Version.initial, confirmedAt: 0, entries, isSnapshot: false, isFirst: true, isLast: true }
+    commit(home, "home", new Frames.Decoder(0).decode(Frames.encode(chunk, 0, 0), 0)?.entries ?? [])
+    assert.lengthOf([...home.entries?.all() ?? []], 17)
+    assert.isNull(home.get("removed")?.text)
+  })
+
   it("discards a copy that is older than its history, and names the keys that differ", () => {
     const [home, away] = [empty(), empty()]
     write(home, "first", "same", "1")

@@ -44,6 +44,28 @@ describe("SharedStores", () => {
       }
     }))
 
+  it.effect("is ready only while it has a current copy", () =>
+    Effect.gen(function*() {
+      const { a, b, c, cluster } = yield* begin({ minMembers: 2 })
+      yield* Effect.andThen(cluster.partition([a, b], [c]), TestClock.adjust("6 seconds"))
+      assert.deepStrictEqual([yield* b.run(SharedStores.isReady), yield* c.run(SharedStores.isReady)], [true, false])
+      yield* cluster.heal
+      assert.isTrue(yield* c.run(Effect.andThen(SharedStores.ready, SharedStores.isReady)))
+    }))
+
+  it.effect("admits requests under a limit so high that a token takes no time", () =>
+    Effect.gen(function*() {
+      const { b } = yield* begin()
+      const limit = Number.MAX_SAFE_INTEGER
+      for (const algorithm of ["token-bucket", "token-bucket", "fixed-window"] as const) {
+        const request = { algorithm, key: "ada", limit, window: "1 minute" } as const
+        assert.isAbove(
+          (yield* b.run(RateLimiter.RateLimiter.use(({ consume }) => consume(request)))).remaining,
+          limit - 3
+        )
+      }
+    }))
+
   it.effect("reads without a master if reads are local", () =>
     Effect.gen(function*() {
       const { a, b, c, cluster } = yield* begin({ reads: "local", minMembers: 2 })

@@ -43,6 +43,7 @@ const samples: Required<Values> = {
   dataDir: "/srv/shoal",
   profile: "wan",
   masterTimeout: "5s",
+  minorityTimeout: "30s",
   tag: ["zone=a", "rack=2"],
   release: "9",
   label: "test",

@@ -30,7 +30,7 @@ describe.concurrent("the contract of replicated state", () => {
 })
 
 describe.concurrent("the histories of a replicated map", () => {
-  for (const old of ["0.5.0", "0.6.0"]) {
+  for (const old of ["0.5.0", "0.6.0", "0.7.0"]) {
     it(`hold through a deploy from ${old}, and back`, () => holds(`--maps --seeds 100 --release upgrade --old ${old}`))
   }
 
@@ -46,6 +46,15 @@ describe.concurrent("the histories of a replicated map", () => {
   for (const [step, violates] of faults) {
     it(`fail on 0.5.0 in ${step}`, async () =>
       assert.include(await sweep(`--maps --seeds 20 --release old --old 0.5.0 --only ${step}`), `[${violates}]`))
+  }
+
+  const pauses = { pause: "order", "few-survivors": "recovers", "former-master": "counts", "listed-crash": "listed" }
+  for (const [step, violates] of Object.entries(pauses)) {
+    it(`fail on 0.7.0 in ${step}`, async () =>
+      assert.include(
+        await sweep(`--maps --seeds 20 --size 10 --release old --old 0.7.0 --only ${step}`),
+        `[${violates}]`
+      ))
   }
 
   const crashes = {

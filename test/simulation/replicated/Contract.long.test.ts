@@ -37,8 +37,21 @@ describe("the history of a replicated map", () => {
   const holds = (options: Schedules.Options) =>
     Effect.map(Schedules.run(options), (found) => assert.deepStrictEqual(found, []))
 
+  /** These steps need enough members, or the options that a seed selects. */
+  const setups: Partial<Record<Schedules.Name, Schedules.Options>> = {
+    pause: { seed: 4, size: 10 },
+    resume: { seed: 3, size: 10 },
+    unanswered: { seed: 1, size: 3 },
+    "former-master": { seed: 4, size: 3 },
+    outage: { seed: 5, size: 5 },
+    "few-survivors": { seed: 3, size: 10 },
+    "listed-crash": { seed: 2, size: 4 },
+    "read-crash": { seed: 1, size: 3 },
+    "expired-restore": { seed: 1, size: 5 },
+    "forgotten-removal": { seed: 3, size: 5 }
+  }
   for (const [index, step] of (Object.keys(Schedules.steps) as Array<Schedules.Name>).entries()) {
-    it.live(`holds through ${step}`, () => holds({ seed: index + 1, only: [step] }))
+    it.live(`holds through ${step}`, () => holds({ seed: index + 1, only: [step], ...setups[step] }))
   }
 
   it.live("ignores a write that arrives after its sender has moved to another master", () =>
@@ -58,7 +71,7 @@ describe("the history of a replicated map", () => {
       assert.deepStrictEqual(yield* run(Effect.all([read, increment, read])), [Option.none(), 1, Option.some("1")])
     }).pipe(Effect.provide(Logger.layer([]))))
 
-  for (const release of ["0.5.0", "0.6.0"] as const) {
+  for (const release of ["0.5.0", "0.6.0", "0.7.0"] as const) {
     it.live(`holds through a rolling deploy from ${release}, and back`, () =>
       Effect.flatMap(
         Effect.promise(() => Previous.load(release)),

@@ -202,13 +202,6 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   },
   "group-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "minMembers > 1 ?", "false ?"),
   "zone-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "if (spreadBy === undefined)", "if (true)"),
-  "last-spare-copy-dropped": mutant(
-    "successor-crash",
-    "copies",
-    "replicated/Duty",
-    "self.view.replicas.length > 0 &&",
-    ""
-  ),
   "read-before-merge": mutant(
     "partition",
     "own-write",
@@ -241,13 +234,77 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "this.apply(key, call, draft,",
     "this.apply(key, call, { text: base.text },"
   ),
-  "late-write-applied": mutant(
-    "link",
-    "kept",
-    "replicated/Delays",
-    "Math.abs(now - sentAt - offset) > maxDelay",
+  "late-write-applied": mutant("unanswered", "order", "replicated/Master", "sequence > limit &&", "false &&"),
+  "abandoned-write-wins": mutant("unanswered", "order", "replicated/Forwarder", "0 : inDoubt ?? 0", "0 : 0"),
+  "writes-overtake": mutant(
+    "call-order",
+    "order",
+    "replicated/WriteOrder",
+    "if (queue.sender === call) return Effect.onExit(restore(send), leave)",
+    "return restore(send)"
+  ),
+  "short-pause-unnoticed": mutant(
+    "resume",
+    "atomic",
+    "cluster/election/ElectionState",
+    "now - self.beatAt > limit",
     "false"
   ),
+  "roll-call-only-for-leaders": mutant(
+    "few-survivors",
+    "recovers",
+    "swim/RollCall",
+    "leaders.concat(...core.replicas.values(), checked ?? [])",
+    "leaders"
+  ),
+  "former-master-shunned": mutant(
+    "former-master",
+    "counts",
+    "cluster/ClusterServer",
+    "isMember: true",
+    "isMember: false"
+  ),
+  "minority-gives-up": mutant("outage", "outage", "swim/RollCall", " && !awaitsLeader(core, self)", ""),
+  "suspicion-not-postponed": mutant("outage", "outage", "swim/RollCall", "core.minorityTimeout === 0", "true"),
+  "witnesses-elect-alone": mutant("outage", "outage", "cluster/election/Claim", "!self.needsMajority ||", "true ||"),
+  "marker-overtakes": mutant("listed-crash", "listed", "stores/TextStore", "withinOneReign(actor, listing)", "listing"),
+  "read-goes-back-first": mutant(
+    "read-crash",
+    "monotonic",
+    "replicated/Forwarder",
+    " && isSettled(this.reader.seen)",
+    ""
+  ),
+  "expiry-leaves-nothing": mutant(
+    "expired-restore",
+    "conflict",
+    "replicated/Master",
+    "Entries.expired(value)",
+    "Entries.absent(value.key)"
+  ),
+  "old-tombstone-loses": mutant(
+    "forgotten-removal",
+    "removed",
+    "replicated/Merge",
+    `here === "yes" && differs`,
+    "false"
+  ),
+  "expired-entry-never-matches": {
+    only: "call-order",
+    violates: "turns",
+    edits: [
+      {
+        file: "src/library/replicated/Updates.ts",
+        original: "text, expiresAt: undefined, stamp: null",
+        replacement: "text, expiresAt, stamp: null"
+      },
+      {
+        file: "src/library/replicated/Master.ts",
+        original: "ttl === undefined || ttl <=",
+        replacement: "(ttl ?? 0) <="
+      }
+    ]
+  },
   "replicas-leave-at-once": mutant(
     "blue-frozen",
     "kept",

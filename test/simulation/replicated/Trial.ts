@@ -3,7 +3,7 @@
  * The state is the set of the numbers written so far, so one copy is older than another if it lacks some of them. */
 import { Context, Effect, Layer, Logger, Option, Schema, Stream } from "effect"
 import { TestClock } from "effect/testing"
-import { Handover, Leader, Roles } from "../../../src/index.ts"
+import { Handover, Leader, Roles, SharedStores } from "../../../src/index.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import { TestCluster } from "../../../src/testing/index.ts"
 
@@ -15,13 +15,14 @@ export class Violation extends Schema.TaggedError<Violation>()("Violation", {
 }) {}
 
 export interface Library {
-  readonly release: "0.4.0" | "0.5.0" | "0.6.0" | "current"
+  readonly release: "0.4.0" | "0.5.0" | "0.6.0" | "0.7.0" | "current"
   readonly Handover: typeof Handover
   readonly Roles: typeof Roles
+  readonly SharedStores: typeof SharedStores
   readonly TestCluster: typeof TestCluster
 }
 
-export const current: Library = { release: "current", Handover, Roles, TestCluster }
+export const current: Library = { release: "current", Handover, Roles, SharedStores, TestCluster }
 
 /** How a member is configured the next time that it starts. */
 export interface Setup {

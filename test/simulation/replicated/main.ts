@@ -1,8 +1,9 @@
 /** Checks replicated state over many seeds: its contract, or with `--maps`, the histories of a map's clients.
  *
  * Usage: npm run sim -- replicated [--maps] [--seeds 2000] [--from 1] [--only STEP,...] [--first] [--verbose]
- * [--release old|upgrade|rollback] [--old VERSION]. The old release defaults to 0.4.0, or to 0.6.0 with `--maps`, where
- * `upgrade` also rolls back. `--first` stops at the first violation. */
+ * [--size MEMBERS] [--release old|upgrade|rollback|mixed] [--old VERSION]. The old release defaults to 0.4.0, or to 0.6.0 with `--maps`, where
+ * `upgrade` also rolls back, and `mixed` runs the faults with members of both releases.
+ * `--first` stops at the first violation. */
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import { parseArgs } from "node:util"
@@ -16,6 +17,7 @@ const { values } = parseArgs({
     maps: { type: "boolean" },
     seeds: { type: "string", default: "2000" },
     from: { type: "string", default: "1" },
+    size: { type: "string" },
     only: { type: "string" },
     release: { type: "string" },
     old: { type: "string" },
@@ -41,7 +43,14 @@ const ofContract = (seed: number) => {
   return Effect.map(Contract.run({ ...options, ...releases[release], seed }), (found) => found ? [found] : [])
 }
 const ofMaps = (seed: number) =>
-  Schedules.run({ ...options, seed, library: old, releases: release === "upgrade" ? [current, old] : undefined })
+  Schedules.run({
+    ...options,
+    seed,
+    library: old,
+    size: Number(values.size) || undefined,
+    beside: values.release === "mixed" ? current : undefined,
+    releases: release === "upgrade" ? [current, old] : undefined
+  })
 
 let [count, violations] = [0, 0]
 while (count < Number(values.seeds) && !(values.first && violations > 0)) {

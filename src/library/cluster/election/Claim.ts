@@ -49,16 +49,22 @@ const ask = (
 ): void => {
   claim.phase = "asking"
   claim.deadline = now + State.supportTimeout
+  // Most of these calls need a new connection.
+  if (mayBeMinority(self, topology, claim)) claim.deadline += 5 * topology.active.length
   const living = State.others(self, topology).filter((run) => !Reign.isHeldBy(self.reign, run))
   // If the witnesses detected the master's failure, only they vote on the claim.
-  const to = claim.basis === "witnessed" ? living.filter((run) => self.witnesses.includes(run.id)) : living
+  const to = claim.basis === "witnessed" && !mayBeMinority(self, topology, claim)
+    ? living.filter((run) => self.witnesses.includes(run.id))
+    : living
   for (const { id } of to) {
     claim.asked.add(id)
     const verdict = self.verdicts.get(id)
     const counts = verdict?.vote === claim.reign.epoch && now - verdict.at < State.supportTimeout
     if (counts) claim.answers.set(id, "supported")
   }
-  if (to.length > 0 && witnessesFor(self, claim) === 0) out.push({ _tag: "AskSupport", to, claim: claim.reign })
+  if (to.length > 0 && (witnessesFor(self, claim) === 0 || mayBeMinority(self, topology, claim))) {
+    out.push({ _tag: "AskSupport", to, claim: claim.reign })
+  }
 }
 
 export const abandon = (self: ElectionState, now: number): void => {
@@ -163,7 +169,7 @@ const hasMajorityVerdict = (self: ElectionState): boolean => {
   // Use only a witness list that came from the master. A locally computed list may be missing members.
   if (!announced || watch === undefined || !watch.lost || witnesses.length === 0) return false
   // From silence alone, a single witness cannot tell whether the master is down or the witness itself is cut off.
-  if (witnesses.length === 1 && !watch.refused) return false
+  if ((witnesses.length === 1 || watch.isCutOff) && !watch.refused) return false
   let count = 0
   for (const id of witnesses) if (id === self.self.id || self.verdicts.has(id)) count++
   return count >= Role.majority(witnesses.length)
@@ -186,7 +192,8 @@ export const progress = (
   const { claim } = self
   if (claim === undefined) return undefined
   const witnesses = claim.phase === "asking" ? witnessesFor(self, claim) : 0
-  if (witnesses > 0) {
+  const isInDoubt = mayBeMinority(self, topology, claim)
+  if (witnesses > 0 && !isInDoubt) {
     return now < claim.deadline && mayBePreceded(self, topology, claim)
       ? undefined
       : win(claim, { kind: "witnessed", witnesses })
@@ -218,7 +225,16 @@ export const progress = (
     fields: { epoch: claim.reign.epoch, basis: claim.basis, answers: responses.join(" ") }
   })
   abandon(self, now)
+  if (isInDoubt && self.watch !== undefined) self.watch.isCutOff = true
   return undefined
+}
+
+/** Whether the witnesses may be the ones that are cut off. They then leave the verdict to gossip, which waits for
+ * `minorityTimeout`. */
+const mayBeMinority = (self: ElectionState, topology: Topology.Topology, claim: Claim): boolean => {
+  if (!self.needsMajority || claim.basis !== "witnessed" || self.watch?.refused === true) return false
+  const reached = 1 + [...claim.answers.values()].filter((answer) => answer !== "unreachable").length
+  return reached < Role.majority(topology.active.length)
 }
 
 /** Whether a node that has not answered may have become master, or be about to. A higher-ranked node that is only slow can

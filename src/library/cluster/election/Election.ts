@@ -40,6 +40,7 @@ export const hear = (
   observeEpoch(self, reign.epoch)
   if (from !== undefined && from.bootId === self.deposed) {
     self.deposed = undefined
+    self.recallAt = now
     Patience.backOff(self.patience, State.baseTimeout(self.minTimeout, topology.active.length), now)
   }
   if (!Reign.isLower(self.reign, reign)) return
@@ -86,7 +87,8 @@ const obey = (
   self.deposed = replaced === reign.bootId ? undefined : replaced
   self.reign = reign
   self.reignSince = now
-  if (!wasMaster) self.masterSince = now
+  if (!wasMaster) self.masterSince = self.beatAt = now
+  self.recallAt = former === undefined ? now : nextRecall(self, topology, now)
   self.holderSeen = false
   self.goneAt = undefined
   self.renewing = false
@@ -177,7 +179,7 @@ export const beat = (
     watch.lastBeat = Math.max(watch.lastBeat, at)
     watch.heard = true
   }
-  watch.refused = false
+  watch.refused = watch.isCutOff = false
   if (watch.lost) {
     watch.lost = false
     sendVerdict(self, topology, false, out)
@@ -316,6 +318,7 @@ export const settle = (self: ElectionState, topology: Topology.Topology, now: nu
   if (Claim.consider(self, topology, now, out)) conclude()
   emitBeat(self, topology, now, out)
   greet(self, topology, now, out)
+  recall(self, topology, now, out)
   self.expected = nextWake(self, topology, now)
 }
 
@@ -356,14 +359,12 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
   // If the master is gone, keep its witness list, because those witnesses choose the next master.
   const computed = present ? computeWitnesses(self, topology, reign.id) : self.witnesses
   if (!self.announced || State.isMaster(self)) self.witnesses = computed
-  // A replaced master learns of it late, so the other nodes count it as a witness again before it does itself.
-  const isShunned = Topology.lost(topology)?.bootId === self.self.bootId
   const watches = heard && !State.isMaster(self) &&
-    (isShunned || self.witnesses.includes(self.self.id) || computed.includes(self.self.id))
+    (self.witnesses.includes(self.self.id) || computed.includes(self.self.id))
   if (self.watch === undefined && watches) {
     const target = { id: reign.id, bootId: reign.bootId }
     const { minTimeout, patience } = self
-    const evidence = { lastBeat: now, heard: false, refused: false, lost: false, lostAt: -Infinity }
+    const evidence = { lastBeat: now, heard: false, refused: false, lost: false, lostAt: -Infinity, isCutOff: false }
     self.watch = { target, minTimeout, patience, ...evidence }
     out.push({ _tag: "Watch", target, reign })
   } else if (self.watch !== undefined && !watches) {
@@ -429,9 +430,23 @@ const settlePending = (self: ElectionState, topology: Topology.Topology, now: nu
 const emitBeat = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   if (!State.isMaster(self) || self.reign === undefined || now < self.nextBeat) return
   const interval = State.beatInterval(topology.active.length)
+  self.lapses = State.countLapses(self, topology, now)
+  self.beatAt = now
   self.nextBeat = Math.max(self.nextBeat + interval, now + interval / 2)
   self.witnesses = computeWitnesses(self, topology, self.self.id)
   out.push({ _tag: "Beat", reign: self.reign, witnesses: self.witnesses })
+}
+
+/** Spreads a large cluster's calls, so that a master that was replaced for being slow gets about 100 per second. */
+const nextRecall = (self: ElectionState, topology: Topology.Topology, now: number): number =>
+  now + State.contestInterval + Math.floor(State.draw(self) * 10 * topology.active.length)
+
+/** Asks a replaced master whether it follows its successor, unless gossip suspects it. It then counts as a member again. */
+const recall = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
+  const lost = now < self.recallAt ? undefined : Topology.lost(topology)
+  if (lost?.member.status !== "alive" || self.reign === undefined) return
+  self.recallAt = nextRecall(self, topology, now)
+  out.push({ _tag: "Contest", to: { id: lost.id, bootId: lost.bootId }, reign: self.reign })
 }
 
 /** Keeps the connections open that a failover uses, so that it does not wait for handshakes. */
@@ -484,6 +499,7 @@ export const nextWake = (self: ElectionState, topology: Topology.Topology, now: 
   if (greets(self, topology, reign)) add(self.greetAt)
   if (watch !== undefined) add(State.nextWatchCheck(watch, topology.active.length, now))
   if (watch !== undefined && !watch.lost) add(watch.lastBeat + State.lostAfter(watch, topology.active.length) + 1)
+  if (self.recallAt > now && Topology.lost(topology) !== undefined) add(self.recallAt)
   add(self.claimAt)
   add(self.claim?.deadline)
   if (self.pending !== undefined) add(State.isMaster(self) ? self.pendingSince + State.meetingGrace : self.contestAt)

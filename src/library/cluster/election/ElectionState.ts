@@ -57,6 +57,8 @@ export interface Watch {
   refused: boolean
   lost: boolean
   lostAt: number
+  /** Whether a claim has failed to reach most members since the last heartbeat. */
+  isCutOff: boolean
 }
 
 export type Basis = "vacant" | "departed" | "witnessed" | "meeting" | "renewal"
@@ -123,6 +125,14 @@ export interface ElectionState {
   readonly patience: Patience.Patience
   /** The master that witnesses replaced with the current one, until it turns out to be running. */
   deposed: BootId | undefined
+  /** When to ask the replaced master whether it follows this reign. */
+  recallAt: number
+  /** Whether a claim that rests on silence needs responses from most members, and not only from most witnesses. */
+  readonly needsMajority: boolean
+  /** When this master last sent a heartbeat. */
+  beatAt: number
+  /** See `countLapses`. */
+  lapses: number
   nextBeat: number
   greetAt: number
   /** The processes contacted during the current keepalive interval. */
@@ -143,6 +153,7 @@ export const make = (options: {
   /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
   readonly retiring?: boolean | undefined
+  readonly needsMajority?: boolean | undefined
   readonly masterTimeoutMs?: number | undefined
 }): ElectionState => {
   const self: ElectionState = {
@@ -177,6 +188,10 @@ export const make = (options: {
     minTimeout: options.masterTimeoutMs ?? 0,
     patience: Patience.make(options.now),
     deposed: undefined,
+    recallAt: options.now,
+    needsMajority: options.needsMajority === true,
+    beatAt: options.now,
+    lapses: 0,
     nextBeat: options.now,
     greetAt: options.now,
     greeted: { runs: new Set(), until: Number.NEGATIVE_INFINITY, revision: -1 },
@@ -198,6 +213,13 @@ export const draw = (self: { random: number }): number => {
 export const sameRun = (a: Run, b: Run): boolean => a.id === b.id && a.bootId === b.bootId
 
 export const isMaster = (self: ElectionState): boolean => Reign.isHeldBy(self.reign, self.self)
+
+/** How often this master has sent no heartbeat for so long that its witnesses may have replaced it, including now. The
+ * margin allows for a heartbeat that travels more slowly than the one before it. */
+export const countLapses = (self: ElectionState, { active: { length } }: Topology.Topology, now: number): number => {
+  const limit = baseTimeout(self.minTimeout, length) - beatInterval(length) / 2
+  return self.lapses + Number(isMaster(self) && length > 2 && now - self.beatAt > limit)
+}
 
 /** Whether there is recent evidence that the master is alive. */
 export const hearsMaster = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {

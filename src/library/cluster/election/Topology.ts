@@ -10,6 +10,7 @@ import {
 } from "../../swim/Member.ts"
 import type { MemberView } from "../state/ClusterView.ts"
 import * as NodeMeta from "../state/NodeMeta.ts"
+import * as Rendezvous from "../state/Rendezvous.ts"
 import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 
@@ -41,8 +42,10 @@ export interface Topology {
 }
 
 /** How long a failed master is barred from becoming a replica, in milliseconds. This gives gossip time to declare it
- * dead. */
+ * dead. See also `readmit`. */
 const shunFor = 30_000
+/** How many replicas a member tries, starting with its own. */
+const maxReplicas = 3
 
 export const make = (readMeta: Topology["readMeta"] = NodeMeta.decode): Topology => ({
   readMeta,
@@ -171,6 +174,17 @@ export const isReportedDead = (self: Topology, run: Run): boolean => {
 /** Returns the previous master if the witnesses found it unreachable but gossip still considers it active. */
 export const lost = (self: Topology): Node | undefined =>
   self.trusted === self.active ? undefined : self.active.find((node) => !self.trusted.includes(node))
+
+/** Trusts the previous master again, because it is running and follows the current reign. Call `refresh` afterward. */
+export const readmit = (self: Topology, run: Run): void => {
+  if (lost(self)?.bootId !== run.bootId) return
+  self.shunUntil = Number.NEGATIVE_INFINITY
+  self.stale = true
+}
+
+/** The other replicas that a member reads from, in order of preference. */
+export const replicasOf = (self: Topology, member: MemberId): ReadonlyArray<Node> =>
+  Rendezvous.order(member, self.assignment.replicas.filter(({ id }) => id !== member), maxReplicas)
 
 /** Returns the nodes that hold the whole routing table: the master and the replicas. */
 export const keepers = (self: Topology): ReadonlyArray<Node> =>

@@ -78,8 +78,14 @@ export type Input =
   | { readonly _tag: "Contacted"; readonly now: number }
   /** `written` means that the catalog contains this epoch. A master with a lower epoch must then start a new reign. */
   | { readonly _tag: "EpochSeen"; readonly now: number; readonly epoch: number; readonly written: boolean }
-  /** `from` is set only if the reign came directly from a peer. */
-  | { readonly _tag: "ReignHeard"; readonly now: number; readonly reign: Reign; readonly from: Run | undefined }
+  /** `from` is set only if the reign came directly from a peer. For `isMember`, see `ClusterContest`. */
+  | {
+    readonly _tag: "ReignHeard"
+    readonly now: number
+    readonly reign: Reign
+    readonly from: Run | undefined
+    readonly isMember?: boolean | undefined
+  }
   | {
     readonly _tag: "Contested"
     readonly now: number

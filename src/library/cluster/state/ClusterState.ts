@@ -27,6 +27,7 @@ export interface Options {
   readonly readMeta?: Topology.Topology["readMeta"] | undefined
   /** Whether the node was started with `--join`. */
   readonly joining: boolean
+  readonly needsMajority?: boolean | undefined
   readonly masterTimeoutMs?: number | undefined
   /** The highest epoch saved on disk. This node can claim only higher epochs. */
   readonly floor: number
@@ -90,14 +91,14 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
   }
   apply(self, input, out)
   if (RouteLookup.isLookup(input)) return // Lookups do not affect roles or timers.
-  if (Topology.refresh(self.topology, self.election.reign, now)) self.changed = true
+  refresh(self, now)
   // A new reign changes the roles, so evaluate the election again.
   for (let turn = 0; turn < 3; turn++) {
     const reign = self.election.reign
     Election.settle(self.election, self.topology, now, out)
     if (Reign.equals(reign, self.election.reign)) break
     self.changed = true
-    Topology.refresh(self.topology, self.election.reign, now)
+    refresh(self, now)
   }
   settleRole(self, now, out)
   for (const pending of PendingRegistrations.release(self.heir, self.election.reign)) {
@@ -117,6 +118,14 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     self.timer = at
     if (at < Number.POSITIVE_INFINITY) out.push({ _tag: "SetTimer", at })
   }
+}
+
+const refresh = (self: ClusterState, now: number): void => {
+  const { election: { reign }, topology } = self
+  if (Topology.refresh(topology, reign, now)) self.changed = true
+  // A replaced master knows that it is running.
+  if (reign?.predecessor?.bootId === self.self.bootId) Topology.readmit(topology, self.self)
+  if (Topology.refresh(topology, reign, now)) self.changed = true
 }
 
 const nextWake = (self: ClusterState, now: number): number => {
@@ -209,6 +218,9 @@ const applyElection = (
     case "EpochSeen":
       return input.written ? Election.renewAbove(election, input.epoch) : Election.observeEpoch(election, input.epoch)
     case "ReignHeard":
+      if (input.isMember === true && input.from !== undefined && Reign.equals(input.reign, election.reign)) {
+        Topology.readmit(topology, input.from)
+      }
       return Election.hear(election, topology, input.reign, input.from, now, out)
     case "Contested":
       Election.hear(election, topology, input.reign, input.from, now, out)

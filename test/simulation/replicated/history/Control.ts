@@ -16,11 +16,13 @@ export const others = (shop: Shop.Shop, ...names: ReadonlyArray<string>) =>
 export const pick = ({ below }: Shop.Shop, names: ReadonlyArray<string>) => names[below(names.length)] ?? ""
 export const together = <E>(names: ReadonlyArray<string>, f: (name: string) => Effect.Effect<unknown, E>) =>
   Effect.forEach(names, f, { concurrency: "unbounded", discard: true })
-const rolesOf = (shop: Shop.Shop, name: string) => shop.member(name).run(Roles.Roles.use(({ current }) => current))
+export const rolesOf = (shop: Shop.Shop, name: string) =>
+  shop.member(name).run(Roles.Roles.use(({ current }) => current))
 export const workersOf = (shop: Shop.Shop) =>
   Effect.filter(all(shop), (name) => Effect.map(rolesOf(shop, name), ({ role }) => role === "worker"))
 export const get = (key: string) => Stock.use(({ get }) => Effect.map(get(key), Option.getOrUndefined))
 export const set = (key: string, value: Shop.Value) => Stock.use(({ set }) => set(key, value))
+export const remove = (key: string) => Stock.use(({ remove }) => remove(key))
 export const copy = Stock.use(({ copy }) => copy)
 
 /** Lets time pass, and notes whether the members agree on a master. Returns that master. */

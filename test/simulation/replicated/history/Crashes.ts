@@ -26,13 +26,13 @@ const burst = Effect.andThen(
   Calls.use(({ add, count }) => Effect.ignore(Effect.all([add, count], { concurrency: 2 })))
 )
 
-const crash = Effect.fnUntraced(function*(shop: Shop.Shop, names: ReadonlyArray<string>) {
+export const crash = Effect.fnUntraced(function*(shop: Shop.Shop, names: ReadonlyArray<string>) {
   shop.history.crashes.push(yield* Clock.currentTimeMillis)
   yield* together(names, shop.below(3) === 0 ? shop.vanish : shop.kill)
 })
 
 /** A seed that is not found in time would start empty, so the members return through those that kept running. */
-const restart = Effect.fnUntraced(function*(shop: Shop.Shop, names: ReadonlyArray<string>) {
+export const restart = Effect.fnUntraced(function*(shop: Shop.Shop, names: ReadonlyArray<string>) {
   const seeds = all(shop)
   for (const name of names) yield* shop.start(name, { seeds })
 })
@@ -145,7 +145,7 @@ export const steps = {
     yield* awaitReady(shop, master)
     return false
   }),
-  /** A master that was replaced during a freeze is barred from being a replica for a while. It is left alone with its
+  /** A master that was replaced during a freeze is left alone with its
    * successor for longer than a worker keeps a spare copy, and then the successor crashes. */
   "successor-crash": Effect.fnUntraced(function*(shop, master) {
     if (all(shop).length < 3 || shop.minMembers !== undefined) return true

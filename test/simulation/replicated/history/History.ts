@@ -5,6 +5,11 @@
 import type { Handover } from "../../../../src/index.ts"
 
 /** - `own-write`, `monotonic`: a client reads its own writes and never goes back, unless its member reports a loss.
+ * - `order`: a member's earlier write to a key never replaces its later one.
+ * - `recovers`: within 15 seconds of the loss of most members, the survivors read and hold copies.
+ * - `counts`: a former master counts as a member once it follows its successor.
+ * - `outage`: a minority elects no master within `minorityTimeout`.
+ * - `listed`: a store's listing has every write that a surviving member completed before it.
  * - `stale`: with one master, a read lags by at most `maxStaleness`.
  * - `absent`: no read misses what every member had before the fault.
  * - `kept`, `removed`: acknowledged writes and removals last, except for the last batch of a master that crashed.
@@ -15,7 +20,7 @@ import type { Handover } from "../../../../src/index.ts"
  *   former master that was the only member beside its successor.
  * - `certain`: a graceful stop leaves no update in doubt.
  * - `lease`: with one master, a lease has one holder at a time, and attempts to take it do not extend it.
- * - `turns`: an update that ends without writing does not delay the other members' updates.
+ * - `turns`: an update that ends without writing does not delay the other members' updates, and none is stuck.
  * - `rebuilt`: a map's layer can be built again after it has closed, and finds its entries.
  * - `readable`: a value that a member cannot decode fails only its own key, and unknown fields survive.
  * - `atomic`: each update takes effect once.
@@ -29,6 +34,11 @@ import type { Handover } from "../../../../src/index.ts"
 export type Property =
   | "own-write"
   | "monotonic"
+  | "order"
+  | "recovers"
+  | "counts"
+  | "outage"
+  | "listed"
   | "stale"
   | "absent"
   | "kept"

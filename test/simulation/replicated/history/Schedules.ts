@@ -21,7 +21,9 @@ import {
 } from "./Control.ts"
 import * as Crashes from "./Crashes.ts"
 import * as Endings from "./Endings.ts"
+import * as Pauses from "./Pauses.ts"
 import * as Shop from "./Shop.ts"
+import * as Survivors from "./Survivors.ts"
 
 const { Extra } = Shop
 
@@ -165,7 +167,9 @@ export const steps = {
     return true
   }),
   ...Crashes.steps,
-  ...Endings.steps
+  ...Endings.steps,
+  ...Pauses.steps,
+  ...Survivors.steps
 } satisfies Record<string, Step>
 
 export type Name = keyof typeof steps
@@ -216,6 +220,10 @@ export interface Options {
   readonly library?: Library | undefined
   /** Rolling deploys of other releases, which replace the steps. */
   readonly releases?: ReadonlyArray<Library> | undefined
+  /** The release of about half of the members. */
+  readonly beside?: Library | undefined
+  /** The number of members. Default: 2 to 32, by the seed. */
+  readonly size?: number | undefined
   readonly verbose?: boolean | undefined
 }
 
@@ -225,7 +233,7 @@ const play = Effect.fnUntraced(
     const seeds = names.slice(0, 1 + shop.below(2))
     const skewed = shop.below(5) === 0 ? pick(shop, names) : undefined
     done.push(
-      `${names.join("")} with the seeds ${
+      `${size} members with the seeds ${
         seeds.join("")
       }, minMembers ${shop.minMembers}, spreadBy ${shop.spreadBy}, wrong clock on ${skewed}`
     )
@@ -242,7 +250,7 @@ const play = Effect.fnUntraced(
     let master = yield* check(shop, true)
     const choices = only ?? Object.keys(steps) as Array<Name>
     const plan = releases?.map((library): [string, Step] => ["another release", () => roll(shop, { library })]) ??
-      Array.from({ length: shop.below(6) === 0 ? 2 : 1 }, () => pick(shop, choices)).map((
+      Array.from({ length: [2, 3][shop.below(6)] ?? 1 }, () => pick(shop, choices)).map((
         name
       ): [string, Step] => [name, steps[name as Name]])
     for (const [name, step] of plan) {
@@ -259,16 +267,19 @@ const play = Effect.fnUntraced(
 /** Runs one schedule, and describes each property that it violates. */
 export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
   Effect.gen(function*() {
-    const { library = current, releases, seed, verbose = false } = options
+    const { beside, library = current, releases, seed, verbose = false } = options
     yield* TestClock.setTime(Date.UTC(2030, 0))
-    const size = [2, 3, 2, 4, 3, 5, 4][seed % 7] ?? 2
-    const isMixed = releases !== undefined
-    const hasOptions = library.release !== "0.5.0" && !isMixed
-    // Only a cluster of five has enough workers to form a group or a zone without a replica.
-    const minimums = [Math.floor(size / 2) + 1, undefined, size === 5 ? 2 : undefined, undefined]
+    // The election's timeout changes at 10 and 32 members.
+    const isLarge = seed % 5 === 0 && ["0.7.0", "current"].includes(library.release)
+    const size = options.size ?? (isLarge ? seed % 25 === 0 ? 32 : 10 : [2, 3, 2, 4, 3, 5, 4][seed % 7] ?? 2)
+    const isMixed = releases !== undefined || beside !== undefined
+    const hasOptions = library.release !== "0.5.0" && releases === undefined
+    // Only a cluster of five or more has enough workers to form a group or a zone without a replica.
+    const minimums = [Math.floor(size / 2) + 1, undefined, size >= 5 ? 2 : undefined, undefined]
     const minMembers = hasOptions && size > 2 ? minimums[seed % 4] : undefined
-    const spreadBy = hasOptions && size === 5 && seed % 4 === 1 ? "zone" : undefined
-    const shop = yield* Shop.make({ seed, library, isMixed, minMembers, spreadBy, verbose })
+    const spreadBy = hasOptions && size >= 5 && seed % 4 === 1 ? "zone" : undefined
+    const minorityTimeout = library === current && !isMixed && seed % 3 === 2 ? 30_000 : undefined
+    const shop = yield* Shop.make({ seed, library, beside, minorityTimeout, isMixed, minMembers, spreadBy, verbose })
     const done: Array<string> = []
     yield* Effect.catch(play(shop, size, options, done), (error) =>
       Effect.sync(() =>

@@ -34,7 +34,9 @@ export interface Setup {
   readonly skew: number
 }
 
-export const names = Array.from("abcdefghijklmnopqrstuvwxyz")
+const letters = Array.from("abcdefghijklmnopqrstuvwxyz")
+/** In alphabetical order. */
+export const names = ["", "z", "zz"].flatMap((prefix) => letters.map((letter) => prefix + letter))
 export const ipOf = (name: string) => `10.0.0.${names.indexOf(name) + 1}`
 /** The first three members, which start as the master and its replicas, share a zone. */
 export const zoneOf = (name: string) => name < "d" ? "east" : "west"
@@ -42,11 +44,11 @@ const lifetime = 2000
 /** Picked from an empty list. */
 const noKey = "none"
 
-const skewed = (skew: number) =>
+const skewed = (skew: () => number) =>
   Layer.effect(
     Clock.Clock,
     Clock.clockWith((clock) => {
-      const currentTimeMillisUnsafe = () => clock.currentTimeMillisUnsafe() + skew
+      const currentTimeMillisUnsafe = () => clock.currentTimeMillisUnsafe() + skew()
       const own = { currentTimeMillisUnsafe, currentTimeMillis: Effect.sync(currentTimeMillisUnsafe) }
       return Effect.succeed(Object.assign(Object.create(clock), own))
     })
@@ -143,7 +145,7 @@ const callsOf = (load: Workload, client: Client, map: Stock["Service"]) => {
     Effect.suspend(() => remove(removable()))
   ]
   if (load.release !== "0.5.0") routine.push(count, confirm, expire)
-  if (load.release === "current") routine.push(lease, lease)
+  if (["0.7.0", "current"].includes(load.release)) routine.push(lease, lease)
   return { add, count, remove, removable, routine, write }
 }
 
@@ -171,117 +173,139 @@ export interface Options {
   /** Set if members of two releases will meet. */
   readonly isMixed: boolean
   readonly minMembers: number | undefined
+  readonly minorityTimeout: number | undefined
+  /** The release of about half of the members. */
+  readonly beside: Library | undefined
   readonly spreadBy: "zone" | undefined
   readonly verbose: boolean
 }
 
-export const make = Effect.fnUntraced(function*({ isMixed, library, minMembers, seed, spreadBy, verbose }: Options) {
-  const random = Prng.make(seed + 1e6)
-  const below = (bound: number) => Prng.below(random, bound)
-  const history = new History()
-  const load: Workload = { history, below, release: library.release, isRunning: false, busy: new Set(), last: 0 }
-  const setups = new Map<string, Setup>()
-  const setupOf = (name: string) => setups.get(name) as Setup
-  const clients = new Map<string, Client & { readonly follows: boolean }>()
-  const layer = ({ name }: { readonly name: string }) => {
-    const { hasExtra, library: { Handover, Roles }, schema, skew } = setupOf(name)
-    const client = {
-      name,
-      key: `${name}${++load.last}`,
-      seen: new Map(),
-      lostAt: -Infinity,
-      hasEnded: false,
-      mirror: undefined,
-      follows: library.release !== "0.5.0" && below(4) === 0
-    }
-    clients.set(name, client)
-    const onLoss = (loss: Handover.Loss) =>
-      Effect.sync(() => {
-        history.losses.push(loss)
-        if (loss.reason === "failover" || loss.reason === "reset") client.lostAt = clock.currentTimeMillisUnsafe()
-      })
-    const work = Effect.gen(function*() {
-      const map = yield* Stock
-      const calls = callsOf(load, client, map)
-      if (setupOf(name).library.release === "0.5.0") yield* Effect.forkScoped(Stream.runForEach(map.losses, onLoss))
-      yield* (yield* Roles.Roles).changes.pipe(
-        Stream.changesWith((a, b) => a.master === b.master),
-        Stream.drop(1),
-        Stream.filter(({ reign }) => reign?.kind !== "granted"),
-        Stream.runForEach(() =>
-          Effect.map(Clock.currentTimeMillis, (now) => history.splitAt = history.electedAt = now)
-        ),
-        Effect.forkScoped
-      )
-      if (client.follows) yield* Effect.forkScoped(follow(history, client, map, setupOf(name).library.release))
-      const call = Effect.suspend(() => {
-        if (!load.isRunning) return Effect.void
-        load.busy.add(client)
-        return Effect.map(
-          Effect.ignore(calls.routine[below(calls.routine.length)] ?? Effect.void),
-          () => load.busy.delete(client)
+export const make = Effect.fnUntraced(
+  function*({ beside, isMixed, library, minMembers, minorityTimeout, seed, spreadBy, verbose }: Options) {
+    const random = Prng.make(seed + 1e6)
+    const releases = Prng.make(seed)
+    const below = (bound: number) => Prng.below(random, bound)
+    const history = new History()
+    const load: Workload = { history, below, release: library.release, isRunning: false, busy: new Set(), last: 0 }
+    const setups = new Map<string, Setup>()
+    const setupOf = (name: string) => setups.get(name) as Setup
+    const clients = new Map<string, Client & { readonly follows: boolean }>()
+    const layer = ({ name }: { readonly name: string }) => {
+      const { hasExtra, library: { Handover, Roles }, schema } = setupOf(name)
+      const client = {
+        name,
+        key: `${name}${++load.last}`,
+        seen: new Map(),
+        lostAt: -Infinity,
+        hasEnded: false,
+        mirror: undefined,
+        follows: library.release !== "0.5.0" && below(4) === 0
+      }
+      clients.set(name, client)
+      const onLoss = (loss: Handover.Loss) =>
+        Effect.sync(() => {
+          history.losses.push(loss)
+          if (loss.reason === "failover" || loss.reason === "reset") client.lostAt = clock.currentTimeMillisUnsafe()
+        })
+      const work = Effect.gen(function*() {
+        const map = yield* Stock
+        const calls = callsOf(load, client, map)
+        if (setupOf(name).library.release === "0.5.0") yield* Effect.forkScoped(Stream.runForEach(map.losses, onLoss))
+        yield* (yield* Roles.Roles).changes.pipe(
+          Stream.changesWith((a, b) => a.master === b.master),
+          Stream.drop(1),
+          Stream.filter(({ reign }) => reign?.kind !== "granted"),
+          Stream.runForEach(() =>
+            Effect.map(Clock.currentTimeMillis, (now) => history.splitAt = history.electedAt = now)
+          ),
+          Effect.forkScoped
         )
+        if (client.follows) yield* Effect.forkScoped(follow(history, client, map, setupOf(name).library.release))
+        const call = Effect.suspend(() => {
+          if (!load.isRunning) return Effect.void
+          load.busy.add(client)
+          const began = clock.currentTimeMillisUnsafe()
+          return Effect.map(
+            Effect.ignore(calls.routine[below(calls.routine.length)] ?? Effect.void),
+            () => {
+              load.busy.delete(client)
+              const took = clock.currentTimeMillisUnsafe() - began
+              if (took >= 30_000 && library === current) history.violate("turns", `a call on ${name} took ${took} ms`)
+            }
+          )
+        })
+        yield* Effect.forkScoped(Effect.forever(Effect.flatMap(call, () => Effect.sleep(50 + below(900)))))
+        return calls
       })
-      yield* Effect.forkScoped(Effect.forever(Effect.flatMap(call, () => Effect.sleep(50 + below(900)))))
-      return calls
-    })
-    const options = { schema: schemas[schema], minMembers, onLoss, spreadBy }
-    const extra = hasExtra ? Handover.layerMap(Extra, options) : Layer.succeed(Extra, undefined as never)
-    return Layer.provideMerge(
-      Layer.effect(Calls, work),
-      Layer.merge(Handover.layerMap(Stock, options), extra).pipe(
-        Layer.provideMerge(Roles.layer),
-        Layer.provide(skewed(skew))
+      const options = { schema: schemas[schema], minMembers, onLoss, spreadBy }
+      const extra = hasExtra ? Handover.layerMap(Extra, options) : Layer.succeed(Extra, undefined as never)
+      return Layer.provideMerge(
+        Layer.effect(Calls, work),
+        Layer.merge(Handover.layerMap(Stock, options), extra).pipe(
+          Layer.provideMerge(Roles.layer),
+          Layer.provide(skewed(() => setupOf(name).skew))
+        )
       )
-    )
-  }
-  const clock = yield* Clock.Clock
-  const latency = [1, 5, 25][below(3)] ?? 1
-  const cluster = yield* (isMixed ? current : library).TestCluster.make({
-    seed,
-    network: { latency: [latency, 2 * latency] },
-    seeds: [], // Each member has its own list.
-    membership: ({ name }) => ({
-      join: setupOf(name).seeds.map((seed) => `${ipOf(seed)}:7946`),
-      metadata: new TextEncoder().encode(
-        JSON.stringify({ release: `${setupOf(name).release}`, tags: { zone: zoneOf(name) } })
-      )
-    }),
-    layer
-  }).pipe(Effect.provide(Logger.layer(verbose ? [Logger.consoleLogFmt] : [])))
-  const running = new Map<string, Effect.Success<ReturnType<typeof cluster.start>>>()
-  const member = (name: string) => running.get(name) as Effect.Success<ReturnType<typeof cluster.start>>
-  const end = (how: "stop" | "kill" | "vanish") => (name: string) =>
-    Effect.suspend(() => {
-      const ending = member(name)
-      running.delete(name)
-      Object.assign(clients.get(name) ?? {}, { hasEnded: true })
-      return ending[how]
-    })
-  return {
-    below,
-    history,
-    load,
-    cluster,
-    clients,
-    running,
-    member,
-    setupOf,
-    minMembers,
-    spreadBy,
-    frozen: new Set<string>(),
-    /** The next names that have not been used. */
-    unused: (count: number) => names.slice(setups.size, setups.size + count),
-    start: (name: string, change: Partial<Setup> = {}) =>
-      Effect.suspend(() => {
-        const first: Setup = { library, seeds: [], release: 1, schema: "wide", hasExtra: false, skew: 0 }
-        setups.set(name, { ...first, ...setups.get(name), ...change })
-        return Effect.map(cluster.start(name), (started) => running.set(name, started))
+    }
+    const clock = yield* Clock.Clock
+    const latency = [1, 5, 25][below(3)] ?? 1
+    const cluster = yield* (isMixed ? current : library).TestCluster.make({
+      seed,
+      network: { latency: [latency, 2 * latency] },
+      seeds: [], // Each member has its own list.
+      membership: ({ name }) => ({
+        join: setupOf(name).seeds.map((seed) => `${ipOf(seed)}:7946`),
+        minorityTimeout,
+        metadata: new TextEncoder().encode(
+          JSON.stringify({ release: `${setupOf(name).release}`, tags: { zone: zoneOf(name) } })
+        )
       }),
-    stop: end("stop"),
-    kill: end("kill"),
-    vanish: end("vanish")
+      layer
+    }).pipe(Effect.provide(Logger.layer(verbose ? [Logger.consoleLogFmt] : [])))
+    const running = new Map<string, Effect.Success<ReturnType<typeof cluster.start>>>()
+    const member = (name: string) => running.get(name) as Effect.Success<ReturnType<typeof cluster.start>>
+    const end = (how: "stop" | "kill" | "vanish") => (name: string) =>
+      Effect.suspend(() => {
+        const ending = member(name)
+        running.delete(name)
+        Object.assign(clients.get(name) ?? {}, { hasEnded: true })
+        return ending[how]
+      })
+    return {
+      below,
+      history,
+      load,
+      cluster,
+      clients,
+      running,
+      member,
+      setupOf,
+      minMembers,
+      spreadBy,
+      minorityTimeout,
+      setClock: (name: string, ahead: number) =>
+        void setups.set(name, { ...setupOf(name), skew: setupOf(name).skew + ahead }),
+      frozen: new Set<string>(),
+      /** The next names that have not been used. */
+      unused: (count: number) => names.slice(setups.size, setups.size + count),
+      start: (name: string, change: Partial<Setup> = {}) =>
+        Effect.suspend(() => {
+          const first: Setup = {
+            library: beside !== undefined && Prng.below(releases, 2) === 0 ? beside : library,
+            seeds: [],
+            release: 1,
+            schema: "wide",
+            hasExtra: false,
+            skew: 0
+          }
+          setups.set(name, { ...first, ...setups.get(name), ...change })
+          return Effect.map(cluster.start(name), (started) => running.set(name, started))
+        }),
+      stop: end("stop"),
+      kill: end("kill"),
+      vanish: end("vanish")
+    }
   }
-})
+)
 
 export type Shop = Effect.Success<ReturnType<typeof make>>
