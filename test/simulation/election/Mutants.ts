@@ -16,7 +16,7 @@ const bugs: Readonly<Record<string, Bug>> = {
     only: "most-fail",
     violates: "prompt",
     file: "cluster/ClusterActor.ts",
-    original: "shell.membership.follow?.(shell.tiers.itemKey, reign)",
+    original: "shell.membership.follow?.(shell.tiers.itemKey, view.reign, replicas)",
     replacement: ""
   },
   "leader-without-roll-call": {
@@ -57,9 +57,9 @@ const bugs: Readonly<Record<string, Bug>> = {
   "replaced-master-not-watching": {
     only: "crash-after-pause",
     violates: "prompt",
-    file: "cluster/election/Election.ts",
-    original: "isShunned ||",
-    replacement: ""
+    file: "cluster/state/ClusterState.ts",
+    original: "Topology.readmit(topology, self.self)",
+    replacement: "void 0"
   },
   "failing-job-stays": {
     only: "failing-job",

@@ -184,7 +184,7 @@ const bugs: ReadonlyArray<Bug> = [
   {
     name: "full-disk-blocks-writes",
     file: "src/platform/catalog/Durability.ts",
-    original: "others + 1 - unwritable",
+    original: "others + 1 - absent",
     replacement: "others + 1",
     violates: "available",
     only: "bad-disk"
