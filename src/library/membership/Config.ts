@@ -185,7 +185,9 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   const dialTimeoutMs = millis(options.dialTimeout ?? (options.profile === "wan" ? 3000 : 1000))
   if (dialTimeoutMs === undefined || dialTimeoutMs <= 0) return invalid("dialTimeout", "must be a positive duration")
   const minorityTimeoutMs = millis(options.minorityTimeout ?? 0) ?? -1
-  if (minorityTimeoutMs < 0 || minorityTimeoutMs > 3_600_000) return invalid("minorityTimeout", "must be 0 to 1 hour")
+  if (minorityTimeoutMs < 0 || minorityTimeoutMs > 3_600_000 || Number.isNaN(options.minorityTimeout)) {
+    return invalid("minorityTimeout", `must be a duration of at most one hour, such as "30 seconds"`)
+  }
   const mailbox = options.mailbox ?? 1024
   const changesBuffer = options.changesBuffer ?? 1024
   const maxStreamBytes = options.maxStreamBytes ?? 32 * 1024 * 1024

@@ -51,6 +51,7 @@ const kindOf = ({ expected, isRead, restores, ttl }: Write): Kind => {
 interface Request {
   readonly to: BootId
   writes: ReadonlyArray<Write>
+  size: number
 }
 
 const isLate = (outcome: Outcome): boolean => outcome._tag === "Rejected" && outcome.lateAt !== undefined
@@ -95,10 +96,15 @@ export class Forwarder {
   /** With `latest`, each attempt sends the write that this returns instead. */
   send(write: Write, latest?: () => Write): Effect.Effect<Outcome, NoMaster> {
     const kind = kindOf(write)
-    const once = Effect.catchTag(
+    const sent = Effect.catchTag(
       this.batches[kind](write, latest),
       "PartUnavailable",
       ({ detail }) => Effect.succeed<Outcome>({ _tag: "Rejected", detail })
+    )
+    const once = Effect.filterOrElse(
+      sent,
+      (outcome) => !this.goesBack(write.key, outcome),
+      () => this.askAgain(write.key)
     )
     if (kind === "read" || kind === "restored") return once
     const again = () =>
@@ -124,16 +130,26 @@ export class Forwarder {
       // A former master's calls to `modify` count among its earlier writes.
       if (to.id !== holder.actor.self.id) this.limit.observe(writer.latest)
       const began = holder.now()
-      const request: Request = { to: to.bootId, writes: [] }
+      const request: Request = { to: to.bootId, writes: [], size: 0 }
       const sent = to.id === holder.actor.self.id
         ? master.writeAll(to, () => request.writes = take(), {
           after: this.limit.after,
           isRestoring: kind === "restored"
         })
         : holder.call(to, undefined, (client) => {
-          inDoubt = this.limit.at(holder.now(), holder.actor.peek(Outlook.maxDelay))
+          request.writes = take()
+          request.size = request.writes.reduce(
+            (sum, write) => sum + Entries.sizeOf(write) + (write.expected?.length ?? 0),
+            0
+          )
+          inDoubt = this.limit.of({
+            now: holder.now(),
+            sequence: holder.sequenceNow(),
+            slack: holder.actor.peek(Outlook.maxDelay),
+            size: this.inFlight.values().reduce((sum, { size }) => sum + size, 0)
+          })
           return Effect.tapError(
-            this.call(client, to, request.writes = take(), inDoubt),
+            this.call(client, to, request.writes, inDoubt),
             ({ _tag }) => Effect.sync(() => inDoubt = _tag === "RpcClientError" ? inDoubt : undefined)
           )
         })
@@ -154,7 +170,7 @@ export class Forwarder {
       (to): Effect.Effect<Outcomes, Failure | NotMaster> => {
         if (kind !== "conditional" && kind !== "read") return attempt(to)
         if (kind === "read" || inDoubt === undefined) {
-          return Effect.flatMap(this.awaitOrphans(take()), () => attempt(to))
+          return Effect.flatMap(this.awaitRestored(take()), () => attempt(to))
         }
         const lastError = holder.describe("lost its master during an update, which may have taken effect")
         return Effect.fail(new NoMaster({ reign: to.reign, lastError }))
@@ -163,16 +179,30 @@ export class Forwarder {
     )
   }
 
-  /** An update must follow this member's earlier writes to its key, even if the master did not wait for them. Nor may it
-   * go back behind a read from a former master, until that has been reported as lost. */
-  private awaitOrphans(writes: ReadonlyArray<Write>): Effect.Effect<void> {
+  /** An update must follow this member's earlier writes to its key, even if the master did not wait for them. */
+  private awaitRestored(writes: ReadonlyArray<Write>): Effect.Effect<void> {
+    return this.part.holder.until(() => writes.every(({ key }) => this.orphan(this.reader.own, key) === undefined))
+  }
+
+  /** The key's write or read that a former master acknowledged, unless the table has caught up with it. */
+  private orphan(list: OwnWrites, key: string): OwnWrite | undefined {
     const { holder } = this.part
-    const isSettled = (list: OwnWrites) =>
-      writes.every(({ key }) => {
-        const known = list.get(key, holder.table.version)
-        return known === undefined || Reign.equals(known.by, holder.reign)
-      })
-    return holder.until(() => isSettled(this.reader.own) && isSettled(this.reader.seen))
+    const known = list.get(key, holder.table.version)
+    return known === undefined || Reign.equals(known.by, holder.reign) ? undefined : known
+  }
+
+  /** Whether the master's entry may be older than one that this member has read from a former master. */
+  private goesBack(key: string, outcome: Outcome): boolean {
+    if (outcome._tag !== "Changed") return false
+    const read = this.orphan(this.reader.seen, key)?.entry
+    return read !== undefined && read.text !== outcome.text && (outcome.stamp?.sequence ?? 0) <= read.sequence
+  }
+
+  /** Waits until that read has been confirmed or reported as lost, and then has the caller repeat its request. */
+  private askAgain(key: string): Effect.Effect<Outcome, NoMaster> {
+    const settled = this.part.holder.until(() => this.orphan(this.reader.seen, key) === undefined)
+    const outcome: Outcome = { _tag: "Changed", text: Entries.noText, stamp: null }
+    return this.withTimeout(Effect.as(settled, outcome), "may have lost a value that this member has read")
   }
 
   private call(client: Client, to: Run, writes: ReadonlyArray<Write>, limit: number) {
@@ -219,7 +249,7 @@ export class Forwarder {
       } else if (outcome === unstamped) {
         own.delete(key)
         seen.delete(key)
-      } else if (outcome?._tag === "Changed" && outcome.readAt !== undefined) {
+      } else if (outcome?._tag === "Changed" && outcome.readAt !== undefined && !this.goesBack(key, outcome)) {
         const { readAt } = outcome
         this.limit.observe(readAt.sequence)
         const entry = Entries.make(

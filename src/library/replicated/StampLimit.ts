@@ -6,18 +6,33 @@
  * often a write is sent again. Invariants: S8. */
 import { tick } from "../cluster/state/HybridClock.ts"
 
-/** The longest delay that a limit allows for, in milliseconds. An abandoned request can advance the stamps this far. */
+/** Bounds each of the allowances for delay, in milliseconds, because an abandoned request advances the stamps by them. */
 const maxDelay = 5000
+/** The slowest link that a limit allows for, in characters per millisecond. */
+const minRate = 100
+/** By how many milliseconds per millisecond the allowance for a slow response shrinks. */
+const decay = 0.1
+
+export interface Request {
+  readonly now: number
+  /** The present sequence number by this member's clock. It is used until a master has responded. */
+  readonly sequence: number
+  /** By how many milliseconds a small request may be slower than the recent ones. */
+  readonly slack: number
+  /** The combined length of the writes in flight, including its own. */
+  readonly size: number
+}
 
 export class StampLimit {
   /** The member's next writes must be stamped later than this. */
   after = 0
-  /** The master's sequence number when it handles a request, relative to the time at which that was sent. */
-  private offset = -Infinity
+  /** `offset` is the master's sequence number when it handles a request, relative to the time at which that was sent. */
+  private estimate: { readonly offset: number; readonly at: number } | undefined
 
-  /** The limit for a request that is sent now. It may take `slack` milliseconds longer than the last one did. */
-  at(now: number, slack: number): number {
-    return Math.ceil(Math.max(this.after, this.offset + tick * now) + tick * slack)
+  /** The limit for a request that is sent now. */
+  of({ now, sequence, size, slack }: Request): number {
+    const expected = this.estimate === undefined ? sequence : this.estimate.offset + tick * now
+    return Math.ceil(Math.max(this.after, expected) + tick * Math.min(maxDelay, slack + size / minRate))
   }
 
   /** Records a sequence number that one of the member's writes or reads has, or may yet get. */
@@ -27,6 +42,10 @@ export class StampLimit {
 
   /** Records the sequence number that a master had reached when it handled a request. */
   calibrate(sequence: number, { now, sentAt }: { readonly sentAt: number; readonly now: number }): void {
-    this.offset = sequence - tick * Math.max(sentAt, now - maxDelay)
+    const measured = sequence - tick * sentAt
+    const recent = this.estimate === undefined
+      ? measured
+      : this.estimate.offset - tick * decay * (now - this.estimate.at)
+    this.estimate = { offset: Math.min(Math.max(measured, recent), sequence - tick * (now - maxDelay)), at: now }
   }
 }

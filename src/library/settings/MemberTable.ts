@@ -32,7 +32,7 @@ export const rows = {
   minorityTimeout: {
     usage: "--minority-timeout DURATION",
     field: "minorityTimeoutMs",
-    parse: duration(3_600_000, "at most one hour, such as 30s")
+    parse: duration(3_600_000, "1ms to one hour, such as 30s")
   },
   profile: {
     usage: "--profile lan|wan|local",

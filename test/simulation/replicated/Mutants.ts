@@ -266,14 +266,43 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   ),
   "minority-gives-up": mutant("outage", "outage", "swim/RollCall", " && !awaitsLeader(core, self)", ""),
   "suspicion-not-postponed": mutant("outage", "outage", "swim/RollCall", "core.minorityTimeout === 0", "true"),
-  "witnesses-elect-alone": mutant("outage", "outage", "cluster/election/Claim", "!self.needsMajority ||", "true ||"),
+  "witnesses-elect-alone": mutant(
+    "outage",
+    "outage",
+    "cluster/election/Claim",
+    `needsMajority && basis`,
+    "false && basis"
+  ),
+  "replaced-write-returns": mutant(
+    "call-order",
+    "order",
+    "replicated/WriteOrder",
+    "replaced.substitute = call.substitute ?? call.send",
+    "continue"
+  ),
+  "stale-verdicts-count": {
+    only: "outage",
+    violates: "outage",
+    edits: [
+      {
+        file: "src/library/cluster/election/Claim.ts",
+        original: "watch.lostAt + State.supportTimeout",
+        replacement: "Infinity"
+      },
+      {
+        file: "src/library/cluster/election/Claim.ts",
+        original: "reign && claim.answers.get(reign.id)",
+        replacement: `"unreachable"`
+      }
+    ]
+  },
   "marker-overtakes": mutant("listed-crash", "listed", "stores/TextStore", "withinOneReign(actor, listing)", "listing"),
   "read-goes-back-first": mutant(
     "read-crash",
     "monotonic",
     "replicated/Forwarder",
-    " && isSettled(this.reader.seen)",
-    ""
+    "read.text !== outcome.text &&",
+    "false &&"
   ),
   "expiry-leaves-nothing": mutant(
     "expired-restore",

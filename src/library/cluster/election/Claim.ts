@@ -49,11 +49,12 @@ const ask = (
 ): void => {
   claim.phase = "asking"
   claim.deadline = now + State.supportTimeout
+  const asksAll = isCautious(self, claim)
   // Most of these calls need a new connection.
-  if (mayBeMinority(self, topology, claim)) claim.deadline += 5 * topology.active.length
-  const living = State.others(self, topology).filter((run) => !Reign.isHeldBy(self.reign, run))
+  if (asksAll) claim.deadline += 5 * topology.active.length
+  const living = State.others(self, topology).filter((run) => asksAll || !Reign.isHeldBy(self.reign, run))
   // If the witnesses detected the master's failure, only they vote on the claim.
-  const to = claim.basis === "witnessed" && !mayBeMinority(self, topology, claim)
+  const to = claim.basis === "witnessed" && !asksAll
     ? living.filter((run) => self.witnesses.includes(run.id))
     : living
   for (const { id } of to) {
@@ -62,7 +63,7 @@ const ask = (
     const counts = verdict?.vote === claim.reign.epoch && now - verdict.at < State.supportTimeout
     if (counts) claim.answers.set(id, "supported")
   }
-  if (to.length > 0 && (witnessesFor(self, claim) === 0 || mayBeMinority(self, topology, claim))) {
+  if (to.length > 0 && (witnessesFor(self, claim) === 0 || asksAll)) {
     out.push({ _tag: "AskSupport", to, claim: claim.reign })
   }
 }
@@ -171,7 +172,9 @@ const hasMajorityVerdict = (self: ElectionState): boolean => {
   // From silence alone, a single witness cannot tell whether the master is down or the witness itself is cut off.
   if ((witnesses.length === 1 || watch.isCutOff) && !watch.refused) return false
   let count = 0
-  for (const id of witnesses) if (id === self.self.id || self.verdicts.has(id)) count++
+  // A late verdict may have been held up by an outage that has just ended.
+  const latest = self.needsMajority && !watch.refused ? watch.lostAt + State.supportTimeout : Infinity
+  for (const id of witnesses) if (id === self.self.id || (self.verdicts.get(id)?.at ?? Infinity) < latest) count++
   return count >= Role.majority(witnesses.length)
 }
 
@@ -192,7 +195,7 @@ export const progress = (
   const { claim } = self
   if (claim === undefined) return undefined
   const witnesses = claim.phase === "asking" ? witnessesFor(self, claim) : 0
-  const isInDoubt = mayBeMinority(self, topology, claim)
+  const isInDoubt = isCautious(self, claim) && mayBeCutOff(self, topology, claim, now)
   if (witnesses > 0 && !isInDoubt) {
     return now < claim.deadline && mayBePreceded(self, topology, claim)
       ? undefined
@@ -229,10 +232,15 @@ export const progress = (
   return undefined
 }
 
-/** Whether the witnesses may be the ones that are cut off. They then leave the verdict to gossip, which waits for
- * `minorityTimeout`. */
-const mayBeMinority = (self: ElectionState, topology: Topology.Topology, claim: Claim): boolean => {
-  if (!self.needsMajority || claim.basis !== "witnessed" || self.watch?.refused === true) return false
+/** Whether `minorityTimeout` applies to the claim. */
+const isCautious = ({ needsMajority, watch }: ElectionState, { basis }: Claim): boolean =>
+  needsMajority && basis === "witnessed" && watch?.refused !== true
+
+/** Whether the silence may be due to an outage, unless most members respond and the master does not. The witnesses then
+ * leave the verdict to gossip, which waits for `minorityTimeout`. */
+const mayBeCutOff = ({ reign }: ElectionState, topology: Topology.Topology, claim: Claim, now: number): boolean => {
+  const master = reign && claim.answers.get(reign.id)
+  if (master === undefined ? now < claim.deadline : master !== "unreachable") return true
   const reached = 1 + [...claim.answers.values()].filter((answer) => answer !== "unreachable").length
   return reached < Role.majority(topology.active.length)
 }

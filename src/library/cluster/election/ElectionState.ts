@@ -57,7 +57,7 @@ export interface Watch {
   refused: boolean
   lost: boolean
   lostAt: number
-  /** Whether a claim has failed to reach most members since the last heartbeat. */
+  /** Whether a claim has found signs of an outage since the last heartbeat. */
   isCutOff: boolean
 }
 

@@ -104,7 +104,7 @@ export const steps = {
     return false
   }),
   /** A member starts several writes to each key without waiting, some with a lifetime. */
-  "call-order": Effect.fnUntraced(function*(shop) {
+  "call-order": Effect.fnUntraced(function*(shop, master) {
     const name = pick(shop, all(shop))
     const keys = Array.from({ length: 4 }, () => `brief ${++shop.load.last}`)
     const last = new Map<string, number | undefined>()
@@ -120,6 +120,13 @@ export const steps = {
       const found = (yield* shop.member(name).run(get(key)))?.n
       if (found !== n) shop.history.violate("order", `${name} last wrote ${n} to ${key}, which is ${found}`)
     }
+    // The last call is interrupted as soon as the master has applied it.
+    const key = `brief ${++shop.load.last}`
+    const calls = yield* Effect.forEach([1, 2, 3], (n) => shop.member(name).fork(set(key, { n })))
+    for (let left = 1000; left > 0 && (yield* shop.member(master).run(get(key)))?.n !== 3; left--) yield* pass(shop, 1)
+    calls.at(-1)?.interruptUnsafe()
+    yield* pass(shop, 500)
+    if ((yield* shop.member(master).run(get(key)))?.n !== 3) shop.history.violate("order", `${key} went back`)
     return true
   }),
   /** A master is replaced during a pause. With `minMembers`, its successor then cannot do without it. */
@@ -145,17 +152,19 @@ export const steps = {
     for (const name of stopped) yield* shop.start(name, { seeds: [successor] })
     return false
   }),
-  /** A minority, which may have most of the witnesses, is cut off from the master for less than `minorityTimeout`. */
+  /** A minority, which may have most of the witnesses, is cut off for less than `minorityTimeout`. Or every member is. */
   outage: Effect.fnUntraced(function*(shop, master) {
     if (shop.minorityTimeout === undefined) return true
     const rest = shop.below(2) === 0 ? others(shop, master) : others(shop, master).reverse()
     const side = rest.slice(0, 1 + shop.below(Math.floor(all(shop).length / 2)))
     const began = yield* Clock.currentTimeMillis
-    yield* split(shop, side)
-    yield* pass(shop, shop.minorityTimeout - 1500 - shop.below(8000))
+    yield* shop.below(2) === 0
+      ? split(shop, side)
+      : shop.cluster.partition(...all(shop).map((name) => [shop.member(name)]))
+    yield* pass(shop, shop.minorityTimeout - 1500 - shop.below(2) * shop.below(shop.minorityTimeout - 2000))
     yield* shop.cluster.heal
     yield* settle(shop)
-    if (shop.history.electedAt > began) shop.history.violate("outage", `${side.join("")} gave up on ${master}`)
+    if (shop.history.electedAt > began) shop.history.violate("outage", `a member gave up on ${master}`)
     return false
   })
 } satisfies Record<string, Step>
