@@ -270,6 +270,9 @@ export class Forwarder {
       } else if (outcome?._tag === "Rejected" && outcome.lateAt !== undefined) {
         this.limit.calibrate(outcome.lateAt, { sentAt: began, now: at })
       }
+      // After a failover, the table can cover a restored write without covering the read that came before it.
+      const written = own.get(key, undefined)?.entry.sequence ?? 0
+      if (written > (seen.get(key, undefined)?.entry.sequence ?? Infinity)) seen.delete(key)
     })
     if (!Reign.equals(by, holder.reign)) this.checkedReign = undefined
   }

@@ -3,6 +3,7 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
 import type { NoMaster } from "../cluster/ClusterError.ts"
 import type { Outcome, Write } from "../cluster/StateRpc.ts"
 
@@ -10,9 +11,6 @@ type Send = Effect.Effect<Outcome, NoMaster>
 
 interface Call {
   readonly isConditional: boolean
-  readonly send: Send
-  /** A later write to send instead, whose own caller has given up on it. */
-  substitute?: Send
   /** Completes with the result of the write that replaced this one, or with undefined when it is this one's turn. */
   readonly turn: Deferred.Deferred<Outcome | undefined, NoMaster>
 }
@@ -30,11 +28,6 @@ export interface Options {
   readonly withTimeout: (send: Send) => Send
 }
 
-const isWritten = ({ _tag }: Outcome): boolean => _tag === "Written"
-
-const sendOf = ({ send, substitute }: Call): Send =>
-  substitute === undefined ? send : Effect.filterOrElse(substitute, isWritten, () => send)
-
 export class WriteOrder {
   private readonly queues = new Map<string, Queue>()
   private readonly options: Options
@@ -45,28 +38,42 @@ export class WriteOrder {
 
   run({ expected, key }: Write, send: Send): Send {
     return Effect.uninterruptibleMask((restore) => {
-      const call: Call = { isConditional: expected !== undefined, send, turn: Deferred.makeUnsafe() }
+      const call: Call = { isConditional: expected !== undefined, turn: Deferred.makeUnsafe() }
       const queue = this.queues.get(key) ?? { calls: new Set(), sender: call }
       this.queues.set(key, queue)
       queue.calls.add(call)
       const leave = (exit: Exit.Exit<Outcome, NoMaster>) => this.leave(key, queue, call, exit)
       if (queue.sender === call) return Effect.onExit(restore(send), leave)
-      const inTurn = Effect.flatMap(
-        Deferred.await(call.turn),
-        (outcome) => outcome ? Effect.succeed(outcome) : sendOf(call)
-      )
-      return Effect.onExit(restore(this.options.withTimeout(inTurn)), leave)
+      let isDetached = false
+      // A write that replaces others must finish for their sake, even if its own caller is interrupted.
+      const detach = Effect.uninterruptible(Effect.suspend(() => {
+        isDetached = true
+        return Effect.forkDetach(Effect.onExit(send, (exit) => {
+          this.share(queue, call, exit)
+          return leave(exit)
+        }))
+      }))
+      const inTurn = Effect.flatMap(Deferred.await(call.turn), (outcome) => {
+        if (outcome !== undefined) return Effect.succeed(outcome)
+        const [oldest] = queue.calls
+        return oldest === call ? send : Effect.flatMap(detach, Fiber.join)
+      })
+      return Effect.onExit(restore(this.options.withTimeout(inTurn)), (exit) => isDetached ? Effect.void : leave(exit))
     })
+  }
+
+  /** Gives a write's result to the calls that it replaced. If it was rejected, they get their own turn. */
+  private share({ calls }: Queue, call: Call, exit: Exit.Exit<Outcome, NoMaster>): void {
+    if (Exit.isSuccess(exit) && exit.value._tag !== "Written") return
+    for (const replaced of calls) {
+      if (replaced === call) return
+      calls.delete(replaced)
+      Deferred.doneUnsafe(replaced.turn, exit)
+    }
   }
 
   private leave(key: string, queue: Queue, call: Call, exit: Exit.Exit<Outcome, NoMaster>): Effect.Effect<void> {
     const { calls, sender } = queue
-    for (const replaced of call === sender ? calls : []) {
-      if (replaced === call) break
-      // The write may have taken effect, so the calls that it replaced must finish it rather than undo it.
-      if (Exit.isFailure(exit)) replaced.substitute = call.substitute ?? call.send
-      else if (isWritten(exit.value) && calls.delete(replaced)) Deferred.doneUnsafe(replaced.turn, exit)
-    }
     calls.delete(call)
     if (call !== sender) return Effect.void
     const advance = Effect.sync(() => this.advance(key, queue))

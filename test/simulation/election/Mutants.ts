@@ -57,9 +57,9 @@ const bugs: Readonly<Record<string, Bug>> = {
   "replaced-master-not-watching": {
     only: "crash-after-pause",
     violates: "prompt",
-    file: "cluster/state/ClusterState.ts",
-    original: "Topology.readmit(topology, self.self)",
-    replacement: "void 0"
+    file: "cluster/election/Election.ts",
+    original: "isShunned ||",
+    replacement: ""
   },
   "failing-job-stays": {
     only: "failing-job",

@@ -277,8 +277,8 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "call-order",
     "order",
     "replicated/WriteOrder",
-    "replaced.substitute = call.substitute ?? call.send",
-    "continue"
+    "oldest === call ?",
+    "true ?"
   ),
   "stale-verdicts-count": {
     only: "outage",
@@ -296,6 +296,7 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
       }
     ]
   },
+  "read-hides-write": mutant("read-crash", "own-write", "replicated/Forwarder", "if (written >", "if (0 >"),
   "marker-overtakes": mutant("listed-crash", "listed", "stores/TextStore", "withinOneReign(actor, listing)", "listing"),
   "read-goes-back-first": mutant(
     "read-crash",

@@ -130,6 +130,7 @@ export const consider = (
     asked: new Set(),
     answers: new Map(),
     phase: "persisting",
+    hasMajority: false,
     deadline: now + 10 * State.supportTimeout
   }
   self.claim = claim
@@ -180,7 +181,7 @@ const hasMajorityVerdict = (self: ElectionState): boolean => {
 
 /** The nodes that may succeed the master, in rank order. */
 export const successors = ({ reign }: ElectionState, topology: Topology.Topology): ReadonlyArray<Topology.Node> =>
-  topology.trusted.filter((node) => node.eligible && (reign === undefined || !State.sameRun(node, reign)))
+  Topology.succession(topology).filter((node) => node.eligible && (reign === undefined || !State.sameRun(node, reign)))
 
 const successionRank = (self: ElectionState, topology: Topology.Topology): number =>
   successors(self, topology).findIndex((node) => State.sameRun(node, self.self))
@@ -239,10 +240,13 @@ const isCautious = ({ needsMajority, watch }: ElectionState, { basis }: Claim): 
 /** Whether the silence may be due to an outage, unless most members respond and the master does not. The witnesses then
  * leave the verdict to gossip, which waits for `minorityTimeout`. */
 const mayBeCutOff = ({ reign }: ElectionState, topology: Topology.Topology, claim: Claim, now: number): boolean => {
-  const master = reign && claim.answers.get(reign.id)
-  if (master === undefined ? now < claim.deadline : master !== "unreachable") return true
   const reached = 1 + [...claim.answers.values()].filter((answer) => answer !== "unreachable").length
-  return reached < Role.majority(topology.active.length)
+  if (reached < Role.majority(topology.active.length)) return true
+  // The network may have healed just now, so the master gets a full timeout from here.
+  if (!claim.hasMajority) claim.deadline = now + State.supportTimeout
+  claim.hasMajority = true
+  const master = reign && claim.answers.get(reign.id)
+  return master === undefined ? now < claim.deadline : master !== "unreachable"
 }
 
 /** Whether a node that has not answered may have become master, or be about to. A higher-ranked node that is only slow can

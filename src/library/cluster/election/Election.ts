@@ -359,8 +359,10 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
   // If the master is gone, keep its witness list, because those witnesses choose the next master.
   const computed = present ? computeWitnesses(self, topology, reign.id) : self.witnesses
   if (!self.announced || State.isMaster(self)) self.witnesses = computed
+  // A replaced master learns of it late, so the other nodes count it as a witness again before it does itself.
+  const isShunned = Topology.replaced(topology) === self.self.bootId
   const watches = heard && !State.isMaster(self) &&
-    (self.witnesses.includes(self.self.id) || computed.includes(self.self.id))
+    (isShunned || self.witnesses.includes(self.self.id) || computed.includes(self.self.id))
   if (self.watch === undefined && watches) {
     const target = { id: reign.id, bootId: reign.bootId }
     const { minTimeout, patience } = self
@@ -379,7 +381,10 @@ const computeWitnesses = (
   master: MemberId
 ): ReadonlyArray<MemberId> => {
   if (self.computed.revision !== topology.revision) {
-    const ids = Role.witnesses(topology.trusted, master).map((node) => node.id)
+    const replaced = Topology.replaced(topology)
+    const ids = Role.witnesses(topology.active.filter(({ bootId }) => bootId !== replaced), master).map((node) =>
+      node.id
+    )
     self.computed = { revision: topology.revision, ids }
   }
   return self.computed.ids

@@ -71,6 +71,8 @@ export interface Claim {
   /** `unwritten` means that the epoch could not be saved. */
   phase: "persisting" | "unwritten" | "asking"
   deadline: number
+  /** With `minorityTimeout`, whether most members have responded. */
+  hasMajority: boolean
 }
 
 export interface ElectionState {

@@ -37,8 +37,10 @@ export interface Topology {
   revision: number
   stale: boolean
   reign: Reign.Reign | undefined
-  /** The previous master is excluded from `trusted` until this time if the witnesses voted to replace it. */
+  /** If the witnesses voted to replace the previous master, it counts as `replaced` until this time. */
   shunUntil: number
+  /** Whether that master follows the current reign. Until it does, or until `shunUntil`, it is not `trusted`. */
+  isReadmitted: boolean
 }
 
 /** How long a failed master is barred from becoming a replica, in milliseconds. This gives gossip time to declare it
@@ -58,7 +60,8 @@ export const make = (readMeta: Topology["readMeta"] = NodeMeta.decode): Topology
   revision: 0,
   stale: true,
   reign: undefined,
-  shunUntil: Number.NEGATIVE_INFINITY
+  shunUntil: Number.NEGATIVE_INFINITY,
+  isReadmitted: false
 })
 
 const isUp = (node: Node): boolean => isActiveStatus(node.member.status)
@@ -119,6 +122,7 @@ export const refresh = (self: Topology, reign: Reign.Reign | undefined, now: num
     const replaced = reign?.kind === "witnessed" && reign.predecessor !== undefined &&
       reign.predecessor.bootId !== reign.bootId
     self.shunUntil = replaced ? now + shunFor : now
+    self.isReadmitted = false
   }
   const lostBefore = lost(self)
   self.stale = false
@@ -133,7 +137,9 @@ export const refresh = (self: Topology, reign: Reign.Reign | undefined, now: num
   const k = Math.min(self.size.k, Math.max(0, active.length - 1))
   const shunned = now < self.shunUntil ? reign?.predecessor?.bootId : undefined
   if (shunned === undefined) self.shunUntil = Number.NEGATIVE_INFINITY
-  self.trusted = shunned === undefined ? self.active : self.active.filter((node) => node.bootId !== shunned)
+  self.trusted = shunned === undefined || self.isReadmitted
+    ? self.active
+    : self.active.filter((node) => node.bootId !== shunned)
   self.assignment = Role.assign(self.trusted, reign, k)
   return lostBefore?.bootId !== lost(self)?.bootId ||
     before.master?.id !== self.assignment.master?.id ||
@@ -178,8 +184,20 @@ export const lost = (self: Topology): Node | undefined =>
 /** Trusts the previous master again, because it is running and follows the current reign. Call `refresh` afterward. */
 export const readmit = (self: Topology, run: Run): void => {
   if (lost(self)?.bootId !== run.bootId) return
-  self.shunUntil = Number.NEGATIVE_INFINITY
-  self.stale = true
+  self.isReadmitted = self.stale = true
+}
+
+/** The master that was recently replaced for its silence. Even if it is trusted again, it is no witness and is last in
+ * line for a failover, or slow nodes would keep replacing each other. */
+export const replaced = ({ reign, shunUntil }: Topology): Run["bootId"] | undefined =>
+  shunUntil === Number.NEGATIVE_INFINITY ? undefined : reign?.predecessor?.bootId
+
+/** The trusted nodes, in the order in which they would succeed a master that fails. */
+export const succession = (self: Topology): ReadonlyArray<Node> => {
+  const last = replaced(self)
+  return last === undefined
+    ? self.trusted
+    : self.trusted.toSorted((a, b) => Number(a.bootId === last) - Number(b.bootId === last))
 }
 
 /** The other replicas that a member reads from, in order of preference. */

@@ -34,6 +34,19 @@ describe("Election", () => {
     assert.isTrue(sim.runUntil(() => sim.commonReign()?.id === "n2", 1000))
   })
 
+  it("two slow nodes do not keep replacing each other", () => {
+    const sim = new ControlSim({ seed: 1 })
+    for (const id of ["n1", "n2", "n3", "n4"]) sim.start(id)
+    for (const id of ["n1", "n2"]) {
+      sim.runFor(5000)
+      sim.pause(id)
+      sim.runFor(2000)
+      sim.resume(id)
+    }
+    sim.runFor(2000)
+    assert.strictEqual(sim.commonReign()?.id, "n3")
+  })
+
   it("a witness's timer fires only when a heartbeat is late", () => {
     const sim = new ControlSim({ seed: 1 })
     for (const id of ["n1", "n2"]) sim.start(id)

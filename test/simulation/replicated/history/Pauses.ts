@@ -125,8 +125,9 @@ export const steps = {
     const calls = yield* Effect.forEach([1, 2, 3], (n) => shop.member(name).fork(set(key, { n })))
     for (let left = 1000; left > 0 && (yield* shop.member(master).run(get(key)))?.n !== 3; left--) yield* pass(shop, 1)
     calls.at(-1)?.interruptUnsafe()
+    yield* shop.member(master).run(set(key, { n: 4 }))
     yield* pass(shop, 500)
-    if ((yield* shop.member(master).run(get(key)))?.n !== 3) shop.history.violate("order", `${key} went back`)
+    if ((yield* shop.member(master).run(get(key)))?.n !== 4) shop.history.violate("order", `${key} went back`)
     return true
   }),
   /** A master is replaced during a pause. With `minMembers`, its successor then cannot do without it. */

@@ -76,7 +76,7 @@ export const steps = {
     yield* restart(shop, [master])
     return false
   }),
-  /** A member reads a value from the master, which crashes before it has copied that value. */
+  /** A member reads a value from the master, which crashes before it has copied that value or the member's removal. */
   "read-crash": Effect.fnUntraced(function*(shop, master) {
     if (!canLose(shop, 1)) return true
     const reader = pick(shop, others(shop, master))
@@ -87,6 +87,15 @@ export const steps = {
     ))
     for (const n of [1, 2]) yield* shop.member(master).run(Effect.delay(set(key, { n }), 1))
     const before = yield* read
+    const own = `brief ${++shop.load.last}`
+    yield* shop.member(reader).run(
+      Effect.all([set(own, { n: 1 }), Stock.use(({ update }) => update(own, identity)), remove(own)])
+    )
+    const reread = Effect.map(
+      get(own),
+      (value) => value && shop.history.violate("own-write", `${reader} read ${own}, which it had removed`)
+    )
+    yield* shop.member(reader).fork(Effect.replicateEffect(Effect.delay(Effect.ignore(reread), 100), 25))
     shop.history.crash = "alone"
     yield* crash(shop, [master])
     if (Option.exists(yield* Effect.option(read), ({ lostAt, n }) => n !== before.n && lostAt === before.lostAt)) {
