@@ -17,6 +17,8 @@ export interface Mutant {
   readonly simulation: "contract" | "maps" | "election" | "lifecycle" | "real"
   /** The step or the type of scenario that exposes the bug. */
   readonly only: string
+  /** For `maps`, the number of members, if the bug needs a certain one. */
+  readonly size?: number | undefined
   /** The property whose check must fail. */
   readonly violates: string
 }

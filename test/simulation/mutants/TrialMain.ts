@@ -25,7 +25,7 @@ if (mutant !== undefined) {
 // Many calls fail, and their stack traces are costly.
 Error.stackTraceLimit = 0
 
-const simulate = async ({ only, seed, simulation }: Run): Promise<ReadonlyArray<string>> => {
+const simulate = async ({ only, seed, simulation, size }: Run): Promise<ReadonlyArray<string>> => {
   if (simulation === "lifecycle") {
     const Sweep = await import("../lifecycle/Sweep.ts")
     const SimDriver = await import("../lifecycle/SimDriver.ts")
@@ -34,7 +34,7 @@ const simulate = async ({ only, seed, simulation }: Run): Promise<ReadonlyArray<
     const failure = await Sweep.play(generate(seed), { makeDriver: SimDriver.make })
     return failure === undefined ? [] : [`[${failure.violation.property}] ${failure.violation.message}`]
   }
-  const options = { seed, only: [only] as Array<never> }
+  const options = { seed, size, only: [only] as Array<never> }
   if (simulation === "maps") return Effect.runPromise((await import("../replicated/history/Schedules.ts")).run(options))
   const Contract =
     await (simulation === "election" ? import("../election/Contract.ts") : import("../replicated/Contract.ts"))

@@ -46,7 +46,12 @@ const selected = Mutants.all.filter((mutant) =>
 
 const lanes = Math.min(Os.availableParallelism(), 4)
 
-const runOf = ({ only, simulation }: Mutant.Mutant, seed: number): Trials.Run => ({ simulation, only, seed })
+const runOf = ({ only, simulation, size }: Mutant.Mutant, seed: number): Trials.Run => ({
+  simulation,
+  only,
+  seed,
+  size
+})
 
 /** Returns the first of the seeds that detects the mutant. */
 const detect = async (mutant: Mutant.Mutant, seeds: ReadonlyArray<number>): Promise<number | undefined> => {
@@ -90,7 +95,8 @@ const checkSimulated = async (mutant: Mutant.Mutant): Promise<void> => {
 
 /** Runs the seeds on the unchanged source. Mutants that share a seed share its run. */
 const checkControls = async (mutants: ReadonlyArray<readonly [Mutant.Mutant, Trials.Run]>): Promise<void> => {
-  const keyOf = ({ only, seed, simulation }: Trials.Run): string => `${simulation} --only ${only}, seed ${seed}`
+  const keyOf = ({ only, seed, simulation, size }: Trials.Run): string =>
+    `${simulation} --only ${only}${size ? ` --size ${size}` : ""}, seed ${seed}`
   const runs = [...new Map(mutants.map(([, run]) => [keyOf(run), run])).values()]
   const shares = Map.groupBy(runs, (_, index) => index % lanes).values()
   for (const outcome of (await Promise.all(shares.map((share) => Trials.simulate({ runs: share })))).flat()) {

@@ -203,7 +203,7 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   "group-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "minMembers > 1 ?", "false ?"),
   "zone-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "if (spreadBy === undefined)", "if (true)"),
   "read-before-merge": mutant(
-    "partition",
+    "merged-read",
     "own-write",
     "replicated/Master",
     "isBehind && write.isRead === true",
@@ -373,7 +373,14 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   )
 }
 
+const sizes: Readonly<Record<string, number>> = {
+  "empty-beside-keepers": 4,
+  "read-before-merge": 3,
+  "short-pause-unnoticed": 10,
+  "old-tombstone-loses": 5
+}
+
 export const all: ReadonlyArray<Mutant> = [
   ...Object.entries(ofContract).map(([name, bug]): Mutant => ({ ...bug, name, simulation: "contract" })),
-  ...Object.entries(ofMaps).map(([name, bug]): Mutant => ({ ...bug, name, simulation: "maps" }))
+  ...Object.entries(ofMaps).map(([name, bug]): Mutant => ({ ...bug, name, simulation: "maps", size: sizes[name] }))
 ]

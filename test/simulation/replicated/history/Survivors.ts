@@ -104,6 +104,21 @@ export const steps = {
     yield* restart(shop, [master])
     return false
   }),
+  /** A master that is cut off writes a key, and keeps reading it from the master while the partition heals. */
+  "merged-read": Effect.fnUntraced(function*(shop, master) {
+    const key = `brief ${++shop.load.last}`
+    yield* split(shop, [master])
+    yield* shop.member(master).run(set(key, { n: 1 }))
+    yield* pass(shop, 3000)
+    const read = Effect.map(Stock.use(({ update }) => update(key, identity)), (value) => {
+      if (Option.isNone(value)) shop.history.violate("own-write", `${master} missed its write to ${key}`)
+    })
+    const reading = yield* shop.member(master).fork(Effect.forever(Effect.delay(Effect.ignore(read), 20)))
+    yield* shop.cluster.heal
+    yield* settle(shop)
+    yield* Fiber.interrupt(reading)
+    return false
+  }),
   /** A member restores a write only after a later write to the key has expired. */
   "expired-restore": Effect.fnUntraced(function*(shop, master) {
     if (!canLose(shop, 2)) return true
@@ -140,11 +155,11 @@ export const steps = {
     yield* split(shop, [remover, keeper])
     yield* insist(set(key, { n: 1 }))
     yield* pass(shop, 1000)
-    yield* split(shop, [keeper])
+    yield* shop.cluster.partition(...[[keeper], [remover], rest].map((side) => side.map(shop.member)))
     yield* insist(remove(key))
     for (let i = 0; i < 18; i++) yield* insist(remove(`brief ${i}`.padEnd(1_000_000)))
-    yield* shop.cluster.heal
-    yield* shop.cluster.partition([shop.member(keeper)], [remover, ...rest].map(shop.member))
+    yield* pass(shop, 2000)
+    yield* split(shop, [keeper])
     yield* pass(shop, 20_000)
     yield* shop.cluster.heal
     if ((yield* shop.member(yield* settle(shop)).run(get(key))) !== undefined) {
