@@ -45,7 +45,7 @@ const overwrite = Effect.fnUntraced(function*(shop: Shop.Shop, names: ReadonlyAr
       )
     )
   })
-  return Effect.gen(function*() {
+  return Effect.fnUntraced(function*() {
     while (writers.some((writer) => writer.pollUnsafe() === undefined)) yield* pass(shop, 500)
     const master = shop.member(yield* settle(shop))
     for (const [key, name] of replaced) {
@@ -69,7 +69,7 @@ export const steps = {
       yield* thaw(shop, master)
       master = (yield* pass(shop, 100 + shop.below(3000))) ?? master
     }
-    yield* Effect.all(checks)
+    for (const check of checks) yield* check()
     return false
   }),
   /** The master resumes as soon as its successor has applied an update, and updates the same key. */
@@ -100,7 +100,7 @@ export const steps = {
     const check = yield* overwrite(shop, writers, electionTimeout(shop))
     yield* pass(shop, 2000 + shop.below(2000))
     yield* shop.cluster.heal
-    yield* check
+    yield* check()
     return false
   }),
   /** A member starts several writes to each key without waiting, some with a lifetime. */
