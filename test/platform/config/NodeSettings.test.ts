@@ -60,6 +60,7 @@ describe("NodeSettings", () => {
       SHOAL_DATA_DIR: "/var/lib/shoal",
       SHOAL_PROFILE: "local",
       SHOAL_MASTER_TIMEOUT: "5s",
+      SHOAL_MINORITY_TIMEOUT: "30s",
       SHOAL_TAG: "zone=a,rack=2=b",
       SHOAL_RELEASE: "9",
       SHOAL_LABEL: "test",
@@ -118,6 +119,7 @@ describe("NodeSettings", () => {
         lingerMs: 30_000,
         warmRestore: "off",
         masterTimeoutMs: 5000,
+        minorityTimeoutMs: 30_000,
         datagramBytes: 8900,
         handlers: {
           handlers: [
