@@ -11,6 +11,7 @@ import {
   others,
   pass,
   pick,
+  rolesOf,
   set,
   settle,
   split,
@@ -132,7 +133,10 @@ export const steps = {
     const accepted: Array<number> = []
     for (const [n, members] of sides.entries()) {
       const name = pick(shop, members)
+      const former = (yield* rolesOf(shop, name)).reign?.id
       if (!(yield* shop.member(name).run(Effect.isSuccess(set(key, { n }))))) continue
+      // The first attempt may yet reach the other side, and equal values do not conflict.
+      if ((yield* rolesOf(shop, name)).reign?.id !== former) yield* shop.member(name).run(set(key, { n, mfa: true }))
       if (members.length < minMembers) history.violate("minority", `${members.join("")} accepted a write`)
       accepted.push(n)
       yield* pass(shop, 200)
