@@ -159,9 +159,12 @@ export const steps = {
     yield* insist(remove(key))
     for (let i = 0; i < 18; i++) yield* insist(remove(`brief ${i}`.padEnd(1_000_000)))
     yield* pass(shop, 2000)
+    yield* shop.cluster.heal
     yield* split(shop, [keeper])
     yield* pass(shop, 20_000)
     yield* shop.cluster.heal
+    // The old master's large copy may arrive last. It is merged only once, so waiting cannot hide a wrong merge.
+    yield* Effect.andThen(settle(shop), pass(shop, 8000))
     if ((yield* shop.member(yield* settle(shop)).run(get(key))) !== undefined) {
       shop.history.violate("removed", `${key} is back at ${yield* Clock.currentTimeMillis}`)
     }
