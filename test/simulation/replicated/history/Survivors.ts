@@ -146,8 +146,8 @@ export const steps = {
     if (all(shop).length !== 5 || (shop.minMembers ?? shop.minorityTimeout) !== undefined) return true
     const key = `brief ${++shop.load.last}`
     const rest = others(shop, remover, keeper)
-    const insist = <E>(write: Effect.Effect<void, E, Shop.Stock>) =>
-      shop.member(remover).run(Effect.retry(write, { times: 8 }))
+    const insist = <E>(write: Effect.Effect<void, E, Shop.Stock>, name = remover) =>
+      shop.member(name).run(Effect.retry(write, { times: 8 }))
     // Forgotten tombstones would let the clients' writes on other sides win without a conflict.
     shop.load.isRunning = false
     yield* insist(remove(key))
@@ -157,11 +157,15 @@ export const steps = {
     yield* pass(shop, 1000)
     yield* shop.cluster.partition(...[[keeper], [remover], rest].map((side) => side.map(shop.member)))
     yield* insist(remove(key))
-    for (let i = 0; i < 18; i++) yield* insist(remove(`brief ${i}`.padEnd(1_000_000)))
+    // These also overflow the keeper's change log, so that it sends its whole copy for the merge.
+    for (const name of [remover, keeper]) {
+      for (let i = 0; i < 18; i++) yield* insist(remove(`brief ${i}`.padEnd(1_000_000)), name)
+    }
+    yield* insist(set("brief rest", { n: 1 }), rest[0])
     yield* pass(shop, 2000)
     yield* shop.cluster.heal
     yield* split(shop, [keeper])
-    yield* pass(shop, 20_000)
+    yield* pass(shop, 40_000)
     yield* shop.cluster.heal
     // The old master's large copy may arrive last. It is merged only once, so waiting cannot hide a wrong merge.
     yield* Effect.andThen(settle(shop), pass(shop, 8000))
