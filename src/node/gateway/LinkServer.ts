@@ -117,7 +117,7 @@ const makeHandlers = (
     readonly memory: MemoryShortages.Recorder
     readonly discarded: DiscardedData.Recorder
   }
-): Channel.Handlers<Omit<ControlApi, "offerJob">> => ({
+): Channel.Handlers<Omit<ControlApi, "offerJob" | "kv">> => ({
   locate: (version, { end }) =>
     fork(
       "locate",

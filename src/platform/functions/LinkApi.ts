@@ -4,12 +4,13 @@ import type { CallHistogram } from "./protocol/CallHistogram.ts"
 import type { CallSample } from "./protocol/CallSample.ts"
 import type * as Executor from "./protocol/Executor.ts"
 import type * as JobLink from "./protocol/JobLink.ts"
+import type * as KvLink from "./protocol/KvLink.ts"
 import type * as Link from "./protocol/Link.ts"
 import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
 import type { UnsavedData } from "./UnsavedData.ts"
 
-/** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`. */
+/** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`, and `Kv` handles `kv`. */
 export interface ControlApi {
   /** Looks up where a version is warm. If it runs nowhere, the lookup also requests its start lease. */
   readonly locate: Request<string, { readonly nodes: ReadonlyArray<Link.NodeRef>; readonly lease: Link.Lease }>
@@ -35,6 +36,8 @@ export interface ControlApi {
   /** Runs a scheduled command, on the node that has the function's volume if there is one. */
   readonly command: Request<TaskLink.Run, TaskLink.Exit>
   readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | { readonly shortfall?: JobLink.Shortfall | undefined }>
+  /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
+  readonly kv: Request<KvLink.Operation, KvLink.Result>
   /** Records that this node has a running instance of a version, and releases the start lease. */
   readonly started: Notification<string>
   /** Removes this node's route after a version's last instance stops. */

@@ -13,9 +13,10 @@ export const v2: FeatureLevel = { level: 2, since: "0.4.0" }
 export const v3: FeatureLevel = { level: 3, since: "0.5.0" }
 export const v4: FeatureLevel = { level: 4, since: "0.6.0" }
 export const v5: FeatureLevel = { level: 5, since: "0.7.0" }
+export const v6: FeatureLevel = { level: 6, since: "0.8.0" }
 
 /** The level that this release announces. */
-export const current: number = v5.level
+export const current: number = v6.level
 
 interface Member {
   readonly id: string

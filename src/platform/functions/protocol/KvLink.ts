@@ -1,0 +1,108 @@
+/** The key-value operations that the gateway passes to the control plane. The gateway authorizes and validates them,
+ * and the control plane runs them. Keys and values must never be logged. PURE. */
+
+export const maxKeyBytes = 512
+export const maxMetadataBytes = 1024
+export const maxValueBytes = 25 * 1024 * 1024
+export const maxPageSize = 1000
+export const maxIdempotencyKeyBytes = 256
+export const defaultStoreBytes = 1024 ** 3
+
+interface Target {
+  /** Printable ASCII without spaces, starting with a letter or a digit. */
+  readonly namespace: string
+  /** Well-formed Unicode. */
+  readonly key: string
+}
+
+interface Lifetime {
+  /** Takes precedence over `expiresAt`, and does not depend on the caller's clock. */
+  readonly ttlMs?: number | undefined
+  /** In Unix milliseconds. */
+  readonly expiresAt?: number | undefined
+}
+
+interface Repeatable {
+  /** For an hour after a write has been applied, a write to the same key with the same idempotency key changes nothing,
+   * and gets the first result. */
+  readonly idempotencyKey?: string | undefined
+}
+
+interface Conditional {
+  /** The version that the key must have, or null if it must not exist. */
+  readonly ifVersion?: string | null | undefined
+}
+
+export interface Get extends Target {
+  readonly _tag: "Get"
+}
+
+/** Lists keys in the order of their UTF-8 bytes. */
+export interface List {
+  readonly _tag: "List"
+  readonly namespace: string
+  readonly prefix: string
+  /** The `next` field of the previous page. */
+  readonly after?: string | undefined
+  readonly limit: number
+}
+
+export interface Put extends Target, Lifetime, Repeatable, Conditional {
+  readonly _tag: "Put"
+  readonly value: Uint8Array
+  /** JSON text. */
+  readonly metadata?: string | undefined
+}
+
+export interface Delete extends Target, Repeatable, Conditional {
+  readonly _tag: "Delete"
+}
+
+/** Adds a safe integer. The lifetime applies only if the increment creates the key, so it can end a fixed window. */
+export interface Increment extends Target, Lifetime, Repeatable {
+  readonly _tag: "Increment"
+  readonly by: number
+}
+
+export type Read = Get | List
+export type Write = Put | Delete | Increment
+export type Operation = Read | Write
+
+export interface Attributes {
+  readonly metadata?: string | undefined
+  readonly expiresAt?: number | undefined
+}
+
+export interface Found extends Attributes {
+  readonly _tag: "Found"
+  readonly value: Uint8Array
+  /** Changes with every write, and never repeats. It has only letters, digits, dots and hyphens. */
+  readonly version: string
+}
+
+/** A page may have fewer keys than the limit, or none, and still not be the last. */
+export interface Page {
+  readonly _tag: "Page"
+  readonly keys: ReadonlyArray<Attributes & { readonly key: string }>
+  /** Absent on the last page. */
+  readonly next?: string | undefined
+}
+
+export interface Written {
+  readonly _tag: "Written"
+  readonly version: string
+  /** The counter's value after an increment. */
+  readonly count?: number | undefined
+}
+
+/** `unavailable` and `overloaded` can be retried. After `unavailable`, a write may still take effect. The other reasons
+ * guarantee that nothing changed. */
+export interface Failure {
+  readonly _tag: "Failure"
+  readonly reason: "condition-failed" | "not-a-counter" | "full" | "overloaded" | "unavailable"
+  readonly message: string
+}
+
+export type Result = Found | { readonly _tag: "Missing" } | Page | Written | Failure
+
+export const failure = (reason: Failure["reason"], message: string): Failure => ({ _tag: "Failure", reason, message })
