@@ -37,7 +37,7 @@ export interface ControlApi {
   readonly command: Request<TaskLink.Run, TaskLink.Exit>
   readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | { readonly shortfall?: JobLink.Shortfall | undefined }>
   /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
-  readonly kv: Request<KvLink.Operation, KvLink.Result>
+  readonly kv: Request<KvLink.Operation, KvLink.Result | KvLink.Oversized>
   /** Records that this node has a running instance of a version, and releases the start lease. */
   readonly started: Notification<string>
   /** Removes this node's route after a version's last instance stops. */

@@ -35,6 +35,8 @@ interface Conditional {
 
 export interface Get extends Target {
   readonly _tag: "Get"
+  /** The memory that the caller has reserved. The store must answer `Oversized` instead of loading a larger value. */
+  readonly maxBytes?: number | undefined
 }
 
 /** Lists keys in the order of their UTF-8 bytes. */
@@ -78,6 +80,12 @@ export interface Found extends Attributes {
   readonly value: Uint8Array
   /** Changes with every write, and never repeats. It has only letters, digits, dots and hyphens. */
   readonly version: string
+}
+
+/** The value has `size` bytes, which exceeds the `maxBytes` of the `Get`. */
+export interface Oversized {
+  readonly _tag: "Oversized"
+  readonly size: number
 }
 
 /** A page may have fewer keys than the limit, or none, and still not be the last. */
