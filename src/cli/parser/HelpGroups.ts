@@ -32,7 +32,7 @@ const nodeGroups: Groups = {
     + "linger fast-http",
   SECURITY: "key-file key admin-auth isolation grant cgroup",
   "CLUSTER NETWORK": "bind advertise join profile label rpc data datagram-size master-timeout minority-timeout",
-  "FUNCTIONS AND JOBS": "warm-restore queue",
+  "FUNCTIONS AND JOBS": "warm-restore queue kv-size",
   LOGS: "log-level request-log",
   "MEMBERSHIP AND EVENTS": "tag release members-file on event-handler handler-timeout",
   UPGRADES: "releases release-policy release-key release-shares release-hold release-calls release-deadline "

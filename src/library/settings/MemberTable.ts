@@ -106,6 +106,7 @@ export const nodeSettings = {
     "linger",
     "warmRestore",
     "queue",
+    "kvSize",
     "releases",
     "releasePolicy",
     "releaseKey",

@@ -99,6 +99,8 @@ export interface NodeConfig {
   /** The `postgres://` URL of a database to store jobs in. Using a database requires the `pg` package. By default, jobs
    * are stored on the nodes' own disks. */
   readonly queue?: Redacted.Redacted | undefined
+  /** The most data that all key-value namespaces may hold together, in bytes. Default: 1 GiB. */
+  readonly kvMaxBytes?: number | undefined
   /** Automatically obtains and renews a certificate for each domain. Requires a cluster key. Default: disabled. */
   readonly acme?: Acme | undefined
   /** Enables cluster upgrades. Default: disabled. The node must run in its own process, as it does with `shoal up`. */

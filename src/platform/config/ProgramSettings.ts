@@ -24,6 +24,9 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
     if (rest.queue !== undefined) {
       yield* Result.mapError(QueueSetting.parse(Redacted.value(rest.queue)), (why) => toSettingsError("queue", why))
     }
+    if (rest.kvMaxBytes !== undefined && !(Number.isSafeInteger(rest.kvMaxBytes) && rest.kvMaxBytes > 0)) {
+      return yield* Result.fail(toSettingsError("kvMaxBytes", "expected a positive number of bytes"))
+    }
     const peerDefault = { host: bind.host, port: 0 }
     return {
       ...rest,

@@ -1,6 +1,8 @@
 /** Declares each node setting once. The flags, variables, configuration file keys, help, reference page and the
  * environment of a replacement node are all derived from this table. To add a setting, add a row here, its name to
  * `MemberTable` and an optional field to `NodeConfig`. PURE. */
+import * as ByteSize from "effect/ByteSize"
+import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as MemberSettings from "../../library/settings/MemberSettings.ts"
@@ -220,6 +222,19 @@ export const rows = {
     description: "Job storage: embedded (on the nodes' local disks) or a postgres:// database URL",
     default: "embedded",
     parse: QueueSetting.store
+  },
+  kvSize: {
+    usage: "--kv-size SIZE",
+    description: "Maximum size of all key-value namespaces together",
+    defaultText: "1GiB",
+    field: "kvMaxBytes",
+    parse: (text: string): Result.Result<number, string> =>
+      ByteSize.fromString(text).pipe(
+        Option.flatMap(ByteSize.toNumber),
+        Option.filter((bytes) => bytes > 0),
+        Result.fromOption(() => "expected a size with a unit, such as 500MiB or 4GiB")
+      ),
+    inherit: ({ kvMaxBytes }) => kvMaxBytes === undefined ? undefined : `${kvMaxBytes}B`
   },
   on: {
     ...member.on,

@@ -50,6 +50,7 @@ const samples: Required<Values> = {
   membersFile: "/run/members.json",
   linger: "30s",
   warmRestore: "30s",
+  kvSize: "2GiB",
   queue: "postgres://db/jobs",
   on: ["member-failed,member-leave=./alert.sh", "*=cat"],
   eventHandler: ["a.sh", "b.sh"],
