@@ -66,6 +66,8 @@ export * as Catalog from "./platform/catalog/Catalog.ts"
 export * as NodeConfig from "./platform/config/NodeConfig.ts"
 /** Writes and calls functions with an `HttpApi` or an `RpcGroup`. */
 export * as Functions from "./platform/functions/Functions.ts"
+/** Effect's `KeyValueStore` on a function's key-value binding. */
+export * as KvStore from "./platform/functions/kv/KvStore.ts"
 /** An immutable function version. */
 export * as Manifest from "./platform/functions/Manifest.ts"
 

@@ -14,7 +14,12 @@ import { type Files, Surface } from "../src/build/docs/Surface.ts"
 import * as Published from "../src/build/Published.ts"
 
 const root = Path.resolve(import.meta.dirname, "..")
-const entries = { shoal: "index.d.ts", "shoal/deploy": "deploy/index.d.ts", "shoal/testing": "testing/index.d.ts" }
+const entries = {
+  shoal: "index.d.ts",
+  "shoal/deploy": "deploy/index.d.ts",
+  "shoal/kv": "functions/kv/index.d.ts",
+  "shoal/testing": "testing/index.d.ts"
+}
 const patience = 600_000
 
 /** Sample user modules, each of which imports only what it needs from the package. */

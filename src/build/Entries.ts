@@ -1,7 +1,12 @@
 /** The entry points used by the build, knip and the dead-file rule. */
 
 /** The library entry points. Their dependencies are not bundled. */
-export const library = ["src/index.ts", "src/platform/deploy/index.ts", "src/testing/index.ts"]
+export const library = [
+  "src/index.ts",
+  "src/platform/deploy/index.ts",
+  "src/platform/functions/kv/index.ts",
+  "src/testing/index.ts"
+]
 
 /** The `bin` script, which loads `command` in both a checkout and the published package. */
 export const launcher = "src/cli/shoal.js"

@@ -48,6 +48,9 @@ const kept = [
 export const outputName = (file: string): string =>
   PackageFile.builtPath(Path.posix.relative("src", file)).replace(/(\.d)?\.[jt]s$/, "")
 
+/** Returns the path under which an entry point is exported, such as `testing`, or `.` for the main one. */
+export const subpath = (entry: string): string => Path.posix.basename(Path.posix.dirname(outputName(entry)))
+
 /** Translates a relative specifier in the source `file` for use in `folder`, a directory of the built package. */
 export const specifier = (file: string, path: string, folder = Path.posix.dirname(outputName(file))): string => {
   const relative = Path.posix.relative(folder, outputName(Path.posix.join(Path.posix.dirname(file), path)))
@@ -77,7 +80,7 @@ export const manifestText = (root: string, builtIn: "." | "dist"): string => {
   // Like Effect, export each module under its own path. TypeScript needs these paths to emit users' declarations, and
   // they avoid loading the whole package.
   const exports = Entries.library.flatMap((entry) => {
-    const folder = Path.posix.dirname(outputName(entry))
+    const folder = subpath(entry)
     const path = folder === "." ? "." : `./${folder}`
     const files = [
       [path, entry],

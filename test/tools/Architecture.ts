@@ -34,7 +34,7 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders = [
   "os hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
-  "bundler backup/offsite health/host executor gateway node cli build"
+  "bundler backup/offsite health/host executor gateway node cli build functions/kv"
 ].join(" ").split(" ")
 
 /** The public modules that add replicated state to the cluster manager. */

@@ -27,6 +27,7 @@ export const clusters: ReadonlyArray<string> = [
   "Features",
   "Isolation",
   "Groups",
+  "KvBindings",
   // Failover
   "Cluster",
   "PausedMaster",

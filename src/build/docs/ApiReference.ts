@@ -29,7 +29,7 @@ const maxLines = 80
 
 /** Reads an entry point, in which a `//` comment starts a topic and each export has a summary. */
 const modulesOf = (index: string): ReadonlyArray<Module> => {
-  const entry = Path.posix.join("shoal", Path.posix.dirname(Published.outputName(index)))
+  const entry = Path.posix.join("shoal", Published.subpath(index))
   const text = read(index)
   return Array.from(
     text.matchAll(/^export \* as (\w+) from "(.+)"$/gm),

@@ -203,6 +203,11 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       + "logged cause and deploy it again, or remove it from the group."
     ],
     [
+      "closed a key-value connection",
+      "An instance took more than 30 seconds to transfer a value, or sent invalid data. Its pending operations fail with "
+      + "[`unavailable`](../functions/kv.md#errors). Check whether the function blocks its event loop."
+    ],
+    [
       "replacing the process of a group",
       "Its members start again when they are called. If one of them is the cause, another line names it."
     ],

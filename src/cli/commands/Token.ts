@@ -4,13 +4,16 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { hash } from "node:crypto"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import type { Payload, Route } from "../../platform/api/AdminRequest.ts"
 import * as Secrets from "../../platform/functions/options/Secrets.ts"
 import * as Grant from "../../platform/functions/protocol/Grant.ts"
+import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import { Created, Listed, maxLifetimeDays, Revoked } from "../../platform/tokens/TokenSchemas.ts"
 import * as TokenText from "../../platform/tokens/TokenText.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import * as OldNodes from "../client/OldNodes.ts"
 import { usage, type UsageError } from "../Failure.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
@@ -27,7 +30,7 @@ interface CreateFlags extends Flags, Record<Grant.Resource, ReadonlyArray<string
   readonly expires: string | undefined
 }
 
-const resources = ["functions", "secrets", "domains"] as const
+const resources = ["functions", "secrets", "domains", "namespaces"] as const
 
 export const call = <R extends Route, A, I>(server: URL, route: R, options: AdminClient.CallOptions<R, A, I>) =>
   Effect.mapError(
@@ -61,9 +64,12 @@ const checkFlags = Effect.fnUntraced(function*({ name, scope = "deploy", ...limi
   if (!TokenText.isName(name)) return yield* usage(`token names must be ${TokenText.nameRule}`)
   if (!Schema.is(Listed.fields.scope)(scope)) return yield* usage(`--scope: expected one of ${Grant.scopes.join(", ")}`)
   if (scope !== "deploy" && resources.some((resource) => limits[resource].length > 0)) {
-    return yield* usage("--function, --secret and --domain only apply to the deploy scope")
+    return yield* usage("--function, --secret, --domain and --namespace only apply to the deploy scope")
   }
   if (!limits.secrets.every(Secrets.isName)) return yield* usage(`--secret: secret names must be ${Secrets.nameRule}`)
+  if (!limits.namespaces.every(KvNames.isNamespace)) {
+    return yield* usage("--namespace: expected a shared namespace's name, or FUNCTION/BINDING for a private one")
+  }
   yield* Effect.forEach(limits.functions, Versions.checkName, { discard: true })
   return scope
 })
@@ -84,7 +90,9 @@ export const create = Effect.fn("Token.create")(function*(flags: CreateFlags) {
     expiresInMs: yield* parseLifetime(flags.expires ?? "90d"),
     ...Object.fromEntries(resources.flatMap((key) => flags[key].length === 0 ? [] : [[key, flags[key]]]))
   }
-  const created = yield* call(yield* AdminClient.server(flags), "POST /system/tokens", { payload, reads: Created })
+  const server = yield* AdminClient.server(flags)
+  if (flags.namespaces.length > 0) yield* OldNodes.reject(server, "--namespace", FeatureLevel.v6)
+  const created = yield* call(server, "POST /system/tokens", { payload, reads: Created })
   yield* Inspect.report(flags, created, created.token)
   if (!flags.json) {
     yield* printError(

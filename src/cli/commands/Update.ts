@@ -61,6 +61,7 @@ const prepare = Effect.fnUntraced(function*(flags: Flags) {
     yield* DeployOption.decodeFlag("group", Options.Group, flags.group)
     yield* OldNodes.reject(server, `using "group"`, FeatureLevel.v5)
   }
+  if (nonEmpty(flags.kv ?? [])) yield* OldNodes.reject(server, `using "kv"`, FeatureLevel.v6)
   const changes = { env: nonEmpty(env), limits: nonEmpty(limits), domains: nonEmpty(domains) }
   return { flags, server, changes }
 })

@@ -19,6 +19,11 @@ const create = Command.make("create", {
     metavar: "DOMAIN",
     description: "With --function, also allow the token to add this domain; repeatable"
   }),
+  namespaces: texts({
+    flag: "namespace",
+    metavar: "NAME",
+    description: "Let the token bind this key-value namespace, such as logins or FUNCTION/BINDING; repeatable"
+  }),
   expires: text({
     flag: "expires",
     metavar: "DURATION",

@@ -53,6 +53,9 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
   const lines = [
     `${name} runs as a ${kind} because ${reason}`,
     ...typeof command === "string" ? [`command: ${command}`] : [],
+    ...Object.entries(options.kv ?? {}).map(([name, to]) =>
+      `kv: ${name} (${to === true ? "private" : `shared as ${to}`})`
+    ),
     ...options.group === undefined ? [] : [`group: ${options.group}`],
     ...plan.handler === undefined ? [] : [`handler: ${plan.handler}`],
     ...describeRoutes(plan.routes ?? []),

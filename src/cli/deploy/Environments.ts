@@ -3,6 +3,7 @@ import * as Schema from "effect/Schema"
 import * as SettingChanges from "../../platform/deploy/SettingChanges.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type * as FunctionJson from "../options/FunctionJson.ts"
+import * as KvOption from "../options/KvOption.ts"
 
 type Fields = FunctionJson.Decoded
 
@@ -43,7 +44,15 @@ export const select = (
   const limits = SettingChanges.merge(shared.limits ?? {}, own.limits ?? {})
   const derived = own.name ?? (baseName && `${baseName}-${name}`)
   if (derived !== undefined && !isName(derived)) return `the environment "${name}" needs a shorter "name"`
-  const fields: Fields = { ...shared, ...own, name: derived, limits }
+  const inherited = own.kv === undefined ? KvOption.fromField(base.kv) : {}
+  const unshared = Object.keys(inherited).filter((binding) => inherited[binding] !== true)
+  const fields: Fields = {
+    ...shared,
+    ...unshared.length > 0 && { kv: Object.keys(inherited) },
+    ...own,
+    name: derived,
+    limits
+  }
   const others = [base, ...all.values()].filter((each) => each !== own && (each.name ?? "") !== fields.name)
   const missing = own.envFile === undefined ? variablesOf(base).filter((each) => !variablesOf(own).includes(each)) : []
   const reused = secretsOf(own).filter((secret) => others.some((each) => secretsOf(each).includes(secret)))
@@ -51,6 +60,8 @@ export const select = (
   const notices = [
     unset.length > 0 &&
     `the ${name} environment does not inherit ${unset.join(", ")}. Set "env", "envFile" or "secrets" in it`,
+    unshared.length > 0 &&
+    `the ${name} environment gets a private namespace for ${unshared.join(", ")}. To share one, set "kv" in it`,
     reused.length > 0 &&
     `the ${name} environment shares the secret ${
       reused.join(", ")

@@ -13,6 +13,7 @@ import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"
 import { CommandError } from "../Failure.ts"
 import * as FunctionJson from "../options/FunctionJson.ts"
+import * as KvOption from "../options/KvOption.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
 import * as DeployReport from "./DeployReport.ts"
@@ -42,12 +43,13 @@ export const read = (server: URL, name: string): Effect.Effect<Live | undefined,
 /** Converts options to the fields of `function.json` that produce them, leaving out those that describe the code. */
 export const toFields = (options: Options = {}): FunctionJson.Decoded => {
   const { hashedAssets: _, keptEnv: __, runtime: ___, staticDirectory: ____, ...settings } = options
-  const { schedules: all = [], secrets, static: site, ...same } = settings
+  const { kv, schedules: all = [], secrets, static: site, ...same } = settings
   // Routes declare their own schedules.
   const schedules = all.filter(({ path }) => !Routing.isRunPath(path))
   const references = Object.entries(secrets ?? {}).map(([key, name]) => key === name ? name : `${key}=@${name}`)
   return {
     ...same,
+    ...kv && { kv: KvOption.toField(kv) },
     ...schedules.length > 0 && { schedule: schedules },
     ...secrets && { secrets: references },
     ...site?.spa === true && { spa: true }
@@ -61,7 +63,7 @@ export const inherit = (
   usesProcfile: boolean,
   detached: ReadonlyArray<string> = []
 ): Settings => {
-  const { processes, release, secrets: _, volumes, ...options } = live.options ?? {}
+  const { kv, processes, release, secrets: _, volumes, ...options } = live.options ?? {}
   // The Procfile's commands take precedence too.
   const isDeclared = (type: string): boolean => usesProcfile && settings.procfile.has(type)
   const inherited = {
@@ -74,7 +76,8 @@ export const inherit = (
   }
   const own = settings.fields.processes &&
     { processes: Record.map(settings.fields.processes, (each) => typeof each === "string" ? { command: each } : each) }
-  const fields: FunctionJson.Decoded = SettingChanges.merge(inherited, { ...settings.fields, ...own })
+  const bindings = kv && { kv: { ...kv, ...KvOption.fromField(settings.fields.kv) } }
+  const fields: FunctionJson.Decoded = SettingChanges.merge(inherited, { ...settings.fields, ...own, ...bindings })
   return {
     ...settings,
     fields,

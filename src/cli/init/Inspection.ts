@@ -79,7 +79,11 @@ const inspectBindings = (draft: Draft, { text }: Code.Source): void => {
   for (const [, name = ""] of text.matchAll(bindingCall)) {
     if (name === "ASSETS" || draft.variables.explained.has(name)) continue
     draft.variables.explained.add(name)
-    draft.note("broken", `env.${name}`, "is a binding, such as KV, D1 or R2, which Shoal does not provide")
+    draft.note(
+      "broken",
+      `env.${name}`,
+      `is a binding. If it is KV, add it to "kv". Shoal provides no others, such as D1 or R2`
+    )
   }
 }
 

@@ -49,7 +49,9 @@ const addBindings = (draft: Draft, { get, own }: Worker): void => {
     const names = /^(?:assets|vars|env)$/.test(key) ? [] : bindingsOf(setting.raw)
     for (const name of names) draft.variables.explained.add(name)
     if (names.length === 0) continue
-    draft.drop(setting, `Shoal has no ${key}, so ${names.map((name) => `env.${name}`).join(", ")} will be undefined`)
+    const outcome = `${names.map((name) => `env.${name}`).join(", ")} will be undefined`
+    const remedy = `${outcome} until you add "kv": ${JSON.stringify(names)} to function.json. The data is not copied`
+    draft.drop(setting, key === "kv_namespaces" ? remedy : `Shoal has no ${key}, so ${outcome}`)
   }
   if (get("access").isOn) {
     draft.block(`${get("access").source} expects Cloudflare Access to check its callers`, get("access"))

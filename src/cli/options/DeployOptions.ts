@@ -4,6 +4,7 @@ import type { Procfile } from "../../platform/bundler/Procfile.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as DeployOption from "./DeployOption.ts"
 import * as FunctionJson from "./FunctionJson.ts"
+import * as KvOption from "./KvOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 import * as ScheduleOption from "./ScheduleOption.ts"
 import * as Secrets from "./Secrets.ts"
@@ -14,6 +15,7 @@ export const resolve = (flags: OptionFlags.Values, file: FunctionJson.Decoded, p
   Effect.map(
     Effect.all([
       Secrets.resolve(flags, file),
+      KvOption.resolve(flags, file),
       DeployOption.applyFlags(FunctionJson.Direct.ast, flags, file),
       ScheduleOption.resolve(flags, file),
       TasksOption.resolve(flags, file, procfile)

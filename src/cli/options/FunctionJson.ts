@@ -10,6 +10,7 @@ import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as OptionDefaults from "../../platform/functions/options/OptionDefaults.ts"
 import { Options } from "../../platform/functions/options/Options.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
+import { isName, nameRule } from "../../platform/functions/options/Secrets.ts"
 import * as Tasks from "../../platform/functions/options/Tasks.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
@@ -32,6 +33,9 @@ const Text = Schema.String
 const TextOrList = Schema.Union([Text, List(Text)])
 const Domain = Text.check(
   Schema.makeFilter((text: string) => Result.getOrUndefined(Result.flip(DomainPattern.parse(text))))
+)
+const BindingName = Text.check(
+  Schema.makeFilter((name: string) => isName(name) ? undefined : `expected a binding name of ${nameRule}`)
 )
 export const Runtime = Schema.Literals(["worker", "process", "static"])
 
@@ -237,6 +241,11 @@ const Settings = Schema.Struct({
   ),
   files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
   secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
+  kv: field(
+    Schema.Union([List(BindingName), stored.kv.schema]),
+    "[Key-value bindings](kv.md): a list of private ones, or the shared namespace of each.",
+    "kv"
+  ),
   domains: field(List(Domain), "The function's own [domains](domains.md).", "domain"),
   ...Direct.fields,
   schedule: field(Schema.Union([Schedule, List(Schedule)]), "Up to 10 [schedules](schedules.md#settings).", "schedule"),

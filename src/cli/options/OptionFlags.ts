@@ -31,6 +31,7 @@ export const flags = {
     "secret NAME",
     "Expose a secret as an environment variable; use VARIABLE=@NAME to choose the variable's name"
   ),
+  kv: many("kv NAME", "Bind a private key-value namespace; use NAME=NAMESPACE for a shared one; repeatable"),
   volume: many(
     "volume PATH",
     "Keep a directory or a data file of the project across restarts and deploys; repeatable"

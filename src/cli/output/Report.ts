@@ -3,6 +3,7 @@ import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../../platform/api/Schemas.ts"
+import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import { pick } from "../client/Responses.ts"
 import * as ActivityReport from "./ActivityReport.ts"
 import * as Table from "./Table.ts"
@@ -196,11 +197,16 @@ const membership = ({ movedOut = [], name, options }: typeof Load.Type): string 
     ...movedOut.map(({ detail, node }) => `it moved out on ${node}, because ${detail}`)
   ].map((line) => Table.clean(line)).join("\n")
 
+const bindings = (value: typeof Load.Type): string =>
+  [...KvNames.byBinding(value)].map(([name, to]) => `\n${Table.clean(`${name} is bound to the namespace ${to}`)}`).join(
+    ""
+  )
+
 export const load = (value: typeof Load.Type, style: Table.Style): string =>
   value.stopped === true
     ? `${Table.clean(value.name)} is stopped; \`shoal start ${Table.clean(value.name)}\` brings it back`
     : `${value.options?.web === false ? "" : instances(value, style)}\n\n${processes(value, style)}${membership(value)}`
-      .trim()
+      .trim() + bindings(value)
 
 export const shortVersion = (version: string): string => version.slice(0, 12)
 

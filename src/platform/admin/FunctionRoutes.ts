@@ -18,6 +18,7 @@ import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
 import type { Deployer } from "../deploy/Deployer.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
+import * as KvDeploy from "../deploy/KvDeploy.ts"
 import * as StartupError from "../deploy/StartupError.ts"
 import * as UpdateRequest from "../deploy/UpdateRequest.ts"
 import * as VolumeDeploy from "../deploy/VolumeDeploy.ts"
@@ -173,7 +174,10 @@ export const make = (options: Options): Handlers<Services> => {
     "functions.rollback": Effect.fnUntraced(function*({ grant, params: { name }, payload, starter: local }) {
       const starter = local && placer.spread(local, { goesLive: true })
       const check = (target: Manifest.Manifest) =>
-        Effect.andThen(VolumeDeploy.checkRollback(target), GroupDeploy.checkStored(grant, target))
+        VolumeDeploy.checkRollback(target).pipe(
+          Effect.andThen(KvDeploy.authorize(grant, target)),
+          Effect.andThen(GroupDeploy.checkStored(grant, target))
+        )
       const { former, manifest, unconfirmed } = yield* Effect.catchTag(
         Rollback.rollback({ name, version: payload.version, starter, rollouts, check }),
         "NotStarted",

@@ -8,6 +8,7 @@ import type { Handlers } from "../api/AdminRouter.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
+import * as KvDeploy from "../deploy/KvDeploy.ts"
 import { fromPercent, toRollout } from "../deploy/RolloutDeploy.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
@@ -17,7 +18,7 @@ import * as RolloutState from "../rollout/RolloutState.ts"
 /** Fails if the function does not exist, so that the error says "not found" instead of "no rollout". */
 const ensureExists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
 
-/** Checks the group of a canary that is about to get more traffic. */
+/** Checks the namespaces and the group of a canary that is about to get more traffic. */
 const checkCanary = Effect.fnUntraced(function*(grant: Grant | undefined, name: string) {
   const catalog = yield* Catalog
   yield* catalog.refresh
@@ -25,7 +26,9 @@ const checkCanary = Effect.fnUntraced(function*(grant: Grant | undefined, name: 
   const record = Option.getOrUndefined(yield* catalog.describe(name))
   if (release === undefined || record === undefined || RolloutState.isOver(release)) return
   const canary = CatalogState.manifestOf(record, release.to)
-  if (canary !== undefined) yield* GroupDeploy.checkStored(grant, canary)
+  if (canary === undefined) return
+  yield* KvDeploy.authorize(grant, canary)
+  yield* GroupDeploy.checkStored(grant, canary)
 })
 
 export const make = (rollouts: RolloutController["Service"]): Handlers<Catalog | ClusterManager> => ({

@@ -16,6 +16,7 @@ import * as ProgressStream from "../api/ProgressStream.ts"
 import type * as TaskSchemas from "../api/TaskSchemas.ts"
 import { Catalog, type FunctionRecord } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as KvDeploy from "../deploy/KvDeploy.ts"
 import { execute } from "../deploy/TaskDeploy.ts"
 import * as Maintenance from "../placement/Maintenance.ts"
 import type { Placer } from "../placement/Placer.ts"
@@ -46,6 +47,7 @@ const run = Effect.fnUntraced(function*(placer: Service, request: RouteRequest<"
   const manifest = yield* findLive(name, "running a command")
   // The command can read the version's secrets.
   yield* Permissions.require(grant, "secrets", Object.values(manifest.options?.secrets ?? {}))
+  yield* KvDeploy.authorize(grant, manifest)
   if (manifest.options?.runtime !== "process") {
     return yield* badRequest(`${name} has no directory to run a command in: deploy it with --runtime process`)
   }

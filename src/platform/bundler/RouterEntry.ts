@@ -4,6 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
 import { ResolverFactory } from "rolldown/experimental"
+import * as RouterLink from "../functions/protocol/RouterLink.ts"
 import type { Generated, Options, Plan } from "./Bundled.ts"
 import * as Code from "./Code.ts"
 import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
@@ -34,7 +35,8 @@ const routerName = ".shoal-router.mjs"
 const googleFramework = "@google-cloud/functions-framework"
 
 /** The part of `cloudflare:workers` that needs none of Cloudflare's services. */
-const workersModule = `export const env = process.env
+const workersModule = `const bindings = process[Symbol.for("${RouterLink.bindings.description}")]?.()
+export const env = bindings === undefined ? process.env : { ...process.env, ...bindings }
 export const waitUntil = (work) => void Promise.resolve(work).catch(console.error)
 export class WorkerEntrypoint {
   constructor(ctx, env) {

@@ -25,6 +25,7 @@ import * as Volumes from "../volumes/Volumes.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainDeploy from "./DomainDeploy.ts"
 import * as GroupDeploy from "./GroupDeploy.ts"
+import * as KvDeploy from "./KvDeploy.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskDeploy from "./TaskDeploy.ts"
@@ -133,6 +134,8 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const request = yield* VolumeDeploy.resolve(withVariables)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   yield* GroupDeploy.authorize(grant, request)
+  yield* KvDeploy.authorize(grant, request)
+  yield* KvDeploy.validate(request)
   yield* tolerate(checkSecrets(yield* Secrets, request))
   yield* TaskDeploy.validate(request)
   const { options } = request

@@ -8,7 +8,7 @@ import * as Permissions from "../api/Permissions.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Sharing from "../functions/options/Sharing.ts"
-import type { Grant } from "../functions/protocol/Grant.ts"
+import { type Grant, isLimited } from "../functions/protocol/Grant.ts"
 import * as GroupTrust from "../tokens/GroupTrust.ts"
 import * as TokenStore from "../tokens/TokenStore.ts"
 
@@ -34,7 +34,7 @@ export const validate = (
 const forbidden = (grant: Grant, action: string, group: string): AdminError.AdminError =>
   Permissions.forbidden(
     grant,
-    `may not ${action} the group ${group}, because it lacks access to a member or to a member's secret. ` +
+    `may not ${action} the group ${group}, because it lacks access to a member or to a member's secret or namespace. ` +
       "Use a token that covers the whole group, or another group. A former member counts until its versions in the " +
       "group are erased"
   )
@@ -42,14 +42,14 @@ const forbidden = (grant: Grant, action: string, group: string): AdminError.Admi
 /** Fails unless the token may run the version in its group. Reads the local catalog, so refresh it first. */
 export const authorize = Effect.fnUntraced(function*(grant: Grant | undefined, { options }: GroupTrust.Version) {
   const group = options?.group
-  if (group === undefined || !GroupTrust.isLimited(grant)) return
+  if (group === undefined || !isLimited(grant)) return
   if (GroupTrust.covers(grant, (yield* groups).get(group) ?? GroupTrust.none)) return
   return yield* forbidden(grant, "deploy into", group)
 })
 
 /** Fails unless the token covers every group in which a version uses the secret. */
 export const authorizeSecret = Effect.fnUntraced(function*(grant: Grant | undefined, secret: string) {
-  if (!GroupTrust.isLimited(grant)) return
+  if (!isLimited(grant)) return
   yield* (yield* Catalog).refresh
   for (const members of (yield* groups).values()) {
     if (!members.secrets.has(secret) || GroupTrust.covers(grant, members)) continue
@@ -68,12 +68,13 @@ export const checkStored = Effect.fnUntraced(function*(grant: Grant | undefined,
   yield* FeatureCheck.ensure(FeatureLevel.v5, `using "group"`)
 })
 
-/** Whether the function is already in the version's group with the version's secrets, as in most deploys. */
+/** Whether the function is already in the version's group with the version's secrets and namespaces, as in most deploys. */
 const addsNothing = Effect.fnUntraced(function*(version: GroupTrust.Version) {
   const group = version.options?.group
   if (group === undefined) return true
   const own = GroupTrust.byGroup(Option.toArray(yield* (yield* Catalog).describe(version.name))).get(group)
-  return own !== undefined && GroupTrust.membersOf([version]).secrets.isSubsetOf(own.secrets)
+  const { namespaces, secrets } = GroupTrust.membersOf([version])
+  return own !== undefined && secrets.isSubsetOf(own.secrets) && namespaces.isSubsetOf(own.namespaces)
 })
 
 /** Warns about the limited tokens whose code can reach more once these versions are stored. The text does not depend on
@@ -95,7 +96,7 @@ export const warnings = Effect.fnUntraced(
         : `the token${names.length === 1 ? "" : "s"} ${formatList(names)}`
       return [
         `${who} may deploy only part of the group ${group}, but code that is already deployed can now read every ` +
-        "member's secrets. Such a token can no longer deploy into the group. If you do not trust its code, use " +
+        "member's secrets and namespaces. Such a token can no longer deploy into the group. If you do not trust its code, use " +
         "separate groups and rotate those secrets"
       ]
     })

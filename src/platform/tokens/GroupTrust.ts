@@ -1,17 +1,19 @@
 /** Decides which tokens may put code into a group. PURE.
  *
- * Members can read each other's memory, so a token needs access to every member and to the secrets that they use in the
- * group. Any retained version can be called, so a function is a member for as long as it retains a version in the
- * group. */
+ * Members can read each other's memory, so a token needs access to every member and to the secrets and namespaces
+ * that they use in the group. Any retained version can be called, so a function is a member for as long as it retains a
+ * version in the group. */
 import type { FunctionRecord } from "../catalog/CatalogState.ts"
 import type { Options } from "../functions/options/Options.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
+import * as KvNames from "../functions/protocol/KvNames.ts"
 import type { Listed } from "./TokenSchemas.ts"
 
-/** A group's members, and the secrets that they use. */
+/** A group's members, and the secrets and namespaces that they use. */
 export interface Members {
   readonly functions: ReadonlySet<string>
   readonly secrets: ReadonlySet<string>
+  readonly namespaces: ReadonlySet<string>
 }
 
 export interface Version {
@@ -19,13 +21,14 @@ export interface Version {
   readonly options?: Options | undefined
 }
 
-export const none: Members = { functions: new Set(), secrets: new Set() }
+export const none: Members = { functions: new Set(), secrets: new Set(), namespaces: new Set() }
 
 const secretsOf = ({ options }: Version): ReadonlyArray<string> => Object.values(options?.secrets ?? {})
 
 export const membersOf = (versions: ReadonlyArray<Version>): Members => ({
   functions: new Set(versions.map(({ name }) => name)),
-  secrets: new Set(versions.flatMap(secretsOf))
+  secrets: new Set(versions.flatMap(secretsOf)),
+  namespaces: new Set(versions.flatMap(KvNames.namespacesOf))
 })
 
 export const byGroup = (records: ReadonlyArray<FunctionRecord>): ReadonlyMap<string, Members> => {
@@ -37,11 +40,8 @@ export const byGroup = (records: ReadonlyArray<FunctionRecord>): ReadonlyMap<str
   return groups
 }
 
-export const isLimited = (grant: Grant.Grant | undefined): grant is Grant.Grant =>
-  (grant?.functions ?? grant?.secrets) !== undefined
-
 export const covers = (grant: Grant.Grant, members: Members): boolean =>
-  (["functions", "secrets"] as const).every((resource) =>
+  (["functions", "secrets", "namespaces"] as const).every((resource) =>
     members[resource].values().every((name) => Grant.covers(grant, resource, name))
   )
 
@@ -50,7 +50,7 @@ const ownsOneOf = (grant: Grant.Grant, { functions }: Members): boolean =>
 
 /** Selects the tokens that can deploy, but not everything. */
 export const limitedAmong = (tokens: ReadonlyArray<Listed>): ReadonlyArray<Listed> =>
-  tokens.filter((token) => token.status === "active" && Grant.hasScope(token, "deploy") && isLimited(token))
+  tokens.filter((token) => token.status === "active" && Grant.hasScope(token, "deploy") && Grant.isLimited(token))
 
 /** Whether code that the token deployed to a member could reach functions or secrets that the token may not. */
 export const isExceeded = (grant: Grant.Grant, members: Members): boolean =>
@@ -60,7 +60,8 @@ export const isExceeded = (grant: Grant.Grant, members: Members): boolean =>
 export const gains = (grant: Grant.Grant, before: Members, added: Members): boolean => {
   const news = {
     functions: added.functions.difference(before.functions),
-    secrets: added.secrets.difference(before.secrets)
+    secrets: added.secrets.difference(before.secrets),
+    namespaces: added.namespaces.difference(before.namespaces)
   }
   return (ownsOneOf(grant, before) && !covers(grant, news)) ||
     (ownsOneOf(grant, news) && !ownsOneOf(grant, before) && !covers(grant, before))

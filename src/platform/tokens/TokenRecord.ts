@@ -15,6 +15,7 @@ export const Grant = Schema.Struct({
   functions: Limit,
   secrets: Limit,
   domains: Limit,
+  namespaces: Limit,
   expiresAt: Schema.optionalKey(Schema.Finite)
 })
 

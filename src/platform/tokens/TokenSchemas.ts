@@ -2,6 +2,7 @@
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Secrets from "../functions/options/Secrets.ts"
+import * as KvNames from "../functions/protocol/KvNames.ts"
 import { Grant, TokenRecord } from "./TokenRecord.ts"
 import * as TokenText from "./TokenText.ts"
 
@@ -24,6 +25,8 @@ export const Create = Schema.Struct({
   functions: names(Manifest.FunctionName),
   secrets: names(matching(Secrets.isName, Secrets.nameRule)),
   domains: names(Schema.String.check(Schema.isMaxLength(300))),
+  /** The key-value namespaces that the token may bind. With `functions` or `secrets`, the default is none. */
+  namespaces: names(matching(KvNames.isNamespace, "a shared namespace's name, or FUNCTION/BINDING")),
   /** The token's lifetime in milliseconds. If omitted, the token never expires. */
   expiresInMs: Schema.optionalKey(
     Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxLifetimeDays * 86_400_000 }))

@@ -90,6 +90,9 @@ const prepare = Effect.gen(function*() {
   return yield* records
 })
 
+/** An older node would drop the list, and with it the limit. */
+const ensureNamespaces = FeatureCheck.ensure(FeatureLevel.v6, "granting a namespace")
+
 const checkCapacity = (count: number): Effect.Effect<void, Invalid> =>
   count <= maxTokens ? Effect.void : Effect.fail(
     new Invalid({
@@ -98,18 +101,26 @@ const checkCapacity = (count: number): Effect.Effect<void, Invalid> =>
     })
   )
 
-const resolveLimits = ({ domains, functions, scope, secrets }: Create) => {
-  if (scope !== "deploy" && (functions ?? secrets ?? domains) !== undefined) {
-    return Effect.fail(new Invalid({ detail: "only a deploy token can be limited to functions, secrets or domains" }))
+const resolveLimits = ({ domains, functions, namespaces, scope, secrets }: Create) => {
+  if (scope !== "deploy" && (functions ?? secrets ?? domains ?? namespaces) !== undefined) {
+    return Effect.fail(
+      new Invalid({ detail: "only a deploy token can be limited to functions, secrets, domains or namespaces" })
+    )
   }
   const defaults = functions === undefined ? {} : { functions, secrets: [], domains: [] }
-  return Effect.succeed({ ...defaults, ...(secrets && { secrets }), ...(domains && { domains }) })
+  return Effect.succeed({
+    ...defaults,
+    ...(secrets && { secrets }),
+    ...(domains && { domains }),
+    ...(namespaces && { namespaces })
+  })
 }
 
 const create = Effect.fn("Tokens.create")(function*(request: Create) {
   const { expiresInMs, name, scope } = request
   const limits = yield* resolveLimits(request)
   const existing = yield* prepare
+  if (request.namespaces !== undefined) yield* ensureNamespaces
   const now = Math.floor(yield* Clock.currentTimeMillis)
   if (existing.some((record) => record.grant.name === name && statusOf(record, now) === "active")) {
     return yield* new TokenError({
@@ -154,6 +165,7 @@ const restore = Effect.fn("Tokens.restore")(function*({ dryRun = false, tokens }
     const known = existing.get(hash)
     return known === undefined ? !Grant.isExpired(grant, now) : revokedAt !== undefined && known.revokedAt === undefined
   })
+  if (changed.some(({ grant }) => grant.namespaces !== undefined)) yield* ensureNamespaces
   const added = changed.filter(({ hash }) => !existing.has(hash)).length
   if (added > 0) yield* checkCapacity(existing.size + added)
   if (!dryRun) yield* Effect.timeoutOption(follow(yield* Effect.forEach(changed, write)), "3 seconds")

@@ -3,7 +3,6 @@
  * The gateway runs in its own thread and reaches the control plane only through the methods in `LinkApi`.
  *
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
-import type * as Net from "node:net"
 import { LogThrottle } from "../../library/membership/LogThrottle.ts"
 import * as Hello from "../../library/peers/Hello.ts"
 import type * as Channel from "../../os/Channel.ts"
@@ -26,6 +25,7 @@ import { PeerPool } from "./forward/PeerPool.ts"
 import { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { type Address, listen, type Listener, Listeners, type Public } from "./http/Listeners.ts"
 import { Spool } from "./http/Spool.ts"
+import { KvAccess } from "./kv/KvAccess.ts"
 import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
@@ -178,6 +178,7 @@ interface Parts extends Drain.Parts {
   readonly metrics: GatewayMetrics
   readonly known: ControlState
   readonly sweeper: Sweeper
+  readonly kv: KvAccess
   readonly unsealer: Unsealer.Unsealer
   readonly masks?: LogMasks | undefined
 }
@@ -185,7 +186,6 @@ interface Parts extends Drain.Parts {
 const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const { clock = Clock.system, executor, http, link, log, self, tcp = Tcp.plain } = options
   const tuned: Tuning = { ...tuning, ...options.tuning }
-  const { now } = clock
   const metrics = new GatewayMetrics()
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
   const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
@@ -193,8 +193,10 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const values = new ValueFeed()
   const unsealer = new Unsealer.Unsealer(values, options.sealingKeys)
+  const kv = new KvAccess({ link, clock, log, listen: options.listen })
   const dispatcher: Dispatcher = new Dispatcher({
     ...tuned,
+    kv,
     values,
     unsealer,
     masks: options.masks,
@@ -207,7 +209,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     log: (level, message, fields) => log({ level, message, fields }),
     onBegin: () => sweeper.wake(),
     maxCalls: tuned.calls,
-    spool: new Spool({ directory: options.clients?.spoolDirectory, log, now }),
+    spool: new Spool({ directory: options.clients?.spoolDirectory, log, now: clock.now }),
     routes,
     tracing: options.telemetry?.tracing
   })
@@ -241,13 +243,12 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     canRoute: () => known.view && known.catalog && known.rejection === undefined,
     explainRejection: () => known.rejection,
     isYielded: () => listeners.isYielded,
-    holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
+    holdUntil: http.descriptor === undefined ? undefined : clock.now() + holdMs
   })
-  const connectionLimit = new ConnectionLimit({ ...options.clients, server: router.server, metrics, now, log })
-  const admit = (server: Net.Server) => connectionLimit.admit(server)
-  const listeners = new Listeners({ server: router.server, admit, listen: options.listen })
+  const connectionLimit = new ConnectionLimit({ ...options.clients, ...clock, server: router.server, metrics, log })
+  const listeners = new Listeners({ ...options, server: router.server, admit: (each) => connectionLimit.admit(each) })
   options.telemetry?.measure(() => metrics.families(read()))
-  const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log }
+  const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log, kv }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
   return { ...parts, known, sweeper, unsealer, masks: options.masks }
 }
@@ -469,7 +470,7 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
         connectionLimit.closeAll()
         peers.close()
         link.close()
-        await listener.close()
+        await Promise.all([listener.close(), parts.kv.close()])
       })()
       return closed
     }

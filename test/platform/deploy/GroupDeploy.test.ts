@@ -52,8 +52,8 @@ const setUp = (overrides: Overrides = {}) => {
         Effect.provideService(ClusterManager, cluster.manager("b"))
       )
     )
-  const addOldNode = () => {
-    cluster.metas.set("c", { release: "0.6.0", eligible: true, level: 4 })
+  const addOldNode = (meta = { release: "0.6.0", level: 4 }) => {
+    cluster.metas.set("c", { ...meta, eligible: true })
     cluster.tellMembers()
     cluster.world.runFor(10)
   }
@@ -220,5 +220,72 @@ describe("a separated version", () => {
     expect(inUse()).toEqual(all.slice(1, 3))
     cluster.get(cluster.catalog("b").remove("shop"))
     expect(inUse()).toEqual([])
+  })
+})
+
+describe("the kv option", () => {
+  const kv = { OWN: true, ALL: "logins" } as const
+  const granted = token({ functions: ["shop", "blog"], namespaces: ["shop/OWN", "logins"] })
+
+  /** Prepares every request that would run a version with bindings. */
+  const prepare = ({ deploy, post }: ReturnType<typeof setUp>) => {
+    deploy("shop", { kv })
+    deploy("shop", {})
+    deploy("blog", { kv })
+    deploy("wiki", {})
+    deploy("wiki", { kv }, undefined, { rollout: { shares: [10], byHand: true } })
+    return (grant?: Grant) => [
+      deploy("shop", { kv }, grant),
+      post("shop/update", { options: { kv } }, grant),
+      post("blog/update", { env: { A: "1" } }, grant),
+      post("blog/run", { command: "env" }, grant),
+      post("shop/rollback", {}, grant),
+      post("wiki/rollout", { action: "promote" }, grant)
+    ]
+  }
+
+  it("is edited by an update, and restored from a backup", () => {
+    const { deploy, live, post, restore, snapshot } = setUp()
+    deploy("shop", { kv })
+    const saved = snapshot("shop")
+    post("shop/update", { options: { kv: { NEW: true } }, reset: ["kv.OWN"] })
+    expect(live("shop").options).toEqual({ kv: { ALL: "logins", NEW: true } })
+    expect(read(deploy("shop", {})).warnings?.join()).toContain("kv (was")
+    restore(saved)
+    expect(live("shop").options).toEqual({ kv })
+  })
+
+  it("can name neither another function's namespace nor a variable", () => {
+    const { deploy } = setUp()
+    expect(deploy("shop", { kv: { A: "blog/OWN" } }).status).toBe(400)
+    expect(deploy("shop", { kv }, undefined, { env: { OWN: "1" } }).status).toBe(400)
+  })
+
+  it("needs level 6 on every route", () => {
+    const world = setUp()
+    const attempt = prepare(world)
+    world.addOldNode({ release: "0.7.0", level: 5 })
+    for (const { body } of [...attempt(), world.restore(world.snapshot("blog"))]) {
+      expect(body).toMatchObject({ message: expect.stringContaining("0.8.0 or later on every node: upgrade c") })
+    }
+  })
+
+  it.each<Partial<Grant>>([{ functions: ["shop", "blog", "wiki"] }, { secrets: [] }, { namespaces: ["logins"] }])(
+    "is refused on every route to a token with %j",
+    (limits) => {
+      for (const { body } of prepare(setUp())(token(limits))) {
+        expect(body).toMatchObject({ reason: "out-of-scope", message: expect.stringContaining("--namespace") })
+      }
+    }
+  )
+
+  it("needs a grant for a removed function's namespace, and for those of a group", () => {
+    const { ask, deploy } = setUp()
+    deploy("shop", { kv })
+    expect(ask("b", "DELETE", "/system/functions", { functionName: "shop" }).status).toBe(200)
+    expect(deploy("shop", { kv: { OWN: true } }, shopOnly).status).toBe(403)
+    expect(deploy("shop", { kv, group }, granted).status).toBe(200)
+    expect(deploy("blog", { group }, { ...granted, namespaces: ["logins"] }).status).toBe(403)
+    expect([deploy("blog", { group }, granted).status, deploy("wiki", { kv }, token({})).status]).toEqual([200, 200])
   })
 })

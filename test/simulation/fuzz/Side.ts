@@ -95,6 +95,7 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics, values: Valu
     throw new Error("there are no other nodes")
   }
   return new Dispatcher({
+    kv: { issue: () => Promise.reject(new Error("no function has bindings")) },
     ...times,
     values,
     unsealer: new Unsealer(values, undefined),

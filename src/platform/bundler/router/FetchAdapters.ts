@@ -1,5 +1,6 @@
 /** Calls the handlers that take a `Request`: Shoal's own, Cloudflare Workers, and Netlify Functions. */
 import * as Cookies from "../../functions/Cookies.ts"
+import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as ScheduledRun from "../../functions/ScheduledRun.ts"
 import * as Adapter from "./Adapter.ts"
 import * as EventAdapters from "./EventAdapters.ts"
@@ -86,8 +87,10 @@ const addExtensions = (): void => {
 export const prepareCloudflare = (emulation: number): void => {
   const addEventListener = (type: string, listener: Adapter.Method): void => {
     if (!listeners.has(type)) {
-      // A Worker in the service worker format reads its variables from globals.
-      for (const [name, value] of Object.entries(process.env)) {
+      // A Worker in the service worker format reads its variables and bindings from globals.
+      for (
+        const [name, value] of Object.entries({ ...process.env, ...Reflect.get(process, RouterLink.bindings)?.() })
+      ) {
         if (!(name in globalThis)) Reflect.set(globalThis, name, value)
       }
     }

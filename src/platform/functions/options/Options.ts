@@ -8,6 +8,7 @@ import * as Lifecycle from "../Lifecycle.ts"
 import * as Volume from "../protocol/Volume.ts"
 import * as IntRange from "./IntRange.ts"
 import { Jobs } from "./Jobs.ts"
+import { KvBindings } from "./KvBindings.ts"
 import { Schedules } from "./Schedules.ts"
 import { Secrets } from "./Secrets.ts"
 import * as Tasks from "./Tasks.ts"
@@ -66,6 +67,8 @@ export const Volumes = Schema.Array(VolumePath).check(
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
+  /** Maps each key-value binding to a shared namespace, or to `true` for a private one. Added in 0.8.0. */
+  kv: Schema.optionalKey(KvBindings),
   /** The variables and secret references that `shoal env` set. Each deploy carries them over. */
   keptEnv: Schema.optionalKey(
     Schema.Array(Schema.String.check(Schema.isMaxLength(128))).check(Schema.isMaxLength(128))

@@ -16,16 +16,23 @@ export type Grant = {
   readonly secrets?: ReadonlyArray<string>
   /** The domains that the token may add, in addition to the domains that are already assigned to its functions. */
   readonly domains?: ReadonlyArray<string>
+  /** The only key-value namespaces that the token may bind. If it is omitted, a limited token may bind none. */
+  readonly namespaces?: ReadonlyArray<string>
   /** Unix time in milliseconds. Absent if the token never expires. */
   readonly expiresAt?: number
 }
 
-export type Resource = "functions" | "secrets" | "domains"
+export type Resource = "functions" | "secrets" | "domains" | "namespaces"
 
 export const hasScope = (grant: Grant | undefined, scope: Scope): boolean =>
   grant === undefined || scopes.indexOf(grant.scope) >= scopes.indexOf(scope)
 
+/** Whether the token's code must be kept away from some functions, secrets or namespaces. */
+export const isLimited = (grant: Grant | undefined): grant is Grant =>
+  (grant?.functions ?? grant?.secrets ?? grant?.namespaces) !== undefined
+
+/** A function's name grants no namespace, not even a private one, because data outlives the function that had the name. */
 export const covers = (grant: Grant | undefined, resource: Resource, name: string): boolean =>
-  grant?.[resource]?.includes(name) ?? true
+  grant?.[resource]?.includes(name) ?? (resource !== "namespaces" || !isLimited(grant))
 
 export const isExpired = ({ expiresAt = Infinity }: Grant, now: number): boolean => expiresAt <= now

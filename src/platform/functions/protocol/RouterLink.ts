@@ -4,6 +4,9 @@
 /** The executor calls the method with this name on a module's default export, before any call. */
 export const onStart: unique symbol = Symbol.for("shoal.onStart")
 
+/** The method of `process` with this name returns the function's key-value bindings, if it has any. */
+export const bindings: unique symbol = Symbol.for("shoal.bindings")
+
 export interface About {
   readonly name: string
   readonly memoryMb: number

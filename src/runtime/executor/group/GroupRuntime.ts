@@ -5,6 +5,7 @@ import { setFlagsFromString } from "node:v8"
 import { Worker } from "node:worker_threads"
 import type * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
+import * as Bindings from "../guest/Bindings.ts"
 import * as FetchClasses from "../guest/FetchClasses.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as HandlerRuntime from "../guest/HandlerRuntime.ts"
@@ -91,6 +92,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   })
   Subscriptions.install()
   Locks.install()
+  Bindings.install()
   FetchClasses.exportWebSocket()
   MemberProcess.install({
     findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.noMember),

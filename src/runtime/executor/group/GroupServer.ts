@@ -6,6 +6,7 @@ import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
+import * as Bindings from "../guest/Bindings.ts"
 import { Call } from "../guest/Call.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Handler from "../guest/Handler.ts"
@@ -119,6 +120,8 @@ export class GroupServer implements Member.Group {
   async #load(member: Member.Member, stream: Mux.MuxStream): Promise<void> {
     const { fence, guard, measure } = this.#options
     try {
+      if (Bindings.areDeclared(member.start)) await Bindings.open(member.start)
+      if (!member.isLoading) return
       FunctionScope.run(undefined, () => Priority.lower(member.start.nice))
       stream.head(new Uint8Array())
       this.connection.mux?.flush()

@@ -5,6 +5,7 @@ import * as HandlerSignature from "../../../platform/functions/HandlerSignature.
 import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as StackTraces from "../StackTraces.ts"
+import * as Bindings from "./Bindings.ts"
 import * as Handler from "./Handler.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as ScheduledHandler from "./ScheduledHandler.ts"
@@ -140,7 +141,7 @@ const detectNamed = async (exports: unknown, about: Control.StartHead): Promise<
   }
   return Handler.fetchStyle((request, context) => {
     const route = allowed.includes(request.method) ? routeOf(request.method) : undefined
-    if (isFunction(route)) return route(request, about.env, context)
+    if (isFunction(route)) return route(request, Bindings.envOf(about), context)
     return new Response(null, {
       status: request.method === "OPTIONS" ? 204 : 405,
       headers: { allow: allowed.join(", ") }
@@ -159,7 +160,7 @@ const detectLambdaBySignature = async (
     : undefined
 
 const detectFetch = (exported: unknown, about: Control.StartHead): Handler.Handler | undefined => {
-  const { env } = about
+  const env = Bindings.envOf(about)
   if (isFunction(exported) && !isListener(exported, about)) {
     return Handler.fetchStyle((request, context) => exported(request, env, context))
   }

@@ -9,6 +9,7 @@ import * as Control from "../channel/Control.ts"
 import * as Priority from "../host/Priority.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as AbortSignals from "./AbortSignals.ts"
+import * as Bindings from "./Bindings.ts"
 import * as Call from "./Call.ts"
 import * as CallDepth from "./CallDepth.ts"
 import * as CompiledCode from "./CompiledCode.ts"
@@ -105,9 +106,9 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
       Object.assign(process.env, environmentOf(head))
       bundlePath = head.bundlePath
       StackTraces.follow(bundlePath)
-      const finish = head.isCached === true
-        ? CompiledCode.use(Control.scratchOf(path), Buffer.from((await new RequestBody(stream).readAll()).buffer))
-        : undefined
+      const cached = head.isCached === true ? await new RequestBody(stream).readAll() : undefined
+      if (Bindings.areDeclared(head)) await Bindings.open(head)
+      const finish = cached && CompiledCode.use(Control.scratchOf(path), Buffer.from(cached.buffer))
       const module = await importModule(bundlePath, onSource)
       const compiled = finish?.()
       if (compiled !== undefined) stream.write(compiled)

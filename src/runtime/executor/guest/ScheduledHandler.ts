@@ -3,6 +3,7 @@ import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.t
 import * as ScheduledCall from "../../../platform/functions/protocol/ScheduledCall.ts"
 import * as ScheduledRun from "../../../platform/functions/ScheduledRun.ts"
 import type * as Control from "../channel/Control.ts"
+import * as Bindings from "./Bindings.ts"
 import type { Call } from "./Call.ts"
 import * as Handler from "./Handler.ts"
 
@@ -35,11 +36,11 @@ export const notFound: Handler.Handler = Handler.fetchStyle(() =>
 export const route = (
   scheduled: Scheduled | Promise<Scheduled | undefined>,
   handler: Handler.Handler,
-  { env }: Control.StartHead
+  about: Control.StartHead
 ): Handler.Handler => {
   const onRun: Handler.Handler = async (call) => {
     const found = await scheduled
-    return found === undefined ? handler(call) : Handler.fetchStyle(() => run(found, call, env))(call)
+    return found === undefined ? handler(call) : Handler.fetchStyle(() => run(found, call, Bindings.envOf(about)))(call)
   }
   return (call) => headerOf(call, ScheduledCall.timeHeader) === undefined ? handler(call) : onRun(call)
 }

@@ -4,6 +4,7 @@ import process from "node:process"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Control from "../channel/Control.ts"
+import * as Bindings from "../guest/Bindings.ts"
 import * as Call from "../guest/Call.ts"
 import * as CallDepth from "../guest/CallDepth.ts"
 import * as ChildProcesses from "../guest/ChildProcesses.ts"
@@ -47,6 +48,7 @@ const finishedOf = (server: InstanceServer) => (signal: AbortSignal): Promise<vo
 
 const load = async (options: Options, server: InstanceServer, head: Control.StartHead): Promise<Handler> => {
   const about = { ...head, bundlePath: options.entry }
+  if (Bindings.areDeclared(head)) await Bindings.open(head)
   const running = options.run(head)
   const module = await (options.launch.imports === true ? running : Promise.race([running, ListenInterceptor.opened]))
   const handler = await ServerChoice.choose({ ...options, module, about, finished: finishedOf(server) })

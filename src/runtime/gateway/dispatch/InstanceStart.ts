@@ -131,7 +131,7 @@ export const run = async (
   }
   // A member without secrets still needs its neighbors' masked.
   const start = () =>
-    (options?.secrets ?? options?.group) === undefined
+    (options?.secrets ?? options?.group ?? options?.kv) === undefined
       ? launch(spec)
       : resources.secrets.start(manifest, (values) => launch({ ...spec, env: override(env, values) }))
   try {

@@ -23,7 +23,7 @@ import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 import { VolumeGate } from "./VolumeGate.ts"
 
-export interface Options extends Clock.Clock, Pick<SecretOptions, "masks" | "unsealer" | "values"> {
+export interface Options extends Clock.Clock, Pick<SecretOptions, "kv" | "masks" | "unsealer" | "values"> {
   readonly self: string
   readonly executor: Executor.Executor
   readonly link: ControlLink

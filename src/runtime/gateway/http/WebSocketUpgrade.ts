@@ -14,11 +14,15 @@ export class Request extends NodeHttp.IncomingMessage {
   declare private wantsUpgrade: boolean
 
   get upgrade(): boolean {
-    return this.wantsUpgrade && (this.method === "CONNECT" || isHandshake(this))
+    return this.wantsUpgrade && (this.method === "CONNECT" || this.isHandshake())
   }
 
   set upgrade(value: boolean) {
     this.wantsUpgrade = value
+  }
+
+  protected isHandshake(): boolean {
+    return isHandshake(this)
   }
 }
 

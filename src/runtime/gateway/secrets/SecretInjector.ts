@@ -28,10 +28,19 @@ export interface Change {
   readonly isNewValue: boolean
 }
 
+/** An instance's credentials for the key-value store. */
+export interface Pass {
+  readonly token: string
+  readonly env: Readonly<Record<string, string>>
+  /** Call it once. */
+  readonly revoke: () => void
+}
+
 export interface Options {
   readonly clock: Clock.Clock
   readonly values: ValueFeed
   readonly unsealer: Unsealer
+  readonly kv: { issue(manifest: Link.Version): Promise<Pass> }
   readonly masks: LogMasks | undefined
   /** Replaces the instances of the versions that use a changed secret. */
   readonly onChange: (change: Change, isUser: (manifest: Link.Version) => boolean) => void
@@ -57,21 +66,26 @@ export class SecretInjector {
     })
   }
 
-  /** Calls `start` with the version's secrets. Starts over if a value changes before the instance is ready.
-   * `onChange` is called if a value changes after that. */
+  /** Calls `start` with the version's secrets and key-value credentials, and the values to mask. Starts over if a secret
+   * changes before the instance is ready. `onChange` is called if a value changes after that. */
   async start<A extends Executor.Instance | Executor.Task>(
     manifest: Link.Version,
-    start: (secrets: Environment) => Promise<A>,
+    start: (variables: Environment, masked: ReadonlyArray<string>) => Promise<A>,
     onChange?: () => void
   ): Promise<A> {
     while (true) {
       const secrets = await this.#resolve(manifest)
       const isCurrent = () => referencesOf(manifest).every(([variable, name]) => this.#read(name) === secrets[variable])
-      const unmask = this.#options.masks?.add(manifest.name, Object.values(secrets), manifest.options?.group)
+      const pass = manifest.options?.kv && await this.#options.kv.issue(manifest)
+      const masked = Object.values(secrets).concat(pass?.token ?? [])
+      const unmask = this.#options.masks?.add(manifest.name, masked, manifest.options?.group)
       const unmaskMs = manifest.limits.timeoutMs + lateOutputMs
-      const release = () => void (unmask && this.#options.clock.setTimer(unmaskMs, unmask, { ref: false }))
+      // An instance that has thrown an uncaught exception counts as exited while it finishes its calls.
+      const release = (): void => {
+        for (const end of [pass?.revoke, unmask]) if (end) this.#options.clock.setTimer(unmaskMs, end, { ref: false })
+      }
       try {
-        const instance = await start(secrets)
+        const instance = await start({ ...secrets, ...pass?.env }, masked)
         void instance.exited.then(release)
         if (!isCurrent()) {
           void instance.stop("a secret changed")

@@ -79,9 +79,9 @@ export class TaskRelay {
       if (request.isTerminal !== true || stream !== "stdout") return
       echo = setTimeout(() => void forward({ stream, data: masks[stream].flush() }), echoMs)
     }
-    const maskOf = (stream: TaskLink.Output["stream"], secrets: Environment) =>
-      new (request.unmasked?.includes(stream) === true ? OutputWatch : OutputMask)(Object.values(secrets))
-    const run = (launch: Prepared, secrets: Environment): Promise<Executor.Task> => {
+    const maskOf = (stream: TaskLink.Output["stream"], secrets: ReadonlyArray<string>) =>
+      new (request.unmasked?.includes(stream) === true ? OutputWatch : OutputMask)(secrets)
+    const run = (launch: Prepared, secrets: ReadonlyArray<string>): Promise<Executor.Task> => {
       masks = { stdout: maskOf("stdout", secrets), stderr: maskOf("stderr", secrets) }
       const onStarted = () => reply.write({ _tag: "Started" })
       const output = { onStarted, onOutput: isStreamed ? onOutput : undefined }
@@ -104,12 +104,12 @@ export class TaskRelay {
   #launch(
     manifest: Link.Version,
     kind: "task" | "release",
-    start: (launch: Prepared, secrets: Environment) => Promise<Executor.Task>,
+    start: (launch: Prepared, secrets: ReadonlyArray<string>) => Promise<Executor.Task>,
     onChange?: () => void
   ): Promise<Executor.Task> {
     const { env, secrets, volumes } = this.#dispatcher.local
-    const use = (values: Environment) =>
-      volumes.use(manifest, kind, (volume) => start({ volume, env: { ...env, ...manifest.env, ...values } }, values))
+    const use = (values: Environment, masked: ReadonlyArray<string>) =>
+      volumes.use(manifest, kind, (volume) => start({ volume, env: { ...env, ...manifest.env, ...values } }, masked))
     return secrets.start(manifest, use, onChange)
   }
 

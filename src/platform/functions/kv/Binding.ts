@@ -1,0 +1,144 @@
+/** Implements the Workers KV interface with key-value operations. */
+import * as KvLink from "../protocol/KvLink.ts"
+import type { Run } from "./Client.ts"
+import { KvError } from "./KvError.ts"
+import type * as Namespace from "./Namespace.ts"
+import * as Operations from "./Operations.ts"
+import { noValue } from "./Wire.ts"
+
+type Format = Namespace.Format<keyof Namespace.Values> | undefined
+type Decode = (bytes: Uint8Array) => unknown
+type Present = (found: KvLink.Found, decode: Decode) => unknown
+
+const maxBulkKeys = 100
+
+/** Unlike `TextDecoder`, this keeps a byte order mark. */
+const toText = (bytes: Uint8Array): string => Buffer.from(bytes.buffer).toString()
+
+const decoders: Readonly<Record<keyof Namespace.Values, Decode>> = {
+  text: toText,
+  json: (bytes) => {
+    try {
+      return JSON.parse(toText(bytes))
+    } catch {
+      // The original error quotes the value, and would end up in the log.
+      throw new SyntaxError("the stored value is not valid JSON")
+    }
+  },
+  arrayBuffer: (bytes) => bytes.length === 0 ? new ArrayBuffer(0) : bytes.buffer,
+  stream: (bytes) =>
+    new ReadableStream({
+      type: "bytes",
+      start: (controller) => {
+        if (bytes.length > 0) controller.enqueue(bytes as Uint8Array<ArrayBuffer>)
+        controller.close()
+      }
+    })
+}
+
+/** Copies the bytes, because the caller may change them before they are sent. */
+const toBytes = (value: unknown): Uint8Array => {
+  if (typeof value === "string") return Buffer.from(value)
+  if (typeof value === "number" || typeof value === "boolean") return Buffer.from(String(value))
+  const view = value instanceof ArrayBuffer ? new Uint8Array(value) : value
+  if (!ArrayBuffer.isView(view)) {
+    return Operations.invalid("the value must be a string, an ArrayBuffer, an ArrayBufferView or a ReadableStream")
+  }
+  Operations.checkSize("the value", view.byteLength, KvLink.maxValueBytes)
+  return Buffer.from(new Uint8Array(view.buffer, view.byteOffset, view.byteLength))
+}
+
+const isStream = (value: unknown): value is AsyncIterable<unknown> =>
+  typeof value === "object" && value !== null && Symbol.asyncIterator in value
+
+/** Reads a stream in the instance, so that a slow one holds none of the node's resources. */
+const collect = async (stream: AsyncIterable<unknown>): Promise<Uint8Array> => {
+  const chunks: Array<Uint8Array> = []
+  let size = 0
+  for await (const chunk of stream) {
+    const bytes = toBytes(chunk)
+    Operations.checkSize("the value", size += bytes.length, KvLink.maxValueBytes)
+    chunks.push(bytes)
+  }
+  return Buffer.concat(chunks)
+}
+
+const toJson = (metadata: unknown): string | undefined => {
+  try {
+    return metadata === null ? undefined : JSON.stringify(metadata)
+  } catch {
+    return Operations.invalid("the metadata cannot be converted to JSON")
+  }
+}
+
+/** Workers KV converts any key to text. Only numbers are converted here, so that `undefined` is never a key. */
+const toKey = (key: unknown): unknown => typeof key === "number" ? String(key) : key
+
+const toWrite = (_tag: KvLink.Write["_tag"], key: unknown, options?: Namespace.PutOptions): Operations.Fields => ({
+  _tag,
+  key: toKey(key),
+  ifVersion: options?.ifVersion,
+  idempotencyKey: options?.idempotencyKey,
+  metadata: toJson(options?.metadata),
+  ...options && Operations.lifetime(options)
+})
+
+const toValue: Present = ({ value }, decode) => decode(value)
+
+const toEntry: Present = ({ metadata, value, version }, decode) => ({
+  value: decode(value),
+  metadata: metadata === undefined ? null : JSON.parse(metadata),
+  version
+})
+
+const reject = (result: Operations.Result): never => {
+  throw result._tag === "Failure"
+    ? new KvError(result.reason, result.message)
+    : new KvError("unavailable", `the node sent an unexpected ${result._tag} response`)
+}
+
+const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
+
+export const make = (binding: string, run: Run): Namespace.Namespace => {
+  const send = (fields: Operations.Fields, value: Uint8Array = noValue): Promise<Operations.Result> =>
+    run(Operations.parse(fields, binding, value.length), value)
+
+  const read = async (key: unknown, format: Format, present: Present): Promise<unknown> => {
+    const type = (typeof format === "object" ? format?.type : format) ?? "text"
+    if (!Object.hasOwn(decoders, type)) Operations.invalid(`the type must be "text", "json", "arrayBuffer" or "stream"`)
+    if (Array.isArray(key)) {
+      if (type !== "text" && type !== "json") Operations.invalid(`the type of a bulk read must be "text" or "json"`)
+      if (key.length === 0 || key.length > maxBulkKeys) Operations.invalid(`a bulk read takes 1 to ${maxBulkKeys} keys`)
+      return new Map(
+        await Promise.all(key.map(async (each) => [toKey(each), await read(each, type, present)] as const))
+      )
+    }
+    const result = await send({ _tag: "Get", key: toKey(key) })
+    if (result._tag === "Missing") return null
+    return result._tag === "Found" ? present(result, decoders[type]) : reject(result)
+  }
+
+  const methods: Record<keyof Namespace.Namespace, unknown> = {
+    get: (key: unknown, format: Format): Promise<unknown> => read(key, format, toValue),
+    getWithMetadata: async (key: unknown, format: Format): Promise<unknown> => {
+      const found = await read(key, format, toEntry) ?? { value: null, metadata: null, version: null }
+      return Array.isArray(key) ? found : { ...found, cacheStatus: null }
+    },
+    put: async (key: unknown, value: unknown, options?: Namespace.PutOptions): Promise<void> => {
+      written(await send(toWrite("Put", key, options), isStream(value) ? await collect(value) : toBytes(value)))
+    },
+    delete: async (key: unknown, options?: Namespace.DeleteOptions): Promise<void> => {
+      const result = await send(toWrite("Delete", key, options))
+      if (result._tag !== "Missing") written(result)
+    },
+    increment: async (key: unknown, by: unknown = 1, options?: Namespace.IncrementOptions): Promise<number> => {
+      const result = await send({ ...toWrite("Increment", key, options), by })
+      return written(result).count ?? reject(result)
+    },
+    list: async (options?: Namespace.ListOptions): Promise<Namespace.Page> => {
+      const result = await send(Operations.list(options ?? {}))
+      return result._tag === "Page" ? Operations.toPage(result) : reject(result)
+    }
+  }
+  return methods as Namespace.Namespace
+}

@@ -1,0 +1,105 @@
+/** The types of a key-value binding. PURE. */
+
+/** A value of up to 25 MiB. Text is stored as UTF-8. */
+export type Value = string | ArrayBuffer | ArrayBufferView | ReadableStream
+
+/** The result of a read in each format. */
+export interface Values {
+  text: string
+  json: unknown
+  arrayBuffer: ArrayBuffer
+  stream: ReadableStream<Uint8Array>
+}
+
+/** Selects the format of a read. `cacheTtl` is ignored, because there is no cache. */
+export type Format<Type> = Type | { readonly type?: Type | undefined; readonly cacheTtl?: number | undefined }
+
+/** A value and its attributes. They are all null if the key does not exist. */
+export interface Entry<A, Metadata = unknown> {
+  value: A | null
+  metadata: Metadata | null
+  /** Changes with every write. Pass it as `ifVersion`. */
+  version: string | null
+  cacheStatus: null
+}
+
+/** When a key expires. By default, it never does. */
+export interface Lifetime {
+  /** In seconds from now, at least 1. It takes precedence over `expiration`. */
+  readonly expirationTtl?: number | undefined
+  /** In seconds since the Unix epoch. */
+  readonly expiration?: number | undefined
+}
+
+/** The options of every write. */
+export interface WriteOptions {
+  /** For an hour, another write to the same key with this text changes nothing, and gets the first result. */
+  readonly idempotencyKey?: string | undefined
+}
+
+/** The options of `delete`. */
+export interface DeleteOptions extends WriteOptions {
+  /** The version that the key must have, or null if it must not exist. Otherwise, the write rejects with the code
+   * `condition-failed`. */
+  readonly ifVersion?: string | null | undefined
+}
+
+/** The options of `put`. */
+export interface PutOptions extends DeleteOptions, Lifetime {
+  /** Up to 1 KiB as JSON. */
+  readonly metadata?: unknown
+}
+
+/** The options of `increment`. The lifetime applies only if the increment creates the key. */
+export interface IncrementOptions extends WriteOptions, Lifetime {}
+
+/** The options of `list`. */
+export interface ListOptions {
+  readonly prefix?: string | null | undefined
+  /** Default and maximum: 1,000. */
+  readonly limit?: number | undefined
+  readonly cursor?: string | null | undefined
+}
+
+/** A key in a listing. */
+export interface Key<Metadata = unknown> {
+  name: string
+  /** In seconds since the Unix epoch. */
+  expiration?: number
+  metadata?: Metadata
+}
+
+/** A page of a listing. It may have few keys, or none, and still not be the last. */
+export type Page<Metadata = unknown> =
+  | { keys: Array<Key<Metadata>>; list_complete: false; cursor: string; cacheStatus: null }
+  | { keys: Array<Key<Metadata>>; list_complete: true; cursor?: never; cacheStatus: null }
+
+/** A binding, such as `env.SESSIONS`. Keys have up to 512 bytes. Operations reject with `KvError`. */
+export interface Namespace {
+  /** Reads a key, or up to 100 keys. A missing key is null. */
+  get<Type extends Exclude<keyof Values, "json"> = "text">(key: string, as?: Format<Type>): Promise<Values[Type] | null>
+  get<A = unknown>(key: string, as: Format<"json">): Promise<A | null>
+  get(keys: ReadonlyArray<string>, as?: Format<"text">): Promise<Map<string, string | null>>
+  get<A = unknown>(keys: ReadonlyArray<string>, as: Format<"json">): Promise<Map<string, A | null>>
+  /** Like `get`, with each key's metadata and version. */
+  getWithMetadata<M = unknown>(key: string, as?: Format<"text">): Promise<Entry<string, M>>
+  getWithMetadata<A = unknown, M = unknown>(key: string, as: Format<"json">): Promise<Entry<A, M>>
+  getWithMetadata<M = unknown>(key: string, as: Format<"arrayBuffer">): Promise<Entry<ArrayBuffer, M>>
+  getWithMetadata<M = unknown>(key: string, as: Format<"stream">): Promise<Entry<Values["stream"], M>>
+  getWithMetadata<M = unknown>(
+    keys: ReadonlyArray<string>,
+    as?: Format<"text">
+  ): Promise<Map<string, Omit<Entry<string, M>, "cacheStatus"> | null>>
+  getWithMetadata<A = unknown, M = unknown>(
+    keys: ReadonlyArray<string>,
+    as: Format<"json">
+  ): Promise<Map<string, Omit<Entry<A, M>, "cacheStatus"> | null>>
+  /** Replaces a key's value, metadata and lifetime. */
+  put(key: string, value: Value, options?: PutOptions): Promise<void>
+  /** Succeeds even if the key does not exist. */
+  delete(key: string, options?: DeleteOptions): Promise<void>
+  /** Atomically adds a safe integer, 1 by default, and returns the sum. A missing key counts as 0. */
+  increment(key: string, by?: number, options?: IncrementOptions): Promise<number>
+  /** Lists keys in the order of their UTF-8 bytes. */
+  list<M = unknown>(options?: ListOptions): Promise<Page<M>>
+}

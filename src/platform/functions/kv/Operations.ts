@@ -1,0 +1,142 @@
+/** Builds and validates key-value operations, for the binding and the gateway alike. Invalid input throws `KvError`. */
+import * as KvLink from "../protocol/KvLink.ts"
+import { type Code, KvError } from "./KvError.ts"
+import type { Lifetime, ListOptions, Page } from "./Namespace.ts"
+
+/** An operation without its value. Until the gateway has authorized it, `namespace` is the name of a binding. */
+export type Head = Exclude<KvLink.Operation, KvLink.Put> | Omit<KvLink.Put, "value">
+
+export interface Failure {
+  readonly _tag: "Failure"
+  readonly reason: Code
+  readonly message: string
+}
+
+export type Result = Exclude<KvLink.Result, KvLink.Failure> | KvLink.Oversized | Failure
+
+export type Fields = Readonly<Record<string, unknown>>
+
+/** Larger values travel apart from other operations, and count toward the node's memory budget. */
+export const smallBytes = 64 * 1024
+/** Rejects a time in milliseconds that was passed as seconds. */
+const maxMs = 1e14
+const maxVersionBytes = 256
+
+export const invalid = (message: string): never => {
+  throw new KvError("invalid", message)
+}
+
+export const toFailure = (error: unknown): Failure => {
+  if (!(error instanceof KvError)) throw error
+  return { _tag: "Failure", reason: error.code, message: error.message }
+}
+
+export const checkSize = (name: string, size: number, max: number): void => {
+  if (size > max) throw new KvError("too-large", `${name} exceeds the limit of ${max} bytes`)
+}
+
+const text = (name: string, value: unknown, maxBytes: number): string => {
+  if (typeof value !== "string") return invalid(`${name} must be a string`)
+  if (value.length * 3 > maxBytes) checkSize(name, Buffer.byteLength(value), maxBytes)
+  return value.isWellFormed() ? value : invalid(`${name} has a lone surrogate, which UTF-8 cannot encode`)
+}
+
+const optionalText = (name: string, value: unknown, maxBytes: number): string | undefined =>
+  value === undefined ? undefined : text(name, value, maxBytes) || invalid(`${name} must not be empty`)
+
+const integer = (value: unknown, min: number, max: number, rule: string): number =>
+  typeof value === "number" && Number.isInteger(value) && value >= min && value <= max ? value : invalid(rule)
+
+const time = (value: unknown, rule: string): number | undefined =>
+  value === undefined ? undefined : integer(value, 1000, maxMs, rule)
+
+export const checkJson = (value: string | undefined): string | undefined => {
+  try {
+    if (value !== undefined) JSON.parse(value)
+    return value
+  } catch {
+    return invalid("the metadata must be JSON")
+  }
+}
+
+/** Copies the known fields of an operation whose value has `size` bytes. */
+export const parse = (fields: Fields, namespace: string, size: number): Head => {
+  const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
+  checkSize("the value", size, _tag === "Put" ? KvLink.maxValueBytes : 0)
+  if (_tag === "List") {
+    return {
+      _tag,
+      namespace,
+      prefix: text("the prefix", prefix, KvLink.maxKeyBytes),
+      after: optionalText("the cursor", after, 2 * KvLink.maxKeyBytes),
+      limit: integer(limit, 1, KvLink.maxPageSize, `limit must be an integer from 1 to ${KvLink.maxPageSize}`)
+    }
+  }
+  const key = text("the key", fields["key"], KvLink.maxKeyBytes)
+  if (key === "" || key === "." || key === "..") invalid(`the key must not be empty, "." or ".."`)
+  if (_tag === "Get") {
+    return { _tag, namespace, key, maxBytes: integer(maxBytes, 0, KvLink.maxValueBytes, "maxBytes is out of range") }
+  }
+  const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
+  const ifVersion = version === null ? null : optionalText("ifVersion", version, maxVersionBytes)
+  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion }
+  const ttlMs = time(fields["ttlMs"], "expirationTtl must be a number of seconds, at least 1")
+  const expiresAt = time(fields["expiresAt"], "expiration must be in seconds since the Unix epoch")
+  if (_tag === "Put") {
+    const metadata = checkJson(optionalText("the metadata", fields["metadata"], KvLink.maxMetadataBytes))
+    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata }
+  }
+  if (_tag !== "Increment") return invalid("the operation is unknown")
+  if (ifVersion !== undefined || fields["metadata"] !== undefined) {
+    invalid("an increment takes no condition or metadata")
+  }
+  const amount = integer(by, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER, "the increment must be a safe integer")
+  return { _tag, namespace, key, idempotencyKey, ttlMs, expiresAt, by: amount }
+}
+
+const toMs = (seconds: number | undefined): number | undefined =>
+  seconds === undefined || seconds === null ? undefined : Math.round(Number(seconds) * 1000)
+
+export const lifetime = ({ expiration, expirationTtl }: Lifetime): Fields => {
+  const ttlMs = toMs(expirationTtl)
+  const expiresAt = ttlMs === undefined ? toMs(expiration) : undefined
+  if (expiresAt !== undefined && expiresAt <= Date.now()) invalid("expiration must be in the future")
+  return { ttlMs, expiresAt }
+}
+
+const toCursor = (after: string): string => Buffer.from(after).toString("base64url")
+
+export const list = ({ cursor, limit, prefix }: ListOptions): Fields => {
+  const after = cursor ? Buffer.from(text("the cursor", cursor, Infinity), "base64url").toString() : undefined
+  if (after !== undefined && toCursor(after) !== cursor) invalid("the cursor must come from the previous page")
+  return {
+    _tag: "List",
+    prefix: prefix ?? "",
+    after,
+    limit: limit === 0 ? KvLink.maxPageSize : Number(limit ?? KvLink.maxPageSize)
+  }
+}
+
+export const toSeconds = (ms: number): number => Math.floor(ms / 1000)
+
+export const toPage = (page: KvLink.Page): Page => {
+  const keys = page.keys.map(({ expiresAt, key, metadata }) => ({
+    name: key,
+    ...expiresAt !== undefined && { expiration: toSeconds(expiresAt) },
+    ...metadata !== undefined && { metadata: JSON.parse(metadata) }
+  }))
+  return page.next === undefined
+    ? { keys, list_complete: true, cacheStatus: null }
+    : { keys, list_complete: false, cursor: toCursor(page.next), cacheStatus: null }
+}
+
+export const isRead = ({ _tag }: Head): boolean => _tag === "Get" || _tag === "List"
+
+/** The most memory that an operation's value can need. */
+export const bytesOf = (head: Head, size: number): number => head._tag === "Get" ? head.maxBytes ?? 0 : size
+
+/** Repeats a read with room for its value. A value that grows meanwhile gets the maximum, so the third read fits. */
+export const enlarge = (get: KvLink.Get, { size }: KvLink.Oversized): KvLink.Get => ({
+  ...get,
+  maxBytes: get.maxBytes === smallBytes ? size : KvLink.maxValueBytes
+})

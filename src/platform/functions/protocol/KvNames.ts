@@ -1,0 +1,28 @@
+/** Names key-value bindings, their namespaces, and the variables that lead an instance to them. PURE. */
+
+/** Maps each binding to the name of a shared namespace, or to `true` for a private one. */
+export type Bindings = Readonly<Record<string, string | true>>
+
+export interface Version {
+  readonly name: string
+  readonly options?: { readonly kv?: Bindings } | undefined
+}
+
+export const urlVariable = "SHOAL_KV_URL"
+export const tokenVariable = "SHOAL_KV_TOKEN"
+/** Lists the bindings, separated by commas. */
+export const bindingsVariable = "SHOAL_KV_BINDINGS"
+
+export const sharedRule = "up to 63 letters, digits, hyphens and underscores, starting with a letter or a digit"
+
+/** A shared name has no slash, so it can never name a private namespace. */
+export const isShared = (name: string): boolean => /^[A-Za-z0-9][\w-]{0,62}$/.test(name)
+
+export const isNamespace = (name: string): boolean =>
+  isShared(name) || /^[a-z0-9][a-z0-9-]{0,62}\/[A-Za-z_]\w{0,99}$/.test(name)
+
+/** Returns the namespace of each binding. A private one is named `FUNCTION/BINDING`. */
+export const byBinding = ({ name, options }: Version): ReadonlyMap<string, string> =>
+  new Map(Object.entries(options?.kv ?? {}).map(([binding, to]) => [binding, to === true ? `${name}/${binding}` : to]))
+
+export const namespacesOf = (version: Version): ReadonlyArray<string> => [...byBinding(version).values()]

@@ -1,0 +1,33 @@
+/** Opens the `KvServer` when the first instance with a binding starts, and keeps it until the gateway closes. */
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
+import type { Pass } from "../secrets/SecretInjector.ts"
+import type { KvServer, Options } from "./KvServer.ts"
+
+export class KvAccess {
+  readonly #options: Options
+  #server: Promise<KvServer | Error> | undefined
+  #isClosed = false
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  /** Rejects with `StartError`. */
+  async issue(version: KvNames.Version): Promise<Pass> {
+    if (this.#isClosed) throw new Executor.StartError({ reason: "closed", message: "the node is shutting down" })
+    const server = await (this.#server ??= import("./KvServer.ts")
+      .then(({ KvServer }) => new KvServer(this.#options).open())
+      .catch((error: Error) => error))
+    if (!(server instanceof Error)) return server.issue(version)
+    this.#server = undefined
+    const message = `the node cannot serve key-value bindings: ${server.message}`
+    throw new Executor.StartError({ reason: "capacity", message })
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    const server = await this.#server
+    if (!(server instanceof Error)) server?.close()
+  }
+}

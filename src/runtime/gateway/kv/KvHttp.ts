@@ -1,0 +1,125 @@
+/** Serves the key-value HTTP API, for languages that have no binding. */
+import type * as Http from "node:http"
+import type * as Clock from "../../../os/Clock.ts"
+import { type Code, isRetryable, KvError } from "../../../platform/functions/kv/KvError.ts"
+import * as Operations from "../../../platform/functions/kv/Operations.ts"
+import { noValue } from "../../../platform/functions/kv/Wire.ts"
+import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import * as KvRequest from "./KvRequest.ts"
+import { type KvSession, transferMs } from "./KvSession.ts"
+import type { Release } from "./Quota.ts"
+
+export const statuses: Readonly<Record<Code, number>> = {
+  invalid: 400,
+  unauthorized: 401,
+  unbound: 403,
+  "not-a-counter": 409,
+  "condition-failed": 412,
+  "too-large": 413,
+  overloaded: 429,
+  unavailable: 503,
+  full: 507
+}
+
+type Reply = readonly [status: number, headers: Http.OutgoingHttpHeaders, body: Uint8Array]
+
+const json = (status: number, value: unknown, headers?: Http.OutgoingHttpHeaders): Reply => [
+  status,
+  { "content-type": "application/json", ...headers },
+  Buffer.from(`${JSON.stringify(value)}\n`)
+]
+
+/** In JSON, line breaks and tabs occur only between tokens, and other special characters only in strings. */
+const toAscii = (text: string): string =>
+  text.replace(/[\t\n\r]/g, " ").replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`)
+
+const toReply = (result: Operations.Result): Reply => {
+  switch (result._tag) {
+    case "Found":
+      return [200, {
+        "content-type": "application/octet-stream",
+        etag: `"${result.version}"`,
+        ...result.metadata !== undefined && { "x-metadata": toAscii(result.metadata) },
+        ...result.expiresAt !== undefined && { "x-expiration": Operations.toSeconds(result.expiresAt) }
+      }, result.value]
+    case "Missing":
+      return json(404, { code: "not-found", message: "the key does not exist", retryable: false })
+    case "Page":
+      return json(200, { ...Operations.toPage(result), cacheStatus: undefined })
+    case "Written": {
+      const headers = { etag: `"${result.version}"` }
+      return result.count === undefined ? [204, headers, noValue] : json(200, result.count, headers)
+    }
+    case "Oversized":
+      return toReply(KvLink.failure("unavailable", "the value does not fit in the node's memory budget"))
+    case "Failure": {
+      const { message, reason: code } = result
+      const retryable = isRetryable(code)
+      return json(statuses[code], { code, message, retryable }, retryable ? { "retry-after": "1" } : {})
+    }
+  }
+}
+
+/** Responds at once, but lets the client finish its upload, because many clients read nothing until then. */
+export const respond = (response: Http.ServerResponse, result: Operations.Result, clock: Clock.Clock): void => {
+  const { req: request } = response
+  if (request.socket.destroyed) return
+  const [status, headers, body] = toReply(result)
+  response.once("close", clock.setTimer(transferMs, () => request.socket.destroy(), { ref: false }))
+  response.writeHead(status, status === 204 ? headers : { ...headers, "content-length": body.length })
+  if (request.complete) return void response.end(body)
+  response.write(body)
+  request.once("end", () => response.end()).resume()
+}
+
+/** Reads a body of up to `size` bytes. */
+const readValue = (response: Http.ServerResponse, session: KvSession, size: number): Promise<Uint8Array> =>
+  new Promise((resolve, reject) => {
+    const { req: request } = response
+    let value = new Uint8Array(size)
+    let filled = 0
+    const finish = (error?: KvError): void => {
+      cancel()
+      request.off("data", onData).off("end", finish).off("close", onClose)
+      if (error === undefined) resolve(filled === size ? value : value.slice(0, filled))
+      else reject(error)
+      value = new Uint8Array(0)
+    }
+    const onData = (chunk: Buffer): void => {
+      if (filled + chunk.length <= size) filled += chunk.copy(value, filled)
+      else finish(new KvError("too-large", `the value exceeds the limit of ${size} bytes`))
+    }
+    const onClose = (): void => finish(new KvError("invalid", `the value did not arrive within ${transferMs / 1000} s`))
+    const cancel = session.limitTransfer(onClose)
+    request.on("data", onData).on("end", finish).on("close", onClose)
+    if (request.headers.expect !== undefined) response.writeContinue()
+  })
+
+export const serve = async (response: Http.ServerResponse, session: KvSession, clock: Clock.Clock): Promise<void> => {
+  const { headers, method, socket } = response.req
+  const { promise: closed, resolve: onClose } = Promise.withResolvers<void>()
+  // A pipelined response has no socket yet, and would not notice its loss.
+  for (const each of [socket, response]) each.once("close", onClose)
+  const isChunked = method === "PUT" && headers["transfer-encoding"] !== undefined
+  const size = isChunked ? KvLink.maxValueBytes : Number(headers["content-length"] ?? 0)
+  let release: Release | undefined
+  const run = async (head: Operations.Head): Promise<Operations.Result> => {
+    release?.()
+    await Promise.race([closed, new Promise<void>((admitted) => release = session.admit(head, size, admitted))])
+    if (socket.destroyed) throw new KvError("unavailable", "the connection was closed")
+    const value = head._tag === "Put" ? await readValue(response, session, size) : noValue
+    const result = await new Promise<Operations.Result>((done) => session.run(head, value, done))
+    return result._tag === "Oversized" && head._tag === "Get" ? run(Operations.enlarge(head, result)) : result
+  }
+  session.share.requests++
+  try {
+    respond(response, await run(session.authorize(KvRequest.parse(response.req), size)), clock)
+    await closed
+  } catch (error) {
+    respond(response, Operations.toFailure(error), clock)
+  } finally {
+    release?.()
+    session.share.requests--
+    socket.off("close", onClose)
+  }
+}

@@ -1,0 +1,149 @@
+/** The loopback listener through which a node's instances reach the key-value store. Sandboxes share the network, so
+ * every request needs an instance's token. Tokens, keys and values must never be logged.
+ *
+ * Invariants: M5 (connections are bounded, and a token is forgotten after its instance). */
+import { hash, randomBytes } from "node:crypto"
+import type * as Http from "node:http"
+import type * as Net from "node:net"
+import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import type * as Clock from "../../../os/Clock.ts"
+import { NodeHttp } from "../../../os/NodeHttp.ts"
+import * as SystemError from "../../../os/SystemError.ts"
+import type * as Operations from "../../../platform/functions/kv/Operations.ts"
+import * as Wire from "../../../platform/functions/kv/Wire.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
+import { listen } from "../http/Listeners.ts"
+import * as WebSocketUpgrade from "../http/WebSocketUpgrade.ts"
+import type { Log } from "../Log.ts"
+import type { Pass } from "../secrets/SecretInjector.ts"
+import * as KvHttp from "./KvHttp.ts"
+import { KvSession, maxConnections, nodeLargeBytes, Share, transferMs } from "./KvSession.ts"
+import { KvSocket } from "./KvSocket.ts"
+import { Quota } from "./Quota.ts"
+
+export interface Options {
+  readonly link: ControlLink
+  readonly clock: Clock.Clock
+  readonly log: Log
+  readonly listen?: typeof listen | undefined
+}
+
+const host = "127.0.0.1"
+const maxNodeConnections = 8 * maxConnections
+
+const unauthorized: Operations.Failure = {
+  _tag: "Failure",
+  reason: "unauthorized",
+  message: `send the header "Authorization: Bearer $SHOAL_KV_TOKEN" from a running instance`
+}
+const overloaded: Operations.Failure = {
+  _tag: "Failure",
+  reason: "overloaded",
+  message: `the function has reached its limit of ${maxConnections} key-value connections or requests`
+}
+
+/** A lookup by digest takes no time that depends on the token. */
+const digestOf = (token: string): string => hash("sha256", token)
+
+/** Ignores other upgrades, such as the `h2c` that Java's client offers. */
+class Request extends WebSocketUpgrade.Request {
+  protected override isHandshake(): boolean {
+    return this.method === "GET" && this.headers.upgrade === Wire.protocol
+  }
+}
+
+export class KvServer {
+  readonly #options: Options
+  readonly #server: Http.Server
+  readonly #sessions = new Map<string, KvSession>()
+  readonly #shares = new Map<string, Share>()
+  readonly #largeBytes = new Quota(nodeLargeBytes)
+  readonly #throttle = new LogThrottle()
+  #url = ""
+
+  constructor(options: Options) {
+    this.#options = options
+    const timeouts = { headersTimeout: transferMs, requestTimeout: 0, keepAliveTimeout: 120_000 }
+    this.#server = NodeHttp.createServer<typeof Http.IncomingMessage>({
+      ...timeouts,
+      noDelay: true,
+      IncomingMessage: Request
+    }, this.#onRequest)
+      .on("checkContinue", this.#onRequest)
+      .on("upgrade", (request, _, rest) => this.#onUpgrade(request, rest))
+    this.#server.maxConnections = maxNodeConnections
+  }
+
+  async open(): Promise<this> {
+    const { port } = await (this.#options.listen ?? listen)(this.#server, "http", { host, port: 0 })
+    this.#url = `http://${host}:${port}`
+    return this
+  }
+
+  issue(version: KvNames.Version): Pass {
+    const token = randomBytes(24).toString("hex")
+    const namespaces = KvNames.byBinding(version)
+    const share = this.#shares.get(version.name) ?? new Share(version.name)
+    const session = new KvSession({ ...this.#options, share, namespaces, largeBytes: this.#largeBytes })
+    share.sessions++
+    this.#shares.set(version.name, share)
+    this.#sessions.set(digestOf(token), session)
+    const revoke = (): void => {
+      this.#sessions.delete(digestOf(token))
+      for (const [socket, user] of share.sockets) if (user === session) socket.destroy()
+      if (--share.sessions === 0) this.#shares.delete(version.name)
+    }
+    const env = {
+      [KvNames.urlVariable]: this.#url,
+      [KvNames.tokenVariable]: token,
+      [KvNames.bindingsVariable]: [...namespaces.keys()].join()
+    }
+    return { token, env, revoke }
+  }
+
+  close(): void {
+    this.#server.close().closeAllConnections()
+    for (const { sockets } of this.#shares.values()) for (const socket of sockets.keys()) socket.destroy()
+  }
+
+  #authenticate({ headers, socket }: Http.IncomingMessage): KvSession | Operations.Failure {
+    const session = this.#sessions.get(digestOf(/^Bearer (\w+)$/i.exec(headers.authorization ?? "")?.[1] ?? ""))
+    if (session === undefined) return unauthorized
+    const { requests, sockets } = session.share
+    const isNew = !sockets.has(socket)
+    if (requests >= maxConnections || (isNew && sockets.size >= maxConnections)) return overloaded
+    // Each pipelined request adds a listener.
+    if (isNew) socket.setMaxListeners(0).once("close", () => sockets.delete(socket))
+    sockets.set(socket, session)
+    return session
+  }
+
+  readonly #onRequest = (request: Http.IncomingMessage, response: Http.ServerResponse): void => {
+    const { clock } = this.#options
+    const session = this.#authenticate(request)
+    if (!(session instanceof KvSession)) {
+      return KvHttp.respond(response.setHeader("connection", "close"), session, clock)
+    }
+    KvHttp.serve(response, session, clock)
+      .catch((error: unknown) => this.#drop(request.socket, session, SystemError.messageOf(error)))
+  }
+
+  #onUpgrade(request: Http.IncomingMessage, rest: Buffer): void {
+    const { socket } = request
+    socket.on("error", () => {}) // An instance may exit at any time, and a client that is alive reports the failure.
+    const session = this.#authenticate(request)
+    if (session instanceof KvSession) {
+      return new KvSocket(socket, session, (reason) => this.#drop(socket, session, reason)).start(rest)
+    }
+    const { message, reason } = session
+    socket.once("close", this.#options.clock.setTimer(transferMs, () => socket.destroy(), { ref: false }))
+    socket.resume().end(`HTTP/1.1 ${KvHttp.statuses[reason]} Refused\r\nConnection: close\r\n\r\n${message}\n`)
+  }
+
+  #drop(socket: Net.Socket, { share: { name } }: KvSession, reason: string): void {
+    socket.destroy()
+    if (!this.#throttle.due(name, this.#options.clock.now())) return
+    this.#options.log({ level: "warn", message: "closed a key-value connection", fields: { function: name, reason } })
+  }
+}

@@ -1,0 +1,114 @@
+/** Reaches the key-value store from every kind of instance, on real nodes. */
+import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as Site from "./Site.ts"
+
+const root = Path.resolve(import.meta.dirname, "../../..")
+
+const handler = `export default {
+  async fetch(request, env, context) {
+    const { pathname } = new URL(request.url)
+    if (pathname === "/count") return Response.json([await env.OWN.increment("n"), await env.ALL.increment("n")])
+    if (pathname !== "/late") return new Response(await env.OWN.get(pathname.slice(1)))
+    console.log("the token is " + env.SHOAL_KV_TOKEN + ".")
+    context.waitUntil(new Promise((done) => setTimeout(done, 1500)).then(() => env.OWN.increment("waited")))
+    return new Response(env.SHOAL_KV_TOKEN)
+  },
+  scheduled: (_, env) => env.OWN.put("ran", "yes")
+}`
+
+const worker = `import { env } from "cloudflare:workers"
+  import { Kv } from "shoal/kv"
+  await env.OWN.put("loaded", "at the top level")
+  const error = await env.OWN.get("").catch((error) => error)
+  export default {
+    fetch: async (_, given) =>
+      new Response(error instanceof Kv.KvError && await Kv.open("OWN").get("loaded") && await given.OWN.get("loaded"))
+  }`
+
+const python = `import http.server, os, sys, urllib.error, urllib.request
+
+def kv(method, path, data=None):
+    headers = {"Authorization": "Bearer " + os.environ["SHOAL_KV_TOKEN"]}
+    try:
+        return urllib.request.urlopen(urllib.request.Request(os.environ["SHOAL_KV_URL"] + path, data, headers, method=method)).read()
+    except urllib.error.HTTPError as error:
+        return b"%d" % error.code
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = kv("PUT", "/URLS/big", bytes(30_000_000)) if self.path == "/big" else kv("GET", "/URLS" + self.path)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(body)
+
+if len(sys.argv) > 1:
+    kv("PUT", "/URLS/" + sys.argv[1], b"https://python.test/")
+    print(os.environ["SHOAL_KV_TOKEN"])
+else:
+    http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+`
+
+describe.each(["off", "required"])("key-value bindings with isolation %s", (isolation) => {
+  let site: Site.Site
+  beforeAll(async () => void (site = await Site.start(2, { args: [`--isolation=${isolation}`] })))
+  afterAll(() => site?.cluster.stop())
+  const call = (path: string, node = "n1") => site.cluster.node(node).call(`/function/${path}`)
+  const text = async (path: string, node?: string) => (await call(path, node)).body
+  const deploy = (name: string, ...flags: ReadonlyArray<string>) =>
+    site.deploy(name, { "index.js": handler }, "--kv=OWN", "--kv=ALL=all", ...flags)
+
+  it("keeps private namespaces apart, alone and in a group, and keeps them after a removal", async () => {
+    await Promise.all([deploy("alone", "--schedule=@yearly"), deploy("one", "--group=g"), deploy("two", "--group=g")])
+    for (const [index, name] of ["alone", "one", "two"].entries()) {
+      expect(await text(`${name}/count`)).toBe(`[1,${index + 1}]`)
+    }
+    await site.run("remove", "two")
+    await deploy("two")
+    expect(await text("two/count", "n2")).toBe("[2,4]")
+    await site.run("schedules", "run", "alone")
+    await site.expectEverywhere("alone", "/ran", "yes")
+  })
+
+  it("binds cloudflare:workers and shoal/kv while the module loads", async () => {
+    const folder = site.write("worker", { "index.js": worker, "function.json": `{"type":"cloudflare","kv":["OWN"]}` })
+    Fs.mkdirSync(Path.join(folder, "node_modules"))
+    Fs.symlinkSync(root, Path.join(folder, "node_modules/shoal"))
+    for (const [index, flag] of ["--runtime=worker", "--group=g", "--runtime=process"].entries()) {
+      await site.run("deploy", folder, `--name=worker${index}`, flag)
+      expect(await text(`worker${index}`)).toBe("at the top level")
+    }
+    expect(await site.run("functions")).not.toContain("moved out")
+  })
+
+  it("shares the example's links with a Python app and its commands", async () => {
+    await site.run("deploy", Path.join(root, "examples/functions/links"))
+    const post = () => site.cluster.node("n1").call("/function/links", { method: "POST", body: "https://long.test/" })
+    const code = Path.basename((await post()).body.trim())
+    const more = await Promise.all(Array.from({ length: 11 }, post))
+    expect(more.filter(({ status }) => status !== 201)).toMatchObject([{ status: 429 }, { status: 429 }])
+    const settings = {
+      command: "python3 app.py",
+      release: "python3 app.py release",
+      processes: { worker: "python3 app.py worker && sleep 1000" },
+      kv: { URLS: "links" }
+    }
+    await site.deploy("python", { "app.py": python, "function.json": JSON.stringify(settings) })
+    expect([await text(`python/${code}`), await text("python/big")]).toEqual(["https://long.test/", "413"])
+    expect(await site.run("run", "python", "--", "python3 app.py run")).not.toMatch(/[0-9a-f]{48}/)
+    for (const key of ["release", "worker", "run"]) {
+      await expect.poll(() => call(`links/${key}`)).toMatchObject({ headers: { location: "https://python.test/" } })
+    }
+  })
+
+  it("masks the token, and serves waitUntil while the node drains", async () => {
+    const token = await text("one/late")
+    await expect.poll(() => site.run("logs", "one"), { interval: 500 }).toContain("the token is")
+    expect(await site.run("logs", "one")).not.toContain(token)
+    const node = String((await call("alone/late")).headers["x-shoal-node"])
+    site.cluster.node(node).kill("SIGTERM")
+    await expect.poll(() => site.cluster.node(node).exit).toBe(0)
+    expect(await text("alone/waited", node === "n1" ? "n2" : "n1")).toBe("1")
+  })
+})
