@@ -210,7 +210,8 @@ for (
     ["executor", Entries.executor],
     ["hooks", Entries.handlers],
     ["bundler/router", Entries.router],
-    ["node/jobs", Entries.jobs]
+    ["node/jobs", Entries.jobs],
+    ["node/kv", Entries.kvThread]
   ] as const
 ) {
   await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js` })

@@ -22,6 +22,7 @@ import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
 import { jobs } from "./definitions/Jobs.ts"
 import { key } from "./definitions/Keys.ts"
+import { kv } from "./definitions/Kv.ts"
 import { machine } from "./definitions/Machine.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { offsite } from "./definitions/Offsite.ts"
@@ -63,6 +64,7 @@ const command = Command.make("shoal").pipe(
     cert,
     secret,
     volume,
+    kv,
     versions,
     rollout,
     rollback,

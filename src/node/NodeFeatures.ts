@@ -20,6 +20,8 @@ import * as Health from "../platform/health/Health.ts"
 import * as Jobs from "../platform/jobs/Jobs.ts"
 import * as ScheduleWatcher from "../platform/jobs/schedule/ScheduleWatcher.ts"
 import * as Readiness from "../platform/jobs/store/Readiness.ts"
+import * as Kv from "../platform/kv/Kv.ts"
+import type { KvDisk } from "../platform/kv/KvDisk.ts"
 import * as Lazy from "../platform/lazy/Lazy.ts"
 import { RestoreDelay } from "../platform/placement/Mover.ts"
 import * as Placer from "../platform/placement/Placer.ts"
@@ -41,7 +43,7 @@ import * as NodeTrust from "./NodeTrust.ts"
 export interface Options {
   readonly config: Pick<
     NodeConfig,
-    "acme" | "adminAuth" | "adminDomain" | "grants" | "masterTimeoutMs" | "publicTls" | "warmRestore"
+    "acme" | "adminAuth" | "adminDomain" | "grants" | "kvMaxBytes" | "masterTimeoutMs" | "publicTls" | "warmRestore"
   >
   /** Is kept up to date with the master's epoch. */
   readonly reign: { epoch: number }
@@ -59,6 +61,7 @@ export interface Drivers<VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR> {
   readonly volumes: Layer.Layer<Volumes.Loader, never, VolumesR>
   /** Provides `JobStore`, `JobServer` and `Jobs.Delivery`. */
   readonly jobs: Layer.Layer<JobsA, never, JobsR>
+  readonly kv: Layer.Layer<KvDisk>
   /** Provides `Upgrades` if the node has a release source. */
   readonly upgrades: Layer.Layer<never, UpgradesE, UpgradesR>
   readonly acme: Layer.Layer<never, never, AcmeR>
@@ -82,6 +85,7 @@ export const layer = <VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR>(
     andThen(Telemetry.layer(options.logStore)),
     andThen(drivers.jobs),
     andThen(Jobs.layer(gateway)),
+    andThen(Layer.provide(Kv.layer({ link: gateway.link, maxBytes: config.kvMaxBytes }), drivers.kv)),
     andThen(Health.layer),
     andThen(Layer.mergeAll(NodeRpc.layer, ConnectionFailover.layer, keys, states)),
     andThen(PeerNetwork.layerNode)

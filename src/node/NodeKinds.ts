@@ -6,6 +6,7 @@ import * as CertificateRecord from "../platform/certificates/CertificateRecord.t
 import * as OrderRecord from "../platform/certificates/OrderRecord.ts"
 import * as DomainRecord from "../platform/domains/DomainRecord.ts"
 import * as ScheduleRecord from "../platform/jobs/schedule/ScheduleRecord.ts"
+import * as KvLayout from "../platform/kv/Layout.ts"
 import * as Maintenance from "../platform/placement/Maintenance.ts"
 import * as RolloutRecord from "../platform/rollout/RolloutRecord.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
@@ -31,6 +32,7 @@ export const all: ReadonlyArray<Kind.Known> = [
   AccountRecord.kind,
   CertificateRecord.kind,
   DomainRecord.kind,
+  KvLayout.kind,
   Maintenance.kind,
   OrderRecord.kind,
   RemovedKeys.kind,

@@ -19,6 +19,7 @@ import { maxLingerMs } from "../platform/config/NodeConfig.ts"
 import { maxGraceMs } from "../platform/functions/Lifecycle.ts"
 import { longestCallMs } from "../platform/functions/Manifest.ts"
 import { JobStore } from "../platform/jobs/store/JobStore.ts"
+import { Kv } from "../platform/kv/Kv.ts"
 import { Placer } from "../platform/placement/Placer.ts"
 import * as Volumes from "../platform/volumes/Volumes.ts"
 import type { Departure } from "../runtime/gateway/Drain.ts"
@@ -84,7 +85,8 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDow
     Effect.suspend(() => departure === moment ? step("announce the departure", member.leave) : Effect.void)
   yield* step("save the member list", SavedMembers.save(member))
   yield* step("finish jobs", jobs.handOver) // before the rest, because running jobs still need this node's instances
-  yield* step("hand over", Effect.all([retire, handOver, placer.handOver, saveVolumes], { concurrency: 4 }))
+  const handovers = [retire, handOver, placer.handOver, saveVolumes, (yield* Kv).handOver]
+  yield* step("hand over", Effect.all(handovers, { concurrency: "unbounded" }))
   yield* step("wind down", Effect.map(Effect.andThen(link.endReads, windDown), (moment) => departure = moment))
   // Other nodes replace these processes only once this one has left.
   yield* step("stop background processes", placer.tasks.background?.stop ?? Effect.void)
@@ -97,7 +99,17 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDow
   yield* step("flush logs", flushLogs)
 })
 
-type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store | Trust | Volumes.Loader
+type Services =
+  | Catalog
+  | ClusterManager
+  | JobStore
+  | Kv
+  | LinkServer
+  | Membership
+  | Placer
+  | Store
+  | Trust
+  | Volumes.Loader
 
 /** Returns the effect that leaves the cluster. */
 export const makeLeave = (gateway: Gateway): Effect.Effect<Effect.Effect<void>, never, Services> =>

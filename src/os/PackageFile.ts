@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url"
 /** Converts a path under `src` to its path in the built package: `runtime/gateway` becomes `gateway`. Entry points have
  * the same path in every release. */
 export const builtPath = (path: string): string =>
-  path.replace(/^platform\/jobs\/database\//, "node/jobs/").replace(/^(?:library|platform|runtime)\//, "")
+  path.replace(/^platform\/(jobs|kv)\/database\//, "node/$1/").replace(/^(?:library|platform|runtime)\//, "")
 
 /** The locations to resolve the package from. `import.meta.url` alone is not enough, since CommonJS bundles lack it. */
 const searchRoots = (own: URL | undefined): ReadonlyArray<string> =>

@@ -37,6 +37,11 @@ export const simulations: Dispatcher.Entries = {
     summary: "The embedded job store, with and without faults; takes FIRST_SEED and COUNT",
     file: "platform/jobs/store/ScenarioMain.ts"
   },
+  kv: {
+    summary: "Histories of the key-value store through crashes, pauses, partitions, bad files and replacements",
+    file: "simulation/kv/main.ts",
+    nodeFlags
+  },
   warm: {
     summary: "Warm functions through restarts, upgrades and a crash",
     file: "simulation/warm/ChangesMain.ts"

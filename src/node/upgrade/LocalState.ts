@@ -29,7 +29,7 @@ export const settle = (
   { adopt = () => Effect.void, final, slotRoot = root }: {
     readonly final: boolean
     readonly slotRoot?: string
-    /** Takes over any jobs left in an unused slot, for example by a node that was killed before it handed them over. */
+    /** Takes over any jobs and keys left in an unused slot, for example by a node that was killed before it handed them over. */
     readonly adopt?: (slot: string) => Effect.Effect<void>
   }
 ): Effect.Effect<boolean> =>

@@ -65,7 +65,7 @@ export interface RunningNode {
   /** Saves the member list immediately. An upgrade changes member addresses, so the seeds and the previously saved list
    * may no longer be enough to rejoin after a reboot. */
   readonly saveMembers: Effect.Effect<void>
-  readonly adoptJobs: (dataDir: string) => Effect.Effect<void>
+  readonly adopt: (dataDir: string) => Effect.Effect<void>
   /** Moves the node's functions to other nodes while it keeps serving. */
   readonly evacuate: Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
@@ -139,7 +139,7 @@ const makeLocalNode = (
       return reason && `${reason}; to run that release, first restart the nodes without isolation`
     },
     settle: ({ final }) =>
-      Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot, adopt: node.adoptJobs })),
+      Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot, adopt: node.adopt })),
     isReady: Effect.suspend(() => isReady(node.gateway.served())),
     setEligible: (eligible) =>
       Effect.orDie(

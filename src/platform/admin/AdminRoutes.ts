@@ -5,6 +5,7 @@ import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Keys } from "../../library/cluster/keys/Keys.ts"
 import type { Cipher } from "../../library/membership/Cipher.ts"
 import { Membership } from "../../library/membership/Membership.ts"
+import type { MemberId } from "../../library/swim/Member.ts"
 import type { AdminHandler } from "../api/AdminHandler.ts"
 import * as AdminRouter from "../api/AdminRouter.ts"
 import * as OffsiteRoutes from "../backup/OffsiteRoutes.ts"
@@ -21,6 +22,7 @@ import type * as ReignRecorder from "../health/ReignRecorder.ts"
 import * as JobMetrics from "../jobs/JobMetrics.ts"
 import { Jobs } from "../jobs/Jobs.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
+import { Kv } from "../kv/Kv.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import { Placer } from "../placement/Placer.ts"
 import { RolloutController } from "../rollout/RolloutController.ts"
@@ -41,6 +43,7 @@ import * as FunctionRoutes from "./FunctionRoutes.ts"
 import * as GossipRoutes from "./GossipRoutes.ts"
 import * as JobRoutes from "./JobRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
+import * as KvRoutes from "./KvRoutes.ts"
 import * as LogRoute from "./LogRoute.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
@@ -72,6 +75,7 @@ export type Services =
   | Jobs
   | JobStore
   | Keys
+  | Kv
   | Logs
   | Membership
   | Placer
@@ -93,6 +97,7 @@ export const make = Effect.fnUntraced(function*(
   const certificates = yield* Certificates
   const examiner = yield* Examiner
   const jobs = yield* JobStore
+  const kv = yield* Kv
   const logs = yield* Logs
   const membership = yield* Membership
   const placer = yield* Placer
@@ -101,8 +106,11 @@ export const make = Effect.fnUntraced(function*(
   // Only a node with a release source has this service.
   const upgrades = Option.getOrUndefined(yield* Effect.serviceOption(Upgrades))
   const context = yield* Effect.context<Services>()
-  const afterForget = (name: string) =>
-    Effect.provideContext(Effect.andThen(Machines.remove(name), Dismissals.add(name)), context)
+  const forget = (name: MemberId) =>
+    Effect.provideContext(
+      Effect.all([KvRoutes.forget(kv, membership, name), Machines.remove(name), Dismissals.add(name)]),
+      context
+    )
   const dismissSelf = Effect.provideContext(Effect.flatMap(view, ({ self }) => Dismissals.add(self)), context)
   const beforeScrape = Effect.all([
     JobMetrics.makeRefresh(jobs),
@@ -113,7 +121,7 @@ export const make = Effect.fnUntraced(function*(
       view,
       leave: Effect.all([dismissSelf, leave], { concurrency: 2, discard: true }),
       membership,
-      afterForget
+      forget
     }),
     ...ClusterRoutes.make(reigns, upgrades !== undefined),
     ...DomainRoutes.handlers,
@@ -125,6 +133,7 @@ export const make = Effect.fnUntraced(function*(
     ...KeyRoutes.make(yield* Keys),
     ...CertificateRoutes.make(certificates),
     ...JobRoutes.make(jobs),
+    ...KvRoutes.make(kv),
     ...OffsiteRoutes.handlers,
     "offsite.enable": ({ payload }) => withOffsite((_) => _.enable(payload)),
     "offsite.preview": ({ payload }) => withOffsite((_) => _.preview(payload)),

@@ -19,7 +19,8 @@ export interface Options {
   readonly leave: Effect.Effect<void>
   /** Also has the tags of agents, which the cluster view does not include. */
   readonly membership: Pick<Membership["Service"], "forget" | "members">
-  readonly afterForget?: (name: string) => Effect.Effect<unknown, Failure>
+  /** Replaces `membership.forget`. */
+  readonly forget?: (name: Member.MemberId) => Effect.Effect<unknown, Failure>
 }
 
 const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
@@ -41,7 +42,7 @@ const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
 
 const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
 
-export const make = ({ afterForget = () => Effect.void, leave, membership, view }: Options): Handlers => ({
+export const make = ({ leave, membership, forget = membership.forget, view }: Options): Handlers => ({
   "cluster.members": Effect.fnUntraced(function*({ query }) {
     const filters = { name: query.getAll("name"), status: query.getAll("status"), tag: query.getAll("tag") }
     const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(filters)), badRequest)
@@ -54,8 +55,7 @@ export const make = ({ afterForget = () => Effect.void, leave, membership, view 
     const warning = MemberFilter.warning(query.keys())
     return yield* AdminResponse.page(page, identity, warning === undefined ? undefined : { "X-Shoal-Warning": warning })
   }),
-  "cluster.forget": ({ payload: { name } }) =>
-    Effect.as(Effect.andThen(membership.forget(Member.id(name)), afterForget(name)), { name, forgotten: true }),
+  "cluster.forget": ({ payload: { name } }) => Effect.as(forget(Member.id(name)), { name, forgotten: true }),
   "cluster.leave": Effect.fnUntraced(function*() {
     const { self } = yield* view
     yield* Effect.forkDetach(leave.pipe(

@@ -24,6 +24,7 @@ import { Listeners } from "../../../src/platform/health/doctor/ProbeRpc.ts"
 import { Doctor } from "../../../src/platform/health/Health.ts"
 import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+import { Kv } from "../../../src/platform/kv/Kv.ts"
 import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
 import type { Placer } from "../../../src/platform/placement/Placer.ts"
 import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
@@ -121,6 +122,7 @@ export const layer = (
       Layer.mock(Activity)({ outbox: new Outbox(), read: () => Effect.succeed(overrides.activity ?? noActivity) }),
       Layer.mock(Jobs)({}),
       Layer.mock(Keys)({}),
+      Layer.mock(Kv)({ exists: Effect.succeed(false), review: () => Effect.undefined }),
       Layer.mock(Sealing)({}),
       Layer.mock(Volumes.Loader)({}),
       Layer.succeed(AdminDomain, undefined),

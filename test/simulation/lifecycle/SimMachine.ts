@@ -19,6 +19,7 @@ import { Transport } from "../../../src/library/membership/Transport.ts"
 import * as Notifier from "../../../src/platform/health/alerts/Notifier.ts"
 import type * as Facts from "../../../src/platform/health/doctor/Facts.ts"
 import { type Probes, Probing } from "../../../src/platform/health/doctor/LinkProbe.ts"
+import type { Kv } from "../../../src/platform/kv/Kv.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../../src/platform/upgrade/Infrastructure.ts"
 import { ReleaseSource } from "../../../src/platform/upgrade/ReleaseSource.ts"
 import type { SimNet } from "../../../src/testing/SimNet.ts"
@@ -59,7 +60,7 @@ interface Process {
   readonly shutdown: Deferred.Deferred<void>
   readonly launch: string | undefined
   handler?: SimNode.Handler
-  services?: Context.Context<ClusterManager>
+  services?: Context.Context<ClusterManager | Kv>
 }
 
 /** A name, address and data directory. Upgrades that start a second process alternate between a machine's two slots. */
@@ -131,6 +132,10 @@ export class SimMachine {
     return this.#active.slot.storage
   }
 
+  get storages(): ReadonlyArray<SimStorage> {
+    return this.#slots.map(({ storage }) => storage)
+  }
+
   setDisk(condition: DiskCondition): void {
     for (const { storage } of this.#slots) storage.condition = condition
   }
@@ -179,7 +184,7 @@ export class SimMachine {
   }
 
   /** Runs the code of an application that embeds the node. */
-  embed<A, E>(effect: Effect.Effect<A, E, ClusterManager>): Fiber.Fiber<A, E> | undefined {
+  embed<A, E>(effect: Effect.Effect<A, E, ClusterManager | Kv>): Fiber.Fiber<A, E> | undefined {
     const { process } = this.#active.slot
     return process?.services && this.#fork(process, Effect.provideContext(effect, process.services))
   }
@@ -219,6 +224,7 @@ export class SimMachine {
       image: this.#image,
       settings: this.settings,
       volumes: this.volumes.store(process.runtime.gate),
+      kv: storage.kv.layer(world, process.runtime.gate),
       tls: { ip, net, servers },
       jobs: {
         table: storage.jobs,

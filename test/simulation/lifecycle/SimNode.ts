@@ -30,6 +30,8 @@ import * as SavedMembers from "../../../src/node/storage/SavedMembers.ts"
 import * as CatalogNode from "../../../src/platform/catalog/CatalogNode.ts"
 import * as RenewalLoop from "../../../src/platform/certificates/acme/RenewalLoop.ts"
 import * as ProbeRpc from "../../../src/platform/health/doctor/ProbeRpc.ts"
+import type { Kv } from "../../../src/platform/kv/Kv.ts"
+import type { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
 import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
 import { Mover } from "../../../src/platform/placement/Mover.ts"
 import * as LogStore from "../../../src/platform/telemetry/logs/LogStore.ts"
@@ -57,6 +59,7 @@ export interface Options {
   readonly settings: Readonly<Record<string, string>>
   readonly authority: Authority | undefined
   readonly jobs: SimJobs.Options
+  readonly kv: Layer.Layer<KvDisk>
   readonly tls: SimTls.Options
   readonly volumes: Store["Service"]
   /** The IP addresses to join. */
@@ -66,7 +69,7 @@ export interface Options {
   /** Completing it makes the node leave. */
   readonly shutdown: Deferred.Deferred<void>
   readonly listeners: ProbeRpc.Listeners["Service"]
-  readonly onListening: (handler: Handler, services: Context.Context<ClusterManager>) => void
+  readonly onListening: (handler: Handler, services: Context.Context<ClusterManager | Kv>) => void
   readonly onTakeover: () => void
 }
 
@@ -118,6 +121,7 @@ const nodeLayer = Effect.fnUntraced(
     }, {
       volumes: SimVolumes.layer(volumes),
       jobs: SimJobs.layer(jobs),
+      kv: options.kv,
       upgrades: upgradesLayer(options, gateway),
       acme: renewalLayer(options)
     }).pipe(

@@ -5,12 +5,14 @@ import { type Store, StoreError } from "../../../src/library/cluster/Store.ts"
 import * as JobTable from "../../../src/platform/jobs/store/JobTable.ts"
 import { type Gate, SimDisk } from "../../../src/testing/SimDisk.ts"
 import type { World } from "../../../src/testing/World.ts"
+import { MemoryFile } from "../kv/MemoryFile.ts"
 import type { DiskCondition } from "./Driver.ts"
 
 const mib = 2 ** 20
 
 export class SimStorage {
   readonly disk: SimDisk
+  readonly kv = new MemoryFile()
   condition: DiskCondition = "healthy"
   readonly #world: World
   #jobs = JobTable.makeMemory()
@@ -89,6 +91,7 @@ export class SimStorage {
 
   wipe(): void {
     this.disk.wipe()
+    this.kv.remove()
     this.#jobs = JobTable.makeMemory()
     this.#isDamaged = false
   }

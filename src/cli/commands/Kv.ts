@@ -1,0 +1,70 @@
+/** `shoal kv`: shows the key-value store's holders and conflicts, and recovers it. */
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { Cleared, Conflicts, Status } from "../../platform/api/KvSchemas.ts"
+import * as AdminClient from "../client/AdminClient.ts"
+import * as OldNodes from "../client/OldNodes.ts"
+import { usage } from "../Failure.ts"
+import * as Progress from "../output/Progress.ts"
+import * as Table from "../output/Table.ts"
+import * as Inspect from "./Inspect.ts"
+
+const timeout = "1 minute"
+
+const connect = (flags: Inspect.Flags) =>
+  Effect.tap(AdminClient.server(flags), (server) => OldNodes.reject(server, "shoal kv", FeatureLevel.v6))
+
+const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(1))} MiB`
+
+const describe = ({ bytes, conflicts, holders, maxBytes, obstacle }: Status): string =>
+  holders.length === 0 && obstacle === null ? "no function has used the key-value store yet" : [
+    `status     ${obstacle === null ? "available" : `unavailable: ${obstacle}`}`,
+    ...maxBytes === 0 ? [] : [`size       ${mebibytes(bytes)} of ${mebibytes(maxBytes)}`],
+    ...holders.map(({ node, state }) => `holder     ${node} (${state})`),
+    ...conflicts === 0 ? [] : [`conflicts  ${conflicts}; see \`shoal kv conflicts\``]
+  ].map((line) => Table.clean(line)).join("\n")
+
+export const status = Effect.fn("Kv.status")(function*(flags: Inspect.Flags) {
+  const asking = AdminClient.call(yield* connect(flags), "GET /system/kv", { reads: Status, timeout })
+  const found = yield* Progress.unless(flags.json, "asking the holders", asking)
+  yield* Inspect.report(flags, found, describe(found))
+})
+
+export const recover = Effect.fn("Kv.recover")(function*(flags: Inspect.Flags & { readonly acceptLoss: boolean }) {
+  if (!flags.acceptLoss) {
+    return yield* usage("this gives up the writes that only the missing copies have; add --accept-loss")
+  }
+  const recovering = AdminClient.call(yield* connect(flags), "POST /system/kv/recover", { reads: Status, timeout })
+  const found = yield* Progress.unless(flags.json, "recovering", recovering)
+  yield* Inspect.report(flags, found, describe(found))
+})
+
+const clear = Effect.fnUntraced(function*(flags: Inspect.Flags, server: URL) {
+  let total = 0
+  while (true) {
+    const { cleared } = yield* AdminClient.call(server, "DELETE /system/kv/conflicts", { reads: Cleared, timeout })
+    if (cleared === 0) return yield* Inspect.report(flags, { cleared: total }, `cleared ${total} conflicts`)
+    total += cleared
+  }
+})
+
+export const conflicts = Effect.fn("Kv.conflicts")(function*(flags: Inspect.Flags & { readonly clear: boolean }) {
+  const server = yield* connect(flags)
+  if (flags.clear) return yield* clear(flags, server)
+  let after: string | null = ""
+  while (after !== null) {
+    const page: typeof Conflicts.Type = yield* AdminClient.call(server, "GET /system/kv/conflicts", {
+      query: { after },
+      reads: Conflicts,
+      timeout
+    })
+    if (after === "" && page.conflicts.length === 0 && !flags.json) yield* Console.log("no conflicts")
+    for (const conflict of page.conflicts) {
+      const { key, namespace, value } = conflict
+      const line = `${namespace}  ${JSON.stringify(key)}  ${value === null ? "a deletion" : "a value"} was discarded`
+      yield* Console.log(flags.json ? JSON.stringify(conflict) : Table.clean(line))
+    }
+    after = page.next
+  }
+})

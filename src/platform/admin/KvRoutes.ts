@@ -1,0 +1,96 @@
+/** The admin routes of the key-value store. */
+import * as Effect from "effect/Effect"
+import * as Base64 from "effect/encoding/Base64"
+import * as Result from "effect/Result"
+import type { Membership } from "../../library/membership/Membership.ts"
+import type { MemberId } from "../../library/swim/Member.ts"
+import * as AdminError from "../api/AdminError.ts"
+import type { Handlers } from "../api/AdminRouter.ts"
+import type * as KvSchemas from "../api/KvSchemas.ts"
+import * as KvLink from "../functions/protocol/KvLink.ts"
+import type { Kv } from "../kv/Kv.ts"
+import type { Review } from "../kv/KvSchemas.ts"
+import * as KvStatus from "../kv/KvStatus.ts"
+import * as Paths from "../kv/Paths.ts"
+
+type Store = Kv["Service"]
+
+const maxPageBytes = 1024 * 1024
+const namespace = Paths.conflicts
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
+
+const review = (kv: Store, request?: Review): Effect.Effect<KvSchemas.Status, AdminError.AdminError> =>
+  Effect.mapBoth(Effect.map(kv.review(request), (status) => status ?? KvStatus.unused), {
+    onFailure: ({ message }) => AdminError.unavailable(`cannot review the key-value store: ${message}`),
+    onSuccess: ({ bytes, conflicts, holders, maxBytes, obstacle }) => ({
+      obstacle: obstacle ?? null,
+      holders: holders.map(({ node, state }) => ({ node, state })),
+      bytes,
+      maxBytes,
+      conflicts
+    })
+  })
+
+const run = (kv: Store, operation: KvLink.Operation) =>
+  Effect.flatMap(
+    kv.run(operation),
+    (result) => result._tag === "Failure" ? AdminError.unavailable(result.message) : Effect.succeed(result)
+  )
+
+/** Does not create the store. */
+const listConflicts = Effect.fnUntraced(function*(kv: Store, after?: string) {
+  const page = (yield* kv.exists)
+    ? yield* run(kv, { _tag: "List", namespace, prefix: "", after, limit: KvLink.maxPageSize })
+    : undefined
+  return page?._tag === "Page" ? page : { keys: [], next: undefined }
+})
+
+const toConflict = (id: string, { metadata = "null", value }: KvLink.Found): KvSchemas.Conflict => {
+  const [namespace, key, , isDeletion, expiresAt] = JSON.parse(id) as Paths.Conflict
+  const text = Result.getOrUndefined(Result.try(() => decoder.decode(value)))
+  return {
+    namespace,
+    key,
+    value: isDeletion ? null : text ?? Base64.encode(value),
+    base64: text === undefined,
+    metadata: JSON.parse(metadata),
+    expiration: expiresAt && Math.ceil(expiresAt / 1000)
+  }
+}
+
+/** Also gives up the member's copy. After a restart, the store may still wait for a node that gossip has never seen. */
+export const forget = Effect.fnUntraced(function*(kv: Store, membership: Membership["Service"], name: MemberId) {
+  const result = yield* Effect.result(membership.forget(name))
+  if (Result.isFailure(result)) {
+    const isHolder = result.failure.status === undefined &&
+      (yield* review(kv)).holders.some(({ node }) => node === name)
+    if (!isHolder) return yield* result.failure
+  }
+  yield* review(kv, { forget: name })
+})
+
+export const make = (kv: Store): Handlers => ({
+  "kv.status": () => review(kv),
+  "kv.recover": () =>
+    Effect.filterOrElse(review(kv), ({ obstacle }) => obstacle === null, () => review(kv, { recovers: true })),
+  "kv.conflicts": Effect.fnUntraced(function*({ query }) {
+    const { keys, next } = yield* listConflicts(kv, query.get("after") ?? undefined)
+    const conflicts: Array<KvSchemas.Conflict> = []
+    let bytes = 0
+    for (const { key } of keys) {
+      const found = yield* run(kv, { _tag: "Get", namespace, key })
+      if (found._tag !== "Found") continue
+      conflicts.push(toConflict(key, found))
+      bytes += found.value.length
+      if (bytes > maxPageBytes) return { conflicts, next: key }
+    }
+    return { conflicts, next: next ?? null }
+  }),
+  "kv.clearConflicts": Effect.fnUntraced(function*() {
+    const { keys } = yield* listConflicts(kv)
+    yield* Effect.forEach(keys, ({ key }) => run(kv, { _tag: "Delete", namespace, key }), { concurrency: 256 })
+    // Lets `shoal doctor` see the result at once.
+    yield* review(kv)
+    return { cleared: keys.length }
+  })
+})

@@ -1,0 +1,113 @@
+/** What a holder has learned by pinging the others: whether it may serve reads, which of them have exited, and the time.
+ * Times are monotonic, in milliseconds. PURE.
+ *
+ * A response to a ping is a lease: the responder lets no term start without the caller until it has expired.
+ * Invariants: K4. */
+import * as Bounded from "../../os/Bounded.ts"
+import * as Layout from "./Layout.ts"
+
+export type Response =
+  | { readonly _tag: "Answered"; readonly promised: number; readonly offset: number }
+  /** Its process has ended, or its node no longer has the copy. */
+  | { readonly _tag: "Gone" }
+  | { readonly _tag: "Silent" }
+
+interface Contact {
+  readonly response: Response
+  readonly askedAt: number
+  /** When the last ping that got an answer was sent. */
+  readonly answeredAt: number
+  readonly promised: number
+  /** Whether it was gone while its lease lasted, so that it cannot have gone on without this holder. */
+  readonly hasExited: boolean
+}
+
+export const leaseMs = 3000
+/** How long a holder that was replaced still counts as unreachable. */
+const silenceMs = 30_000
+const maxContacts = 64
+
+/** Takes the lower of two middle values, because a clock that is ahead would delete keys. */
+export const median = (values: ReadonlyArray<number>): number | undefined =>
+  values.toSorted((a, b) => a - b)[(values.length - 1) >> 1]
+
+export class Contacts {
+  readonly #contacts = new Map<string, Contact>()
+  readonly #grants = new Map<string, number>()
+  readonly #startedAt: number
+  /** The store's time minus monotonic time. */
+  offset: number | undefined
+
+  constructor(now: number) {
+    this.#startedAt = now
+  }
+
+  grant(copy: string, now: number): void {
+    Bounded.set(this.#grants, copy, now, maxContacts)
+  }
+
+  /** An earlier process may have granted a lease just before this one started. */
+  leasedUntil(copies: ReadonlyArray<string>): number {
+    return Math.max(...copies.map((copy) => (this.#grants.get(copy) ?? this.#startedAt) + leaseMs))
+  }
+
+  /** A holder that is active in a new term is running again. */
+  admit({ active }: Layout.Layout): void {
+    for (const { copy } of active) {
+      if (this.#contacts.get(copy)?.response._tag !== "Answered") this.#contacts.delete(copy)
+    }
+  }
+
+  record(copy: string, response: Response, { askedAt, now }: { readonly askedAt: number; readonly now: number }): void {
+    const before = this.#contacts.get(copy) ?? { askedAt, answeredAt: -Infinity, promised: 0, hasExited: false }
+    if (askedAt < before.askedAt) return
+    const hasExited = before.hasExited || (response._tag === "Gone" && now < before.answeredAt + leaseMs)
+    const contact = response._tag === "Answered"
+      ? { response, askedAt, answeredAt: askedAt, promised: response.promised, hasExited: false }
+      : { ...before, response, askedAt, hasExited }
+    Bounded.set(this.#contacts, copy, contact, maxContacts)
+  }
+
+  exited(): ReadonlyArray<string> {
+    return [...this.#contacts].filter(([, { hasExited }]) => hasExited).map(([copy]) => copy)
+  }
+
+  silent(now: number): ReadonlyArray<string> {
+    return [...this.#contacts].filter(([, { answeredAt, askedAt, response }]) =>
+      response._tag === "Silent" && askedAt > answeredAt + leaseMs && now < askedAt + silenceMs
+    ).map(([copy]) => copy)
+  }
+
+  isAnswering({ copy }: Layout.Seat): boolean {
+    return this.#contacts.get(copy)?.response._tag === "Answered"
+  }
+
+  /** Whether no later term can have started. */
+  hasLease(others: ReadonlyArray<Layout.Seat>, term: number, now: number): boolean {
+    const counted = others.map(({ copy }) => this.#contacts.get(copy))
+      .filter((contact) => contact?.hasExited !== true || now >= contact.askedAt + leaseMs)
+    const leases = counted.filter((contact) =>
+      contact && contact.promised <= term && now < contact.answeredAt + leaseMs
+    )
+    return 2 * (leases.length + 1) > counted.length + 1
+  }
+
+  /** Whether gossip agrees that the holders which could know of a later term cannot be asked. */
+  isCutOff(others: ReadonlyArray<Layout.Seat>, term: number, now: number, isAlive: (node: string) => boolean): boolean {
+    return others.every(({ copy, node }) => {
+      const contact = this.#contacts.get(copy)
+      if (contact === undefined || now >= contact.askedAt + leaseMs) return false
+      return contact.response._tag === "Answered" ? contact.promised <= term : !isAlive(node)
+    })
+  }
+
+  /** Follows the median of all the holders' clocks. The store's own time breaks a tie. */
+  adjustClock(others: ReadonlyArray<Layout.Seat>, ownOffset: number): void {
+    const offsets = others.flatMap(({ copy }) => {
+      const response = this.#contacts.get(copy)?.response
+      return response?._tag === "Answered" ? [response.offset] : []
+    })
+    if (offsets.length < others.length) return
+    this.offset = median([ownOffset, ...offsets, ...others.length % 2 === 1 ? [this.offset ?? ownOffset] : []])
+  }
+}

@@ -1,0 +1,189 @@
+/** Reviews the holders on the master: surveys the nodes, and carries out the `Planner`'s decision. */
+import * as Effect from "effect/Effect"
+import * as Random from "effect/Random"
+import * as Result from "effect/Result"
+import * as Problems from "../../library/actor/Problems.ts"
+import { isActive } from "../../library/swim/Member.ts"
+import * as Bounded from "../../os/Bounded.ts"
+import * as Batcher from "../jobs/store/Batcher.ts"
+import { median } from "./Contacts.ts"
+import type { Handlers } from "./KvRpc.ts"
+import { KvError, type Report, type Review, stale, type Status } from "./KvSchemas.ts"
+import * as KvStatus from "./KvStatus.ts"
+import * as Layout from "./Layout.ts"
+import * as Planner from "./Planner.ts"
+import * as Quorum from "./Quorum.ts"
+import * as Site from "./Site.ts"
+import * as TermChange from "./TermChange.ts"
+
+/** A report's times are converted to offsets from this node's monotonic clock. */
+type Responses = Map<string, Result.Result<Report, KvError>>
+
+interface Memory {
+  readonly forgotten: Set<string>
+  /** The nodes that have said that they have a copy. */
+  readonly callers: Set<string>
+}
+
+/** A holder that is silent for this long is left out. */
+const surveyTimeoutMs = 4000
+const candidatesPerRound = 6
+const maxSurveyed = 24
+const maxRemembered = 64
+const maxChanges = 3
+
+const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => number.toString(36))
+
+const ask = (site: Site.Site, responses: Responses, node: string): Effect.Effect<unknown> =>
+  site.call(node, (_) => _.KvReport({}), { timeoutMs: surveyTimeoutMs }).pipe(
+    Effect.map(({ storeTime, wallTime, ...report }) => {
+      site.learn(report.known)
+      return { ...report, wallTime: wallTime - site.now(), storeTime: storeTime && storeTime - site.now() }
+    }),
+    Effect.result,
+    Effect.map((response) => responses.set(node, response))
+  )
+
+/** If two nodes have the same copy, one is a clone, and gets a new ID. */
+const toPeers = ({ known, view }: Site.Site, responses: Responses, nonce: string): ReadonlyArray<Quorum.Peer> => {
+  const reports = [...responses].flatMap(([node, response]) =>
+    Result.isSuccess(response) && response.success.failure === undefined ? [{ ...response.success, node }] : []
+  )
+  return reports.map((report, i) => {
+    const same = reports.filter(({ state }) => state !== undefined && state.copy === report.state?.copy)
+    const owner = same.find(({ node }) => known?.active.some((seat) => seat.node === node)) ?? same[0]
+    const host = view.members.find(({ id }) => id === report.node)?.address.host ?? ""
+    return { ...report, host, copy: owner === report && report.state ? report.state.copy : `${nonce}${i}` }
+  })
+}
+
+/** The nodes that may have a copy, apart from those that would only time out. */
+const holdersToAsk = ({ self, view }: Site.Site, survey: Quorum.Survey, { callers }: Memory): ReadonlyArray<string> => {
+  const layouts = Quorum.layouts(survey)
+  const named = (seats: ReadonlyArray<Layout.Seat>, id: string): boolean => seats.some(({ node }) => node === id)
+  const needed = layouts.flatMap(({ active, diverged }) => [...active, ...diverged])
+  return view.members.filter(({ id, status }) =>
+    callers.has(id) || (named(needed, id) && (status !== "dead" || id === self)) ||
+    (status === "alive" && named(layouts.flatMap(Layout.holders), id))
+  ).map(({ id }) => id)
+}
+
+/** Lists one node of each new machine first. */
+const candidatesToAsk = (
+  { view }: Site.Site,
+  { peers }: Quorum.Survey,
+  responses: Responses
+): ReadonlyArray<string> => {
+  const hosts = new Set(peers.filter(({ isLeaving }) => !isLeaving).map(({ host }) => host))
+  const nodes = Site.candidates(view).filter(({ id }) => !responses.has(id))
+  const distinct = nodes.filter(({ address: { host } }) => !hosts.has(host) && hosts.add(host))
+  return [...new Set([...distinct, ...nodes])].slice(0, candidatesPerRound).map(({ id }) => id)
+}
+
+/** A minority must not create the store, because the other side may have one. */
+const mayCreate = ({ view }: Site.Site, responses: Responses): boolean => {
+  const nodes = view.members.filter(({ meta, status }) => meta !== undefined && status !== "left")
+  const reached = nodes.filter(({ id, status }) => isActive(status) && responses.get(id)?._tag !== "Failure")
+  return 2 * reached.length >= nodes.length
+}
+
+const decide = Effect.fnUntraced(function*(site: Site.Site, memory: Memory, recovers: boolean) {
+  const responses: Responses = new Map()
+  const nonce = yield* randomId
+  while (true) {
+    const survey = { latest: site.known, peers: toPeers(site, responses, nonce), forgotten: memory.forgotten, recovers }
+    const plan = site.known !== undefined || recovers || mayCreate(site, responses)
+      ? Planner.plan(survey, nonce)
+      : Planner.wait("most nodes are unreachable; if a node is gone for good, run `shoal forget NAME`")
+    const holders = holdersToAsk(site, survey, memory).filter((node) => !responses.has(node))
+    const wantsCandidates = holders.length === 0 && plan.wantsMore && responses.size < maxSurveyed
+    const nodes = wantsCandidates ? candidatesToAsk(site, survey, responses) : holders
+    if (nodes.length === 0) return { plan, survey, responses }
+    const began = site.now()
+    yield* Effect.forEach(nodes, (node) => ask(site, responses, node), { concurrency: "unbounded", discard: true })
+    if (site.now() > began + 1.25 * surveyTimeoutMs) return yield* stale("the master was paused")
+  }
+})
+
+const change = Effect.fnUntraced(
+  function*(site: Site.Site, plan: Planner.Change, survey: Quorum.Survey, responses: Responses) {
+    const { latest, peers } = survey
+    const unfenced = (latest?.active ?? []).filter((seat) => {
+      const response = responses.get(seat.node)
+      const hasExited = response?._tag === "Failure" && response.failure.reason === "exited"
+      return !hasExited && !Layout.includes(peers, seat.copy) && !Quorum.isLost(survey, seat)
+    }).map(({ copy }) => copy)
+    const offset = median(plan.current.flatMap(({ storeTime }) => storeTime ?? [])) ??
+      median(peers.map(({ wallTime }) => wallTime)) ?? 0
+    const layout = yield* TermChange.run(site, plan, { unfenced, offset })
+    site.learn(layout)
+    const isContinued = latest === undefined || (layout.base !== "" && [latest.id, latest.base].includes(layout.base))
+    yield* Effect.annotateLogs(
+      isContinued
+        ? Effect.logInfo("the key-value store has new holders")
+        : Effect.logWarning("the key-value store continues without its latest copy, and may lack writes"),
+      { term: layout.term, holders: layout.active.map(({ node }) => node).join() }
+    )
+  }
+)
+
+const pass = Effect.fnUntraced(function*(
+  site: Site.Site,
+  memory: Memory,
+  reviews: ReadonlyArray<Review>
+): Effect.fn.Return<Status, KvError> {
+  const creates = reviews.some((review) => review.creates)
+  for (let changes = 0; changes < maxChanges && site.view.role === "master"; changes++) {
+    if (site.known === undefined && !creates && memory.callers.size === 0) return KvStatus.unused
+    const { plan, responses, survey } = yield* decide(site, memory, reviews.some((review) => review.recovers))
+    for (const node of responses.keys()) {
+      if (!survey.peers.some((peer) => peer.node === node && peer.state !== undefined)) memory.callers.delete(node)
+    }
+    if (plan._tag === "Change") {
+      yield* change(site, plan, survey, responses)
+      continue
+    }
+    for (const { node } of survey.peers) memory.forgotten.delete(node)
+    for (const { node, state } of plan._tag === "Keep" ? plan.surplus : []) {
+      yield* site.call(node, (_) => _.KvDiscard({ copy: state.copy, over: state.promised }), {
+        timeoutMs: surveyTimeoutMs
+      })
+    }
+    const failures = [...responses.values()].flatMap((each) => Result.isSuccess(each) ? each.success.failure ?? [] : [])
+    const status = KvStatus.make(survey, plan._tag === "Wait" ? [...failures, plan.obstacle].join("; ") : undefined)
+    yield* Problems.replace(KvStatus.group, KvStatus.problems(status), { isListed: true })
+    return status
+  }
+  return yield* stale()
+})
+
+/** Each response comes from a pass that began after the request. */
+export const make = (site: Site.Site): Handlers["KvReview"] => {
+  const memory: Memory = { forgotten: new Set(), callers: new Set() }
+  const passes = Batcher.make({
+    run: (reviews: ReadonlyArray<Review>) =>
+      pass(site, memory, reviews).pipe(
+        Effect.tapError(({ message: cause }) =>
+          Effect.annotateLogs(Effect.logDebug("a key-value review failed"), { cause })
+        ),
+        Effect.tapDefect((defect) => Effect.logError("a background task failed", defect)),
+        Effect.map((status) => reviews.map(() => status))
+      ),
+    sizeOf: () => 1024,
+    overflow: stale,
+    fork: site.fork
+  })
+  return ({ after, review }) =>
+    Effect.suspend(() => {
+      if (site.view.role !== "master") return stale(`${site.self} is not the master`)
+      if (review.from !== undefined) Bounded.trim(memory.callers.add(review.from), maxRemembered)
+      if (review.forget !== undefined) Bounded.trim(memory.forgotten.add(review.forget), maxRemembered)
+      if (after === undefined) return passes.submit(review)
+      const isLater = (site.known?.term ?? 0) > after
+      const redirect = Effect.flatMap(
+        isLater ? Effect.void : site.superseded(site.known),
+        () => new KvError({ reason: "stale", message: "its holders have changed", layout: site.known })
+      )
+      return Effect.raceFirst(passes.submit(review), redirect)
+    })
+}

@@ -1,0 +1,66 @@
+/** The record that a copy keeps about itself, and the rules that tell an outdated copy from a diverged one. PURE. */
+import * as Schema from "effect/Schema"
+import * as Version from "../../library/cluster/state/Version.ts"
+import { Layout } from "./Layout.ts"
+
+export const History = Schema.Struct({
+  version: Version.Version,
+  /** The positions that this history supersedes, latest first: a whole `TERM`, a complete copy at `TERM:SEQUENCE`, or
+   * one incomplete copy at `TERM:SEQUENCE:COPY`. */
+  marks: Schema.Array(Schema.String)
+})
+export type History = typeof History.Type
+
+export const CopyState = Schema.Struct({
+  copy: Schema.String,
+  /** The copy accepts nothing from a lower term. */
+  promised: Schema.Finite,
+  /** The later layouts that it has agreed to, any of which may have taken effect. */
+  proposed: Schema.Array(Layout),
+  /** The last term in which it was active. */
+  layout: Schema.optional(Layout),
+  /** The sequence number of its last batch. */
+  sequence: Schema.Finite,
+  /** The history before this term. An incomplete copy has none, so a key that it lacks never counts as deleted. */
+  history: Schema.optional(History),
+  /** Whether the file has been open since the term began. It then has every write that the term acknowledged. */
+  isWarm: Schema.Boolean
+})
+export type CopyState = typeof CopyState.Type
+
+export const noHistory: History = { version: { ...Version.initial, origin: 0 }, marks: [] }
+
+const maxMarks = 512
+
+export const isComplete = (state: CopyState | undefined): boolean => state?.history !== undefined
+
+export const join = (a: History, b: History): History => ({
+  version: Version.merge(a.version, b.version),
+  marks: [...new Set([...b.marks.slice(0, 1), ...a.marks, ...b.marks])].slice(0, maxMarks)
+})
+
+/** A fenced copy's history, including its last term. `isFinal` says that the copy has all the writes that the term
+ * acknowledged, so that a later batch on another copy can be dropped. */
+export const historyOf = ({ copy, history, layout, sequence }: CopyState, isFinal = false): History => {
+  if (layout === undefined) return noHistory
+  if (history === undefined) return { ...noHistory, marks: [`${layout.id}:${sequence}:${copy}`] }
+  const writers = sequence > Version.latest(history.version) ? [[layout.id, sequence] as const] : []
+  return {
+    version: Version.merge({ ...noHistory.version, writers }, history.version),
+    marks: [isFinal ? layout.id : `${layout.id}:${sequence}`, ...history.marks].slice(0, maxMarks)
+  }
+}
+
+/** Whether a copy can be overwritten without losing an acknowledged write. */
+export const supersedes = ({ marks, version }: History, { copy, layout, sequence }: CopyState): boolean =>
+  layout === undefined || Version.covers(version, { writer: layout.id, sequence }) ||
+  [layout.id, `${layout.id}:${sequence}`, `${layout.id}:${sequence}:${copy}`].some((mark) => marks.includes(mark))
+
+/** Whether a history continued from a term, so that its own writes came after all of that term's. */
+export const continues = ({ marks }: History, term: string): boolean =>
+  marks.some((mark) => mark.split(":", 1)[0] === term)
+
+/** Sorts complete copies first, and then the most recent. */
+export const compare = (a: CopyState, b: CopyState): number =>
+  Number(isComplete(b)) - Number(isComplete(a)) || (b.layout?.term ?? 0) - (a.layout?.term ?? 0) ||
+  b.sequence - a.sequence

@@ -1,0 +1,163 @@
+/** Serves this node's copy to the master, the primary and callers, and runs the primary when this node is named. */
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import * as Background from "../../library/actor/Background.ts"
+import type { Handlers } from "./KvRpc.ts"
+import { KvError, type Report } from "./KvSchemas.ts"
+import { type Parts, Primary } from "./Primary.ts"
+import * as Site from "./Site.ts"
+import * as Transfer from "./Transfer.ts"
+import { Watch } from "./Watch.ts"
+
+export interface Options extends Omit<Parts, "now"> {
+  readonly isLeaving: () => boolean
+}
+
+interface Holder extends Options {
+  readonly watch: Watch
+  primary: Primary | undefined
+  /** Selects the holder that this node reads from. */
+  turn: number
+}
+
+const maintenanceIntervalMs = 1000
+
+const refuse = ({ known }: Site.Site): Effect.Effect<never, KvError> =>
+  Effect.fail(new KvError({ reason: "stale", message: "its holders are changing", layout: known }))
+
+/** Starts or ends the primary to match the copy's state. */
+const assignPrimary = (holder: Holder): void => {
+  const { local: { isFenced, layout, state }, site, watch } = holder
+  const wanted = !isFenced && layout?.active[0]?.copy === state?.copy ? layout : undefined
+  if (wanted?.id === holder.primary?.layout.id) return
+  holder.primary?.end()
+  if (wanted === undefined) return
+  const primary = holder.primary = new Primary(wanted, { ...holder, now: watch.now })
+  site.fork(
+    Effect.raceFirst(Transfer.run(primary), site.superseded(wanted)).pipe(
+      Effect.catch(({ message: cause, reason }) =>
+        Effect.annotateLogs((reason === "stale" ? Effect.logDebug : Effect.logInfo)("a key-value term ended"), {
+          cause
+        })
+      ),
+      Effect.tapDefect((defect) => Effect.logError("a background task failed", defect)),
+      Effect.ensuring(watch.wake.open)
+    )
+  )
+}
+
+const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Report> {
+  const { isLeaving, local, maxBytes, site, watch } = holder
+  const silent = watch.contacts.silent(site.now())
+  // A partition may just have healed.
+  if (local.layout?.active.some(({ copy }) => silent.includes(copy))) yield* watch.pingAll
+  const { bytes = 0, conflicts = 0 } = (yield* local.inspect) ?? {}
+  return {
+    state: local.state,
+    known: site.known,
+    bytes,
+    maxBytes,
+    conflicts,
+    room: local.room,
+    failure: local.failure,
+    isLeaving: isLeaving(),
+    isStalled: holder.primary?.hasEnded === true && holder.primary.layout.id === local.layout?.id,
+    exited: watch.contacts.exited(),
+    silent: watch.contacts.silent(site.now()),
+    wallTime: site.wallTime(),
+    storeTime: local.layout && watch.now()
+  }
+})
+
+type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload"
+
+/** Serves callers, or passes their requests on. */
+const route = (holder: Holder): Pick<Handlers, Routed> => {
+  const { local, site, watch } = holder
+  const toHolder = <A>(hops: number, request: Site.Request<A>, options?: Site.CallOptions) => {
+    const others = (site.known?.active ?? []).map(({ node }) => node).filter((node) => node !== site.self)
+    const alive = others.filter((node) => Site.isAlive(site.view, node))
+    const { turn } = holder
+    const node = alive[turn % alive.length] ?? others[turn % others.length]
+    if (hops <= 0 || node === undefined) return refuse(site)
+    return Effect.onError(site.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
+  }
+  const toPrimary = <A>(
+    { hops, term }: { readonly hops: number; readonly term: string },
+    serve: (primary: Primary) => Effect.Effect<A, KvError>,
+    request: Site.Request<A>,
+    options?: Site.CallOptions
+  ) => {
+    const node = site.known?.id === term ? site.known.active[0]?.node : undefined
+    if (node === undefined) return refuse(site)
+    if (holder.primary?.layout.id === term) return serve(holder.primary)
+    return hops <= 0 ? refuse(site) : site.call(node, request, options)
+  }
+  const bulk = { isBulk: true }
+  return {
+    KvRead: ({ hops, reads }) => {
+      const term = watch.readable?.id
+      return term === undefined
+        ? toHolder(hops, (_) => _.KvRead({ hops: 0, reads }))
+        : local.run("read", { term, reads, now: watch.now() })
+    },
+    KvDownload: (payload) =>
+      watch.readable === undefined
+        ? toHolder(payload.hops, (_) => _.KvDownload({ ...payload, hops: 0 }), bulk)
+        : local.run("getPart", payload),
+    KvWrite: (payload) =>
+      toPrimary(payload, (_) => _.submit(payload.submission), (_) => _.KvWrite({ ...payload, hops: 0 })),
+    KvUpload: (payload) =>
+      toPrimary(payload, (_) => _.upload(payload.part), (_) => _.KvUpload({ ...payload, hops: 0 }), bulk)
+  }
+}
+
+export const make = Effect.fnUntraced(function*(
+  options: Options
+): Effect.fn.Return<Omit<Handlers, "KvReview">, never, Scope.Scope> {
+  const { local, site } = options
+  const watch = new Watch(site, local)
+  const { contacts } = watch
+  const holder: Holder = { ...options, watch, primary: undefined, turn: site.view.bootId % 6 }
+  local.onChange = () => assignPrimary(holder)
+  yield* local.inspect
+  yield* Background.fork("key-value pings", watch.run)
+  // The inspection reports a failure.
+  const maintain = Effect.suspend(() => site.hasCopy ? Effect.ignore(local.run("maintain")) : Effect.void)
+  const maintenance = Effect.all([Effect.sleep(maintenanceIntervalMs), maintain, local.inspect])
+  yield* Background.fork("key-value maintenance", Effect.forever(maintenance))
+  return {
+    ...route(holder),
+    KvPing: ({ copy }) =>
+      Effect.sync(() => {
+        contacts.grant(copy, site.now())
+        const { state } = local
+        return { copy: state?.copy, promised: state?.promised ?? 0, known: site.known, wallTime: site.wallTime() }
+      }),
+    KvReport: () => report(holder),
+    KvPrepare: (payload) =>
+      Effect.tap(
+        Effect.map(local.run("prepare", payload), local.update),
+        () => Effect.sleep(Math.max(0, contacts.leasedUntil(payload.unfenced) - site.now()))
+      ),
+    KvInstall: (payload) =>
+      Effect.suspend(() => {
+        contacts.offset = payload.now - site.now()
+        contacts.admit(payload.layout)
+        return Effect.andThen(Effect.map(local.run("install", payload), local.update), Effect.asVoid(watch.wake.open))
+      }),
+    KvComplete: (payload) => Effect.asVoid(Effect.map(local.run("complete", payload), local.update)),
+    KvDiscard: (payload) => Effect.map(local.run("discard", payload), () => local.update(undefined)),
+    KvApply: (payload) => Effect.map(local.run("apply", payload), () => local.room),
+    KvLastBatch: () => local.run("lastBatch"),
+    KvCatchUp: (payload) => local.run("catchUp", payload),
+    KvPutPart: (payload) => local.run("putPart", payload),
+    KvGetPart: (payload) => local.run("getPart", payload),
+    KvRange: (payload) => local.run("range", payload),
+    KvCompare: (payload) => local.run("compare", payload),
+    KvFill: (payload) => local.run("fill", payload),
+    KvMissing: (payload) => local.run("missing", payload),
+    KvState: () => local.run("state"),
+    KvVerify: () => local.run("verify")
+  }
+})

@@ -1,0 +1,80 @@
+/** The key-value store for functions. Its code loads on first use, or at startup if the node has a copy, so a cluster
+ * that uses no namespace has no thread, file or timer for it. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as FiberSet from "effect/FiberSet"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type * as Rpc from "effect/rpc/Rpc"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import { Catalog } from "../catalog/Catalog.ts"
+import type { GatewayLink } from "../functions/LinkApi.ts"
+import * as KvLink from "../functions/protocol/KvLink.ts"
+import * as Lazy from "../lazy/Lazy.ts"
+import type { Outcome } from "./Client.ts"
+import { KvDisk } from "./KvDisk.ts"
+import type { KvNode, Requirements } from "./KvNode.ts"
+import { type Handlers, KvRpc } from "./KvRpc.ts"
+import type { KvError, Review, Status } from "./KvSchemas.ts"
+import * as Layout from "./Layout.ts"
+
+export class Kv extends Context.Service<Kv, {
+  readonly run: (operation: KvLink.Operation) => Effect.Effect<Outcome>
+  /** Whether the store may have been created. Any operation creates it. */
+  readonly exists: Effect.Effect<boolean>
+  /** Has the master review the holders. Returns undefined if the cluster has no store. */
+  readonly review: (review?: Review) => Effect.Effect<Status | undefined, KvError>
+  /** Marks this node as leaving, and waits until other nodes have its data. */
+  readonly handOver: Effect.Effect<void>
+  /** Takes over or deletes the copy in another data directory, which the caller must have locked. */
+  readonly adopt: (dataDir: string) => Effect.Effect<void>
+  readonly handlers: Effect.Effect<Handlers>
+}>()("shoal/kv/Kv") {}
+
+export interface Options {
+  readonly link: Pick<GatewayLink, "handle">
+  readonly maxBytes?: number | undefined
+}
+
+const withNode = Lazy.fromImport(() => import("./KvNode.ts"))
+
+export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): Layer.Layer<Kv, never, Requirements> =>
+  Layer.effect(Kv)(Effect.gen(function*() {
+    const catalog = yield* Catalog
+    const { hasCopy } = yield* KvDisk
+    const fork = yield* FiberSet.makeRuntime()
+    let isLeaving = false
+    let loaded: KvNode | undefined
+    const node = yield* Lazy.make(
+      Effect.map(withNode(({ make }) => make({ maxBytes, isLeaving: () => isLeaving })), (made) => loaded = made)
+    )
+    const post: KvNode["post"] = (operation, done) =>
+      loaded ? loaded.post(operation, done) : void fork(Effect.map(node.get, (_) => _.post(operation, done)))
+    link.handle({ kv: (operation, { end }) => post(operation, end) })
+    if (hasCopy()) node.start()
+    const exists = Effect.map(
+      catalog.value(Layout.kind, Layout.recordName),
+      (_) => Option.isSome(_) || node.isStarted()
+    )
+    return {
+      run: (operation) => Effect.callback((resume) => post(operation, (result) => resume(Effect.succeed(result)))),
+      exists,
+      review: (review) =>
+        Effect.flatMap(exists, (yes) => yes ? Effect.flatMap(node.get, (_) => _.review(review)) : Effect.undefined),
+      handOver: Effect.suspend(() => {
+        isLeaving = true
+        return node.isStarted() ? Effect.flatMap(node.get, (_) => _.handOver) : Effect.void
+      }),
+      adopt: (dataDir) =>
+        Effect.suspend(() => hasCopy(dataDir) ? Effect.flatMap(node.get, (_) => _.adopt(dataDir)) : Effect.void),
+      handlers: Effect.map(node.get, ({ handlers }) => handlers)
+    }
+  }))
+
+export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof KvRpc>>, never, Kv> = KvRpc.toLayer(
+  Effect.map(Kv, ({ handlers }) => {
+    const forward = (tag: string) => (payload: never) =>
+      Effect.flatMap(handlers, (all): Effect.Effect<unknown, KvError> => all[tag as keyof Handlers](payload))
+    return Object.fromEntries([...KvRpc.requests.keys()].map((tag) => [tag, forward(tag)])) as Handlers
+  })
+)

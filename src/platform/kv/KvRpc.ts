@@ -1,0 +1,72 @@
+/** The RPCs of the key-value store, since feature level 6. `term` is a layout's ID. */
+import type * as Effect from "effect/Effect"
+import * as Rpc from "effect/rpc/Rpc"
+import * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+import { CopyState, History } from "./CopyState.ts"
+import * as S from "./KvSchemas.ts"
+import { Layout } from "./Layout.ts"
+
+const { Array, Finite, NullOr, String, Struct, optional } = Schema
+const error = S.KvError
+const term = String
+const results = Array(S.Result)
+
+export class KvRpc extends RpcGroup.make(
+  // Any node calls these four. A node that cannot serve one passes it on, once.
+  Rpc.make("KvRead", { payload: { hops: Finite, reads: Array(S.Read) }, success: results, error }),
+  Rpc.make("KvWrite", { payload: { term, hops: Finite, submission: S.Submission }, success: results, error }),
+  Rpc.make("KvUpload", { payload: { term, hops: Finite, part: S.Part }, error }),
+  Rpc.make("KvDownload", {
+    payload: { hops: Finite, blob: String, index: Finite },
+    success: NullOr(Schema.Uint8Array),
+    error
+  }),
+  /** Fails at once with the master's layout if that is later than `after`. */
+  Rpc.make("KvReview", { payload: { review: S.Review, after: optional(Finite) }, success: S.Status, error }),
+  /** Renews the caller's read lease, unless the receiver has promised a later term. */
+  Rpc.make("KvPing", {
+    payload: { copy: String },
+    success: Struct({ copy: optional(String), promised: Finite, known: optional(Layout), wallTime: Finite }),
+    error
+  }),
+  // The master calls these.
+  Rpc.make("KvReport", { payload: {}, success: S.Report, error }),
+  /** Fences the copy, if its last promise was `over`. Responds once the leases of the `unfenced` copies have expired. */
+  Rpc.make("KvPrepare", {
+    payload: { layout: Layout, copy: String, over: Finite, unfenced: Array(String) },
+    success: CopyState,
+    error
+  }),
+  Rpc.make("KvLastBatch", { payload: {}, success: S.Batch, error }),
+  /** Gives a fenced copy the last batch of its term. Returns whether it could apply it. */
+  Rpc.make("KvCatchUp", { payload: { term, batch: S.Batch }, success: Schema.Boolean, error }),
+  /** Starts a term. Without `history`, the copy is incomplete. */
+  Rpc.make("KvInstall", {
+    payload: { layout: Layout, sequence: Finite, history: optional(History), now: Finite },
+    error
+  }),
+  Rpc.make("KvDiscard", { payload: { copy: String, over: Finite }, error }),
+  // The primary calls these.
+  /** Returns the room on the disk. */
+  Rpc.make("KvApply", { payload: { term, batch: S.Batch }, success: Finite, error }),
+  Rpc.make("KvPutPart", { payload: { term, part: S.Part }, error }),
+  Rpc.make("KvGetPart", { payload: { blob: String, index: Finite }, success: NullOr(Schema.Uint8Array), error }),
+  Rpc.make("KvRange", { payload: { after: String }, success: Struct({ range: S.Range, totals: S.Totals }), error }),
+  Rpc.make("KvCompare", { payload: { term, range: S.Range }, success: S.Difference, error }),
+  Rpc.make("KvFill", { payload: { term, difference: S.Difference }, error }),
+  /** Lists some of the blobs that the copy lacks, after the ID `after`. */
+  Rpc.make("KvMissing", { payload: { after: String }, success: Array(S.Blob), error }),
+  Rpc.make("KvComplete", { payload: { term, history: History }, error }),
+  Rpc.make("KvState", { payload: {}, success: CopyState, error }),
+  /** Checks that the file still has all its rows. */
+  Rpc.make("KvVerify", { payload: {}, success: CopyState, error })
+) {}
+
+type Rpcs = RpcGroup.Rpcs<typeof KvRpc>
+
+export type Handlers<E = S.KvError> = {
+  readonly [R in Rpcs as R["_tag"]]: (payload: Rpc.Payload<R>) => Effect.Effect<Rpc.Success<R>, E>
+}
+
+export type Payload<Tag extends keyof Handlers> = Parameters<Handlers[Tag]>[0]

@@ -1,0 +1,57 @@
+/** Describes the key-value store's health to operators. PURE. */
+import type { Problem } from "../../library/actor/Problem.ts"
+import * as CopyState from "./CopyState.ts"
+import type { Status } from "./KvSchemas.ts"
+import * as Layout from "./Layout.ts"
+import type { Survey } from "./Quorum.ts"
+
+/** The group of the problems that the master reports. */
+export const group = "kv"
+
+export const unused: Status = { holders: [], bytes: 0, maxBytes: 0, conflicts: 0 }
+
+export const make = ({ latest, peers }: Survey, obstacle: string | undefined): Status => {
+  if (latest === undefined) return { ...unused, obstacle }
+  const seats = [
+    ...Layout.holders(latest).filter(({ copy }) => !Layout.includes(latest.diverged, copy)),
+    ...latest.diverged
+  ]
+  const holders = seats.map(({ copy, node }, i): Status["holders"][number] => {
+    const { isLeaving = false, state } = peers.find((peer) => peer.copy === copy) ?? {}
+    if (Layout.includes(latest.diverged, copy)) return { node, isLeaving, state: "diverged" }
+    if (state?.layout?.id !== latest.id) return { node, isLeaving, state: "missing" }
+    return { node, isLeaving, state: !CopyState.isComplete(state) ? "copying" : i === 0 ? "primary" : "current" }
+  })
+  const [{ bytes, conflicts, maxBytes } = unused] = seats.flatMap(({ copy }) =>
+    peers.filter((peer) => peer.copy === copy)
+  )
+  return { layout: latest, obstacle, holders, bytes, maxBytes, conflicts }
+}
+
+export const problems = ({ bytes, conflicts, holders, maxBytes, obstacle }: Status): ReadonlyArray<Problem> => {
+  const missing = holders.filter(({ state }) => state === "missing").map(({ node }) => node)
+  return [
+    obstacle !== undefined && {
+      subject: "availability",
+      message: `the key-value store rejects writes: ${obstacle}`,
+      remedy: "Run `shoal kv status` to see its holders."
+    },
+    obstacle === undefined && missing.length > 0 && {
+      subject: "copies",
+      message: `the key-value store lacks its copy on ${missing.join(" and ")}`,
+      remedy: "Bring the node back, add another, or run `shoal forget NAME`.",
+      isWarning: true
+    },
+    bytes > 0.9 * maxBytes && {
+      subject: "size",
+      message: `the key-value store is ${Math.floor(100 * bytes / maxBytes)}% full`,
+      remedy: "Delete keys, or raise --kv-size on every node.",
+      isWarning: bytes < 0.99 * maxBytes
+    },
+    conflicts > 0 && {
+      subject: "conflicts",
+      message: `a merge of the key-value store discarded ${conflicts} ${conflicts === 1 ? "write" : "writes"}`,
+      remedy: "Export the values with `shoal kv conflicts --json`, and then run `shoal kv conflicts --clear`."
+    }
+  ].flatMap((problem) => problem === false ? [] : [{ check: "kv", ...problem }])
+}

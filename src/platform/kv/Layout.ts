@@ -1,0 +1,48 @@
+/** Names the copies of the key-value store for one term. Every change of holders starts a new term. PURE. */
+import * as Schema from "effect/Schema"
+import * as Kind from "../catalog/Kind.ts"
+
+export const copies = 3
+
+/** A copy keeps its ID when its node is renamed, and a node whose file is lost gets a new one. */
+export const Seat = Schema.Struct({ copy: Schema.String, node: Schema.String })
+export type Seat = typeof Seat.Type
+
+export const Layout = Schema.Struct({
+  term: Schema.Finite,
+  /** Stamps the term's writes. It is unique even if two sides of a partition use the same number. */
+  id: Schema.String,
+  /** The ID of the term whose data it started with. */
+  base: Schema.String,
+  /** The holders that sync every write. The first is the primary. */
+  active: Schema.Array(Seat),
+  /** The holders that failed and have not been replaced. They still count toward a majority. */
+  absent: Schema.Array(Seat),
+  /** Copies with writes that the holders lack. A term that has any only merges them, and serves no calls. */
+  diverged: Schema.Array(Seat)
+})
+export type Layout = typeof Layout.Type
+
+export const holders = ({ absent, active }: Layout): ReadonlyArray<Seat> => [...active, ...absent]
+
+export const includes = (seats: ReadonlyArray<Seat>, copy: string | undefined): boolean =>
+  seats.some((seat) => seat.copy === copy)
+
+export const isLater = (a: Layout | undefined, b: Layout | undefined): a is Layout =>
+  a !== undefined && (b === undefined || a.term > b.term || (a.term === b.term && a.id > b.id))
+
+export const latest = (layouts: ReadonlyArray<Layout | undefined>): Layout | undefined =>
+  layouts.reduce((best, each) => isLater(each, best) ? each : best, undefined)
+
+/** Is equal for layouts that differ only in their term and their primary. */
+export const signature = ({ absent, active, diverged }: Layout): string =>
+  JSON.stringify([active, absent, diverged].map((seats) => seats.map(({ copy, node }) => `${copy} ${node}`).sort()))
+
+export const recordName = "holders"
+
+/** The catalog tells every node that the store exists, and where. It may lag, so safety rests on the holders' files. */
+export const kind: Kind.Kind<Layout> = Kind.make({
+  name: "kv",
+  schema: Layout,
+  merge: (a, b) => isLater(a, b) ? a : b
+})

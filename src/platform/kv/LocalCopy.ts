@@ -1,0 +1,84 @@
+/** Calls this node's copy, and keeps track of its state and of its disk's health. */
+import * as Effect from "effect/Effect"
+import * as Problems from "../../library/actor/Problems.ts"
+import type { CopyState } from "./CopyState.ts"
+import type { Commands, Inspection } from "./database/Executor.ts"
+import type { KvDisk } from "./KvDisk.ts"
+import { KvError, stale } from "./KvSchemas.ts"
+import type * as Layout from "./Layout.ts"
+import type { Site } from "./Site.ts"
+
+/** How long a failure keeps the node from holding a copy. */
+const failureMs = 10_000
+
+export class LocalCopy {
+  /** Its sequence number may lag. */
+  state: CopyState | undefined
+  room = 0
+  onChange: () => void = () => {}
+  #failure: { readonly message: string; readonly until: number } | undefined
+  readonly #site: Site
+  readonly #disk: KvDisk["Service"]
+
+  constructor(site: Site, disk: KvDisk["Service"]) {
+    this.#site = site
+    this.#disk = disk
+  }
+
+  get failure(): string | undefined {
+    return this.#site.now() < (this.#failure?.until ?? -Infinity) ? this.#failure?.message : undefined
+  }
+
+  /** The term in which this copy is active, unless the node knows that it has ended. */
+  get layout(): Layout.Layout | undefined {
+    const { state } = this
+    return state?.isWarm === true && state.layout?.id === this.#site.known?.id ? state.layout : undefined
+  }
+
+  get isFenced(): boolean {
+    return (this.state?.promised ?? 0) > (this.layout?.term ?? -1)
+  }
+
+  run<Name extends keyof Commands>(
+    name: Name,
+    ...[input]: Parameters<Commands[Name]>
+  ): Effect.Effect<ReturnType<Commands[Name]>, KvError> {
+    return Effect.flatMap(this.#disk.run([name, input]), (reply) => {
+      this.room = reply.room ?? this.room
+      if ("value" in reply) return Effect.succeed(reply.value as ReturnType<Commands[Name]>)
+      if (reply.reason === "stale") return Effect.fail(stale(reply.message || undefined))
+      const message = `${this.#site.self} ${reply.message}`
+      this.#failure = { message, until: this.#site.now() + failureMs }
+      this.#site.nudge()
+      return Effect.fail(new KvError({ reason: "disk", message }))
+    })
+  }
+
+  readonly update = <State extends CopyState | undefined>(state: State): State => {
+    this.state = state
+    this.#site.hasCopy = state !== undefined
+    this.#site.learn(state?.layout)
+    this.onChange()
+    return state
+  }
+
+  /** Returns undefined if the disk has failed. */
+  readonly inspect: Effect.Effect<Inspection | undefined> = Effect.gen({ self: this }, function*() {
+    const found = yield* Effect.orElseSucceed(this.run("inspect"), () => undefined)
+    if (found !== undefined) this.update(found.state)
+    const problems: Array<Problems.Problem> = (found?.damaged ?? []).map((file) => ({
+      check: "kv",
+      subject: file,
+      message: "its copy of the key-value store was damaged, and has been set aside",
+      remedy: `Check the disk. Once \`shoal kv status\` shows the store as available, delete ${file}*.`,
+      isWarning: true
+    }))
+    const isFull = this.state !== undefined && this.room <= 0
+    const message = this.failure ?? (isFull ? "its disk is too full for the key-value store" : undefined)
+    if (message !== undefined) {
+      problems.push({ check: "kv", subject: "disk", message, remedy: "Free some space, or repair the disk." })
+    }
+    yield* Problems.replace("kv disk", problems, { isListed: true })
+    return found
+  })
+}

@@ -1,0 +1,139 @@
+/** Orders the writes of one term. One batch is in flight at a time, and the first failure ends the term, so the active
+ * copies never differ by more than one unacknowledged batch. Invariants: K1. */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Semaphore from "effect/Semaphore"
+import * as Bounded from "../../os/Bounded.ts"
+import * as Batcher from "../jobs/store/Batcher.ts"
+import { type Batch, type KvError, type Part, type Result, stale, type Submission, type Write } from "./KvSchemas.ts"
+import type { Layout } from "./Layout.ts"
+import type { LocalCopy } from "./LocalCopy.ts"
+import * as Paths from "./Paths.ts"
+import type { Site } from "./Site.ts"
+
+export interface Parts {
+  readonly site: Site
+  readonly local: LocalCopy
+  readonly maxBytes: number
+  /** The store's time. */
+  readonly now: () => number
+  /** Whether the catalog knows that the store exists. Until then, a lost store could be mistaken for a new one. */
+  readonly isRecorded: () => boolean
+}
+
+/** Well within the time for which a copy keeps an unused blob. */
+const uploadMs = 30_000
+const maxTracked = 4096
+const sweepIntervalMs = 1000
+
+/** Includes the row's other fields and its receipt. */
+export const sizeOf = (write: Write): number => 4096 + (write._tag === "Put" ? write.value.length : 0)
+
+export class Primary {
+  readonly layout: Layout
+  readonly parts: Parts
+  readonly #ended = Deferred.makeUnsafe<never, KvError>()
+  readonly #lock = Semaphore.makeUnsafe(1)
+  readonly #rooms = new Map<string, number>()
+  /** The latest attempt of each session. An earlier one has been abandoned, and must not take effect. */
+  readonly #attempts = new Map<string, number>()
+  /** The number of parts of each blob that every holder has. */
+  readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
+  readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result>, KvError>
+
+  constructor(layout: Layout, parts: Parts) {
+    this.layout = layout
+    this.parts = parts
+    this.#batcher = Batcher.make({
+      run: (submissions) => Effect.map(this.#write(submissions), ({ results }) => results),
+      sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
+      overflow: () => stale("too many writes are waiting"),
+      fork: parts.site.fork
+    })
+  }
+
+  get hasEnded(): boolean {
+    return Deferred.isDoneUnsafe(this.#ended)
+  }
+
+  end(error: KvError = stale()): void {
+    if (Deferred.doneUnsafe(this.#ended, Exit.fail(error))) this.parts.site.nudge()
+  }
+
+  /** Runs an effect until the term ends. If the effect does not succeed, that ends the term. */
+  during<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
+    return Effect.raceFirst(Deferred.await(this.#ended), effect).pipe(
+      Effect.tapError((error) => Effect.sync(() => this.end(error))),
+      Effect.onError(() => Effect.sync(() => this.end()))
+    )
+  }
+
+  /** Runs an effect while no batch is in flight. */
+  exclusively<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
+    return this.#lock.withPermit(this.during(effect))
+  }
+
+  /** Applies a batch here last, so that a primary that is cut off changes nothing. Even an empty batch proves that the
+   * term has not ended. */
+  commit(batch: Batch): Effect.Effect<void, KvError> {
+    const payload = { term: this.layout.id, batch }
+    const { local, site } = this.parts
+    const send = ({ node }: { readonly node: string }) =>
+      Effect.map(site.call(node, (_) => _.KvApply(payload)), (room) => this.#rooms.set(node, room))
+    return Effect.andThen(
+      Effect.forEach(this.layout.active.slice(1), send, { concurrency: "unbounded", discard: true }),
+      local.run("apply", payload)
+    )
+  }
+
+  /** Without submissions, it sweeps. */
+  #write(submissions: ReadonlyArray<Submission>) {
+    return this.exclusively(Effect.suspend(() => {
+      const { local, maxBytes, now, site } = this.parts
+      const fullNode = [...this.#rooms.set(site.self, local.room)].find(([, room]) => room <= 0)?.[0]
+      const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
+      const sweeps = submissions.length === 0
+      return Effect.tap(
+        local.run("draft", { term: this.layout.id, now: now(), maxBytes, fullNode, blobs, submissions, sweeps }),
+        ({ batch }) => sweeps && batch.removed.length === 0 && fullNode === undefined ? Effect.void : this.commit(batch)
+      )
+    }))
+  }
+
+  #uploaded(write: Write): ReadonlyArray<string> {
+    if (write._tag !== "Put" || write.blob === undefined) return []
+    const { at = 0, count } = this.#uploads.get(write.blob.id) ?? {}
+    return count === Paths.partsOf(write.blob.size).length && this.parts.site.now() < at + uploadMs
+      ? [write.blob.id]
+      : []
+  }
+
+  submit(submission: Submission): Effect.Effect<ReadonlyArray<Result>, KvError> {
+    const { attempt, session } = submission
+    if (this.layout.diverged.length > 0) return Effect.fail(stale("its copies are being merged"))
+    if (!this.parts.isRecorded()) return Effect.fail(stale("the catalog has not recorded it yet"))
+    if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
+    Bounded.set(this.#attempts, session, attempt, maxTracked)
+    return this.#batcher.submit(submission)
+  }
+
+  /** Stores a part on every holder. Parts count only if they arrive in order. */
+  upload(part: Part): Effect.Effect<void, KvError> {
+    const { local, site } = this.parts
+    // The write that follows is rejected.
+    if (Math.min(local.room, ...this.#rooms.values()) <= 0) return Effect.void
+    const send = ({ node }: { readonly node: string }) =>
+      site.call(node, (_) => _.KvPutPart({ term: this.layout.id, part }), { isBulk: true })
+    return Effect.map(Effect.forEach(this.layout.active, send, { concurrency: "unbounded" }), () => {
+      if (part.index !== (this.#uploads.get(part.blob)?.count ?? 0)) return
+      Bounded.set(this.#uploads, part.blob, { count: part.index + 1, at: site.now() }, maxTracked)
+    })
+  }
+
+  /** Removes expired rows and old tombstones. */
+  readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.flatMap(
+    Effect.suspend(() => this.#write([])),
+    ({ batch }) => Effect.sleep(batch.removed.length >= 500 ? 10 : sweepIntervalMs)
+  ))
+}

@@ -1,0 +1,84 @@
+/** Decides whether the copies that the master has reached may start a term, and which of them are current. PURE.
+ *
+ * This is dynamic voting: a new term needs a majority of the last term's holders, and of each layout that was proposed
+ * since. Any two such majorities share a copy, so two masters cannot both succeed. Invariants: K2. */
+import * as CopyState from "./CopyState.ts"
+import type { Report } from "./KvSchemas.ts"
+import * as Layout from "./Layout.ts"
+
+/** A node that responded and can use its disk. If it has no copy yet, `copy` is the ID that it would get. */
+export interface Peer extends Report, Layout.Seat {
+  readonly host: string
+}
+
+export type Reached = Peer & { readonly state: CopyState.CopyState }
+
+export interface Survey {
+  readonly latest: Layout.Layout | undefined
+  readonly peers: ReadonlyArray<Peer>
+  /** The nodes and copies that the operator has given up. */
+  readonly forgotten: ReadonlySet<string>
+  readonly recovers: boolean
+}
+
+export const copiesIn = ({ peers }: Survey): ReadonlyArray<Reached> =>
+  peers.filter((peer): peer is Reached => peer.state !== undefined).sort((a, b) => CopyState.compare(a.state, b.state))
+
+export const isForgotten = ({ forgotten, peers, recovers }: Survey, { copy, node }: Layout.Seat): boolean =>
+  !Layout.includes(peers, copy) && (recovers || forgotten.has(copy) || forgotten.has(node))
+
+/** Whether a copy's node has responded without it. */
+export const isLost = ({ peers }: Survey, { copy, node }: Layout.Seat): boolean =>
+  !Layout.includes(peers, copy) && peers.some((peer) => peer.node === node)
+
+/** The latest layout, and the later ones that may have taken effect. */
+export const layouts = (survey: Survey): ReadonlyArray<Layout.Layout> => {
+  const { latest } = survey
+  const copies = copiesIn(survey)
+  const found = new Map((latest ? [latest] : copies.flatMap(({ state }) => state.proposed)).map((_) => [_.id, _]))
+  for (const layout of found.values()) {
+    for (const { state } of copies.filter(({ copy }) => Layout.includes(Layout.holders(layout), copy))) {
+      for (const each of state.proposed) if (Layout.isLater(each, latest)) found.set(each.id, each)
+    }
+  }
+  return [...found.values()]
+}
+
+/** The active copies of the latest term. One that agreed to the term but never started it also counts, because the term
+ * then acknowledged nothing. */
+const activeIn = (survey: Survey): ReadonlyArray<Reached> => {
+  const { latest } = survey
+  return copiesIn(survey).filter(({ copy, state: { layout, proposed } }) =>
+    latest !== undefined && Layout.includes(latest.active, copy) &&
+    (layout?.id === latest.id || (layout?.id === latest.base && proposed.some(({ id }) => id === latest.id)))
+  )
+}
+
+/** The holders that the store has to wait for. */
+export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
+  const witnesses = activeIn(survey).filter(({ state }) => state.isWarm)
+  const isReached = ({ copy }: Layout.Seat): boolean => Layout.includes(survey.peers, copy)
+  const isMissing = (seat: Layout.Seat): boolean =>
+    !isReached(seat) && !isForgotten(survey, seat) && !witnesses.some(({ exited }) => exited.includes(seat.copy))
+  return layouts(survey).flatMap((layout) => {
+    const reached = Layout.holders(layout).filter(isReached).length
+    const missing = Layout.holders(layout).filter(isMissing)
+    const hasMajority = reached > missing.length || (reached === 1 && missing.length === 1)
+    // A holder that has restarted cannot tell whether the others saw it exit, and went on alone.
+    const isInformed = witnesses.length > 0 ||
+      layout.active.filter(isReached).length > layout.active.filter(isMissing).length
+    return hasMajority && isInformed ? [] : missing.filter((seat) => !isLost(survey, seat))
+  })
+}
+
+/** The complete copies that the next term continues from, most recent first. They are all in the same term, which is
+ * an earlier one only if the operator has given up the latest. */
+export const current = (survey: Survey): ReadonlyArray<Reached> => {
+  const isComplete = ({ state }: Reached): boolean => CopyState.isComplete(state)
+  const active = activeIn(survey).filter(isComplete)
+  if (active.length > 0) return active.filter(({ state }) => state.layout?.id === active[0]?.state.layout?.id)
+  if (survey.recovers) return copiesIn(survey).slice(0, 1)
+  const missing = survey.latest?.active.filter(({ copy }) => !Layout.includes(survey.peers, copy)) ?? []
+  const isGivenUp = missing.length > 0 && missing.every((seat) => isForgotten(survey, seat))
+  return isGivenUp ? copiesIn(survey).filter(isComplete).slice(0, 1) : []
+}

@@ -1,0 +1,155 @@
+/** A node's view of the key-value store: the latest layout that it has heard of, and its calls to other nodes. */
+import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as FiberSet from "effect/FiberSet"
+import * as Latch from "effect/Latch"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as Background from "../../library/actor/Background.ts"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as PeerClient from "../../library/cluster/PeerClient.ts"
+import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { monotonicMillis } from "../../library/membership/Alarm.ts"
+import type { Peers } from "../../library/peers/Peers.ts"
+import { hasExited } from "../catalog/Durability.ts"
+import { type Handlers, KvRpc } from "./KvRpc.ts"
+import { KvError, type Review, type Status } from "./KvSchemas.ts"
+import * as Layout from "./Layout.ts"
+
+export type Request<A> = <E>(handlers: Handlers<E>) => Effect.Effect<A, E>
+
+export interface CallOptions {
+  readonly timeoutMs?: number
+  /** Uses a separate connection, so that large transfers delay no other call. */
+  readonly isBulk?: boolean
+}
+
+export interface Site {
+  readonly self: string
+  view: ClusterView
+  known: Layout.Layout | undefined
+  /** The master's last reason for rejecting writes, and when this node first heard one. */
+  obstacle: { readonly message: string; readonly since: number } | undefined
+  /** When the last finished review began. */
+  reviewedAt: number
+  hasCopy: boolean
+  /** Whether a function on this node has used the store. */
+  isUsed: boolean
+  /** Monotonic time, in milliseconds. */
+  readonly now: () => number
+  readonly wallTime: () => number
+  readonly fork: (effect: Effect.Effect<unknown>) => unknown
+  readonly learn: (layout: Layout.Layout | undefined) => void
+  /** Waits until this node has heard of a later layout. */
+  readonly superseded: (layout: Layout.Layout | undefined) => Effect.Effect<void>
+  /** Also works for this node. */
+  readonly call: <A>(node: string, request: Request<A>, options?: CallOptions) => Effect.Effect<A, KvError>
+  readonly review: (review?: Review, after?: number) => Effect.Effect<Status, KvError>
+  /** Requests a review in the background. */
+  readonly nudge: () => void
+}
+
+const defaultTimeoutMs = 10_000
+const reviewTimeoutMs = 15_000
+const reviewPauseMs = 100
+
+const isKvError = Schema.is(KvError)
+const isUnreachable = Schema.is(PeerClient.Unreachable)
+
+export const isAlive = ({ members }: ClusterView, node: string): boolean =>
+  members.some(({ id, status }) => id === node && status === "alive")
+
+/** The nodes that could hold a copy. */
+export const candidates = ({ members }: ClusterView): ClusterView["members"] =>
+  members.filter(({ meta, status }) => status === "alive" && FeatureLevel.supports(meta, FeatureLevel.v6))
+
+const toError = (node: string, error: unknown): KvError =>
+  isKvError(error) ? error : new KvError({
+    reason: isUnreachable(error) && hasExited(error) ? "exited" : "unreachable",
+    message: `cannot reach ${node}: ${isUnreachable(error) ? PeerClient.summarize(error) : String(error)}`
+  })
+
+const review = (site: Site, cluster: ClusterManager["Service"], given: Review, after: number | undefined) =>
+  Effect.suspend(() => {
+    const began = site.now()
+    const review = { from: site.hasCopy ? site.self : undefined, creates: site.isUsed, ...given }
+    return cluster.masterCall(
+      ({ id }) => site.call(id, (_) => _.KvReview({ review, after }), { timeoutMs: reviewTimeoutMs }),
+      { within: reviewTimeoutMs, retryOn: ({ layout }) => layout === undefined }
+    ).pipe(
+      Effect.catchTag(
+        "NoMaster",
+        () => new KvError({ reason: "unreachable", message: "the master is not responding" })
+      ),
+      Effect.tap(({ layout, obstacle: message }) =>
+        Effect.sync(() => {
+          site.learn(layout)
+          site.obstacle = message === undefined ? undefined : { message, since: site.obstacle?.since ?? site.now() }
+        })
+      ),
+      Effect.ensuring(Effect.sync(() => site.reviewedAt = began))
+    )
+  })
+
+/** `own` returns this node's handlers. */
+export const make = Effect.fnUntraced(function*(
+  own: Effect.Effect<Handlers>
+): Effect.fn.Return<Site, never, ClusterManager | Peers | Scope.Scope> {
+  const cluster = yield* ClusterManager
+  const clock = yield* Clock.Clock
+  const client = yield* PeerClient.make(KvRpc)
+  const view = yield* cluster.view
+  const wake = Latch.makeUnsafe()
+  let changed = Deferred.makeUnsafe<void>()
+  const site: Site = {
+    self: view.self,
+    view,
+    known: undefined,
+    obstacle: undefined,
+    reviewedAt: -Infinity,
+    hasCopy: false,
+    isUsed: false,
+    now: () => monotonicMillis(clock),
+    wallTime: () => clock.currentTimeMillisUnsafe(),
+    fork: yield* FiberSet.makeRuntime<never, unknown>(),
+    learn: (layout) => {
+      if (!Layout.isLater(layout, site.known)) return
+      const waiting = changed
+      site.known = layout
+      site.obstacle = undefined
+      changed = Deferred.makeUnsafe()
+      Deferred.doneUnsafe(waiting, Exit.void)
+    },
+    superseded: (layout) =>
+      Effect.suspend(() => Layout.isLater(site.known, layout) ? Effect.void : Deferred.await(changed)),
+    call: <A>(id: string, request: Request<A>, { isBulk, timeoutMs = defaultTimeoutMs }: CallOptions = {}) => {
+      const sent: Effect.Effect<A, unknown> = id === site.self
+        ? Effect.timeoutOrElse(Effect.flatMap(own, request), {
+          duration: timeoutMs,
+          orElse: () => Effect.fail("timed out")
+        })
+        : client.call({ id, lane: isBulk === true ? "kv-bulk" : "kv", within: timeoutMs }, request<unknown>)
+      return Effect.mapError(sent, (cause) => {
+        const error = toError(id, cause)
+        site.learn(error.layout)
+        return error
+      })
+    },
+    review: (given = {}, after) => review(site, cluster, given, after),
+    nudge: () => void wake.openUnsafe()
+  }
+  const onView = (next: ClusterView): void => {
+    site.view = next
+    if (site.hasCopy || next.role === "master") site.nudge()
+  }
+  yield* Background.fork("key-value membership", Stream.runForEach(cluster.views, (_) => Effect.sync(() => onView(_))))
+  // The callers that need a review keep asking for one, and report their own errors.
+  const ask = Effect.ignore(Effect.suspend(() => site.review({}, site.known?.term ?? 0)))
+  const reviews = Effect.forever(Effect.all([wake.await, wake.close, ask, Effect.sleep(reviewPauseMs)]))
+  yield* Background.fork("key-value reviews", reviews, { wake })
+  return site
+})

@@ -1,0 +1,82 @@
+/** Starts a term: fences the copies, gives the current ones the same last batch, and installs the layout. The master can
+ * fail at any step, and the next review starts over. Invariants: K2. */
+import * as Effect from "effect/Effect"
+import * as CopyState from "./CopyState.ts"
+import { type KvError, stale } from "./KvSchemas.ts"
+import * as Layout from "./Layout.ts"
+import * as Planner from "./Planner.ts"
+import type { Peer } from "./Quorum.ts"
+import type { Site } from "./Site.ts"
+
+export interface Options {
+  /** The active copies that may be serving reads, but cannot be fenced. */
+  readonly unfenced: ReadonlyArray<string>
+  /** The store's time minus this node's monotonic time. */
+  readonly offset: number
+}
+
+interface Fenced extends Layout.Seat {
+  readonly state: CopyState.CopyState
+}
+
+const all = { concurrency: "unbounded" } as const
+/** Leaves time for a lease to expire. */
+const limit = { timeoutMs: 6000 }
+
+/** Returns the copies that end up equal to the most recent one. */
+const equalize = Effect.fnUntraced(function*(site: Site, term: string, current: ReadonlyArray<Fenced>) {
+  const [best] = current.toSorted((a, b) => CopyState.compare(a.state, b.state))
+  const isEqual = ({ state }: Fenced): boolean => state.sequence === best?.state.sequence
+  if (best === undefined || current.every(isEqual)) return current
+  const batch = yield* site.call(best.node, (_) => _.KvLastBatch({}), limit)
+  return yield* Effect.filter(
+    current,
+    (each) => isEqual(each) ? Effect.succeed(true) : site.call(each.node, (_) => _.KvCatchUp({ term, batch }), limit),
+    all
+  )
+})
+
+export const run = Effect.fnUntraced(function*(
+  site: Site,
+  { current, layout: proposed, participants }: Planner.Change,
+  { offset, unfenced }: Options
+): Effect.fn.Return<Layout.Layout, KvError> {
+  const voters = site.known === undefined ? [] : Layout.holders(site.known)
+  const prepare = ({ copy, node, state }: Peer): Effect.Effect<Fenced, KvError> => {
+    const over = state?.promised ?? 0
+    const payload = { layout: proposed, copy, over, unfenced: Layout.includes(voters, copy) ? unfenced : [] }
+    return Effect.map(site.call(node, (_) => _.KvPrepare(payload), limit), (state) => ({ copy, node, state }))
+  }
+  // The running term continues while new holders create their files.
+  const added = yield* Effect.forEach(participants.filter(({ state }) => state === undefined), prepare, all)
+  const fenced = [
+    ...added,
+    ...yield* Effect.forEach(participants.filter(({ state }) => state !== undefined), prepare, all)
+  ]
+  const hasMoved = fenced.some(({ copy, state }) =>
+    state.layout?.id !== participants.find((each) => each.copy === copy)?.state?.layout?.id
+  )
+  if (hasMoved) return yield* stale("another master has started a term")
+  const sources = fenced.filter(({ copy }) => Layout.includes(current, copy))
+  const history = Planner.historyOf(sources.map(({ state }) => state))
+  const sequence = Math.max(0, ...sources.map(({ state }) => state.sequence))
+  const equal = current.length === 0 ? proposed.active : yield* equalize(site, proposed.id, sources)
+  const [primary, ...complete] = proposed.active.filter(({ copy }) => Layout.includes(equal, copy))
+  const incomplete = proposed.active.filter(({ copy }) => !Layout.includes(equal, copy))
+  const isSafe = fenced.every(({ copy, state }) =>
+    !Layout.includes(incomplete, copy) || CopyState.supersedes(history, state)
+  )
+  if (primary === undefined || !isSafe) return yield* stale("a copy has changed since the survey")
+  const layout = { ...proposed, active: [primary, ...complete, ...incomplete] }
+  const install = (seats: ReadonlyArray<Layout.Seat>, history?: CopyState.History) =>
+    Effect.forEach(
+      seats,
+      ({ node }) => site.call(node, (_) => _.KvInstall({ layout, sequence, history, now: site.now() + offset }), limit),
+      all
+    )
+  // The primary starts at once, so the others must be ready.
+  yield* install(complete, history)
+  yield* install(incomplete)
+  yield* install([primary], history)
+  return layout
+})

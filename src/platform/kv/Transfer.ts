@@ -1,0 +1,100 @@
+/** The primary's work on whole copies: it fills the incomplete ones, and merges those that have diverged. Each step runs
+ * between two batches, so it compares copies that stand still. Invariants: K3. */
+import * as Effect from "effect/Effect"
+import * as CopyState from "./CopyState.ts"
+import { type Blob, type KvError, stale } from "./KvSchemas.ts"
+import type { Seat } from "./Layout.ts"
+import * as Paths from "./Paths.ts"
+import type { Primary } from "./Primary.ts"
+
+const bulk = { isBulk: true, timeoutMs: 30_000 }
+/** Lets waiting writes go first. */
+const pause = Effect.sleep(1)
+const progressMs = 5000
+
+/** Returns false if the source no longer has the blob. */
+const copyBlob = Effect.fnUntraced(
+  function*({ layout, parts: { site } }: Primary, { id: blob, size }: Blob, from: string, to: ReadonlyArray<Seat>) {
+    for (const index of Paths.partsOf(size)) {
+      const data = yield* site.call(from, (_) => _.KvGetPart({ blob, index }), bulk)
+      if (data === null) return false
+      const payload = { term: layout.id, part: { blob, index, data } }
+      for (const { node } of to) yield* site.call(node, (_) => _.KvPutPart(payload), bulk)
+    }
+    return true
+  }
+)
+
+const verify = ({ parts: { local, site } }: Primary, node: string) =>
+  Effect.all([local.run("verify"), site.call(node, (_) => _.KvVerify({}), bulk)], { concurrency: 2 })
+
+const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
+  const { layout: { id: term }, parts: { local, site } } = primary
+  let after: string | undefined = ""
+  let loggedAt = site.now()
+  const step = Effect.gen(function*() {
+    const { range, totals } = yield* site.call(node, (_) => _.KvRange({ after: after ?? "" }))
+    const own = yield* local.run("totals")
+    if (totals.checksum === own.checksum && totals.rows === own.rows && totals.bytes === own.bytes) return true
+    if (after === undefined) return yield* Effect.andThen(verify(primary, node), stale(`${node}'s copy still differs`))
+    const difference = yield* local.run("compare", { term, range })
+    if (difference.rows.length > 0 || difference.ids !== "") {
+      yield* site.call(node, (_) => _.KvFill({ term, difference }))
+    }
+    after = difference.last
+    if (site.now() < loggedAt + progressMs) return false
+    loggedAt = site.now()
+    yield* Effect.annotateLogs(Effect.logInfo("copying the key-value store"), { node, rows: totals.rows, of: own.rows })
+    return false
+  })
+  while (!(yield* primary.exclusively(step))) yield* pause
+})
+
+const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
+  const { layout: { id: term }, parts: { local, site } } = primary
+  if (CopyState.isComplete(yield* site.call(seat.node, (_) => _.KvState({})))) return
+  yield* fillRows(primary, seat.node)
+  let blobs: ReadonlyArray<Blob> = []
+  do {
+    const after = blobs.at(-1)?.id ?? ""
+    blobs = yield* site.call(seat.node, (_) => _.KvMissing({ after }))
+    for (const blob of blobs) yield* copyBlob(primary, blob, site.self, [seat])
+  } while (blobs.length > 0)
+  const { history = CopyState.noHistory } = yield* local.run("state")
+  yield* site.call(seat.node, (_) => _.KvComplete({ term, history }))
+  site.nudge()
+})
+
+const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
+  const { layout: { active, id: term }, parts: { local, now, site } } = primary
+  yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
+  const other = CopyState.historyOf((yield* verify(primary, node))[1])
+  let after: string | undefined = ""
+  const step = Effect.gen(function*() {
+    const { range } = yield* local.run("range", { after: after ?? "" })
+    const difference = yield* site.call(node, (_) => _.KvCompare({ term, range }), bulk)
+    const { batch, isWhole } = yield* local.run("draftMerge", { term, difference, other, now: now() })
+    const lacking = new Set<string | null>()
+    for (const { blob, size } of difference.rows) {
+      if (blob === null || !batch.rows.some((row) => row.blob === blob)) continue
+      if (yield* copyBlob(primary, { id: blob, size: size ?? 0 }, node, active)) continue
+      lacking.add(blob)
+      yield* Effect.annotateLogs(Effect.logWarning("a merge skipped a large value that was only partly copied"), {
+        node
+      })
+    }
+    yield* primary.commit({ ...batch, rows: batch.rows.filter(({ blob }) => !lacking.has(blob)) })
+    if (isWhole) after = difference.last
+    return after === undefined
+  })
+  yield* Effect.repeat(step, { until: (isDone) => isDone })
+  yield* primary.commit(yield* local.run("draftConclusion", other))
+})
+
+/** Runs until the term ends. A merge ends it, so that the merged copy can become active in the next. */
+export const run = (primary: Primary): Effect.Effect<void, KvError> => {
+  const { active, diverged: [diverged] } = primary.layout
+  if (diverged !== undefined) return Effect.map(primary.exclusively(merge(primary, diverged)), () => primary.end())
+  const fills = Effect.forEach(active.slice(1), (seat) => fill(primary, seat))
+  return primary.during(Effect.all([fills, primary.sweep], { concurrency: 2, discard: true }))
+}

@@ -1,0 +1,94 @@
+/** Pings the other holders once a second, and asks the master for a review when something is wrong. */
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import { Contacts, leaseMs, type Response } from "./Contacts.ts"
+import * as Layout from "./Layout.ts"
+import type { LocalCopy } from "./LocalCopy.ts"
+import * as Site from "./Site.ts"
+
+const intervalMs = 1000
+const pingTimeoutMs = 1000
+/** Tells a new master about this copy, even if nothing is wrong. */
+const reviewIntervalMs = 10_000
+
+export class Watch {
+  readonly contacts: Contacts
+  /** Starts the next round early. */
+  readonly wake: Latch.Latch = Latch.makeUnsafe()
+  readonly #site: Site.Site
+  readonly #local: LocalCopy
+  #roundAt = -Infinity
+  /** When the process last resumed after a pause. */
+  #awakeSince = -Infinity
+
+  constructor(site: Site.Site, local: LocalCopy) {
+    this.#site = site
+    this.#local = local
+    this.contacts = new Contacts(site.now())
+  }
+
+  /** The store's time, in Unix milliseconds. */
+  readonly now = (): number => Math.round(this.#site.now() + (this.contacts.offset ?? 0))
+
+  #others(seats: ReadonlyArray<Layout.Seat>): ReadonlyArray<Layout.Seat> {
+    return seats.filter(({ copy }) => copy !== this.#local.state?.copy)
+  }
+
+  #hasLease(layout: Layout.Layout): boolean {
+    return !this.#local.isFenced &&
+      this.contacts.hasLease(this.#others(Layout.holders(layout)), layout.term, this.#site.now())
+  }
+
+  /** The term in which this copy may serve reads, if any. */
+  get readable(): Layout.Layout | undefined {
+    const site = this.#site
+    const { layout, state } = this.#local
+    if (layout === undefined || state?.history === undefined || layout.diverged.length > 0) return undefined
+    if (this.#hasLease(layout)) return layout
+    // After a pause, only the master can tell whether the other holders have been replaced.
+    if (site.reviewedAt < this.#awakeSince) return undefined
+    const others = this.#others(Layout.holders(layout))
+    const term = this.#local.isFenced ? -1 : layout.term
+    return this.contacts.isCutOff(others, term, site.now(), (node) => Site.isAlive(site.view, node))
+      ? layout
+      : undefined
+  }
+
+  #ping({ copy, node }: Layout.Seat): Effect.Effect<void> {
+    const site = this.#site
+    const askedAt = site.now()
+    return site.call(node, (_) => _.KvPing({ copy: this.#local.state?.copy ?? "" }), { timeoutMs: pingTimeoutMs }).pipe(
+      Effect.match({
+        onFailure: ({ reason }): Response => ({ _tag: reason === "exited" ? "Gone" : "Silent" }),
+        onSuccess: ({ known, promised, wallTime, ...found }): Response => {
+          site.learn(known)
+          return found.copy === copy ? { _tag: "Answered", promised, offset: wallTime - site.now() } : { _tag: "Gone" }
+        }
+      }),
+      Effect.map((response) => this.contacts.record(copy, response, { askedAt, now: site.now() }))
+    )
+  }
+
+  readonly pingAll: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
+    const site = this.#site
+    const { layout } = this.#local
+    if (site.now() > this.#roundAt + leaseMs) this.#awakeSince = site.now()
+    this.#roundAt = site.now()
+    if (layout === undefined) return
+    const others = this.#others(Layout.holders(layout))
+    yield* Effect.forEach(others, (seat) => this.#ping(seat), { concurrency: "unbounded", discard: true })
+    this.contacts.adjustClock(others, site.wallTime() - site.now())
+  })
+
+  readonly run: Effect.Effect<never> = Effect.forever(Effect.gen({ self: this }, function*() {
+    const site = this.#site
+    const began = site.now()
+    this.wake.closeUnsafe()
+    yield* this.pingAll
+    const { layout, room } = this.#local
+    const isWell = layout !== undefined && room > 0 && this.#hasLease(layout) &&
+      this.#others(layout.active).every((seat) => this.contacts.isAnswering(seat))
+    if (site.hasCopy && (!isWell || site.now() > site.reviewedAt + reviewIntervalMs)) site.nudge()
+    yield* Effect.timeoutOption(this.wake.await, Math.max(0, began + intervalMs - site.now()))
+  }))
+}

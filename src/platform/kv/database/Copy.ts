@@ -1,0 +1,260 @@
+/** One node's copy of the store. Each method is one synced transaction, and checks the caller's term first, so a fenced
+ * primary can change nothing. Invariants: K1, K2. */
+import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import type { CopyState, History } from "../CopyState.ts"
+import type { Payload } from "../KvRpc.ts"
+import type { Batch, Blob, Changes, Difference, Range, Result, Submission, Totals } from "../KvSchemas.ts"
+import * as Layout from "../Layout.ts"
+import * as Paths from "../Paths.ts"
+import * as Comparison from "./Comparison.ts"
+import { type Conditions, Draft } from "./Draft.ts"
+import * as Rows from "./Rows.ts"
+import type { Table } from "./Table.ts"
+
+/** The request is for another term, and changed nothing. */
+export class Stale extends Error {}
+
+export interface Limits {
+  readonly tombstones: number
+  /** The rows in one step of a comparison or a sweep. */
+  readonly step: number
+}
+
+export const defaultLimits: Limits = { tombstones: 100_000, step: 1000 }
+
+/** Describes the last batch, which some holders may lack when a term ends. */
+interface Position {
+  readonly previous: number
+  readonly sequence: number
+  readonly paths: ReadonlyArray<string>
+}
+
+/** How many calls of `maintain` a blob without a row survives, after its last use. */
+const grace = { upload: 60, download: 5 }
+const scrubBytes = { atStart: 16 * 1024 * 1024, step: 256 * 1024 }
+const maxProposals = 32
+/** The most queries for one page of a listing, if its keys have expired but have not been swept. */
+const maxListSteps = 20
+
+const attributesOf = ({ expiresAt, metadata }: Rows.Header): KvLink.Attributes => ({
+  metadata: metadata ?? undefined,
+  expiresAt: expiresAt ?? undefined
+})
+
+export class Copy {
+  readonly #table: Table
+  readonly #limits: Limits
+  /** The blobs that may have no row, with their remaining grace. */
+  readonly #unused: Map<string, number>
+  #state: CopyState
+  #scrubbed: string
+
+  constructor(table: Table, limits: Limits) {
+    this.#table = table
+    this.#limits = limits
+    const state = table.record<CopyState>("state")
+    if (state === undefined && table.totals.rows > 0) throw new Rows.Damage("its state is missing")
+    const sequence = table.record<Position>("position")?.sequence ?? 0
+    this.#state = { copy: "", promised: 0, proposed: [], ...state, sequence, isWarm: false }
+    this.verify()
+    this.#scrubbed = table.scrub("", scrubBytes.atStart)
+    this.#unused = new Map(table.unusedBlobs().map((blob) => [blob, grace.upload]))
+  }
+
+  #save(change: Partial<CopyState>, write: () => void = () => {}): void {
+    const state = { ...this.#state, ...change }
+    this.#table.transact(() => {
+      write()
+      if (Object.keys(change).some((field) => field !== "sequence")) this.#table.setRecord("state", state)
+    })
+    this.#state = state
+  }
+
+  #requireActive(term: string): void {
+    const { isWarm, layout, promised } = this.#state
+    if (!isWarm || layout?.id !== term || promised > layout.term) throw new Stale()
+  }
+
+  #requirePrepared(term: string): void {
+    if (this.#state.proposed.at(-1)?.id !== term) throw new Stale()
+  }
+
+  #change(changes: Changes): void {
+    for (const blob of this.#table.change(changes)) this.#unused.set(blob, grace.download)
+  }
+
+  #append(batch: Batch): boolean {
+    const { history, previous, removed, rows, sequence } = batch
+    if (previous !== this.#state.sequence) return false
+    if (sequence === previous) return true
+    const isComplete = this.#state.history !== undefined
+    if (isComplete && rows.map(Rows.blobOf).some((blob) => blob && !this.#table.hasBlob(blob))) return false
+    this.#save({ sequence, ...isComplete && history && { history } }, () => {
+      this.#change(batch)
+      const paths = [...removed, ...rows.map(({ path }) => path)]
+      this.#table.setRecord("position", { previous, sequence, paths } satisfies Position)
+    })
+    return true
+  }
+
+  state(): CopyState {
+    return this.#state
+  }
+
+  totals(): Totals {
+    return this.#table.totals
+  }
+
+  conflicts(): number {
+    return this.#table.count(Paths.of(Paths.conflicts, ""))
+  }
+
+  verify(): CopyState {
+    this.#table.verifyTotals()
+    return this.#state
+  }
+
+  prepare({ copy, layout, over }: Payload<"KvPrepare">): CopyState {
+    const { promised, proposed } = this.#state
+    if (promised !== over || layout.term <= promised) throw new Stale()
+    const others = proposed.filter((each) => Layout.signature(each) !== Layout.signature(layout))
+    this.#save({ copy, promised: layout.term, proposed: [...others.slice(0, maxProposals), layout] })
+    return this.#state
+  }
+
+  lastBatch(): Batch {
+    const { paths = [], previous = 0, sequence = 0 } = this.#table.record<Position>("position") ?? {}
+    const rows = paths.flatMap((path) => this.#table.get(path) ?? [])
+    return { previous, sequence, rows, removed: paths, history: this.#state.history }
+  }
+
+  catchUp({ batch, term }: Payload<"KvCatchUp">): boolean {
+    this.#requirePrepared(term)
+    return this.#append(batch)
+  }
+
+  install({ history, layout, sequence }: Payload<"KvInstall">): CopyState {
+    this.#requirePrepared(layout.id)
+    const position: Position = { previous: sequence, sequence, paths: [] }
+    this.#save(
+      { layout, sequence, history, proposed: [], isWarm: true },
+      () => this.#table.setRecord("position", position)
+    )
+    return this.#state
+  }
+
+  /** Returns the next batch and its results, without applying it. `sweeps` also removes obsolete rows. */
+  draft(
+    input: Conditions & { readonly submissions: ReadonlyArray<Submission>; readonly sweeps: boolean }
+  ): { readonly batch: Batch; readonly results: ReadonlyArray<ReadonlyArray<Result>> } {
+    this.#requireActive(input.term)
+    const table = this.#table
+    const draft = new Draft(table, this.#state.sequence, input)
+    const results = input.submissions.map((submission) => draft.submit(submission))
+    const { step } = this.#limits
+    const tombstones = Math.min(step, Math.max(0, table.totals.tombstones - this.#limits.tombstones))
+    return {
+      results,
+      batch: draft.finish(input.sweeps ? table.obsolete(input.now, { expired: step, tombstones }) : [])
+    }
+  }
+
+  apply({ batch, term }: Payload<"KvApply">): void {
+    this.#requireActive(term)
+    if (!this.#append(batch)) throw new Stale()
+  }
+
+  read(
+    { now, reads, term }: { readonly term: string; readonly now: number; readonly reads: ReadonlyArray<KvLink.Read> }
+  ): ReadonlyArray<Result> {
+    const { history, isWarm, layout } = this.#state
+    if (!isWarm || layout?.id !== term || history === undefined) throw new Stale()
+    return reads.map((read): Result => {
+      if (read._tag === "List") return this.#list(read, now)
+      const row = this.#table.get(Paths.of(read.namespace, read.key))
+      if (row === undefined || !Rows.isLive(row, now)) return { _tag: "Missing" }
+      return {
+        _tag: "Found",
+        value: row.value,
+        blob: Rows.blobOf(row),
+        version: Rows.versionOf(row),
+        ...attributesOf(row)
+      }
+    })
+  }
+
+  #list({ after, limit, namespace, prefix }: KvLink.List, now: number): KvLink.Page {
+    const live: Array<Rows.Header> = []
+    let next: string | undefined = after === undefined ? "" : Paths.of(namespace, after)
+    for (let step = 0; step < maxListSteps && next !== undefined && live.length <= limit; step++) {
+      const size = step === 0 ? limit + 1 : this.#limits.step
+      const rows = this.#table.list(Paths.of(namespace, prefix), next, size)
+      live.push(...rows.filter((row) => Rows.isLive(row, now)))
+      next = rows[size - 1]?.path
+    }
+    if (live.length > limit) next = live[limit - 1]?.path
+    const keys = live.slice(0, limit).map((row) => ({ key: Paths.keyOf(row.path), ...attributesOf(row) }))
+    return { _tag: "Page", keys, next: next && Paths.keyOf(next) }
+  }
+
+  putPart({ part, term }: Payload<"KvPutPart">): void {
+    this.#requireActive(term)
+    this.#unused.set(part.blob, grace.upload)
+    this.#table.putPart(part)
+  }
+
+  getPart({ blob, index }: Payload<"KvGetPart">): Uint8Array | null {
+    const left = this.#unused.get(blob)
+    if (left !== undefined) this.#unused.set(blob, Math.max(left, grace.download))
+    return this.#table.getPart(blob, index)
+  }
+
+  missing({ after }: Payload<"KvMissing">): ReadonlyArray<Blob> {
+    return this.#table.missingBlobs(after)
+  }
+
+  range({ after }: Payload<"KvRange">): { readonly range: Range; readonly totals: Totals } {
+    return { range: Comparison.range(this.#table, after, this.#limits.step), totals: this.#table.totals }
+  }
+
+  compare({ range, term }: Payload<"KvCompare">): Difference {
+    if (this.#state.layout?.id === term) this.#requireActive(term)
+    else this.#requirePrepared(term)
+    return Comparison.compare(this.#table, range, this.#limits.step)
+  }
+
+  fill({ difference, term }: Payload<"KvFill">): void {
+    this.#requireActive(term)
+    this.#table.transact(() => this.#change(Comparison.mirror(this.#table, difference, this.#limits.step)))
+  }
+
+  complete({ history, term }: Payload<"KvComplete">): CopyState {
+    this.#requireActive(term)
+    this.#save({ history })
+    return this.#state
+  }
+
+  draftMerge(input: Comparison.Sides & { readonly difference: Difference }): ReturnType<typeof Comparison.merge> {
+    this.#requireActive(input.term)
+    const changes = Comparison.mirror(this.#table, input.difference, this.#limits.step)
+    return Comparison.merge(this.#table, this.#state, changes, input)
+  }
+
+  draftConclusion(other: History): Batch {
+    return Comparison.conclude(this.#state, other)
+  }
+
+  /** Verifies a few rows, and frees unused space. Call it once a second. */
+  maintain(): void {
+    this.#scrubbed = this.#table.scrub(this.#scrubbed, scrubBytes.step)
+    // A merge sends many blobs before the batch that uses them.
+    if ((this.#state.layout?.diverged.length ?? 0) > 0) return
+    this.#table.transact(() => {
+      for (const [blob, left] of this.#unused) {
+        if (left > 0) this.#unused.set(blob, left - 1)
+        else if (this.#unused.delete(blob)) this.#table.removeIfUnused(blob)
+      }
+    })
+    this.#table.shrink()
+  }
+}

@@ -1,0 +1,141 @@
+/** Builds the primary's next batch from its callers' writes. It only reads the table. */
+import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
+import { failure } from "../../functions/protocol/KvLink.ts"
+import type { Batch, Result, Row, Submission, Write } from "../KvSchemas.ts"
+import * as Paths from "../Paths.ts"
+import * as Rows from "./Rows.ts"
+import type { Table } from "./Table.ts"
+
+export interface Conditions {
+  readonly term: string
+  readonly now: number
+  readonly maxBytes: number
+  /** A holder whose disk is nearly full. */
+  readonly fullNode: string | undefined
+  /** The blobs that every holder has. */
+  readonly blobs: ReadonlyArray<string>
+}
+
+/** Lets a retry return the results of its first attempt. It is replicated with the writes. */
+interface Receipt {
+  readonly number: number
+  readonly results: ReadonlyArray<Result>
+}
+
+const receiptMs = 3_600_000
+
+const textOf = ({ value }: Row): string => Buffer.from(value.buffer, value.byteOffset, value.length).toString()
+const encoder = new TextEncoder()
+
+export class Draft {
+  readonly #table: Table
+  readonly #conditions: Conditions
+  readonly #rows = new Map<string, Row>()
+  readonly #previous: number
+  #sequence: number
+  #bytes: number
+  #writes = 0
+
+  constructor(table: Table, previous: number, conditions: Conditions) {
+    this.#table = table
+    this.#conditions = conditions
+    this.#previous = previous
+    this.#sequence = Math.max(previous + 1, HybridClock.sequenceAt(conditions.now))
+    this.#bytes = table.totals.bytes
+  }
+
+  submit({ number, session, writes }: Submission): ReadonlyArray<Result> {
+    return this.#once(session, number, writes, () =>
+      writes.flatMap((write) => {
+        const { idempotencyKey, key, namespace } = write
+        if (idempotencyKey === undefined) return this.#write(write)
+        return this.#once(JSON.stringify([namespace, key, idempotencyKey]), 0, [write], () => [this.#write(write)])
+      }))
+  }
+
+  finish(obsolete: ReadonlyArray<string>): Batch {
+    const rows = [...this.#rows.values()]
+    const previous = this.#previous
+    return {
+      rows,
+      removed: obsolete,
+      previous,
+      sequence: rows.length + obsolete.length > 0 ? this.#sequence : previous
+    }
+  }
+
+  #get(path: string): Row | undefined {
+    return this.#rows.get(path) ?? this.#table.get(path)
+  }
+
+  #stamp(path: string, content: Rows.Content | undefined): Row {
+    return Rows.make(path, { writer: this.#conditions.term, sequence: ++this.#sequence }, content)
+  }
+
+  #once(id: string, number: number, writes: ReadonlyArray<Write>, run: () => ReadonlyArray<Result>) {
+    const path = Paths.of(Paths.receipts, id)
+    const stored = this.#get(path)
+    const receipt = stored && JSON.parse(textOf(stored)) as Receipt
+    if (stored !== undefined && receipt?.number === number) {
+      // A holder that is still copying may lack these rows, and they are about to be acknowledged.
+      this.#rows.set(path, stored)
+      writes.forEach(({ key, namespace }, i) => {
+        const row = this.#get(Paths.of(namespace, key))
+        const result = receipt.results[i]
+        if (row && result?._tag === "Written" && result.version === Rows.versionOf(row)) this.#rows.set(row.path, row)
+      })
+      return receipt.results
+    }
+    const before = this.#writes
+    const results = run()
+    if (this.#writes > before) {
+      const value = encoder.encode(JSON.stringify({ number, results } satisfies Receipt))
+      this.#rows.set(path, this.#stamp(path, { value, expiresAt: this.#conditions.now + receiptMs }))
+    }
+    return results
+  }
+
+  #write(write: Write): Result {
+    const { now } = this.#conditions
+    const path = Paths.of(write.namespace, write.key)
+    const old = this.#get(path)
+    const live = old !== undefined && Rows.isLive(old, now) ? old : undefined
+    if (write.ifVersion !== undefined && write.ifVersion !== (live === undefined ? null : Rows.versionOf(live))) {
+      const found = live === undefined ? "does not exist" : write.ifVersion === null ? "already exists" : "has changed"
+      return failure("condition-failed", `the key ${found}`)
+    }
+    if (write._tag === "Delete") return this.#replace(write, old, this.#stamp(path, undefined))
+    const expiresAt = write.ttlMs === undefined ? write.expiresAt : now + write.ttlMs
+    if (write._tag === "Put") {
+      const { blob, metadata, value } = write
+      return this.#replace(write, old, this.#stamp(path, { value, blob, metadata, expiresAt }))
+    }
+    const text = live === undefined ? "0" : textOf(live)
+    if (!/^-?\d{1,16}$/.test(text)) return failure("not-a-counter", "the key's value is not a decimal integer")
+    const count = Number(text) + write.by
+    if (!Number.isSafeInteger(Number(text)) || !Number.isSafeInteger(count)) {
+      return failure("not-a-counter", `a counter must stay within ±${Number.MAX_SAFE_INTEGER}`)
+    }
+    const value = encoder.encode(String(count))
+    const row = this.#stamp(path, { value, metadata: live?.metadata, expiresAt: live ? live.expiresAt : expiresAt })
+    const result = this.#replace(write, old, row)
+    return result._tag === "Written" ? { ...result, count } : result
+  }
+
+  #replace(write: Write, old: Row | undefined, row: Row): Result {
+    const { blobs, fullNode, maxBytes } = this.#conditions
+    const growth = Rows.bytesOf(row) - Rows.bytesOf(old)
+    const grows = growth > 0 || (growth === 0 && write.idempotencyKey !== undefined)
+    if (fullNode !== undefined && (grows || row.blob !== null)) {
+      return failure("full", `the disk of ${fullNode} is nearly full; free some space there`)
+    }
+    if (grows && this.#bytes + growth > maxBytes) {
+      return failure("full", `the store is full (${maxBytes} bytes); delete keys, or raise --kv-size on every node`)
+    }
+    if (row.blob !== null && !blobs.includes(row.blob)) return { _tag: "Missing" }
+    this.#bytes += growth
+    this.#writes++
+    this.#rows.set(row.path, row)
+    return { _tag: "Written", version: Rows.versionOf(row) }
+  }
+}

@@ -1,0 +1,140 @@
+/** Runs commands on a node's copy. It opens the file on demand, and sets a damaged one aside whole: a copy that kept its
+ * history without all its rows would delete those rows everywhere. Invariants: K3. */
+import type { DatabaseSync } from "node:sqlite"
+import * as SystemError from "../../../os/SystemError.ts"
+import * as CopyState from "../CopyState.ts"
+import type { Payload } from "../KvRpc.ts"
+import { Copy, defaultLimits, type Limits, Stale } from "./Copy.ts"
+import * as Rows from "./Rows.ts"
+import { Table } from "./Table.ts"
+
+/** The file of a copy. Simulations keep it in memory. */
+export interface CopyFile {
+  readonly path: string
+  readonly exists: () => boolean
+  readonly open: () => DatabaseSync
+  readonly close: () => void
+  /** Runs a command. Calls `onChange` first if another program has changed the file since the last one. */
+  readonly guard: <A>(run: () => A, onChange: () => void) => A
+  readonly setAside: () => void
+  /** The files that were set aside, and that the operator has not deleted. */
+  readonly damaged: () => ReadonlyArray<string>
+  readonly remove: () => void
+  /** Replaces this file with another. Both must be closed. */
+  readonly take: (path: string) => void
+  /** How many more bytes may be stored. */
+  readonly room: () => number
+}
+
+export interface Inspection {
+  readonly state: CopyState.CopyState | undefined
+  readonly bytes: number
+  readonly conflicts: number
+  readonly damaged: ReadonlyArray<string>
+}
+
+export interface Commands extends Pick<Copy, keyof Copy> {
+  readonly inspect: () => Inspection
+  readonly discard: (payload: Payload<"KvDiscard">) => void
+  /** Keeps the newer of this copy and the one in an unused data directory. Returns the ID of the one that it deleted. */
+  readonly adopt: (dataDir: string) => string | undefined
+}
+
+export type Command = readonly [name: keyof Commands, input: unknown]
+
+export type Reply =
+  & { readonly room: number | undefined }
+  & ({ readonly value: unknown } | { readonly reason: "stale" | "disk"; readonly message: string })
+
+const codes = { error: 1, corrupt: 11, full: 13, notADatabase: 26 }
+
+const codeOf = (cause: unknown): number =>
+  cause instanceof Error && "errcode" in cause ? Number(cause.errcode) & 0xff : 0
+
+/** The statements are fixed, so a general error means that the schema has changed. */
+const isDamage = (cause: unknown): boolean =>
+  cause instanceof Rows.Damage || SystemError.codeOf(cause) === "ERR_OUT_OF_RANGE" ||
+  [codes.error, codes.corrupt, codes.notADatabase].includes(codeOf(cause))
+
+const replaces = (a: CopyState.CopyState | undefined, b: CopyState.CopyState | undefined): boolean =>
+  a?.history !== undefined &&
+  (b === undefined || CopyState.supersedes(CopyState.historyOf(a, b.history === undefined), b))
+
+export const make = (
+  file: CopyFile,
+  fileIn: (dataDir: string) => CopyFile,
+  limits: Limits = defaultLimits
+): (command: Command) => Reply => {
+  let copy: Copy | undefined
+  const open = (): Copy => copy ??= new Copy(new Table(file.open()), limits)
+  const find = (): Copy | undefined => copy ?? (file.exists() ? open() : undefined)
+  const close = (): void => {
+    copy = undefined
+    file.close()
+  }
+
+  const own: Omit<Commands, keyof Copy> = {
+    inspect: () => ({
+      state: find()?.state().copy === "" ? undefined : copy?.state(),
+      bytes: copy?.totals().bytes ?? 0,
+      conflicts: copy?.conflicts() ?? 0,
+      damaged: file.damaged()
+    }),
+    discard: (expected) => {
+      const state = find()?.state()
+      if (state?.copy !== expected.copy || state.promised !== expected.over) throw new Stale()
+      close()
+      file.remove()
+    },
+    adopt: (dataDir) => {
+      const other = fileIn(dataDir)
+      const reply = make(other, fileIn)(["inspect", undefined])
+      other.close()
+      if ("message" in reply) throw new Stale(reply.message)
+      const theirs = (reply.value as Inspection).state
+      const ours = own.inspect().state
+      if (replaces(ours, theirs)) {
+        other.remove()
+        return theirs?.copy
+      }
+      if (!replaces(theirs, ours)) return undefined
+      close()
+      file.take(other.path)
+      return ours?.copy
+    }
+  }
+
+  const run = ([name, input]: Command): unknown => {
+    const target = name in own ? own : name === "prepare" ? open() : find()
+    if (target === undefined) throw new Stale()
+    try {
+      return Reflect.apply(Reflect.get(target, name), target, [input])
+    } catch (cause) {
+      // After any other failure, a transaction may or may not have reached the disk.
+      if (!(cause instanceof Stale) && codeOf(cause) !== codes.full) close()
+      throw cause
+    }
+  }
+
+  const runChecked = (command: Command): unknown => {
+    try {
+      return run(command)
+    } catch (cause) {
+      if (copy === undefined) close()
+      if (!isDamage(cause)) throw cause
+      file.setAside()
+      if (command[0] === "inspect") return own.inspect()
+      throw new Stale(`${file.path} is damaged: ${SystemError.messageOf(cause)}`)
+    }
+  }
+
+  return (command) => {
+    try {
+      const value = file.guard(() => runChecked(command), close)
+      return { value, room: command[0] === "read" || command[0] === "draft" ? undefined : file.room() }
+    } catch (cause) {
+      if (cause instanceof Stale) return { reason: "stale", message: cause.message, room: undefined }
+      return { reason: "disk", message: `cannot use ${file.path}: ${SystemError.messageOf(cause)}`, room: undefined }
+    }
+  }
+}

@@ -1,0 +1,78 @@
+/** A `KvDisk` on its own thread, so that disk I/O never delays gossip. Only a node with a copy has the thread. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { Worker } from "node:worker_threads"
+import { Channel, type Notification, type Request } from "../../../os/Channel.ts"
+import * as PackageFile from "../../../os/PackageFile.ts"
+import * as SystemError from "../../../os/SystemError.ts"
+import { KvDisk } from "../KvDisk.ts"
+import type { Command, Inspection, Reply } from "./Executor.ts"
+import * as SqliteFile from "./SqliteFile.ts"
+
+export interface ThreadApi {
+  readonly run: Request<Command, Reply>
+  readonly close: Notification
+}
+
+const closeTimeout = "5 seconds"
+/** Bounds the commands that pile up behind a disk that hangs. */
+const maxPending = 256
+
+const main = () => new URL("./KvMain.ts", import.meta.url)
+
+const failed = (message: string): Reply => ({ reason: "disk", message, room: undefined })
+
+const start = (dataDir: string) => {
+  const worker = new Worker(PackageFile.find("platform/kv/database/KvMain", main), {
+    name: "kv",
+    workerData: dataDir,
+    resourceLimits: { maxYoungGenerationSizeMb: 8 }
+  })
+  const channel = new Channel<ThreadApi, unknown>((message) => worker.postMessage(message))
+  let failure = "the database thread stopped"
+  let pending = 0
+  worker.on("message", channel.receive)
+  worker.on("error", (error) => failure = String(error))
+  const exited = new Promise<void>((resolve) => worker.once("exit", () => resolve(channel.close())))
+  return {
+    isRunning: () => worker.threadId >= 0,
+    run: (command: Command, done: (reply: Reply) => void): void => {
+      if (pending >= maxPending) return done(failed("the disk is not responding"))
+      pending++
+      channel.request("run", command, {}, (reply) => {
+        pending--
+        done(reply ?? failed(failure))
+      })
+    },
+    close: Effect.promise(() => (channel.notify("close", undefined), exited)).pipe(
+      Effect.interruptible,
+      Effect.timeoutOrElse({ duration: closeTimeout, orElse: () => Effect.sync(() => worker.unref()) })
+    )
+  }
+}
+
+export const layer = (dataDir: string): Layer.Layer<KvDisk> =>
+  Layer.effect(KvDisk)(Effect.gen(function*() {
+    const file = SqliteFile.make(dataDir)
+    let thread: ReturnType<typeof start> | undefined
+    yield* Effect.addFinalizer(() => thread?.close ?? Effect.void)
+    const send = (command: Command, done: (reply: Reply) => void): void => {
+      if (thread === undefined && command[0] === "inspect" && !file.exists()) {
+        const value: Inspection = { state: undefined, bytes: 0, conflicts: 0, damaged: file.damaged() }
+        return done({ value, room: file.room() })
+      }
+      if (thread?.isRunning() !== true) thread = start(dataDir)
+      thread.run(command, done)
+    }
+    return {
+      hasCopy: (other = dataDir) => SqliteFile.make(other).exists(),
+      run: (command) =>
+        Effect.callback((resume) => {
+          try {
+            send(command, (reply) => resume(Effect.succeed(reply)))
+          } catch (cause) {
+            resume(Effect.succeed(failed(SystemError.explainFile(cause, file.path))))
+          }
+        })
+    }
+  }))

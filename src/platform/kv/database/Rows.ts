@@ -1,0 +1,66 @@
+/** Creates and verifies rows. A row keeps its checksums from the primary to every disk, so damage never spreads. */
+import { crc32 } from "node:zlib"
+import type { Dot } from "../../../library/cluster/state/Version.ts"
+import type { Blob, Row } from "../KvSchemas.ts"
+
+export type Header = Omit<Row, "value">
+
+/** The file cannot be trusted, and must be set aside. */
+export class Damage extends Error {}
+
+export interface Content {
+  readonly value: Uint8Array
+  readonly blob?: Blob | undefined
+  readonly metadata?: string | null | undefined
+  readonly expiresAt?: number | null | undefined
+}
+
+const empty = new Uint8Array()
+/** The approximate size of a row's other fields, and of its index entry. */
+const overheadBytes = 64
+
+const checksumOf = (row: Header): number =>
+  crc32(
+    `${row.path} ${row.writer} ${row.sequence} ${row.expiresAt} ${row.size} ${row.blob} ${row.metadata}`,
+    row.digest
+  )
+
+/** Without content, the row is a tombstone. */
+export const make = (path: string, { sequence, writer }: Dot, content?: Content): Row => {
+  const value = content?.value ?? empty
+  const row = {
+    path,
+    writer,
+    sequence,
+    expiresAt: content?.expiresAt ?? null,
+    size: content === undefined ? null : content.blob?.size ?? value.length,
+    blob: content?.blob?.id ?? null,
+    digest: crc32(value),
+    checksum: 0,
+    metadata: content?.metadata ?? null,
+    value
+  }
+  row.checksum = checksumOf(row)
+  return row
+}
+
+export const verify = <A extends Header | Row>(row: A): A => {
+  const isIntact = row.digest === row.digest >>> 0 && checksumOf(row) === row.checksum &&
+    (!("value" in row) || (row.value instanceof Uint8Array && crc32(row.value) === row.digest))
+  if (!isIntact) throw new Damage("a row does not match its checksum")
+  return row
+}
+
+export const isLive = ({ expiresAt, size }: Header, now: number): boolean =>
+  size !== null && (expiresAt === null || expiresAt > now)
+
+export const versionOf = ({ sequence, writer }: Dot): string => `${writer}.${sequence}`
+
+export const blobOf = ({ blob, size }: Header): Blob | undefined =>
+  blob === null ? undefined : { id: blob, size: size ?? 0 }
+
+/** The size that counts toward the store's limit. */
+export const bytesOf = (row: Header | undefined): number =>
+  row === undefined || row.size === null
+    ? 0
+    : overheadBytes + row.size + Buffer.byteLength(row.path) + Buffer.byteLength(row.metadata ?? "")

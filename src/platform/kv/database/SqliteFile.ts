@@ -1,0 +1,96 @@
+/** A copy's file in a data directory. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import type { DatabaseSync } from "node:sqlite"
+import type { CopyFile } from "./Executor.ts"
+
+/** Keeps enough space for deletions and changes of term. */
+const reservedBytes = 32 * 1024 * 1024
+/** A disk that keeps damaging files must not fill up with them. */
+const maxDamaged = 3
+
+const pragmas = `PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
+  PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -8192; PRAGMA cell_size_check = ON`
+
+export const pathIn = (dataDir: string): string => Path.resolve(dataDir, "kv", "store.db")
+
+const sync = (directory: string): void => {
+  const descriptor = Fs.openSync(directory, "r")
+  try {
+    Fs.fsyncSync(descriptor)
+  } finally {
+    Fs.closeSync(descriptor)
+  }
+}
+
+const move = (from: string, to: string): void => {
+  for (const suffix of ["", "-wal"]) if (Fs.existsSync(from + suffix)) Fs.renameSync(from + suffix, to + suffix)
+  sync(Path.dirname(to))
+}
+
+/** Reveals whether a database was replaced, and whether it was written to. */
+const observe = (path: string): { readonly inodes: string; readonly times: string } => {
+  const files = [path, `${path}-wal`].map((each) => Fs.statSync(each, { throwIfNoEntry: false }))
+  return { inodes: files.map((_) => _?.ino).join(), times: files.map((_) => _?.mtimeMs).join() }
+}
+
+export const make = (dataDir: string): CopyFile => {
+  const path = pathIn(dataDir)
+  const directory = Path.dirname(path)
+  let database: DatabaseSync | undefined
+  let observed: ReturnType<typeof observe> | undefined
+  const remove = (): void => ["", "-wal"].forEach((suffix) => Fs.rmSync(path + suffix, { force: true }))
+  const makeDirectory = (): void => {
+    Fs.mkdirSync(directory, { recursive: true, mode: 0o700 })
+    sync(dataDir)
+  }
+  const damaged = (): ReadonlyArray<string> =>
+    (Fs.existsSync(directory) ? Fs.readdirSync(directory) : []).filter((name) => /\.damaged-\d+$/.test(name))
+      .map((name) => Path.join(directory, name))
+  return {
+    path,
+    damaged,
+    remove,
+    exists: () => Fs.existsSync(path),
+    open: () => {
+      const isNew = !Fs.existsSync(path)
+      if (isNew) {
+        makeDirectory()
+        Fs.writeFileSync(path, "", { mode: 0o600 })
+        sync(directory)
+      }
+      database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(path)
+      database.exec(isNew ? `PRAGMA auto_vacuum = INCREMENTAL; ${pragmas}` : pragmas)
+      return database
+    },
+    close: () => {
+      database?.close()
+      database = observed = undefined
+    },
+    guard: (run, onChange) => {
+      const { inodes, times } = observe(path)
+      if (observed !== undefined && (inodes !== observed.inodes || times !== observed.times)) onChange()
+      try {
+        return run()
+      } finally {
+        observed = database && { ...observe(path), ...observed && { inodes: observed.inodes } }
+      }
+    },
+    setAside: () => {
+      if (damaged().length >= maxDamaged) {
+        throw new Error(`it is damaged again; check the disk, and delete ${path}.damaged-*`)
+      }
+      move(path, `${path}.damaged-${Date.now()}`)
+    },
+    take: (other) => {
+      makeDirectory()
+      remove()
+      move(other, path)
+    },
+    room: () => {
+      const { bavail, bsize } = Fs.statfsSync(Fs.existsSync(directory) ? directory : dataDir)
+      return bavail * bsize - reservedBytes
+    }
+  }
+}

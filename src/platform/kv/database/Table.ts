@@ -1,0 +1,217 @@
+/** The SQLite tables of a copy. Every read verifies its checksum, and the totals reveal rows that have vanished. */
+import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
+import { crc32 } from "node:zlib"
+import type { Blob, Changes, Part, Row, Totals } from "../KvSchemas.ts"
+import * as Paths from "../Paths.ts"
+import * as Rows from "./Rows.ts"
+
+const format = 1
+const header = "path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata"
+const columns = `${header}, value`
+const modulus = 2 ** 48
+
+const schema = `
+  CREATE TABLE records (name TEXT PRIMARY KEY, checksum INTEGER, json TEXT);
+  CREATE TABLE rows (
+    path TEXT NOT NULL UNIQUE, writer TEXT, sequence INTEGER, expiresAt REAL, size INTEGER, blob TEXT,
+    digest INTEGER, checksum INTEGER, metadata TEXT, value BLOB
+  );
+  CREATE INDEX expiring ON rows (expiresAt) WHERE expiresAt IS NOT NULL;
+  CREATE INDEX tombstones ON rows (sequence) WHERE size IS NULL;
+  CREATE INDEX large ON rows (blob) WHERE blob IS NOT NULL;
+  CREATE TABLE parts (blob TEXT, part INTEGER, checksum INTEGER, data BLOB, PRIMARY KEY (blob, part));
+  PRAGMA user_version = ${format};`
+
+const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, coalesce(?10, x''))
+  ON CONFLICT DO UPDATE SET writer = ?2, sequence = ?3, expiresAt = ?4, size = ?5, blob = ?6, digest = ?7,
+    checksum = ?8, metadata = ?9, value = excluded.value`
+const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
+const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
+/** No text contains the byte FF, so it sorts after every path with a given prefix. */
+const beyond = "CAST(x'ff' AS TEXT)"
+
+export interface Identified {
+  readonly path: string
+  readonly id: string
+}
+
+const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals => ({
+  rows: totals.rows + sign,
+  tombstones: totals.tombstones + (row.size === null ? sign : 0),
+  bytes: totals.bytes + sign * Rows.bytesOf(row),
+  checksum: (totals.checksum + sign * row.checksum + modulus) % modulus
+})
+
+export class Table {
+  totals: Totals
+  readonly #database: DatabaseSync
+  readonly #statements = new Map<string, StatementSync>()
+
+  constructor(database: DatabaseSync) {
+    this.#database = database
+    const found = this.#number("PRAGMA user_version")
+    if (found === 0) database.exec(`BEGIN; ${schema} COMMIT`)
+    else if (found !== format) throw new Error(`it has format ${found}, so a newer release of Shoal wrote it`)
+    this.totals = this.record<Totals>("totals") ?? { rows: 0, tombstones: 0, bytes: 0, checksum: 0 }
+  }
+
+  #prepare(sql: string): StatementSync {
+    const known = this.#statements.get(sql)
+    if (known !== undefined) return known
+    const statement = this.#database.prepare(sql)
+    this.#statements.set(sql, statement)
+    return statement
+  }
+
+  #all<A>(sql: string, ...values: ReadonlyArray<SQLInputValue>): Array<A> {
+    return this.#prepare(sql).all(...values) as Array<A>
+  }
+
+  #number(sql: string, ...values: ReadonlyArray<SQLInputValue>): number {
+    return Number(Object.values(this.#prepare(sql).get(...values) ?? {})[0] ?? 0)
+  }
+
+  #find<A extends Rows.Header>(sql: string, path: string): A | undefined {
+    const row = this.#prepare(sql).get(path) as A | undefined
+    return row && Rows.verify(row)
+  }
+
+  /** Returns once the changes are synced. */
+  transact(change: () => void): void {
+    const before = this.totals
+    this.#prepare("BEGIN").run()
+    try {
+      change()
+      if (this.totals !== before) this.setRecord("totals", this.totals)
+      this.#prepare("COMMIT").run()
+    } catch (cause) {
+      this.totals = before
+      if (this.#database.isTransaction) this.#database.exec("ROLLBACK")
+      throw cause
+    }
+  }
+
+  record<A>(name: string): A | undefined {
+    const [found] = this.#all<{ checksum: number; json: string }>("SELECT * FROM records WHERE name = ?", name)
+    if (found === undefined) return undefined
+    if (crc32(`${name} ${found.json}`) !== found.checksum) throw new Rows.Damage("a record does not match its checksum")
+    return JSON.parse(found.json) as A
+  }
+
+  setRecord(name: string, value: unknown): void {
+    const json = JSON.stringify(value)
+    this.#prepare("INSERT INTO records VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET checksum = ?2, json = ?3")
+      .run(name, crc32(`${name} ${json}`), json)
+  }
+
+  get(path: string): Row | undefined {
+    return this.#find(selectRow, path)
+  }
+
+  /** Returns the blobs of the rows that were replaced. */
+  change({ removed, rows }: Changes): ReadonlyArray<string> {
+    const released: Array<string> = []
+    const release = (path: string): void => {
+      const old = this.#find(selectHeader, path)
+      if (old === undefined) return
+      this.totals = adjust(this.totals, old, -1)
+      if (old.blob !== null) released.push(old.blob)
+    }
+    for (const path of removed) {
+      release(path)
+      this.#prepare("DELETE FROM rows WHERE path = ?").run(path)
+    }
+    for (const row of rows) {
+      const { blob, checksum, digest, expiresAt, metadata, path, sequence, size, value, writer } = row
+      release(path)
+      this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
+      this.totals = adjust(this.totals, row, 1)
+    }
+    return released
+  }
+
+  /** Lists the rows under a prefix that are live, or have expired but are still there. */
+  list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
+    const sql = `SELECT ${header} FROM rows WHERE path >= max(?1, ?2) AND path < ?1 || ${beyond} AND path != ?2
+      AND size IS NOT NULL ORDER BY path LIMIT ?3`
+    return this.#all<Rows.Header>(sql, prefix, after, limit).map(Rows.verify)
+  }
+
+  count(prefix: string): number {
+    return this.#number(`SELECT count(size) FROM rows WHERE path >= ?1 AND path < ?1 || ${beyond}`, prefix)
+  }
+
+  identify(after: string, last: string | undefined, limit: number): ReadonlyArray<Identified> {
+    const sql = `SELECT path, printf('%x.%x', sequence, checksum) AS id FROM rows
+      WHERE path > ? AND path <= coalesce(?, ${beyond}) ORDER BY path LIMIT ?`
+    return this.#all(sql, after, last ?? null, limit)
+  }
+
+  /** Lists the paths of expired rows, and of the oldest tombstones. */
+  obsolete(now: number, limits: { readonly expired: number; readonly tombstones: number }): ReadonlyArray<string> {
+    return [
+      ...this.#all<Rows.Header>(`SELECT ${header} FROM rows WHERE expiresAt <= ? LIMIT ?`, now, limits.expired),
+      ...this.#all<Rows.Header>(
+        `SELECT ${header} FROM rows WHERE size IS NULL ORDER BY sequence LIMIT ?`,
+        limits.tombstones
+      )
+    ].map((row) => Rows.verify(row).path)
+  }
+
+  verifyTotals(): void {
+    const sum = `SELECT count(*) AS rows, coalesce(sum(checksum), 0) % ${modulus} AS checksum FROM rows`
+    const [found] = this.#all<Totals>(sum)
+    const { checksum, rows } = this.totals
+    if (found?.rows !== rows || found.checksum !== checksum || this.#number("SELECT count(path) FROM rows") !== rows) {
+      throw new Rows.Damage("its rows do not match their recorded total")
+    }
+  }
+
+  /** Verifies about `bytes` of rows. Returns the path to continue after, which is empty at the end. */
+  scrub(after: string, bytes: number): string {
+    let left = bytes
+    const rows: Iterable<unknown> = this.#prepare(`SELECT ${columns} FROM rows WHERE path > ? ORDER BY path`)
+      .iterate(after)
+    for (const row of rows as Iterable<Row>) {
+      left -= 512 + Rows.verify(row).value.length
+      if (left <= 0) return row.path
+    }
+    return ""
+  }
+
+  getPart(blob: string, index: number): Uint8Array | null {
+    const sql = "SELECT checksum, data FROM parts WHERE blob = ? AND part = ?"
+    const [found] = this.#all<{ checksum: number; data: unknown }>(sql, blob, index)
+    if (found === undefined) return null
+    if (found.data instanceof Uint8Array && crc32(found.data, index) === found.checksum) return found.data
+    throw new Rows.Damage("a large value does not match its checksum")
+  }
+
+  putPart({ blob, data, index }: Part): void {
+    this.#prepare("INSERT OR IGNORE INTO parts VALUES (?, ?, ?, ?)").run(blob, index, crc32(data, index), data)
+  }
+
+  hasBlob({ id, size }: Blob): boolean {
+    return this.#number("SELECT count(*) FROM parts WHERE blob = ?", id) === Paths.partsOf(size).length
+  }
+
+  missingBlobs(after: string): ReadonlyArray<Blob> {
+    const sql = `SELECT DISTINCT blob AS id, size FROM rows WHERE blob > ?
+      AND (SELECT count(*) FROM parts WHERE parts.blob = rows.blob) * ${Paths.partBytes} < size ORDER BY blob LIMIT 100`
+    return this.#all(sql, after)
+  }
+
+  unusedBlobs(): ReadonlyArray<string> {
+    const sql = "SELECT blob AS id FROM parts EXCEPT SELECT blob FROM rows WHERE blob IS NOT NULL"
+    return this.#all<Blob>(sql).map(({ id }) => id)
+  }
+
+  removeIfUnused(blob: string): void {
+    this.#prepare("DELETE FROM parts WHERE blob = ?1 AND NOT EXISTS (SELECT 1 FROM rows WHERE blob = ?1)").run(blob)
+  }
+
+  /** Gives some free pages back to the file system. */
+  shrink(): void {
+    if (this.#number("PRAGMA freelist_count") > 2048) this.#database.exec("PRAGMA incremental_vacuum(1024)")
+  }
+}

@@ -1,0 +1,85 @@
+/** Runs one seeded history of the key-value store on complete simulated nodes, and checks it after each step. */
+import * as Paths from "../../../src/platform/kv/Paths.ts"
+import * as Checker from "./Checker.ts"
+import { KvCluster } from "./KvCluster.ts"
+import { type Step, steps } from "./Steps.ts"
+import { Workload } from "./Workload.ts"
+
+export interface Options {
+  readonly seed: number
+  readonly size?: number | undefined
+  readonly only?: ReadonlyArray<string> | undefined
+  readonly verbose?: boolean | undefined
+}
+
+const sizes = [3, 1, 2, 3, 4, 3, 5, 2, 3, 4, 3, 7, 3, 2, 3, 5, 3, 4, 3, 12]
+const stepsPerHistory = 3
+
+const readConflicts = (cluster: KvCluster) => {
+  const discarded = new Map<string, Array<string | null>>()
+  for (const [id, value] of cluster.contents(cluster.pick(cluster.running), Paths.conflicts)) {
+    const [, key, , isDeletion]: Paths.Conflict = JSON.parse(id)
+    discarded.set(key, [...discarded.get(key) ?? [], isDeletion ? null : value])
+  }
+  return discarded
+}
+
+function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<string, string>): Generator<string> {
+  const size = cluster.running.length
+  const holders = cluster.settle()
+  const load = new Workload(cluster, prefix)
+  const wait = (maxMs: number) => {
+    cluster.world.runFor(maxMs * cluster.world.random() * cluster.pick([0, 0.05, 1, 1]))
+    load.burst()
+  }
+  cluster.world.runFor(300)
+  wait(500)
+  step.run({ cluster, load, holders, settled, wait })
+  cluster.heal()
+  cluster.settle()
+  load.stop()
+  const [final = new Map<string, string>(), ...others] = cluster.settle().map((machine) => cluster.contents(machine))
+  for (const other of others) {
+    const key = [...final.keys(), ...other.keys()].find((each) => final.get(each) !== other.get(each))
+    if (key !== undefined) yield `[converges] ${key} is ${final.get(key)} and ${other.get(key)}`
+  }
+  for (const [key, value] of settled) if (final.get(key) !== value) yield `[durable] ${key} is ${final.get(key)}`
+  for (const [key, value] of final) {
+    if (!key.startsWith(prefix) && !settled.has(key)) yield `[deleted] ${key} is back`
+    settled.set(key, value)
+  }
+  const mayDiverge = step.mayDiverge?.(size) === true
+  yield* Checker.check(load.history, { final, mayDiverge, discarded: readConflicts(cluster) })
+  if (step.isSeamless?.(size)) yield* load.failures.map((failure) => `[available] ${failure}`)
+  if (load.fewestCopies < (step.copies?.(size) ?? 0)) yield `[copies] a write was on ${load.fewestCopies} disks`
+  yield* cluster.log.filter((line) => /task failed|operation failed/.test(line)).map((line) => `[defect] ${line}`)
+}
+
+/** Returns the violations of the first step that has any. */
+export const run = (
+  { only, seed, size = sizes[seed % sizes.length] ?? 3, verbose }: Options
+): ReadonlyArray<string> => {
+  const cluster = new KvCluster(seed)
+  const choices = Object.entries<Step>(steps)
+    .filter(([name, { minSize = 1 }]) => size >= minSize && (only?.includes(name) ?? true))
+  const settled = new Map(Array.from({ length: 40 }, (_, i) => [`first ${i}`, `value ${i}`]))
+  const played: Array<string> = []
+  const violations: Array<string> = []
+  try {
+    cluster.growTo(size)
+    for (const [key, value] of settled) cluster.put(cluster.pick(cluster.running), key, value)
+    while (played.length < stepsPerHistory && violations.length === 0 && choices.length > 0) {
+      const [name, step] = cluster.pick(choices)
+      cluster.log.push(`${(cluster.world.now / 1000).toFixed(3)} step ${name}`)
+      violations.push(...play(cluster, step, `step${played.push(name)}`, settled))
+    }
+  } catch (cause) {
+    violations.push(String(cause).split("\n", 1).join())
+    if (verbose) console.log(cluster.running.map((machine) => JSON.stringify(cluster.review(machine))).join("\n"))
+  }
+  if (verbose) console.log(cluster.log.join("\n"))
+  cluster.close()
+  for (const { storages } of cluster.machines.values()) for (const { kv } of storages) kv.remove()
+  const byProperty = Map.groupBy(violations, (violation) => violation.split(" ", 1)[0])
+  return [...byProperty.values()].map(([first]) => `seed ${seed} (${size} nodes; ${played.join(", ")}): ${first}`)
+}

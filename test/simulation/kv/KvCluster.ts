@@ -1,0 +1,150 @@
+/** Simulated nodes with a key-value store, and the faults that they can suffer. Machines are numbered from 1. */
+import * as Exit from "effect/Exit"
+import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type { Outcome } from "../../../src/platform/kv/Client.ts"
+import { Kv } from "../../../src/platform/kv/Kv.ts"
+import type { Review, Status } from "../../../src/platform/kv/KvSchemas.ts"
+import { Fleet } from "../fleet/Fleet.ts"
+import { addressesOf, type SimMachine } from "../lifecycle/SimMachine.ts"
+
+export const namespace = "test"
+
+/** A large value is its label and padding. */
+export const encode = (text: string, size = 0) => new TextEncoder().encode(text.padEnd(size))
+export const decode = (value: Uint8Array) => new TextDecoder().decode(value).trimEnd()
+
+export class KvCluster extends Fleet {
+  readonly paused = new Set<number>()
+  /** Names each machine's side, from the start of a partition until the cluster has settled. */
+  readonly sides = new Map<number, string>()
+  /** The machines that are stopping, and so receive no new calls. */
+  readonly draining = new Set<number>()
+
+  below(count: number): number {
+    return Math.floor(this.world.random() * count)
+  }
+
+  pick<A>(items: ReadonlyArray<A>): A {
+    return items[this.below(items.length)] as A
+  }
+
+  shuffle<A>(items: ReadonlyArray<A>): Array<A> {
+    const left = [...items]
+    return items.flatMap(() => left.splice(this.below(left.length), 1))
+  }
+
+  machine(number: number): SimMachine {
+    return this.machines.get(number) as SimMachine
+  }
+
+  /** Calls `done` unless the node ends first. Returns false if it is not running. */
+  post(machine: number, operation: KvLink.Operation, done: (result: Outcome) => void): boolean {
+    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.run(operation)))
+    fiber?.addObserver((exit) => Exit.isSuccess(exit) && done(exit.value))
+    return fiber !== undefined
+  }
+
+  call(machine: number, operation: KvLink.Operation): Outcome {
+    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.run(operation)))
+    const exit = fiber && this.world.join(fiber)
+    if (exit === undefined || Exit.isFailure(exit)) throw new Error(`[responds] n${machine} gave no result`)
+    return exit.value
+  }
+
+  put(machine: number, key: string, text: string, options?: Partial<KvLink.Put>): Outcome {
+    return this.call(machine, { _tag: "Put", namespace, key, value: encode(text), ...options })
+  }
+
+  /** Returns the value, null or the failure. */
+  get(machine: number, key: string, within = namespace): string | null | Outcome {
+    const result = this.call(machine, { _tag: "Get", namespace: within, key })
+    return result._tag === "Found" ? decode(result.value) : result._tag === "Missing" ? null : result
+  }
+
+  /** Lists and reads a whole namespace. */
+  contents(machine: number, within = namespace): Map<string, string> {
+    const found = new Map<string, string>()
+    let after: string | undefined
+    do {
+      const page = this.call(machine, { _tag: "List", namespace: within, prefix: "", after, limit: 50 })
+      if (page._tag !== "Page") throw new Error(`[available] a listing failed: ${JSON.stringify(page)}`)
+      let left = page.keys.length
+      for (const { key } of page.keys) {
+        this.post(machine, { _tag: "Get", namespace: within, key }, (result) => {
+          found.set(key, result._tag === "Found" ? decode(result.value) : JSON.stringify(result))
+          left--
+        })
+      }
+      this.until("read its keys [responds]", () => left === 0)
+      after = page.next
+    } while (after !== undefined)
+    return found
+  }
+
+  review(machine: number, review?: Review): Status | undefined {
+    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.review(review)))
+    const exit = fiber && this.world.join(fiber)
+    return exit !== undefined && Exit.isSuccess(exit) ? exit.value : undefined
+  }
+
+  /** The machines that have a file. */
+  get withCopy(): ReadonlyArray<number> {
+    return this.running.filter((machine) => this.machine(machine).storage.kv.exists())
+  }
+
+  /** Waits until exactly `min(N, 3)` machines have a complete copy. Returns them, with the primary first. */
+  settle(): ReadonlyArray<number> {
+    let holders: Status["holders"] = []
+    this.until("settle [converges]", () => {
+      const views = this.running.map((each) => this.request(each, "/system/members").body.split("\"alive\"").length - 1)
+      if (views.some((alive) => alive !== this.running.length)) return this.world.runFor(300), false
+      const status = this.review(this.pick(this.running))
+      holders = status?.holders.filter(({ state }) => state !== "missing") ?? []
+      const count = Math.min(3, this.running.length)
+      return status?.obstacle === undefined && holders.length === count && this.withCopy.length === count &&
+        holders.every(({ state }) => state === "primary" || state === "current")
+    })
+    this.sides.clear()
+    return holders.map(({ node }) => parseInt(node.slice(1)))
+  }
+
+  start(machines: ReadonlyArray<number>): void {
+    const seeds = [...new Set([...this.running, ...machines])]
+    for (const machine of machines) {
+      this.draining.delete(machine)
+      this.machine(machine).start(seeds.filter((each) => each !== machine))
+    }
+    this.everywhere("start [converges]", (machine) => this.request(machine, "/healthz").status !== 0, machines)
+  }
+
+  stop(machines: ReadonlyArray<number>): void {
+    for (const machine of machines) this.draining.add(machine)
+    for (const machine of machines) this.machine(machine).stop()
+    this.everywhere("stop [converges]", (machine) => !this.machine(machine).isRunning, machines)
+  }
+
+  /** Unlike a crash, peers hear only silence. */
+  powerOff(machines: ReadonlyArray<number>): void {
+    for (const ip of machines.flatMap(addressesOf)) this.net.vanish(ip)
+    this.crash(machines)
+  }
+
+  setPaused(machine: number, isPaused: boolean): void {
+    this.paused[isPaused ? "add" : "delete"](machine)
+    this.machine(machine).setPaused(isPaused)
+  }
+
+  /** Replaces the current partition. The other machines form one more side. */
+  split(...groups: ReadonlyArray<ReadonlyArray<number>>): void {
+    const all = [...groups, [...this.machines.keys()].filter((machine) => !groups.flat().includes(machine))]
+    this.net.heal()
+    this.net.partition(...all.map((side) => side.flatMap(addressesOf)))
+    all.forEach((side, i) => side.forEach((machine) => this.sides.set(machine, `${this.world.now} ${i}`)))
+  }
+
+  /** A node may still count as cut off until gossip has caught up. */
+  heal(): void {
+    this.net.heal()
+    for (const machine of this.sides.keys()) this.sides.set(machine, `${this.world.now} n${machine}`)
+  }
+}

@@ -1,0 +1,83 @@
+/** A copy's file in memory, with real SQLite, and a disk that runs its commands in virtual time. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { DatabaseSync } from "node:sqlite"
+import * as Executor from "../../../src/platform/kv/database/Executor.ts"
+import { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
+import type { Gate } from "../../../src/testing/SimDisk.ts"
+import type { World } from "../../../src/testing/World.ts"
+
+/** Small enough that histories forget tombstones, and compare in several steps. */
+export const limits = { tombstones: 4, step: 16 }
+
+const tables = ["records", "rows", "parts"]
+
+export class MemoryFile implements Executor.CopyFile {
+  readonly path = "store.db"
+  database: DatabaseSync | undefined
+  free = 2 ** 34
+  /** Makes every command fail. */
+  failure: string | undefined
+  readonly #damaged: Array<string> = []
+  #isChanged = false
+
+  readonly exists = () => this.database !== undefined
+  readonly open = () => this.database ??= new DatabaseSync(":memory:")
+  readonly close = () => {}
+  readonly damaged = () => this.#damaged
+  readonly room = () => this.free
+
+  readonly remove = () => {
+    this.database?.close()
+    this.database = undefined
+    this.#isChanged = true
+  }
+
+  readonly setAside = () => {
+    this.#damaged.push(`store.db.damaged-${this.#damaged.length}`)
+    this.remove()
+  }
+
+  readonly take = () => {
+    throw new Error("a simulated node has no other data directory")
+  }
+
+  readonly guard: Executor.CopyFile["guard"] = (run, onChange) => {
+    if (this.failure !== undefined) throw new Error(this.failure)
+    if (this.#isChanged) onChange()
+    this.#isChanged = false
+    return run()
+  }
+
+  /** Returns a function that restores the current contents, unless the file has been deleted. */
+  snapshot(): () => void {
+    const saved = tables.map((table) => this.database?.prepare(`SELECT * FROM ${table}`).all() ?? [])
+    return () => {
+      this.#isChanged = true
+      tables.forEach((table, i) => {
+        this.database?.exec(`DELETE FROM ${table}`)
+        for (const values of (saved[i] ?? []).map((row) => Object.values(row))) {
+          const slots = values.map((value) => value instanceof Uint8Array ? "coalesce(?, x'')" : "?")
+          this.database?.prepare(`INSERT INTO ${table} VALUES (${slots.join()})`).run(...values)
+        }
+      })
+    }
+  }
+
+  /** A process can end before a command takes effect, or between that and its reply. */
+  layer(world: World, gate: Gate): Layer.Layer<KvDisk> {
+    const run = Executor.make(this, () => this, limits)
+    let busyUntil = 0
+    return Layer.succeed(KvDisk, {
+      hasCopy: this.exists,
+      run: (command) =>
+        Effect.callback((resume) => {
+          const start = Math.max(world.now, busyUntil) + 0.1 + world.random()
+          busyUntil = start + 0.1 + world.random()
+          let reply: Executor.Reply
+          world.after(start - world.now, () => gate(() => reply = run(command)))
+          world.after(busyUntil - world.now, () => gate(() => resume(Effect.succeed(reply))))
+        })
+    })
+  }
+}

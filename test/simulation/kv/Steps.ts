@@ -1,0 +1,307 @@
+/** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
+import { addressesOf } from "../lifecycle/SimMachine.ts"
+import { type KvCluster, namespace } from "./KvCluster.ts"
+import type { Workload } from "./Workload.ts"
+
+export interface Scene {
+  readonly cluster: KvCluster
+  readonly load: Workload
+  /** The primary comes first. */
+  readonly holders: ReadonlyArray<number>
+  /** The keys that earlier steps left, which must stay as they are. */
+  readonly settled: Map<string, string>
+  /** Waits for a random time of up to `maxMs`, which is often very short, and ends in the middle of a batch. */
+  readonly wait: (maxMs: number) => void
+}
+
+export interface Step {
+  readonly minSize?: number
+  /** Whether the manual allows two sides to write. */
+  readonly mayDiverge?: (size: number) => boolean
+  /** Whether no call may fail. */
+  readonly isSeamless?: (size: number) => boolean
+  /** The disks that must have each acknowledged write. */
+  readonly copies?: (size: number) => number
+  readonly run: (scene: Scene) => void
+}
+
+const always = () => true
+const withPeers = (size: number) => size > 1
+const lessOne = (size: number) => Math.min(3, size - 1)
+
+const expect = (isTrue: boolean, violation: string): void => {
+  if (!isTrue) throw new Error(violation)
+}
+
+/** Outside the checked namespace. */
+const write = (cluster: KvCluster, machine: number) => cluster.put(machine, "probe", "", { namespace: "probes" })
+
+const expectWrite = (cluster: KvCluster, machine: number, withinMs: number): void => {
+  const began = cluster.world.now
+  const result = write(cluster, machine)
+  const tookMs = cluster.world.now - began
+  expect(result._tag === "Written" && tookMs <= withinMs, `[pause] ${JSON.stringify(result)} took ${tookMs} ms`)
+}
+
+const othersThan = (cluster: KvCluster, ...machines: ReadonlyArray<number>) =>
+  cluster.running.filter((machine) => !machines.includes(machine))
+
+/** Deletes more old keys than the store keeps tombstones for. */
+const deleteSome = ({ cluster, settled }: Scene, machine: number): void => {
+  for (const key of cluster.shuffle([...settled.keys()]).slice(0, 8)) {
+    const isDeleted = () => cluster.call(machine, { _tag: "Delete", namespace, key })._tag === "Written"
+    cluster.until("delete a key [available]", isDeleted)
+    settled.delete(key)
+  }
+  cluster.world.runFor(1500)
+}
+
+const damages = [
+  "DELETE FROM rows WHERE rowid % 2 = 0",
+  "UPDATE rows SET value = x'2a' WHERE rowid % 3 = 0",
+  "UPDATE records SET json = replace(json, '1', '2')"
+]
+
+export const steps = {
+  crash: {
+    isSeamless: withPeers,
+    copies: lessOne,
+    run: ({ cluster, holders, load, wait }) => {
+      const victim = cluster.pick(holders)
+      cluster.crash([victim])
+      if (holders.length > 2 && cluster.below(2) === 0) expectWrite(cluster, cluster.pick(cluster.running), 2000)
+      wait(5000)
+      cluster.start([victim])
+      load.probe(victim)
+    }
+  },
+  freeze: {
+    copies: lessOne,
+    run: ({ cluster, holders, load, wait }) => {
+      const victim = cluster.pick(holders)
+      cluster.setPaused(victim, true)
+      if (holders.length > 2 && cluster.below(2) === 0) {
+        expectWrite(cluster, cluster.pick(othersThan(cluster, victim)), 12_000)
+      }
+      wait(10_000)
+      cluster.setPaused(victim, false)
+      load.probe(victim)
+    }
+  },
+  /** The last holder saw the others exit. Once it has restarted, it must wait for them. */
+  "two-crashes": {
+    minSize: 3,
+    run: (scene) => {
+      const { cluster, holders, wait } = scene
+      const [first = 0, second = 0, last = 0] = cluster.shuffle(holders)
+      cluster.crash([first])
+      wait(2000)
+      cluster.crash([second])
+      deleteSome(scene, last)
+      if (cluster.running.length === 1) {
+        cluster.crash([last])
+        cluster.start([last])
+        expect(write(cluster, last)._tag === "Failure", "[minority] a restarted holder wrote alone")
+      }
+      cluster.start([first, second])
+    }
+  },
+  /** The holders crash one after the other, and the first of them return first. */
+  "stale-return": {
+    minSize: 2,
+    run: ({ cluster, holders, load, wait }) => {
+      const order = cluster.shuffle(holders)
+      for (const victim of order) {
+        cluster.crash([victim])
+        if (cluster.running.length > 0) cluster.settle()
+        cluster.world.runFor(1500)
+      }
+      for (const machine of order) {
+        cluster.start([machine])
+        load.probe(machine)
+        wait(8000)
+      }
+    }
+  },
+  minority: {
+    minSize: 3,
+    run: (scene) => {
+      const { cluster, holders, settled } = scene
+      const [alone = 0, other = 0] = cluster.shuffle(holders)
+      const side = [alone, ...othersThan(cluster, ...holders).filter(() => cluster.below(2) === 0)]
+      cluster.split(side)
+      expect(write(cluster, cluster.pick(side))._tag === "Failure", "[minority] a minority wrote")
+      for (const [key, value] of [...settled].slice(0, 1)) {
+        expect(cluster.get(cluster.pick(side), key) === value, "[available] a minority could not read")
+      }
+      deleteSome(scene, other)
+    }
+  },
+  partitions: {
+    minSize: 2,
+    mayDiverge: (size) => size === 2,
+    run: ({ cluster, wait }) => {
+      for (let left = 1 + cluster.below(3); left > 0; left--) {
+        const count = cluster.pick([2, 2, 3])
+        cluster.split(...Map.groupBy(cluster.running, () => cluster.below(count)).values())
+        wait(15_000)
+      }
+    }
+  },
+  "broken-link": {
+    minSize: 3,
+    run: ({ cluster, holders, wait }) => {
+      cluster.net.partition(...cluster.shuffle(holders).slice(0, 2).map(addressesOf))
+      cluster.world.runFor(8000)
+      wait(6000)
+    }
+  },
+  "power-failure": {
+    run: ({ cluster, wait }) => {
+      const all = cluster.shuffle(cluster.running)
+      cluster.powerOff(all)
+      while (all.length > 0) {
+        cluster.start(all.splice(0, 1 + cluster.below(all.length)))
+        wait(8000)
+      }
+    }
+  },
+  shutdown: {
+    run: ({ cluster, wait }) => {
+      const all = cluster.shuffle(cluster.running)
+      while (cluster.running.length > 0) {
+        cluster.stop(cluster.shuffle(cluster.running).slice(cluster.below(cluster.running.length)))
+      }
+      while (all.length > 0) {
+        cluster.start(all.splice(0, 1 + cluster.below(all.length)))
+        wait(3000)
+      }
+    }
+  },
+  "rolling-restart": {
+    isSeamless: withPeers,
+    run: ({ cluster, holders, wait }) => {
+      for (const machine of cluster.shuffle(holders)) {
+        cluster.stop([machine])
+        cluster.start([machine])
+        cluster.until("become ready [converges]", () => cluster.request(machine, "/readyz").status === 200)
+        wait(1000)
+      }
+    }
+  },
+  replacement: {
+    isSeamless: always,
+    copies: (size) => Math.min(3, size),
+    run: ({ cluster, holders, wait }) => {
+      for (const old of cluster.below(2) === 0 ? [holders] : holders.map((machine) => [machine])) {
+        cluster.join(old.length)
+        wait(1000)
+        cluster.stop(old)
+      }
+    }
+  },
+  /** The primary crashes while it fills a new copy. */
+  "interrupted-copy": {
+    minSize: 3,
+    run: ({ cluster, holders: [primary = 0, wiped = 0], load }) => {
+      const before = cluster.withCopy.length
+      cluster.machine(wiped).storage.kv.remove()
+      for (let i = 0; i < 1000 && cluster.withCopy.length < before; i++) cluster.world.runFor(5)
+      load.burst()
+      cluster.crash([primary])
+      cluster.world.runFor(3000)
+      cluster.start([primary])
+    }
+  },
+  "bad-file": {
+    minSize: 2,
+    run: ({ cluster, holders, wait }) => {
+      const victim = cluster.pick(holders)
+      const { kv } = cluster.machine(victim).storage
+      const rollBack = kv.snapshot()
+      wait(3000)
+      const down = cluster.pick([[], [victim], cluster.running])
+      cluster.powerOff(down)
+      // Rows cannot vanish from an open file without changing its modification time.
+      const damage = cluster.pick(down.length > 0 ? damages : damages.slice(1, 2))
+      cluster.pick([rollBack, kv.remove, () => kv.database?.exec(damage)])()
+      cluster.start(down)
+      cluster.world.runFor(2500)
+    }
+  },
+  "bad-disk": {
+    minSize: 3,
+    isSeamless: always,
+    copies: lessOne,
+    run: ({ cluster, holders, wait }) => {
+      const { kv } = cluster.machine(cluster.pick(holders)).storage
+      const { free } = kv
+      Object.assign(kv, cluster.pick([{ free: 0 }, { failure: "disk I/O error" }]))
+      cluster.world.runFor(2500)
+      expectWrite(cluster, cluster.pick(cluster.running), 2000)
+      wait(3000)
+      Object.assign(kv, { free, failure: undefined })
+    }
+  },
+  "wrong-clock": {
+    minSize: 3,
+    run: ({ cluster, holders, wait }) => {
+      const { skew } = cluster.machine(cluster.pick(holders))
+      const victim = cluster.pick(holders)
+      skew.offset = cluster.pick([-1, 1]) * 86_400_000
+      wait(3000)
+      cluster.crash([victim])
+      wait(3000)
+      cluster.start([victim])
+      cluster.settle()
+      skew.offset = 0
+    }
+  },
+  /** The operator gives up nodes that are still running. */
+  "two-sides": {
+    minSize: 2,
+    mayDiverge: always,
+    run: (scene) => {
+      const { cluster, holders, wait } = scene
+      const [alone = 0, other = 0] = cluster.shuffle(holders)
+      cluster.split([alone])
+      cluster.until("continue alone [available]", () => {
+        const status = cluster.review(alone)
+        const missing = status?.holders.filter(({ state }) => state === "missing")
+        for (const { node: name } of missing ?? []) cluster.request(alone, "/system/forget", { name })
+        return missing?.length === 0
+      })
+      deleteSome(scene, cluster.pick([alone, other]))
+      wait(3000)
+      cluster.heal()
+      wait(5000)
+      // Gossip does not look for forgotten nodes.
+      cluster.crash([alone])
+      cluster.start([alone])
+    }
+  },
+  chaos: {
+    mayDiverge: always,
+    run: ({ cluster, wait }) => {
+      const all = cluster.running
+      for (let left = 4 + cluster.below(6); left > 0; left--) {
+        const machine = cluster.pick([...all, ...cluster.withCopy, ...cluster.withCopy])
+        if (cluster.paused.has(machine)) cluster.setPaused(machine, false)
+        else if (!cluster.machine(machine).isRunning) cluster.start([machine])
+        else {
+          cluster.pick([
+            () => cluster.crash([machine]),
+            () => cluster.powerOff([machine]),
+            () => cluster.setPaused(machine, true),
+            () => cluster.split([machine]),
+            () => cluster.heal()
+          ])()
+        }
+        wait(9000)
+      }
+      for (const machine of cluster.paused) cluster.setPaused(machine, false)
+      cluster.heal()
+      cluster.start(all.filter((machine) => !cluster.machine(machine).isRunning))
+    }
+  }
+} satisfies Record<string, Step>
