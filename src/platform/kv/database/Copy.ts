@@ -32,6 +32,8 @@ interface Position {
 /** How many calls of `maintain` a blob without a row survives, after its last use. */
 const grace = { upload: 60, download: 5 }
 const scrubBytes = { atStart: 16 * 1024 * 1024, step: 256 * 1024 }
+/** The calls of `maintain` between two passes over all rows. */
+const scrubRest = 600
 const maxProposals = 32
 /** The most queries for one page of a listing, if its keys have expired but have not been swept. */
 const maxListSteps = 20
@@ -48,6 +50,7 @@ export class Copy {
   readonly #unused: Map<string, number>
   #state: CopyState
   #scrubbed: string
+  #rests = 0
 
   constructor(table: Table, limits: Limits) {
     this.#table = table
@@ -246,7 +249,9 @@ export class Copy {
 
   /** Verifies a few rows, and frees unused space. Call it once a second. */
   maintain(): void {
-    this.#scrubbed = this.#table.scrub(this.#scrubbed, scrubBytes.step)
+    if (this.#scrubbed !== "" || ++this.#rests % scrubRest === 0) {
+      this.#scrubbed = this.#table.scrub(this.#scrubbed, scrubBytes.step)
+    }
     // A merge sends many blobs before the batch that uses them.
     if ((this.#state.layout?.diverged.length ?? 0) > 0) return
     this.#table.transact(() => {
