@@ -203,6 +203,17 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       + "logged cause and deploy it again, or remove it from the group."
     ],
     [
+      "the key-value store continues without its latest copy",
+      "a merge skipped a large value that was only partly copied",
+      "A holder was [given up](../operations/kv-store.md#continue-without-a-lost-holder). If you still have its data "
+      + "directory, start a node on it to merge its writes."
+    ],
+    [
+      "cannot take over an unused copy of the key-value store",
+      "An upgrade left a copy in the logged directory. If `shoal kv status` shows the store as available, no action is needed."
+    ],
+    ["a key-value operation failed", "This is a bug in Shoal. Report it with the stack trace."],
+    [
       "closed a key-value connection",
       "An instance took more than 30 seconds to transfer a value, or sent invalid data. Its pending operations fail with "
       + "[`unavailable`](../functions/kv.md#errors). Check whether the function blocks its event loop."

@@ -7,34 +7,42 @@ import { CopyState, History } from "./CopyState.ts"
 import * as S from "./KvSchemas.ts"
 import { Layout } from "./Layout.ts"
 
-const { Array, Finite, NullOr, String, Struct, optional } = Schema
 const error = S.KvError
-const term = String
-const results = Array(S.Result)
+const term = Schema.String
+const results = Schema.Array(S.Result)
 
 export class KvRpc extends RpcGroup.make(
   // Any node calls these four. A node that cannot serve one passes it on, once.
-  Rpc.make("KvRead", { payload: { hops: Finite, reads: Array(S.Read) }, success: results, error }),
-  Rpc.make("KvWrite", { payload: { term, hops: Finite, submission: S.Submission }, success: results, error }),
-  Rpc.make("KvUpload", { payload: { term, hops: Finite, part: S.Part }, error }),
+  Rpc.make("KvRead", { payload: { hops: Schema.Finite, reads: Schema.Array(S.Read) }, success: results, error }),
+  Rpc.make("KvWrite", { payload: { term, hops: Schema.Finite, submission: S.Submission }, success: results, error }),
+  Rpc.make("KvUpload", { payload: { term, hops: Schema.Finite, part: S.Part }, error }),
   Rpc.make("KvDownload", {
-    payload: { hops: Finite, blob: String, index: Finite },
-    success: NullOr(Schema.Uint8Array),
+    payload: { hops: Schema.Finite, blob: Schema.String, index: Schema.Finite },
+    success: Schema.NullOr(Schema.Uint8Array),
     error
   }),
   /** Fails at once with the master's layout if that is later than `after`. */
-  Rpc.make("KvReview", { payload: { review: S.Review, after: optional(Finite) }, success: S.Status, error }),
+  Rpc.make("KvReview", {
+    payload: { review: S.Review, after: Schema.optional(Schema.Finite) },
+    success: S.Status,
+    error
+  }),
   /** Renews the caller's read lease, unless the receiver has promised a later term. */
   Rpc.make("KvPing", {
-    payload: { copy: String },
-    success: Struct({ copy: optional(String), promised: Finite, known: optional(Layout), wallTime: Finite }),
+    payload: { copy: Schema.String },
+    success: Schema.Struct({
+      copy: Schema.optional(Schema.String),
+      promised: Schema.Finite,
+      known: Schema.optional(Layout),
+      wallTime: Schema.Finite
+    }),
     error
   }),
   // The master calls these.
   Rpc.make("KvReport", { payload: {}, success: S.Report, error }),
   /** Fences the copy, if its last promise was `over`. Responds once the leases of the `unfenced` copies have expired. */
   Rpc.make("KvPrepare", {
-    payload: { layout: Layout, copy: String, over: Finite, unfenced: Array(String) },
+    payload: { layout: Layout, copy: Schema.String, over: Schema.Finite, unfenced: Schema.Array(Schema.String) },
     success: CopyState,
     error
   }),
@@ -43,20 +51,28 @@ export class KvRpc extends RpcGroup.make(
   Rpc.make("KvCatchUp", { payload: { term, batch: S.Batch }, success: Schema.Boolean, error }),
   /** Starts a term. Without `history`, the copy is incomplete. */
   Rpc.make("KvInstall", {
-    payload: { layout: Layout, sequence: Finite, history: optional(History), now: Finite },
+    payload: { layout: Layout, sequence: Schema.Finite, history: Schema.optional(History), now: Schema.Finite },
     error
   }),
-  Rpc.make("KvDiscard", { payload: { copy: String, over: Finite }, error }),
+  Rpc.make("KvDiscard", { payload: { copy: Schema.String, over: Schema.Finite }, error }),
   // The primary calls these.
   /** Returns the room on the disk. */
-  Rpc.make("KvApply", { payload: { term, batch: S.Batch }, success: Finite, error }),
+  Rpc.make("KvApply", { payload: { term, batch: S.Batch }, success: Schema.Finite, error }),
   Rpc.make("KvPutPart", { payload: { term, part: S.Part }, error }),
-  Rpc.make("KvGetPart", { payload: { blob: String, index: Finite }, success: NullOr(Schema.Uint8Array), error }),
-  Rpc.make("KvRange", { payload: { after: String }, success: Struct({ range: S.Range, totals: S.Totals }), error }),
+  Rpc.make("KvGetPart", {
+    payload: { blob: Schema.String, index: Schema.Finite },
+    success: Schema.NullOr(Schema.Uint8Array),
+    error
+  }),
+  Rpc.make("KvRange", {
+    payload: { after: Schema.String },
+    success: Schema.Struct({ range: S.Range, totals: S.Totals }),
+    error
+  }),
   Rpc.make("KvCompare", { payload: { term, range: S.Range }, success: S.Difference, error }),
   Rpc.make("KvFill", { payload: { term, difference: S.Difference }, error }),
   /** Lists some of the blobs that the copy lacks, after the ID `after`. */
-  Rpc.make("KvMissing", { payload: { after: String }, success: Array(S.Blob), error }),
+  Rpc.make("KvMissing", { payload: { after: Schema.String }, success: Schema.Array(S.Blob), error }),
   Rpc.make("KvComplete", { payload: { term, history: History }, error }),
   Rpc.make("KvState", { payload: {}, success: CopyState, error }),
   /** Checks that the file still has all its rows. */

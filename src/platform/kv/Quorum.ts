@@ -48,9 +48,9 @@ export const layouts = (survey: Survey): ReadonlyArray<Layout.Layout> => {
  * then acknowledged nothing. */
 const activeIn = (survey: Survey): ReadonlyArray<Reached> => {
   const { latest } = survey
-  return copiesIn(survey).filter(({ copy, state: { layout, proposed } }) =>
+  return copiesIn(survey).filter(({ copy, state: { layout, promised } }) =>
     latest !== undefined && Layout.includes(latest.active, copy) &&
-    (layout?.id === latest.id || (layout?.id === latest.base && proposed.some(({ id }) => id === latest.id)))
+    (layout?.id === latest.id || (layout?.id === latest.base && promised >= latest.term))
   )
 }
 

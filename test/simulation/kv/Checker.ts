@@ -22,6 +22,9 @@ export interface Outcome {
   /** Whether the faults allowed two sides to write. */
   readonly mayDiverge: boolean
   readonly final: ReadonlyMap<string, string>
+  /** How many deletions the store remembers in a conflict, and when each deletion ended. */
+  readonly tombstones: number
+  readonly deletedAt: ReadonlyArray<number>
   /** The reported conflicts, by key. */
   readonly discarded: ReadonlyMap<string, ReadonlyArray<string | null>>
 }
@@ -71,7 +74,10 @@ function* checkAtomicity(calls: ReadonlyArray<Call>, writes: ReadonlyArray<Call>
 }
 
 /** Returns the violations. Each names its property in brackets. */
-export function* check(history: ReadonlyArray<Call>, { discarded, final, mayDiverge }: Outcome): Generator<string> {
+export function* check(
+  history: ReadonlyArray<Call>,
+  { deletedAt, discarded, final, mayDiverge, tombstones }: Outcome
+): Generator<string> {
   for (const [key, calls] of Map.groupBy(history, (call) => call.key)) {
     const writes = calls.filter((call) => call.kind !== "get" && call.rejection === undefined)
     const last = (value: string | null): Call => ({ kind: "get", key, value, startedAt: 1e15, endedAt: 1e15 })
@@ -80,7 +86,12 @@ export function* check(history: ReadonlyArray<Call>, { discarded, final, mayDive
     const isKept = isCounter
       ? kept.reduce((sum, value) => sum + Number(value), 0) >= writes.filter(isAcknowledged).length
       : kept.some((value) => canRead(last(value), writes))
-    if (!isKept) yield `[durable] ${key} ended as ${kept.join(" and ")} after ${writes.slice(-3).map(show).join(", ")}`
+    const deletion = writes.find((write) => write.kind === "delete")
+    const isForgotten = mayDiverge && deletion !== undefined &&
+      deletedAt.filter((at) => at > deletion.startedAt).length > tombstones
+    if (!isKept && !isForgotten) {
+      yield `[durable] ${key} ended as ${kept.join(" and ")} after ${writes.slice(-3).map(show).join(", ")}`
+    }
     if (mayDiverge) continue
     if (isCounter && Number(kept[0]) > writes.length) yield `[once] ${key} is ${kept[0]} after ${writes.length} calls`
     yield* checkAtomicity(calls, writes)

@@ -2,6 +2,7 @@
 import * as Paths from "../../../src/platform/kv/Paths.ts"
 import * as Checker from "./Checker.ts"
 import { KvCluster } from "./KvCluster.ts"
+import { limits } from "./MemoryFile.ts"
 import { type Step, steps } from "./Steps.ts"
 import { Workload } from "./Workload.ts"
 
@@ -49,7 +50,13 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
     settled.set(key, value)
   }
   const mayDiverge = step.mayDiverge?.(size) === true
-  yield* Checker.check(load.history, { final, mayDiverge, discarded: readConflicts(cluster) })
+  yield* Checker.check(load.history, {
+    ...limits,
+    deletedAt: cluster.deletedAt,
+    final,
+    mayDiverge,
+    discarded: readConflicts(cluster)
+  })
   if (step.isSeamless?.(size)) yield* load.failures.map((failure) => `[available] ${failure}`)
   if (load.fewestCopies < (step.copies?.(size) ?? 0)) yield `[copies] a write was on ${load.fewestCopies} disks`
   yield* cluster.log.filter((line) => /task failed|operation failed/.test(line)).map((line) => `[defect] ${line}`)

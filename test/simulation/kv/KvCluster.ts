@@ -19,6 +19,7 @@ export class KvCluster extends Fleet {
   readonly sides = new Map<number, string>()
   /** The machines that are stopping, and so receive no new calls. */
   readonly draining = new Set<number>()
+  readonly deletedAt: Array<number> = []
 
   below(count: number): number {
     return Math.floor(this.world.random() * count)
@@ -37,15 +38,21 @@ export class KvCluster extends Fleet {
     return this.machines.get(number) as SimMachine
   }
 
+  #run(machine: number, operation: KvLink.Operation) {
+    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.run(operation)))
+    if (operation._tag === "Delete") fiber?.addObserver(() => this.deletedAt.push(this.world.now))
+    return fiber
+  }
+
   /** Calls `done` unless the node ends first. Returns false if it is not running. */
   post(machine: number, operation: KvLink.Operation, done: (result: Outcome) => void): boolean {
-    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.run(operation)))
+    const fiber = this.#run(machine, operation)
     fiber?.addObserver((exit) => Exit.isSuccess(exit) && done(exit.value))
     return fiber !== undefined
   }
 
   call(machine: number, operation: KvLink.Operation): Outcome {
-    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.run(operation)))
+    const fiber = this.#run(machine, operation)
     const exit = fiber && this.world.join(fiber)
     if (exit === undefined || Exit.isFailure(exit)) throw new Error(`[responds] n${machine} gave no result`)
     return exit.value

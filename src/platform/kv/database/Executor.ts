@@ -105,7 +105,8 @@ export const make = (
   }
 
   const run = ([name, input]: Command): unknown => {
-    const target = name in own ? own : name === "prepare" ? open() : find()
+    const creates = name === "prepare" && (input as Payload<"KvPrepare">).over === 0
+    const target = name in own ? own : creates ? open() : find()
     if (target === undefined) throw new Stale()
     try {
       return Reflect.apply(Reflect.get(target, name), target, [input])
