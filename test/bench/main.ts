@@ -69,6 +69,12 @@ export const benchmarks: Dispatcher.Entries = {
   dashboard: { summary: "A node's memory while a dashboard stays open", file: "bench/web/DashboardMain.ts" },
   jobs: { summary: "The embedded job store, against BullMQ", file: "bench/jobs/JobsMain.ts" },
   "job-durability": { summary: "Lost and repeated jobs in crashes and upgrades", file: "bench/jobs/DurabilityMain.ts" },
+  kv: {
+    summary: "The key-value store, against Valkey and Miniflare; see test/bench/kv/KvMain.ts",
+    file: "bench/kv/run.sh",
+    needs: ["unshare", "ip", "bwrap"],
+    needsRoot: true
+  },
   replacement: {
     summary: "Lost versions when every machine is replaced",
     file: "bench/operations/ReplacementMain.ts"

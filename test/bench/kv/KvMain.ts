@@ -1,0 +1,52 @@
+/** Measures the key-value store: `npm run bench -- kv [PART [name=value...]]`. Without a part, it runs them all.
+ *
+ * Each part's `defaults` lists its options. `KEEP=DIRECTORY` saves the nodes' logs. A failed call or a wrong result
+ * exits with code 1. */
+import { execFileSync } from "node:child_process"
+import process from "node:process"
+import { machine } from "../Row.ts"
+import * as Cost from "./Cost.ts"
+import * as Store from "./Store.ts"
+
+const [name, ...pairs] = process.argv.slice(2)
+
+const usage = (problem: string): never => {
+  console.error(`${problem}\nusage: npm run bench -- kv [PART [name=value...]]`)
+  return process.exit(2)
+}
+
+const formats: Readonly<Record<string, RegExp>> = {
+  baselines: /^[01]$/,
+  on: /^(all|primary|other)$/,
+  keys: /^[1-9]\d{2,}$/,
+  few: /^[1-9]\d{2,}$/
+}
+
+/** Other options take a positive integer, or some of the items in their default. */
+const isValid = (key: string, value: string, preset: unknown): boolean =>
+  formats[key]?.test(value) ??
+    (typeof preset === "string"
+      ? value.split(",").every((_) => preset.split(",").includes(_))
+      : /^[1-9]\d*$/.test(value))
+
+const parse = <A extends Record<string, string | number>>(defaults: A): A =>
+  pairs.reduce((options, pair) => {
+    const [key = "", value = ""] = pair.split(/=(.*)/)
+    if (!Object.hasOwn(defaults, key)) usage(`unknown option ${key}; use ${Object.keys(defaults).join(", ")}`)
+    if (!isValid(key, value, defaults[key])) usage(`invalid value in ${pair}; the default is "${defaults[key]}"`)
+    return { ...options, [key]: typeof defaults[key] === "number" ? Number(value) : value }
+  }, defaults)
+
+const parts = new Map([
+  ["cost", () => Cost.run(parse(Cost.defaults))]
+])
+if (name !== undefined && !parts.has(name)) usage(`unknown part; use ${[...parts.keys()].join(", ")}`)
+if (process.env["SCRATCH"] === undefined) usage("the benchmark needs its own namespaces")
+execFileSync("ip", ["link", "set", "lo", "up"])
+for (const [part, run] of parts) {
+  if (part !== (name ?? part)) continue
+  console.log(`kv ${part}: ${machine}`)
+  await run()
+  await Store.discard()
+}
+process.exit()
