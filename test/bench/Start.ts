@@ -1,4 +1,4 @@
-/** Measures how long `npm start` takes to bring up five nodes with five functions.
+/** Measures how long `npm start` takes to bring up five nodes with the example functions.
  *
  * `cold` runs without a cached bundle or compile cache, as in a fresh clone. The control is an empty Node.js
  * process. */

@@ -18,6 +18,8 @@ const handler = `export default {
   scheduled: (_, env) => env.OWN.put("ran", "yes")
 }`
 
+const count = `context.env.OWN.increment("n")`
+
 const worker = `import { env } from "cloudflare:workers"
   import { Kv } from "shoal/kv"
   await env.OWN.put("loaded", "at the top level")
@@ -80,6 +82,23 @@ describe.each(["off", "required"])("key-value bindings with isolation %s", (isol
       expect(await text(`worker${index}`)).toBe("at the top level")
     }
     expect(await site.run("functions")).not.toContain("moved out")
+  })
+
+  it("binds the handlers that have no env argument", async () => {
+    const files = {
+      lambda: `export const handler = async (event, context) => ({ statusCode: 200, body: String(await ${count}) })`,
+      netlify: `export default async (_, context) => Response.json(await ${count})`,
+      openfaas: `export default async (_, context) => context.succeed(String(await ${count}))`,
+      cloudflare: `addEventListener("fetch", (event) => event.respondWith(OWN.increment("n").then(Response.json)))`
+    }
+    const routes = Object.keys(files).map((type) => ({ path: `/${type}`, file: `${type}.js`, type }))
+    await site.deploy("routed", {
+      ...Object.fromEntries(Object.entries(files).map(([type, code]) => [`${type}.js`, code])),
+      "function.json": JSON.stringify({ routes, kv: ["OWN"] })
+    })
+    for (const [index, { path }] of routes.entries()) expect(await text(`routed${path}`)).toBe(`${index + 1}`)
+    await site.deploy("lambda", { "index.js": files.lambda }, "--kv=OWN")
+    expect(await text("lambda")).toBe("1")
   })
 
   it("shares the example's links with a Python app and its commands", async () => {

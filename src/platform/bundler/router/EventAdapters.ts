@@ -1,5 +1,6 @@
 /** Calls the handlers that take an event: AWS Lambda, Netlify's Lambda-compatible functions, and OpenFaaS. */
 import * as LambdaPayload from "../../functions/LambdaPayload.ts"
+import * as KvNames from "../../functions/protocol/KvNames.ts"
 import * as Adapter from "./Adapter.ts"
 
 type MakeEvent = (call: Adapter.Call, request: LambdaPayload.Request, body: Buffer) => unknown
@@ -9,14 +10,14 @@ type MakeEvent = (call: Adapter.Call, request: LambdaPayload.Request, body: Buff
 const invoke = (
   handler: Adapter.Method,
   event: unknown,
-  { about, context }: Adapter.Call,
+  { about, context, env }: Adapter.Call,
   { isOwn, name }: { readonly name: string; readonly isOwn: boolean }
 ): Promise<unknown> =>
   new Promise((resolve, reject) => {
     const answer: LambdaPayload.Callback = (error, result) =>
       error === undefined || error === null ? resolve(result) : reject(error)
     const fields = { name, memoryMb: 128, ...about, ...isOwn && { name }, version: "$LATEST" }
-    const returned = handler(event, LambdaPayload.contextOf(context, fields, answer), answer)
+    const returned = handler(event, KvNames.withEnv(LambdaPayload.contextOf(context, fields, answer), env), answer)
     if (Adapter.methodOf(returned, "then") ?? Adapter.fieldOf(returned, "statusCode")) {
       Promise.resolve(returned).then(resolve, reject)
     }
@@ -152,7 +153,7 @@ const faasResponse = (status: number, fields: object, value: unknown): Response 
   return new Response(typeof value === "string" ? value : JSON.stringify(value), { status, headers })
 }
 
-const invokeFaas = (handler: Adapter.Method, event: object): Promise<Response> => {
+const invokeFaas = (handler: Adapter.Method, env: object, event: object): Promise<Response> => {
   const { promise, resolve } = Promise.withResolvers<() => Response>()
   const state = { status: 200, headers: {} }
   const answer: LambdaPayload.Callback = (error, result) => {
@@ -171,7 +172,7 @@ const invokeFaas = (handler: Adapter.Method, event: object): Promise<Response> =
     }
   }
   const run = async (): Promise<void> => {
-    const returned = handler(event, context, answer)
+    const returned = handler(event, KvNames.withEnv(context, env), answer)
     // In the older templates, a handler that returns nothing answers later.
     if (returned !== undefined) answer(undefined, await Promise.resolve(returned))
   }
@@ -196,7 +197,7 @@ export const openFaas: Adapter.Adapter = ({ emulation, module, route }) => {
     } catch {
       return new Response("Invalid JSON\n", { status: 400 })
     }
-    return invokeFaas(handler, {
+    return invokeFaas(handler, call.env, {
       body,
       headers: { "content-type": "text/plain", ...Object.fromEntries(headers) },
       method,

@@ -1,5 +1,6 @@
 /** Calls the handlers that take a `Request`: Shoal's own, Cloudflare Workers, and Netlify Functions. */
 import * as Cookies from "../../functions/Cookies.ts"
+import * as KvNames from "../../functions/protocol/KvNames.ts"
 import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as ScheduledRun from "../../functions/ScheduledRun.ts"
 import * as Adapter from "./Adapter.ts"
@@ -241,7 +242,8 @@ const netlifyHandler = (source: Adapter.Source): ReturnType<Adapter.Adapter> => 
   return async (call) => {
     const changed: Array<string> = []
     Adapter.setClient(call, "x-nf-client-connection-ip")
-    const returned = await handler(call.request, netlifyContext(call, changed)) ?? new Response(null, { status: 204 })
+    const context = KvNames.withEnv(netlifyContext(call, changed), call.env)
+    const returned = await handler(call.request, context) ?? new Response(null, { status: 204 })
     if (changed.length === 0 || !(returned instanceof Response)) return returned
     const response = Adapter.editable(returned)
     for (const cookie of changed) response.headers.append("set-cookie", cookie)

@@ -13,6 +13,10 @@ export const tokenVariable = "SHOAL_KV_TOKEN"
 /** Lists the bindings, separated by commas. */
 export const bindingsVariable = "SHOAL_KV_BINDINGS"
 
+/** Adds `env` to the context of a handler that has no such argument, but only if the function has bindings. */
+export const withEnv = (context: object, env: object): object =>
+  bindingsVariable in env ? Object.assign(context, { env }) : context
+
 export const sharedRule = "up to 63 letters, digits, hyphens and underscores, starting with a letter or a digit"
 
 /** A shared name has no slash, so it can never name a private namespace. */

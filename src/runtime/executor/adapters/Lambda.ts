@@ -2,7 +2,9 @@
 import { Buffer } from "node:buffer"
 import * as LambdaPayload from "../../../platform/functions/LambdaPayload.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
 import type * as Control from "../channel/Control.ts"
+import * as Bindings from "../guest/Bindings.ts"
 import type { Call } from "../guest/Call.ts"
 import type { Handler } from "../guest/Handler.ts"
 import * as ResponseWriter from "../guest/ResponseWriter.ts"
@@ -59,7 +61,8 @@ const resultOf = (
   }
   // A callback-style handler may fail with an unhandled rejection and never call back.
   call.onLost = (error) => answered || answer(error)
-  const returned = handler(values.event, LambdaPayload.contextOf(call.context, values.about, answer), answer)
+  const context = LambdaPayload.contextOf(call.context, values.about, answer)
+  const returned = handler(values.event, KvNames.withEnv(context, Bindings.envOf(values.about)), answer)
   if (isObject(returned) && typeof returned["then"] === "function") {
     Promise.resolve(returned).then(
       (result) => result === undefined && answered ? undefined : answer(null, result),
