@@ -27,11 +27,11 @@ export interface Settings extends Coordinator.Settings {
 /** Rejects a command that would move the cluster to a release that this node must not run. Each node checks again
  * before it is replaced. */
 const checkTarget =
-  ({ veto }: LocalNode["Service"], { _tag }: Commands.Command) =>
+  (veto: (version: string) => string | undefined, { _tag }: Commands.Command) =>
   (record: UpgradeRecord.UpgradeRecord): Result.Result<UpgradeRecord.UpgradeRecord, Commands.Rejection> => {
     const { upgrade } = record
     const detail = upgrade !== undefined && ["apply", "retry", "abort"].includes(_tag)
-      ? veto?.(Upgrade.targetVersion(upgrade) ?? upgrade.program.version)
+      ? veto(Upgrade.targetVersion(upgrade) ?? upgrade.program.version)
       : undefined
     return detail === undefined ? Result.succeed(record) : Result.fail({ reason: "decided", detail })
   }
@@ -81,9 +81,10 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
         master: (yield* cluster.view).reign?.id,
         size: nodes.length
       }
+      const veto = yield* store.veto
       const after = yield* store.update((record) =>
         Commands.applyCommand(found === undefined ? record : { ...record, found }, command, now).pipe(
-          Result.flatMap(checkTarget(own, command)),
+          Result.flatMap(checkTarget(veto, command)),
           Result.mapError((refused) => new UpgradeRefused(refused))
         )
       ).pipe(

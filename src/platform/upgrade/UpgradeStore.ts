@@ -6,6 +6,7 @@ import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Member from "../../library/swim/Member.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
@@ -94,6 +95,13 @@ export const make = Effect.gen(function*() {
     /** Reads the call and error counts for the current stage. */
     numbersOf: ({ upgrade }: UpgradeRecord.UpgradeRecord) =>
       upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(stats, upgrade.release),
+    /** Returns a function that explains why this node must not move to a release. */
+    veto: Effect.map(catalog.list, (records) => (version: string): string | undefined => {
+      const user = records.find(({ versions }) => versions.some(({ manifest }) => manifest.options?.kv !== undefined))
+      return user !== undefined && FeatureLevel.predates(version, FeatureLevel.v6)
+        ? `Shoal ${version} would run ${user.name} without its key-value bindings; remove the function, or erase those versions first`
+        : own.veto?.(version)
+    }),
     /** Whether any node on this version is responding. */
     answers: Effect.fnUntraced(function*(version: string) {
       const { members, self } = yield* cluster.view

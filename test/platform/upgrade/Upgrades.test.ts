@@ -39,6 +39,16 @@ describe("an upgrade", () => {
     assert.isUndefined(cluster.status("a").upgrade?.release.verdict)
   })
 
+  it("is refused if the release would drop a function's key-value bindings", () => {
+    const releases = offered()
+    const { cluster } = releases
+    for (const [id, meta] of cluster.metas) cluster.metas.set(id, { ...meta, level: 6 })
+    cluster.tellMembers()
+    releases.runFor(100)
+    cluster.get(cluster.catalog("a").deploy({ name: "shop", bundle: Buffer.from("//"), options: { kv: { A: true } } }))
+    assert.include(releases.refused("a", { _tag: "apply" }).message, "shop without its key-value bindings")
+  })
+
   it("does not replace a node that must not run the release, even if another node accepted it", () => {
     const cluster = offered()
     for (const id of ["a", "b"]) cluster.vetoes.set(`${id} 0.3.0`, "no sandbox")

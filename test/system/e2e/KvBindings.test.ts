@@ -1,7 +1,7 @@
 /** Reaches the key-value store from every kind of instance, on real nodes. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
-import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { build } from "rolldown"
 import * as Site from "./Site.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
@@ -75,13 +75,18 @@ describe.each(["off", "required"])("key-value bindings with isolation %s", (isol
 
   it("binds cloudflare:workers and shoal/kv while the module loads", async () => {
     const folder = site.write("worker", { "index.js": worker, "function.json": `{"type":"cloudflare","kv":["OWN"]}` })
-    Fs.mkdirSync(Path.join(folder, "node_modules"))
-    Fs.symlinkSync(root, Path.join(folder, "node_modules/shoal"))
-    for (const [index, flag] of ["--runtime=worker", "--group=g", "--runtime=process"].entries()) {
+    // The process runtime would upload the whole of a linked checkout.
+    site.write("worker/node_modules/shoal", { "package.json": `{ "exports": { "./kv": "./kv.mjs" } }` })
+    const input = Path.join(root, "src/platform/functions/kv/index.ts")
+    await build({ input, platform: "node", output: { file: Path.join(folder, "node_modules/shoal/kv.mjs") } })
+    const member = worker.replace(/.*/, `const env = { OWN: Kv.open("OWN") }`)
+    for (const [index, flag] of ["--runtime=worker", "--runtime=process", "--group=g"].entries()) {
+      // A function with a router would move out of its group.
+      if (flag === "--group=g") site.write("worker", { "index.js": member, "function.json": `{"kv":["OWN"]}` })
       await site.run("deploy", folder, `--name=worker${index}`, flag)
       expect(await text(`worker${index}`)).toBe("at the top level")
     }
-    expect(await site.run("functions")).not.toContain("moved out")
+    expect(await site.run("functions", "worker2")).not.toContain("moved out")
   })
 
   it("binds the handlers that have no env argument", async () => {
@@ -125,9 +130,9 @@ describe.each(["off", "required"])("key-value bindings with isolation %s", (isol
     const token = await text("one/late")
     await expect.poll(() => site.run("logs", "one"), { interval: 500 }).toContain("the token is")
     expect(await site.run("logs", "one")).not.toContain(token)
-    const node = String((await call("alone/late")).headers["x-shoal-node"])
-    site.cluster.node(node).kill("SIGTERM")
-    await expect.poll(() => site.cluster.node(node).exit).toBe(0)
-    expect(await text("alone/waited", node === "n1" ? "n2" : "n1")).toBe("1")
+    const node = site.cluster.node(String((await call("alone/late")).headers["x-shoal-node"]))
+    node.kill("SIGTERM")
+    await expect.poll(() => node.exit).toBe(0)
+    expect(await text("alone/waited", node.name === "n1" ? "n2" : "n1")).toBe("1")
   })
 })

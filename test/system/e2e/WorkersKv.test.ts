@@ -12,7 +12,6 @@ const differences = {
   "short lifetime": ["undefined", "v"],
   "short cacheTtl": ["undefined", "v"],
   "undefined key": "rejected",
-  "lone surrogate key": "rejected",
   "negative limit": "rejected"
 }
 

@@ -15,9 +15,8 @@ export type Code =
 export const isRetryable = (code: Code): boolean => code === "unavailable" || code === "overloaded"
 
 /** A key-value operation failed. The message never quotes a key or a value. */
-// oxlint-disable-next-line effecttsgo/extends-native-error -- functions do not load Effect
 export class KvError extends Error {
-  override readonly name: "KvError" = "KvError"
+  override readonly name: string = "KvError"
   readonly code: Code
   /** Whether a later attempt may succeed. To retry a write safely, give it an `idempotencyKey`. */
   readonly retryable: boolean
