@@ -45,6 +45,8 @@ export class Cluster {
   readonly #options: Options
   readonly #serving = new Set<number>()
   #size = 0
+  /** The nodes before this one have been replaced. */
+  #oldest = 0
   /** Each function has its own turn, so that two periodic callers cannot each keep to some of the nodes. */
   readonly #turns = new Map<string, number>()
 
@@ -61,7 +63,7 @@ export class Cluster {
   }
 
   get nodes(): ReadonlyArray<number> {
-    return [...Array(this.#size).keys()]
+    return [...Array(this.#size).keys()].slice(this.#oldest)
   }
 
   /** Tries another node if a connection is refused. */
@@ -94,6 +96,17 @@ export class Cluster {
     }
   }
 
+  /** Replaces each node with a new one, and deletes its data as soon as it has exited. */
+  async replace(): Promise<void> {
+    for (const node of this.nodes) {
+      await this.add()
+      this.#serving.delete(node)
+      await Fleet.stop(node)
+      Fs.rmSync(`${Fleet.scratch}/n${node}`, { recursive: true })
+      this.#oldest++
+    }
+  }
+
   /** Resolves once every node runs the next release. With `processes`, an old process answers on the same port until it
    * exits, and its metrics would be mistaken for those of its replacement. */
   async upgrade(): Promise<void> {
@@ -114,7 +127,7 @@ export class Cluster {
     const flags = ["--releases", releases, "--release-hold", "10s", "--release-calls", "0", "--infrastructure", driver]
     // After an upgrade with `processes`, the seed gossips on its second port.
     if (driver === "processes" && node > 0) flags.push("--join", `127.0.0.1:${Fleet.gossipPortOf(0) + 1}`)
-    await Fleet.start(node, isolation, { flags, isRoot: root === 1 })
+    await Fleet.start(node, isolation, { flags, isRoot: root === 1, seed: this.#oldest })
     this.#serving.add(node)
   }
 }

@@ -5,7 +5,10 @@
 import { execFileSync } from "node:child_process"
 import process from "node:process"
 import { machine } from "../Row.ts"
+import * as Changes from "./Changes.ts"
 import * as Cost from "./Cost.ts"
+import * as Faults from "./Faults.ts"
+import * as Size from "./Size.ts"
 import * as Store from "./Store.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
@@ -38,7 +41,10 @@ const parse = <A extends Record<string, string | number>>(defaults: A): A =>
   }, defaults)
 
 const parts = new Map([
-  ["cost", () => Cost.run(parse(Cost.defaults))]
+  ["cost", () => Cost.run(parse(Cost.defaults))],
+  ["size", () => Size.run(parse(Size.defaults))],
+  ["faults", () => Faults.run(parse(Faults.defaults))],
+  ["changes", () => Changes.run(parse(Changes.defaults))]
 ])
 if (name !== undefined && !parts.has(name)) usage(`unknown part; use ${[...parts.keys()].join(", ")}`)
 if (process.env["SCRATCH"] === undefined) usage("the benchmark needs its own namespaces")
