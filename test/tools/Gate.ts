@@ -10,6 +10,8 @@ export const long: ReadonlyArray<string> = [
   "node/MasterFailover",
   "platform/catalog/CatalogFaults",
   "platform/jobs/store/EmbeddedStore",
+  "platform/kv/Kv",
+  "simulation/kv/Histories",
   "platform/rollout/RolloutController",
   "platform/upgrade/Releases",
   "simulation/fleet/Costs",

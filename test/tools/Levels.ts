@@ -170,6 +170,7 @@ const sweeps: Stage = {
     slow(sim("fleet-nodes", "large", "1000", "100")),
     sim("fleet-functions", "large", "100", "10000"),
     sim("warm-set", "warm"),
+    slow(sim("kv-histories", "kv")),
     slow(sim("replicated-contract", "replicated", "--seeds=2000")),
     slow(sim("replicated-maps", "replicated", "--maps", "--seeds=2000"))
   ]

@@ -3,10 +3,10 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import * as Problems from "../../library/actor/Problems.ts"
-import { isActive } from "../../library/swim/Member.ts"
 import * as Bounded from "../../os/Bounded.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
 import { median } from "./Contacts.ts"
+import { isComplete } from "./CopyState.ts"
 import type { Handlers } from "./KvRpc.ts"
 import { KvError, type Report, type Review, stale, type Status } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
@@ -83,7 +83,7 @@ const candidatesToAsk = (
 /** A minority must not create the store, because the other side may have one. */
 const mayCreate = ({ view }: Site.Site, responses: Responses): boolean => {
   const nodes = view.members.filter(({ meta, status }) => meta !== undefined && status !== "left")
-  const reached = nodes.filter(({ id, status }) => isActive(status) && responses.get(id)?._tag !== "Failure")
+  const reached = nodes.filter(({ id, status }) => status === "alive" && responses.get(id)?._tag !== "Failure")
   return 2 * reached.length >= nodes.length
 }
 
@@ -117,7 +117,7 @@ const change = Effect.fnUntraced(
       median(peers.map(({ wallTime }) => wallTime)) ?? 0
     const layout = yield* TermChange.run(site, plan, { unfenced, offset })
     site.learn(layout)
-    const isContinued = latest === undefined || (layout.base !== "" && [latest.id, latest.base].includes(layout.base))
+    const isContinued = latest === undefined || Quorum.activeIn(survey).some(({ state }) => isComplete(state))
     yield* Effect.annotateLogs(
       isContinued
         ? Effect.logInfo("the key-value store has new holders")
@@ -133,7 +133,7 @@ const pass = Effect.fnUntraced(function*(
   reviews: ReadonlyArray<Review>
 ): Effect.fn.Return<Status, KvError> {
   const creates = reviews.some((review) => review.creates)
-  for (let changes = 0; changes < maxChanges && site.view.role === "master"; changes++) {
+  for (let changes = 0; changes < maxChanges && Site.isCoordinator(site.view); changes++) {
     if (site.known === undefined && !creates && memory.callers.size === 0) return KvStatus.unused
     const { plan, responses, survey } = yield* decide(site, memory, reviews.some((review) => review.recovers))
     for (const node of responses.keys()) {
@@ -175,7 +175,7 @@ export const make = (site: Site.Site): Handlers["KvReview"] => {
   })
   return ({ after, review }) =>
     Effect.suspend(() => {
-      if (site.view.role !== "master") return stale(`${site.self} is not the master`)
+      if (!Site.isCoordinator(site.view)) return stale(`${site.self} is not the master`)
       if (review.from !== undefined) Bounded.trim(memory.callers.add(review.from), maxRemembered)
       if (review.forget !== undefined) Bounded.trim(memory.forgotten.add(review.forget), maxRemembered)
       if (after === undefined) return passes.submit(review)

@@ -69,6 +69,15 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
   }
 })
 
+const maintain = Effect.fnUntraced(function*({ local, site }: Holder) {
+  for (let round = 1;; round++) {
+    yield* Effect.sleep(maintenanceIntervalMs)
+    // The inspection reports a failure. Without a copy, it only has problems to resolve.
+    if (site.hasCopy) yield* Effect.ignore(local.run("maintain"))
+    if (site.hasCopy || round % 30 === 0) yield* local.inspect
+  }
+})
+
 type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload"
 
 /** Serves callers, or passes their requests on. */
@@ -122,10 +131,7 @@ export const make = Effect.fnUntraced(function*(
   local.onChange = () => assignPrimary(holder)
   yield* local.inspect
   yield* Background.fork("key-value pings", watch.run)
-  // The inspection reports a failure.
-  const maintain = Effect.suspend(() => site.hasCopy ? Effect.ignore(local.run("maintain")) : Effect.void)
-  const maintenance = Effect.all([Effect.sleep(maintenanceIntervalMs), maintain, local.inspect])
-  yield* Background.fork("key-value maintenance", Effect.forever(maintenance))
+  yield* Background.fork("key-value maintenance", maintain(holder))
   return {
     ...route(holder),
     KvPing: ({ copy }) =>

@@ -47,7 +47,7 @@ const record = Effect.fnUntraced(function*(site: Site.Site) {
   const step = Effect.gen(function*() {
     site.learn(recorded = yield* read)
     const { known, view } = site
-    if (view.role !== "master") yield* Problems.replace(KvStatus.group, [])
+    if (!Site.isCoordinator(view)) yield* Problems.replace(KvStatus.group, [])
     else if (Layout.isLater(known, recorded)) {
       const name = Manifest.FunctionName.make(Layout.recordName)
       yield* Effect.catch(

@@ -12,8 +12,8 @@ export const Layout = Schema.Struct({
   term: Schema.Finite,
   /** Stamps the term's writes. It is unique even if two sides of a partition use the same number. */
   id: Schema.String,
-  /** The ID of the term whose data it started with. */
-  base: Schema.String,
+  /** The terms of the copies that it started from. They differ only if the later ones acknowledged nothing. */
+  bases: Schema.Array(Schema.String),
   /** The holders that sync every write. The first is the primary. */
   active: Schema.Array(Seat),
   /** The holders that failed and have not been replaced. They still count toward a majority. */

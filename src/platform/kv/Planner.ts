@@ -103,7 +103,7 @@ export const plan = (survey: Survey, nonce: string): Plan => {
   const layout: Layout.Layout = {
     term,
     id: `${term}-${nonce}`,
-    base: current[0]?.state.layout?.id ?? "",
+    bases: [...new Set(current.flatMap(({ state }) => state.layout?.id ?? []))],
     active: active.map(toSeat),
     absent: absent.slice(0, Math.max(0, Layout.copies - active.length)),
     diverged: diverged.filter(isConnected).map(toSeat)

@@ -46,11 +46,11 @@ export const layouts = (survey: Survey): ReadonlyArray<Layout.Layout> => {
 
 /** The active copies of the latest term. One that agreed to the term but never started it also counts, because the term
  * then acknowledged nothing. */
-const activeIn = (survey: Survey): ReadonlyArray<Reached> => {
+export const activeIn = (survey: Survey): ReadonlyArray<Reached> => {
   const { latest } = survey
   return copiesIn(survey).filter(({ copy, state: { layout, promised } }) =>
     latest !== undefined && Layout.includes(latest.active, copy) &&
-    (layout?.id === latest.id || (layout?.id === latest.base && promised >= latest.term))
+    (layout?.id === latest.id || (latest.bases.includes(layout?.id ?? "") && promised >= latest.term))
   )
 }
 
@@ -71,12 +71,12 @@ export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
   })
 }
 
-/** The complete copies that the next term continues from, most recent first. They are all in the same term, which is
- * an earlier one only if the operator has given up the latest. */
+/** The complete copies that the next term continues from. An outdated one qualifies only if the operator has given up
+ * the others. */
 export const current = (survey: Survey): ReadonlyArray<Reached> => {
   const isComplete = ({ state }: Reached): boolean => CopyState.isComplete(state)
   const active = activeIn(survey).filter(isComplete)
-  if (active.length > 0) return active.filter(({ state }) => state.layout?.id === active[0]?.state.layout?.id)
+  if (active.length > 0) return active
   if (survey.recovers) return copiesIn(survey).slice(0, 1)
   const missing = survey.latest?.active.filter(({ copy }) => !Layout.includes(survey.peers, copy)) ?? []
   const isGivenUp = missing.length > 0 && missing.every((seat) => isForgotten(survey, seat))

@@ -67,6 +67,16 @@ export const isAlive = ({ members }: ClusterView, node: string): boolean =>
 export const candidates = ({ members }: ClusterView): ClusterView["members"] =>
   members.filter(({ meta, status }) => status === "alive" && FeatureLevel.supports(meta, FeatureLevel.v6))
 
+/** The node that chooses the holders: the master, unless its release is too old. */
+const coordinatorOf = (view: ClusterView, master: string): string => {
+  const isOld = view.members.some(({ id, meta }) => id === master && !FeatureLevel.supports(meta, FeatureLevel.v6))
+  return isOld ? candidates(view)[0]?.id ?? master : master
+}
+
+export const isCoordinator = (view: ClusterView): boolean =>
+  view.role === "master" ||
+  (view.reign !== undefined && view.reign.id !== view.self && coordinatorOf(view, view.reign.id) === view.self)
+
 const toError = (node: string, error: unknown): KvError =>
   isKvError(error) ? error : new KvError({
     reason: isUnreachable(error) && hasExited(error) ? "exited" : "unreachable",
@@ -78,7 +88,8 @@ const review = (site: Site, cluster: ClusterManager["Service"], given: Review, a
     const began = site.now()
     const review = { from: site.hasCopy ? site.self : undefined, creates: site.isUsed, ...given }
     return cluster.masterCall(
-      ({ id }) => site.call(id, (_) => _.KvReview({ review, after }), { timeoutMs: reviewTimeoutMs }),
+      ({ id }) =>
+        site.call(coordinatorOf(site.view, id), (_) => _.KvReview({ review, after }), { timeoutMs: reviewTimeoutMs }),
       { within: reviewTimeoutMs, retryOn: ({ layout }) => layout === undefined }
     ).pipe(
       Effect.catchTag(
@@ -144,7 +155,7 @@ export const make = Effect.fnUntraced(function*(
   }
   const onView = (next: ClusterView): void => {
     site.view = next
-    if (site.hasCopy || next.role === "master") site.nudge()
+    if (site.hasCopy || isCoordinator(next)) site.nudge()
   }
   yield* Background.fork("key-value membership", Stream.runForEach(cluster.views, (_) => Effect.sync(() => onView(_))))
   // The callers that need a review keep asking for one, and report their own errors.

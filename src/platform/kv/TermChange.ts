@@ -23,9 +23,9 @@ const all = { concurrency: "unbounded" } as const
 /** Leaves time for a lease to expire. */
 const limit = { timeoutMs: 6000 }
 
-/** Returns the copies that end up equal to the most recent one. */
+/** Returns the copies that end up equal to the first. */
 const equalize = Effect.fnUntraced(function*(site: Site, term: string, current: ReadonlyArray<Fenced>) {
-  const [best] = current.toSorted((a, b) => CopyState.compare(a.state, b.state))
+  const [best] = current
   const isEqual = ({ state }: Fenced): boolean => state.sequence === best?.state.sequence
   if (best === undefined || current.every(isEqual)) return current
   const batch = yield* site.call(best.node, (_) => _.KvLastBatch({}), limit)
@@ -57,9 +57,11 @@ export const run = Effect.fnUntraced(function*(
     state.layout?.id !== participants.find((each) => each.copy === copy)?.state?.layout?.id
   )
   if (hasMoved) return yield* stale("another master has started a term")
-  const sources = fenced.filter(({ copy }) => Layout.includes(current, copy))
+  const sources = fenced.filter(({ copy }) => Layout.includes(current, copy)).sort((a, b) =>
+    CopyState.compare(a.state, b.state)
+  )
   const history = Planner.historyOf(sources.map(({ state }) => state))
-  const sequence = Math.max(0, ...sources.map(({ state }) => state.sequence))
+  const sequence = sources[0]?.state.sequence ?? 0
   const equal = current.length === 0 ? proposed.active : yield* equalize(site, proposed.id, sources)
   const [primary, ...complete] = proposed.active.filter(({ copy }) => Layout.includes(equal, copy))
   const incomplete = proposed.active.filter(({ copy }) => !Layout.includes(equal, copy))

@@ -2,7 +2,7 @@
 import * as Paths from "../../../src/platform/kv/Paths.ts"
 import * as Checker from "./Checker.ts"
 import { KvCluster } from "./KvCluster.ts"
-import { limits } from "./MemoryFile.ts"
+import { limitsOf } from "./MemoryFile.ts"
 import { type Step, steps } from "./Steps.ts"
 import { Workload } from "./Workload.ts"
 
@@ -51,7 +51,7 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
   }
   const mayDiverge = step.mayDiverge?.(size) === true
   yield* Checker.check(load.history, {
-    ...limits,
+    ...limitsOf(cluster.world),
     deletedAt: cluster.deletedAt,
     final,
     mayDiverge,

@@ -7,8 +7,8 @@ import { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
 import type { Gate } from "../../../src/testing/SimDisk.ts"
 import type { World } from "../../../src/testing/World.ts"
 
-/** Small enough that histories forget tombstones, and compare in several steps. */
-export const limits = { tombstones: 4, step: 16 }
+/** Small enough that comparisons take several steps, and that some histories forget tombstones. */
+export const limitsOf = ({ seed }: World) => ({ tombstones: seed % 3 === 1 ? 4 : 100_000, step: 16 })
 
 const tables = ["records", "rows", "parts"]
 
@@ -66,7 +66,7 @@ export class MemoryFile implements Executor.CopyFile {
 
   /** A process can end before a command takes effect, or between that and its reply. */
   layer(world: World, gate: Gate): Layer.Layer<KvDisk> {
-    const run = Executor.make(this, () => this, limits)
+    const run = Executor.make(this, () => this, limitsOf(world))
     let busyUntil = 0
     return Layer.succeed(KvDisk, {
       hasCopy: this.exists,

@@ -197,7 +197,30 @@ export const steps = {
         cluster.join(old.length)
         wait(1000)
         cluster.stop(old)
+        const named = cluster.review(cluster.pick(cluster.running))?.holders.map(({ node }) => node)
+        expect(!old.some((machine) => named?.includes(`n${machine}`)), "[handover] a node that left is still a holder")
       }
+    }
+  },
+  /** The master fails in the middle of a change of term. */
+  "interrupted-term": {
+    minSize: 3,
+    run: ({ cluster, holders, wait }) => {
+      const [master = 0] = cluster.withRole("master")
+      const { kv } = cluster.machine(cluster.pick(holders)).storage
+      const state = () => kv.database?.prepare("SELECT json FROM records WHERE name = 'state'").get()?.["json"]
+      const before = state()
+      // Touching the file ends the term.
+      kv.snapshot()()
+      for (let i = 0; i < 3000 && state() === before; i++) cluster.world.runFor(1)
+      cluster.world.runFor(20 * cluster.world.random())
+      const isPause = cluster.below(2) === 0
+      if (isPause) cluster.setPaused(master, true)
+      else cluster.crash([master])
+      if (cluster.below(2) === 0) expectWrite(cluster, cluster.pick(othersThan(cluster, master)), 12_000)
+      wait(5000)
+      if (isPause) cluster.setPaused(master, false)
+      else cluster.start([master])
     }
   },
   /** The primary crashes while it fills a new copy. */

@@ -14,10 +14,10 @@ export interface Mutant {
   readonly name: string
   readonly edits: ReadonlyArray<Edit>
   /** `real` is the lifecycle test on real processes. */
-  readonly simulation: "contract" | "maps" | "election" | "lifecycle" | "real"
+  readonly simulation: "contract" | "maps" | "election" | "kv" | "lifecycle" | "real"
   /** The step or the type of scenario that exposes the bug. */
   readonly only: string
-  /** For `maps`, the number of members, if the bug needs a certain one. */
+  /** For `maps` and `kv`, the number of members, if the bug needs a certain one. */
   readonly size?: number | undefined
   /** The property whose check must fail. */
   readonly violates: string

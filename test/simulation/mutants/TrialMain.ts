@@ -35,6 +35,7 @@ const simulate = async ({ only, seed, simulation, size }: Run): Promise<Readonly
     return failure === undefined ? [] : [`[${failure.violation.property}] ${failure.violation.message}`]
   }
   const options = { seed, size, only: [only] as Array<never> }
+  if (simulation === "kv") return (await import("../kv/Histories.ts")).run(options)
   if (simulation === "maps") return Effect.runPromise((await import("../replicated/history/Schedules.ts")).run(options))
   const Contract =
     await (simulation === "election" ? import("../election/Contract.ts") : import("../replicated/Contract.ts"))

@@ -46,15 +46,14 @@ export type Reply =
   & { readonly room: number | undefined }
   & ({ readonly value: unknown } | { readonly reason: "stale" | "disk"; readonly message: string })
 
-const codes = { error: 1, corrupt: 11, full: 13, notADatabase: 26 }
+const codes = { error: 1, corrupt: 11, full: 13, notADatabase: 26, shortRead: 522 }
 
-const codeOf = (cause: unknown): number =>
-  cause instanceof Error && "errcode" in cause ? Number(cause.errcode) & 0xff : 0
+const codeOf = (cause: unknown): number => cause instanceof Error && "errcode" in cause ? Number(cause.errcode) : 0
 
 /** The statements are fixed, so a general error means that the schema has changed. */
 const isDamage = (cause: unknown): boolean =>
   cause instanceof Rows.Damage || SystemError.codeOf(cause) === "ERR_OUT_OF_RANGE" ||
-  [codes.error, codes.corrupt, codes.notADatabase].includes(codeOf(cause))
+  [codes.error, codes.corrupt, codes.notADatabase].includes(codeOf(cause) & 0xff) || codeOf(cause) === codes.shortRead
 
 const replaces = (a: CopyState.CopyState | undefined, b: CopyState.CopyState | undefined): boolean =>
   a?.history !== undefined &&

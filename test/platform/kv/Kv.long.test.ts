@@ -1,0 +1,176 @@
+import { afterEach, describe, expect, it } from "@effect/vitest"
+import { encode, KvCluster, namespace } from "../../simulation/kv/KvCluster.ts"
+
+let cluster: KvCluster
+
+const start = (size: number): void => {
+  cluster = new KvCluster()
+  cluster.growTo(size)
+  expect(cluster.put(1, "first", "1")._tag).toBe("Written")
+  cluster.settle()
+}
+
+const admin = (machine: number, path: string, body?: object, method?: "DELETE") =>
+  JSON.parse(cluster.request(machine, `/system/${path}`, body, method).body)
+
+const increment = (machine: number, key: string, options?: object) =>
+  cluster.call(machine, { _tag: "Increment", namespace, key, by: 1, ...options })
+
+const failure = (reason: string, text: string) => ({ _tag: "Failure", reason, message: expect.stringContaining(text) })
+
+const count = (machine: number, rows: string) =>
+  cluster.machine(machine).storage.kv.database?.prepare(`SELECT count(*) AS n FROM ${rows}`).get()?.["n"]
+
+afterEach(() => cluster.close())
+
+describe("the key-value store", () => {
+  it("does not exist until it is used", () => {
+    cluster = new KvCluster()
+    cluster.growTo(3)
+    expect(admin(2, "kv")).toMatchObject({ holders: [], obstacle: null })
+    expect(admin(2, "kv/conflicts")).toEqual({ conflicts: [], next: null })
+    cluster.stop([1])
+    expect([...cluster.machines.values()].map(({ storage }) => storage.kv.exists())).toEqual([false, false, false])
+  })
+
+  it("is not created by a minority", () => {
+    cluster = new KvCluster()
+    cluster.growTo(3)
+    cluster.split([1])
+    expect(cluster.put(1, "key", "")).toEqual(failure("unavailable", "most nodes are unreachable"))
+  })
+
+  it("lists any keys in the order of their bytes, through every node", () => {
+    start(4)
+    const keys = [
+      "\0",
+      "\0\0",
+      "\x01",
+      "\x01\x02",
+      "\x02",
+      " ",
+      "%",
+      "a",
+      "a\0b",
+      "a\x01",
+      "first",
+      "é",
+      "\ufeffa",
+      "\uffff",
+      "😀"
+    ]
+    for (const key of cluster.shuffle(keys)) cluster.put(cluster.pick(cluster.running), key, JSON.stringify(key))
+    cluster.put(1, "other", "", { namespace: `${namespace}-2` })
+    for (const machine of cluster.running) {
+      const list = (prefix: string, limit: number, after?: string) =>
+        cluster.call(machine, { _tag: "List", namespace, prefix, limit, after })
+      expect(list("", 15)).toEqual({ _tag: "Page", keys: keys.map((key) => ({ key })) })
+      expect(list("a", 2)).toEqual({ _tag: "Page", keys: [{ key: "a" }, { key: "a\0b" }], next: "a\0b" })
+      expect(list("a", 2, "a\0b")).toEqual({ _tag: "Page", keys: [{ key: "a\x01" }] })
+      expect(keys.map((key) => cluster.get(machine, key))).toEqual(keys.map((key) => JSON.stringify(key)))
+    }
+  })
+
+  it("ends a counter's window when its first lifetime does, and sweeps it", () => {
+    start(3)
+    expect(increment(1, "window", { ttlMs: 1000 })).toMatchObject({ count: 1 })
+    cluster.world.runFor(600)
+    expect(increment(2, "window", { ttlMs: 1000, by: 5 })).toMatchObject({ count: 6 })
+    cluster.world.runFor(500)
+    expect(cluster.get(3, "window")).toBeNull()
+    cluster.world.runFor(2000)
+    expect(count(3, "rows WHERE path LIKE '%window'")).toBe(0)
+  })
+
+  it("rejects an increment of text, or past the safe integers", () => {
+    start(1)
+    for (const text of ["", "1.5", "x", String(Number.MAX_SAFE_INTEGER)]) {
+      cluster.put(1, "key", text)
+      expect(increment(1, "key")).toMatchObject({ reason: "not-a-counter" })
+      expect(cluster.get(1, "key")).toBe(text)
+    }
+  })
+
+  it("frees a large value that was replaced", () => {
+    start(3)
+    for (const text of ["old", "new"]) cluster.put(2, "large", "", { value: encode(text, 1_200_000) })
+    cluster.world.runFor(70_000)
+    expect(cluster.running.map((machine) => count(machine, "parts"))).toEqual([3, 3, 3])
+    expect(cluster.get(3, "large")).toBe("new")
+    expect(cluster.call(3, { _tag: "Get", namespace, key: "large", maxBytes: 1e6 })).toEqual({
+      _tag: "Oversized",
+      size: 1_200_000
+    })
+  })
+
+  it("reads and deletes while most disks are full, and writes again afterward", () => {
+    start(3)
+    const disks = [2, 3].map((machine) => cluster.machine(machine).storage.kv)
+    for (const disk of disks) disk.free = 0
+    cluster.world.runFor(3000)
+    increment(1, "first")
+    expect(cluster.put(1, "more", "")).toEqual(failure("full", "is nearly full"))
+    expect(cluster.get(3, "first")).toBe("2")
+    expect(cluster.call(2, { _tag: "Delete", namespace, key: "first" })._tag).toBe("Written")
+    for (const disk of disks) disk.free = 2 ** 30
+    cluster.world.runFor(3000)
+    expect(cluster.put(1, "more", "")._tag).toBe("Written")
+  })
+
+  it("fails when every copy is gone, until the operator accepts the loss", () => {
+    start(3)
+    cluster.world.runFor(2000)
+    cluster.crash([1, 2, 3])
+    for (const { storage } of cluster.machines.values()) storage.kv.remove()
+    cluster.start([1, 2, 3])
+    expect(cluster.get(2, "first")).toEqual(failure("unavailable", "shoal kv recover"))
+    expect(admin(2, "kv/recover", {})).toMatchObject({ obstacle: null })
+    expect(cluster.get(2, "first")).toBeNull()
+  })
+
+  it("refuses the only copy if it is from before the last start", () => {
+    start(1)
+    cluster.stop([1])
+    const rollBack = cluster.machine(1).storage.kv.snapshot()
+    cluster.start([1])
+    increment(1, "first")
+    cluster.stop([1])
+    rollBack()
+    cluster.start([1])
+    expect(cluster.get(1, "first")).toEqual(failure("unavailable", "no complete, current copy"))
+    admin(1, "kv/recover", {})
+    expect(cluster.get(1, "first")).toBe("1")
+  })
+
+  it("continues alone after a power failure once the others are forgotten", () => {
+    start(3)
+    cluster.powerOff([1, 2, 3])
+    cluster.start([2])
+    cluster.world.runFor(30_000)
+    expect(cluster.get(2, "first")).toEqual(failure("unavailable", "waiting for n1, n3"))
+    for (const name of ["n1", "n3"]) expect(admin(2, "forget", { name })).toMatchObject({ forgotten: true })
+    expect(increment(2, "first")).toMatchObject({ count: 2 })
+  })
+
+  it("keeps the later write of two sides, and exports the other", () => {
+    start(2)
+    for (const key of ["deleted", "revived"]) cluster.put(1, key, "0")
+    cluster.split([1])
+    cluster.world.runFor(20_000)
+    for (const machine of [1, 2]) increment(machine, "first")
+    cluster.put(1, "deleted", "", { value: Uint8Array.of(255), metadata: "[1]" })
+    for (const key of ["deleted", "revived"]) cluster.call(2, { _tag: "Delete", namespace, key })
+    cluster.put(1, "revived", "1")
+    cluster.heal()
+    cluster.settle()
+    expect(Object.fromEntries(cluster.contents(1))).toEqual({ first: "2", revived: "1" })
+    expect(admin(2, "kv/conflicts").conflicts).toMatchObject([
+      { namespace, key: "deleted", value: "/w==", base64: true, metadata: [1] },
+      { key: "first", value: "2", base64: false },
+      { key: "revived", value: null }
+    ])
+    expect(JSON.stringify(admin(2, "doctor"))).toContain("discarded 3 writes")
+    expect(admin(2, "kv/conflicts", undefined, "DELETE")).toEqual({ cleared: 3 })
+    expect(admin(1, "kv")).toMatchObject({ conflicts: 0 })
+  })
+})

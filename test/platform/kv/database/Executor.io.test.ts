@@ -1,0 +1,143 @@
+import { describe, expect, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import { onTestFinished } from "vitest"
+import * as CopyState from "../../../../src/platform/kv/CopyState.ts"
+import * as Executor from "../../../../src/platform/kv/database/Executor.ts"
+import * as SqliteFile from "../../../../src/platform/kv/database/SqliteFile.ts"
+import type { Write } from "../../../../src/platform/kv/KvSchemas.ts"
+import { mulberry32 } from "../../../../src/testing/World.ts"
+
+const namespace = "test"
+const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`)
+const valueOf = (key: string) => new TextEncoder().encode(key.repeat(20))
+const put = (key: string): Write => ({ _tag: "Put", namespace, key, value: valueOf(key) })
+
+/** A copy that is the only holder. */
+const open = () => {
+  const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
+  const file = SqliteFile.make(dir)
+  let execute = Executor.make(file, SqliteFile.make)
+  let term = ""
+  let number = 0
+  onTestFinished(() => (file.close(), Fs.rmSync(dir, { recursive: true })))
+  const run = <Name extends keyof Executor.Commands>(name: Name, ...[input]: Parameters<Executor.Commands[Name]>) => {
+    const reply = execute([name, input])
+    if ("reason" in reply) throw new Error(`${reply.reason}: ${reply.message}`)
+    return reply.value as ReturnType<Executor.Commands[Name]>
+  }
+  return {
+    dir,
+    file,
+    run,
+    close: () => void (file.close(), execute = Executor.make(file, SqliteFile.make)),
+    begin: (copy = "a") => {
+      const over = run("inspect").state?.promised ?? 0
+      const layout = {
+        term: over + 1,
+        id: term = `${over + 1}-${copy}`,
+        bases: [],
+        active: [],
+        absent: [],
+        diverged: []
+      }
+      const state = run("prepare", { layout, copy, over, unfenced: [] })
+      run("install", { layout, sequence: state.sequence, history: CopyState.historyOf(state), now: 0 })
+    },
+    write: (writes: ReadonlyArray<Write>, maxBytes = 1e9) => {
+      const submissions = [{ session: dir, number: ++number, attempt: number, writes }]
+      const { batch, results } = run("draft", {
+        term,
+        now: 0,
+        maxBytes,
+        fullNode: undefined,
+        blobs: [],
+        submissions,
+        sweeps: false
+      })
+      run("apply", { term, batch })
+      return results.flat()
+    },
+    read: (wanted: ReadonlyArray<string>) =>
+      run("read", { term, now: 0, reads: wanted.map((key) => ({ _tag: "Get", namespace, key })) })
+        .map((result) => result._tag === "Found" ? result.value : null)
+  }
+}
+
+const filled = () => {
+  const copy = open()
+  copy.begin()
+  copy.write(keys.map(put))
+  copy.close()
+  return copy
+}
+
+describe("a copy's file", () => {
+  it("either has every value or is refused, whichever bytes are damaged", () => {
+    const copy = filled()
+    const intact = Fs.readFileSync(copy.file.path)
+    let refused = 0
+    for (let seed = 1; seed <= 400; seed++) {
+      const random = mulberry32(seed)
+      const bytes = Buffer.from(intact)
+      const at = Math.floor(random() * bytes.length)
+      bytes.fill(random() * 256, at, Math.min(bytes.length, at + (seed % 4 === 0 ? 4096 : 1)))
+      Fs.writeFileSync(copy.file.path, seed % 10 === 0 ? intact.subarray(0, at) : bytes)
+      if (copy.run("inspect").state === undefined) refused++
+      else {
+        copy.begin()
+        expect(copy.read(keys).join("|"), `seed ${seed}`).toBe(keys.map(valueOf).join("|"))
+      }
+      copy.close()
+      for (const path of copy.file.damaged()) Fs.rmSync(path)
+    }
+    expect(refused).toBeGreaterThan(200)
+  })
+
+  it("stops serving when it is deleted or overwritten while it is open", () => {
+    for (const change of [(path: string) => Fs.rmSync(path), Fs.writeFileSync]) {
+      const copy = filled()
+      const old = Fs.readFileSync(copy.file.path)
+      Fs.utimesSync(copy.file.path, 0, 0)
+      copy.begin()
+      change(copy.file.path, old)
+      expect(() => copy.read(keys)).toThrow("stale")
+      expect(() => copy.write([put("new")])).toThrow("stale")
+    }
+  })
+
+  it("is left untouched if a newer release wrote it", () => {
+    const copy = filled()
+    copy.file.open().exec("PRAGMA user_version = 2")
+    copy.close()
+    expect(() => copy.run("inspect")).toThrow("a newer release")
+    expect(Fs.readdirSync(Path.dirname(copy.file.path))).toEqual(["store.db"])
+  })
+
+  it("accepts only writes that add nothing once the store is full", () => {
+    const copy = filled()
+    copy.begin()
+    const results = copy.write([put("new"), put("key 1"), { _tag: "Delete", namespace, key: "key 2" }], 1000)
+    expect(results).toMatchObject([{ reason: "full" }, { _tag: "Written" }, { _tag: "Written" }])
+  })
+
+  it("adopts a newer copy from an unused directory, and leaves one that has diverged", () => {
+    for (const hasDiverged of [false, true]) {
+      const own = filled()
+      const idle = open()
+      Fs.cpSync(own.dir, idle.dir, { recursive: true })
+      idle.begin("b")
+      idle.write([put("new")])
+      idle.close()
+      if (hasDiverged) {
+        own.begin()
+        own.write([put("own")])
+      }
+      expect(own.run("adopt", idle.dir)).toBe(hasDiverged ? undefined : "a")
+      expect(idle.file.exists()).toBe(hasDiverged)
+      own.begin()
+      expect(own.read(["new", "own"])).toEqual(hasDiverged ? [null, valueOf("own")] : [valueOf("new"), null])
+    }
+  })
+})

@@ -1,0 +1,81 @@
+/** Known bugs of the key-value store, each with the step and the cluster size that expose it. */
+import type { Mutant } from "../mutants/Mutant.ts"
+import type { steps } from "./Steps.ts"
+
+type Edit = readonly [module: string, original: string, replacement: string]
+
+const mutant = (
+  name: string,
+  only: keyof typeof steps,
+  size: number,
+  violates: string,
+  ...edits: Array<Edit>
+): Mutant => ({
+  name: `kv-${name}`,
+  simulation: "kv",
+  only,
+  size,
+  violates,
+  edits: edits.map(([module, original, replacement]) => ({
+    file: `src/platform/kv/${module}.ts`,
+    original,
+    replacement
+  }))
+})
+
+export const all: ReadonlyArray<Mutant> = [
+  // Merging
+  mutant("one-cursor", "two-sides", 2, "durable", [
+    "CopyState",
+    "Version.covers(version, { writer: layout.id, sequence })",
+    "Version.latest(version) >= sequence"
+  ]),
+  mutant("no-version-vectors", "two-sides", 2, "deleted", [
+    "database/Comparison",
+    "Merge.make(own.version, other.version)",
+    "Merge.make(Version.initial, Version.initial)"
+  ]),
+  mutant("version-before-filling", "replacement", 3, "durable", [
+    "TermChange",
+    "install(incomplete)",
+    "install(incomplete, history)"
+  ]),
+  mutant("damaged-file-keeps-version", "bad-file", 3, "durable", ["database/Copy", "this.#table.verifyTotals()", ""]),
+  mutant("conflict-unreported", "two-sides", 2, "durable", [
+    "database/Comparison",
+    "!isConflict || loser",
+    "true || loser"
+  ]),
+  // Terms
+  mutant("no-majority", "minority", 3, "minority", ["Quorum", "hasMajority && isInformed", "isInformed"]),
+  mutant("restarted-holders-trusted", "stale-return", 3, "fresh", [
+    "Quorum",
+    "hasMajority && isInformed",
+    "hasMajority"
+  ]),
+  mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
+  mutant("last-batch-not-shared", "crash", 3, "converges", ["TermChange", "current.every(isEqual)", "true"]),
+  mutant("no-fencing", "freeze", 3, "converges", [
+    "database/Copy",
+    "this.#requireActive(term)\n    if (!this.#append(batch))",
+    "if (!this.#append({ ...batch, previous: this.#state.sequence }))"
+  ]),
+  mutant("no-handover", "replacement", 1, "handover", ["KvNode", "handOver: handOver(site)", "handOver: Effect.void"]),
+  // Calls
+  mutant("two-copies", "replacement", 3, "copies", [
+    "Primary",
+    "this.layout.active.slice(1)",
+    "this.layout.active.slice(1, 2)"
+  ]),
+  mutant("no-receipts", "crash", 3, "once", ["database/Draft", "receipt?.number === number", "number === 0"]),
+  mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "leaseMs = 3000", "leaseMs = 3e6"], [
+    "Holder",
+    "contacts.leasedUntil(payload.unfenced)",
+    "0"
+  ]),
+  mutant("own-clock", "wrong-clock", 3, "durable", [
+    "Watch",
+    "this.#site.now() + (this.contacts.offset ?? 0)",
+    "this.#site.wallTime()"
+  ])
+]
