@@ -55,12 +55,12 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
   mutant("last-batch-not-shared", "crash", 3, "converges", ["TermChange", "current.every(isEqual)", "true"]),
-  mutant("no-fencing", "freeze", 3, "converges", [
+  mutant("no-fencing", "freeze", 3, "atomic", [
     "database/Copy",
     "this.#requireActive(term)\n    if (!this.#append(batch))",
     "if (!this.#append({ ...batch, previous: this.#state.sequence }))"
   ]),
-  mutant("no-handover", "replacement", 1, "handover", ["KvNode", "handOver: handOver(site)", "handOver: Effect.void"]),
+  mutant("no-handover", "replacement", 1, "handover", ["Kv", "isLeaving = true", "return Effect.void"]),
   // Calls
   mutant("two-copies", "replacement", 3, "copies", [
     "Primary",
