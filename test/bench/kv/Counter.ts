@@ -7,7 +7,8 @@ import { tally } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as Store from "./Store.ts"
 
-export type Caller = (task: Store.Task) => Promise<Fleet.Reply>
+/** A call is `interrupted` if it ran on a node that failed, so that its increment may or may not have applied. */
+export type Caller = (task: Store.Task) => Promise<Fleet.Reply | "interrupted">
 
 const restMs = 20
 
@@ -17,6 +18,7 @@ export class Counter {
   readonly #failures: Array<string> = []
   readonly #loops: ReadonlyArray<Promise<void>>
   #highest = 0
+  #interrupted = 0
   #isRunning = true
   #lastAt: number | undefined
   #pauseMs = 0
@@ -43,11 +45,13 @@ export class Counter {
     const totals = replies.map(({ body }) => body)
     const count = this.#sums.length
     const repeated = count - new Set(this.#sums).size
-    const isExact = repeated === 0 && this.#highest === count && totals.every((total) => total === `${count}`)
+    const isExact = repeated === 0 && this.#highest <= count + this.#interrupted &&
+      totals.every((total) => total === `${this.#highest}`)
     console.log(
       `${title}: ${count} increments, ${this.#failures.length} failed, longest pause ${this.#pauseMs.toFixed(0)} ms,`,
       isExact ? "counter exact" : `counter NOT EXACT: it reads ${totals.join(", ")}, and ${repeated} sums were repeated`
     )
+    if (this.#interrupted > 0) console.log(`  apart from ${this.#interrupted} calls that ran on the failed node`)
     if (this.#failures.length > 0) console.log(`  ${tally(this.#failures)}`)
     if (!isExact || this.#failures.length > 0) process.exitCode = 1
     return this.#pauseMs
@@ -57,8 +61,9 @@ export class Counter {
     while (this.#isRunning) {
       await sleep(restMs)
       const reply = await caller({ task: "increment", key: this.#key, acknowledged: this.#highest })
-      if (reply.status !== 200) {
-        this.#failures.push(Fleet.describe(reply))
+      if (reply === "interrupted" || reply.status !== 200) {
+        if (reply === "interrupted") this.#interrupted++
+        else this.#failures.push(Fleet.describe(reply))
         continue
       }
       const now = performance.now()

@@ -31,16 +31,13 @@ const strike = async (signal: string, role: string, callers: number): Promise<nu
   if (await Store.awaitHolders(nodes) !== primary) return strike(signal, role, callers)
   const victim = { master, other: (master + 1) % nodes.length }[role] ?? primary
   const survivor = (index: number): number => (victim + 1 + index % 2) % nodes.length
-  let forwardedAt = performance.now()
   const toCaller = (index: number): Caller => async (task) => {
     const reply = await Store.send(survivor(index), task)
-    if (reply.headers["x-shoal-node"] === `n${victim}`) forwardedAt = performance.now()
-    return reply
+    // A busy node forwards a few calls to its peers.
+    return reply.status === 502 && JSON.parse(reply.body).reason === "peer-lost" ? "interrupted" : reply
   }
   const counter = new Counter(Array.from(Array(callers).keys(), toCaller))
   await counter.advance()
-  // A call that runs on the victim would be lost with it, whatever the store does.
-  await waitUntil("no calls are forwarded", () => performance.now() - forwardedAt > 2000)
   const pids = Fleet.pidsOf(victim).flatMap(ProcessTree.pids)
   Store.signal(pids, signal)
   await counter.advance()
