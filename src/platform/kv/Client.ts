@@ -48,21 +48,29 @@ const abandon = (site: Site.Site, layout: Layout, timeoutMs: number): Effect.Eff
       Effect.sleep(Math.max(0, timeoutMs - slowMs))
     ]).pipe(Effect.flatMap(() => new S.KvError({ reason: "unreachable", message: "a holder is not responding" }))))
 
+/** Another node may reach a holder that this one cannot, or has not heard of. */
+const relayOf = ({ self, view }: Site.Site, { absent }: Layout, turn: number): string | undefined => {
+  const relays = Site.candidates(view).filter(({ id }) => id !== self && !absent.some(({ node }) => node === id))
+  return relays[turn % relays.length]?.id
+}
+
 const makeSend = (site: Site.Site, own: Handlers): Send =>
   Effect.fnUntraced(
     function*<A>(kind: "read" | "write", request: (term: string) => Site.Request<A>, since = site.now()) {
       const began = site.now()
       let cause = "the master has not named its holders"
+      let tried: Layout | undefined
+      let unreached = 0
       for (let failures = 0;; failures++) {
         const layout = site.known
         const isBlocked = site.obstacle !== undefined && site.now() > site.obstacle.since + obstacleMs &&
           site.now() < site.reviewedAt + obstacleMs
         if (isBlocked && (kind === "write" || failures > 4)) break
         if (layout !== undefined) {
-          // Another node may reach a holder that this one cannot, or has not heard of.
-          const relays = failures % 3 === 2 ? Site.candidates(site.view).filter(({ id }) => id !== site.self) : []
-          const relay = relays[Math.floor(failures / 3) % relays.length]
-          const attempt = relay === undefined ? request(layout.id)(own) : site.call(relay.id, request(layout.id))
+          if (layout !== tried) unreached = 0
+          tried = layout
+          const relay = unreached % 2 === 1 ? relayOf(site, layout, unreached >> 1) : undefined
+          const attempt = relay === undefined ? request(layout.id)(own) : site.call(relay, request(layout.id))
           const timeoutMs = kind === "write" ? writeTimeoutMs : (site.now() - began) / 2
           const leftMs = since + deadlineMs - site.now()
           const result = yield* Effect.result(
@@ -70,6 +78,7 @@ const makeSend = (site: Site.Site, own: Handlers): Send =>
           )
           if (Result.isSuccess(result)) return result.success
           cause = result.failure.message
+          if (relay !== undefined || result.failure.reason === "unreachable") unreached++
         }
         if (site.now() >= since + deadlineMs) break
         site.nudge()

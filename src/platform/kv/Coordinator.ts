@@ -27,6 +27,8 @@ interface Memory {
 
 /** A holder that is silent for this long is left out. */
 const surveyTimeoutMs = 4000
+/** The election has already waited for the last master. */
+const lostTimeoutMs = 1500
 const candidatesPerRound = 6
 const maxSurveyed = 24
 const maxRemembered = 64
@@ -35,7 +37,7 @@ const maxChanges = 3
 const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => number.toString(36))
 
 const ask = (site: Site.Site, responses: Responses, node: string): Effect.Effect<unknown> =>
-  site.call(node, (_) => _.KvReport({}), { timeoutMs: surveyTimeoutMs }).pipe(
+  site.call(node, (_) => _.KvReport({}), { timeoutMs: node === site.view.lost ? lostTimeoutMs : surveyTimeoutMs }).pipe(
     Effect.map(({ storeTime, wallTime, ...report }) => {
       site.learn(report.known)
       return { ...report, wallTime: wallTime - site.now(), storeTime: storeTime && storeTime - site.now() }

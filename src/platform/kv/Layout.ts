@@ -31,9 +31,6 @@ export const includes = (seats: ReadonlyArray<Seat>, copy: string | undefined): 
 export const isLater = (a: Layout | undefined, b: Layout | undefined): a is Layout =>
   a !== undefined && (b === undefined || a.term > b.term || (a.term === b.term && a.id > b.id))
 
-export const latest = (layouts: ReadonlyArray<Layout | undefined>): Layout | undefined =>
-  layouts.reduce((best, each) => isLater(each, best) ? each : best, undefined)
-
 /** Is equal for layouts that differ only in their term and their primary. */
 export const signature = ({ absent, active, diverged }: Layout): string =>
   JSON.stringify([active, absent, diverged].map((seats) => seats.map(({ copy, node }) => `${copy} ${node}`).sort()))

@@ -81,7 +81,7 @@ export const steps = {
       const victim = cluster.pick(holders)
       cluster.setPaused(victim, true)
       if (holders.length > 2 && cluster.below(2) === 0) {
-        expectWrite(cluster, cluster.pick(othersThan(cluster, victim)), 12_000)
+        expectWrite(cluster, cluster.pick(othersThan(cluster, victim)), 9000)
       }
       wait(10_000)
       cluster.setPaused(victim, false)
