@@ -113,7 +113,7 @@ const getLarge = Effect.fnUntraced(
       const value = yield* download(send, result.blob)
       if (value !== undefined) return { ...result, value }
     }
-    return unavailable("a large value keeps changing, or its copy is incomplete")
+    return unavailable("a large value keeps changing")
   }
 )
 

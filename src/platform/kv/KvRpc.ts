@@ -71,8 +71,8 @@ export class KvRpc extends RpcGroup.make(
   }),
   Rpc.make("KvCompare", { payload: { term, range: S.Range }, success: S.Difference, error }),
   Rpc.make("KvFill", { payload: { term, difference: S.Difference }, error }),
-  /** Lists some of the blobs that the copy lacks, after the ID `after`. */
-  Rpc.make("KvMissing", { payload: { after: Schema.String }, success: Schema.Array(S.Blob), error }),
+  /** Lists some of the blobs that the copy lacks. */
+  Rpc.make("KvMissing", { payload: {}, success: Schema.Array(S.Blob), error }),
   Rpc.make("KvComplete", { payload: { term, history: History }, error }),
   Rpc.make("KvState", { payload: {}, success: CopyState, error }),
   /** Checks that the file still has all its rows. */

@@ -6,6 +6,7 @@ import * as Exit from "effect/Exit"
 import * as Semaphore from "effect/Semaphore"
 import * as Bounded from "../../os/Bounded.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
+import { Gathering } from "./Gathering.ts"
 import { type Batch, type KvError, type Part, type Result, stale, type Submission, type Write } from "./KvSchemas.ts"
 import type { Layout } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
@@ -40,13 +41,20 @@ export class Primary {
   readonly #attempts = new Map<string, number>()
   /** The number of parts of each blob that every holder has. */
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
+  readonly #gathering: Gathering
   readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result>, KvError>
 
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
     this.parts = parts
+    this.#gathering = new Gathering(parts.site.now)
     this.#batcher = Batcher.make({
-      run: (submissions) => Effect.map(this.#write(submissions), ({ results }) => results),
+      gather: this.#gathering.await,
+      run: (submissions) =>
+        Effect.map(this.#write(submissions), ({ results }) => {
+          this.#gathering.answer(submissions.length)
+          return results
+        }),
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
       overflow: () => stale("too many writes are waiting"),
       fork: parts.site.fork
@@ -115,7 +123,10 @@ export class Primary {
     if (!this.parts.isRecorded()) return Effect.fail(stale("the catalog has not recorded it yet"))
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
     Bounded.set(this.#attempts, session, attempt, maxTracked)
-    return this.#batcher.submit(submission)
+    return Effect.callback((resume) => {
+      this.#batcher.post(submission, resume)
+      this.#gathering.add()
+    })
   }
 
   /** Stores a part on every holder. Parts count only if they arrive in order. */

@@ -56,8 +56,8 @@ const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
   yield* fillRows(primary, seat.node)
   let blobs: ReadonlyArray<Blob> = []
   do {
-    const after = blobs.at(-1)?.id ?? ""
-    blobs = yield* site.call(seat.node, (_) => _.KvMissing({ after }))
+    // A blob that is gone here has been replaced on both copies.
+    blobs = yield* site.call(seat.node, (_) => _.KvMissing({}))
     for (const blob of blobs) yield* copyBlob(primary, blob, site.self, [seat])
   } while (blobs.length > 0)
   const { history = CopyState.noHistory } = yield* local.run("state")

@@ -49,6 +49,8 @@ export const clocksOf = (nodes: ReadonlyArray<number>): Contestant["clocks"] => 
 
 export const sample = async (contestant: Contestant, task: string, { callers, seconds }: Options) => {
   const { clocks, keys, nodes } = contestant
+  // workerd closes the connection after a long call.
+  await Store.awaitInstances(nodes)
   const before = clocks()
   const began = performance.now()
   const calls = nodes.map((node, index) =>

@@ -51,6 +51,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "POST /system/functions/:name/rollout": ["deploy", "own"],
   "DELETE /system/functions/:name/versions/:version": ["deploy", "own"],
   "GET /system/alerts": ["read", "never"],
+  "GET /system/kv": ["read", "never"],
   "GET /system/offsite": ["read", "never"],
   "GET /system/volumes": ["read", "always"],
   "GET /system/volumes/:name": ["read", "own"],

@@ -11,6 +11,8 @@ export interface Options<A, B, E> {
   readonly overflow: () => E
   /** Forks the fiber that processes the backlog. That fiber exits when the backlog is empty. */
   readonly fork: (effect: Effect.Effect<unknown>) => unknown
+  /** Runs before each batch, so that more items can join it. */
+  readonly gather?: Effect.Effect<unknown>
 }
 
 export interface Batcher<A, B, E> {
@@ -24,7 +26,7 @@ const maxBatchSize = 2 * 1024 * 1024
 const maxBacklogSize = 256 * 1024 * 1024
 
 export const make = <A, B, E>(
-  { fork, overflow, run, sizeOf }: Options<A, B, E>
+  { fork, gather = Effect.yieldNow, overflow, run, sizeOf }: Options<A, B, E>
 ): Batcher<A, B, E> => {
   const backlog: Array<{ item: A; size: number; onExit: (exit: Exit.Exit<B, E>) => void }> = []
   let backlogSize = 0
@@ -41,10 +43,10 @@ export const make = <A, B, E>(
       isRunning = backlog.length > 0
     })
   })
-  // Yield first, so that fibers resumed by the previous batch can join the next one.
+  // By default, yield first, so that fibers resumed by the previous batch can join the next one.
   const drain = Effect.whileLoop({
     while: () => isRunning,
-    body: () => Effect.andThen(Effect.yieldNow, runBatch),
+    body: () => Effect.andThen(gather, runBatch),
     step: () => {}
   })
 

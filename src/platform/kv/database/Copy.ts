@@ -100,6 +100,12 @@ export class Copy {
     return true
   }
 
+  #verifyBlobs(): void {
+    if (this.#state.history !== undefined && this.missing().length > 0) {
+      throw new Rows.Damage("a large value is missing")
+    }
+  }
+
   state(): CopyState {
     return this.#state
   }
@@ -114,6 +120,7 @@ export class Copy {
 
   verify(): CopyState {
     this.#table.verifyTotals()
+    this.#verifyBlobs()
     return this.#state
   }
 
@@ -141,7 +148,12 @@ export class Copy {
     const position: Position = { previous: sequence, sequence, paths: [] }
     this.#save(
       { layout, sequence, history, proposed: [], isWarm: true },
-      () => this.#table.setRecord("position", position)
+      () => {
+        this.#table.setRecord("position", position)
+        if (history === undefined || this.#state.history !== undefined) return
+        // The operator has accepted an incomplete copy.
+        this.#change({ rows: [], removed: this.#table.missingBlobs(-1).flatMap(({ id }) => this.#table.pathsOf(id)) })
+      }
     )
     return this.#state
   }
@@ -209,11 +221,13 @@ export class Copy {
   getPart({ blob, index }: Payload<"KvGetPart">): Uint8Array | null {
     const left = this.#unused.get(blob)
     if (left !== undefined) this.#unused.set(blob, Math.max(left, grace.download))
-    return this.#table.getPart(blob, index)
+    const data = this.#table.getPart(blob, index)
+    if (data === null) this.#verifyBlobs()
+    return data
   }
 
-  missing({ after }: Payload<"KvMissing">): ReadonlyArray<Blob> {
-    return this.#table.missingBlobs(after)
+  missing(): ReadonlyArray<Blob> {
+    return this.#table.missingBlobs(100)
   }
 
   range({ after }: Payload<"KvRange">): { readonly range: Range; readonly totals: Totals } {

@@ -49,7 +49,12 @@ export class Draft {
       writes.flatMap((write) => {
         const { idempotencyKey, key, namespace } = write
         if (idempotencyKey === undefined) return this.#write(write)
-        return this.#once(JSON.stringify([namespace, key, idempotencyKey]), 0, [write], () => [this.#write(write)])
+        return this.#once(
+          JSON.stringify([namespace, key, write._tag, idempotencyKey]),
+          0,
+          [write],
+          () => [this.#write(write)]
+        )
       }))
   }
 

@@ -27,6 +27,8 @@ const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7
     checksum = ?8, metadata = ?9, value = excluded.value`
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
+const selectPrevious = `SELECT ${header} FROM rows WHERE path < ? ORDER BY path DESC LIMIT 1`
+const selectNext = `SELECT ${header} FROM rows WHERE path > ? ORDER BY path LIMIT 1`
 /** No text contains the byte FF, so it sorts after every path with a given prefix. */
 const beyond = "CAST(x'ff' AS TEXT)"
 
@@ -105,7 +107,15 @@ export class Table {
   }
 
   get(path: string): Row | undefined {
-    return this.#find(selectRow, path)
+    const row = this.#find<Row>(selectRow, path)
+    if (row === undefined) this.#verifyGap(path)
+    return row
+  }
+
+  /** A search that a damaged index entry has misled ends beside that entry. */
+  #verifyGap(path: string): void {
+    this.#find(selectPrevious, path)
+    this.#find(selectNext, path)
   }
 
   /** Returns the blobs of the rows that were replaced. */
@@ -134,7 +144,9 @@ export class Table {
   list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
     const sql = `SELECT ${header} FROM rows WHERE path >= max(?1, ?2) AND path < ?1 || ${beyond} AND path != ?2
       AND size IS NOT NULL ORDER BY path LIMIT ?3`
-    return this.#all<Rows.Header>(sql, prefix, after, limit).map(Rows.verify)
+    const rows = this.#all<Rows.Header>(sql, prefix, after, limit).map(Rows.verify)
+    for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) this.#verifyGap(path)
+    return rows
   }
 
   count(prefix: string): number {
@@ -173,7 +185,9 @@ export class Table {
     const rows: Iterable<unknown> = this.#prepare(`SELECT ${columns} FROM rows WHERE path > ? ORDER BY path`)
       .iterate(after)
     for (const row of rows as Iterable<Row>) {
-      left -= 512 + Rows.verify(row).value.length
+      const { blob, size } = Rows.verify(row)
+      if (blob !== null) { for (const index of Paths.partsOf(size ?? 0)) this.getPart(blob, index) }
+      left -= 512 + (size ?? 0)
       if (left <= 0) return row.path
     }
     return ""
@@ -195,10 +209,14 @@ export class Table {
     return this.#number("SELECT count(*) FROM parts WHERE blob = ?", id) === Paths.partsOf(size).length
   }
 
-  missingBlobs(after: string): ReadonlyArray<Blob> {
-    const sql = `SELECT DISTINCT blob AS id, size FROM rows WHERE blob > ?
-      AND (SELECT count(*) FROM parts WHERE parts.blob = rows.blob) * ${Paths.partBytes} < size ORDER BY blob LIMIT 100`
-    return this.#all(sql, after)
+  missingBlobs(limit: number): ReadonlyArray<Blob> {
+    const sql = `SELECT DISTINCT blob AS id, size FROM rows WHERE blob IS NOT NULL
+      AND (SELECT count(*) FROM parts WHERE parts.blob = rows.blob) * ${Paths.partBytes} < size LIMIT ?`
+    return this.#all(sql, limit)
+  }
+
+  pathsOf(blob: string): ReadonlyArray<string> {
+    return this.#all<Identified>("SELECT path FROM rows WHERE blob = ?", blob).map(({ path }) => path)
   }
 
   unusedBlobs(): ReadonlyArray<string> {

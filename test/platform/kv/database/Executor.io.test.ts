@@ -1,4 +1,5 @@
 import { describe, expect, it } from "@effect/vitest"
+import * as Result from "effect/Result"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
@@ -6,6 +7,7 @@ import { onTestFinished } from "vitest"
 import * as CopyState from "../../../../src/platform/kv/CopyState.ts"
 import * as Executor from "../../../../src/platform/kv/database/Executor.ts"
 import * as SqliteFile from "../../../../src/platform/kv/database/SqliteFile.ts"
+import { Table } from "../../../../src/platform/kv/database/Table.ts"
 import type { Write } from "../../../../src/platform/kv/KvSchemas.ts"
 import { mulberry32 } from "../../../../src/testing/World.ts"
 
@@ -52,7 +54,7 @@ const open = () => {
         now: 0,
         maxBytes,
         fullNode: undefined,
-        blobs: [],
+        blobs: ["b"],
         submissions,
         sweeps: false
       })
@@ -93,6 +95,39 @@ describe("a copy's file", () => {
       for (const path of copy.file.damaged()) Fs.rmSync(path)
     }
     expect(refused).toBeGreaterThan(200)
+  })
+
+  it("never reports a key as missing because its index entry is damaged", () => {
+    const copy = filled()
+    const intact = Fs.readFileSync(copy.file.path)
+    for (const [i, key] of keys.slice(100).entries()) {
+      // The index has a path and a row ID, and the table has a path and its term.
+      const at = intact.toString("latin1").search(new RegExp(`test ${key}(?!1-a|")`))
+      Fs.writeFileSync(copy.file.path, Buffer.from(intact).fill(i % 2 === 0 ? "a" : "z", at + 5, at + 6))
+      const table = new Table(copy.file.open())
+      // Some matches are stale copies in free space.
+      const found = Result.merge(Result.try(() => table.get(`test ${key}`)))
+      expect(found, key).toBeDefined()
+      copy.close()
+    }
+  })
+
+  it("tells a put from a deletion with the same idempotency key", () => {
+    const copy = open()
+    copy.begin()
+    copy.write([{ ...put("a"), idempotencyKey: "x" }, { _tag: "Delete", namespace, key: "a", idempotencyKey: "x" }])
+    expect(copy.read(["a"])).toEqual([null])
+  })
+
+  it("is set aside if a large value has lost a part", () => {
+    const copy = open()
+    copy.begin()
+    copy.run("putPart", { term: "1-a", part: { blob: "b", index: 0, data: valueOf("a") } })
+    copy.write([{ _tag: "Put", namespace, key: "a", value: new Uint8Array(), blob: { id: "b", size: 20 } }])
+    copy.close()
+    copy.file.open().exec("DELETE FROM parts")
+    copy.close()
+    expect(copy.run("inspect")).toMatchObject({ state: undefined, damaged: [expect.any(String)] })
   })
 
   it("stops serving when it is deleted or overwritten while it is open", () => {
