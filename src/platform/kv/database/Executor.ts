@@ -15,7 +15,7 @@ export interface CopyFile {
   readonly open: () => DatabaseSync
   readonly close: () => void
   /** Runs a command. Calls `onChange` first if another program has changed the file since the last one. */
-  readonly guard: <A>(run: () => A, onChange: () => void) => A
+  readonly guard: <A>(run: () => A, onChange: () => void, isReadOnly: boolean) => A
   readonly setAside: () => void
   /** The files that were set aside, and that the operator has not deleted. */
   readonly damaged: () => ReadonlyArray<string>
@@ -130,8 +130,9 @@ export const make = (
 
   return (command) => {
     try {
-      const value = file.guard(() => runChecked(command), close)
-      return { value, room: command[0] === "read" || command[0] === "draft" ? undefined : file.room() }
+      const isReadOnly = command[0] === "read" || command[0] === "draft"
+      const value = file.guard(() => runChecked(command), close, isReadOnly)
+      return { value, room: isReadOnly ? undefined : file.room() }
     } catch (cause) {
       if (cause instanceof Stale) return { reason: "stale", message: cause.message, room: undefined }
       return { reason: "disk", message: `cannot use ${file.path}: ${SystemError.messageOf(cause)}`, room: undefined }

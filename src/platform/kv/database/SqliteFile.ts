@@ -68,13 +68,15 @@ export const make = (dataDir: string): CopyFile => {
       database?.close()
       database = observed = undefined
     },
-    guard: (run, onChange) => {
+    guard: (run, onChange, isReadOnly) => {
       const { inodes, times } = observe(path)
       if (observed !== undefined && (inodes !== observed.inodes || times !== observed.times)) onChange()
       try {
         return run()
       } finally {
-        observed = database && { ...observe(path), ...observed && { inodes: observed.inodes } }
+        if (!isReadOnly || observed === undefined) {
+          observed = database && { ...observe(path), ...observed && { inodes: observed.inodes } }
+        }
       }
     },
     setAside: () => {
