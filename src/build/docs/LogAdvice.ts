@@ -212,6 +212,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "cannot take over an unused copy of the key-value store",
       "An upgrade left a copy in the logged directory. If `shoal kv status` shows the store as available, no action is needed."
     ],
+    ["rescued the intact rows of a damaged key-value file", "The other rows are lost, unless another copy has them."],
     ["a key-value operation failed", "This is a bug in Shoal. Report it with the stack trace."],
     [
       "closed a key-value connection",

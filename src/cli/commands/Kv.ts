@@ -1,19 +1,14 @@
 /** `shoal kv`: shows the key-value store's holders and conflicts, and recovers it. */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
-import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { Cleared, Conflicts, Status } from "../../platform/api/KvSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
-import * as OldNodes from "../client/OldNodes.ts"
 import { usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import * as Inspect from "./Inspect.ts"
 
 const timeout = "1 minute"
-
-const connect = (flags: Inspect.Flags) =>
-  Effect.tap(AdminClient.server(flags), (server) => OldNodes.reject(server, "shoal kv", FeatureLevel.v6))
 
 const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(1))} MiB`
 
@@ -26,7 +21,7 @@ const describe = ({ bytes, conflicts, holders, maxBytes, obstacle }: Status): st
   ].map((line) => Table.clean(line)).join("\n")
 
 export const status = Effect.fn("Kv.status")(function*(flags: Inspect.Flags) {
-  const asking = AdminClient.call(yield* connect(flags), "GET /system/kv", { reads: Status, timeout })
+  const asking = AdminClient.call(yield* AdminClient.server(flags), "GET /system/kv", { reads: Status, timeout })
   const found = yield* Progress.unless(flags.json, "asking the holders", asking)
   yield* Inspect.report(flags, found, describe(found))
 })
@@ -35,7 +30,10 @@ export const recover = Effect.fn("Kv.recover")(function*(flags: Inspect.Flags & 
   if (!flags.acceptLoss) {
     return yield* usage("this gives up the writes that only the missing copies have; add --accept-loss")
   }
-  const recovering = AdminClient.call(yield* connect(flags), "POST /system/kv/recover", { reads: Status, timeout })
+  const recovering = AdminClient.call(yield* AdminClient.server(flags), "POST /system/kv/recover", {
+    reads: Status,
+    timeout
+  })
   const found = yield* Progress.unless(flags.json, "recovering", recovering)
   yield* Inspect.report(flags, found, describe(found))
 })
@@ -50,7 +48,7 @@ const clear = Effect.fnUntraced(function*(flags: Inspect.Flags, server: URL) {
 })
 
 export const conflicts = Effect.fn("Kv.conflicts")(function*(flags: Inspect.Flags & { readonly clear: boolean }) {
-  const server = yield* connect(flags)
+  const server = yield* AdminClient.server(flags)
   if (flags.clear) return yield* clear(flags, server)
   let after: string | null = ""
   while (after !== null) {

@@ -120,17 +120,17 @@ const getLarge = Effect.fnUntraced(
 const putLarge = Effect.fnUntraced(function*(
   send: Send,
   { value, ...put }: KvLink.Put,
-  name: string,
+  blob: string,
   submit: (write: S.Write) => Effect.Effect<S.Result, KvLink.Failure>
 ) {
   for (let transfers = 0; transfers < maxTransfers; transfers++) {
-    const blob = `${name}.${transfers}`
+    // The first attempt has no parts, so a write that is rejected uses no disk space.
+    const result = yield* submit({ ...put, value: new Uint8Array(), blob: { id: blob, size: value.length } })
+    if (result._tag !== "Missing") return result
     for (const index of Paths.partsOf(value.length)) {
       const data = new Uint8Array(value.subarray(index * Paths.partBytes, (index + 1) * Paths.partBytes))
       yield* send("write", (term) => (_) => _.KvUpload({ term, hops: 1, part: { blob, index, data } }))
     }
-    const result = yield* submit({ ...put, value: new Uint8Array(), blob: { id: blob, size: value.length } })
-    if (result._tag !== "Missing") return result
   }
   return unavailable("its holders keep changing")
 })

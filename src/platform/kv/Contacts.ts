@@ -25,6 +25,7 @@ interface Contact {
 export const leaseMs = 3000
 /** How long a holder that was replaced still counts as unreachable. */
 const silenceMs = 30_000
+const maxSkewMs = 2000
 const maxContacts = 64
 
 /** Takes the lower of two middle values, because a clock that is ahead would delete keys. */
@@ -37,6 +38,8 @@ export class Contacts {
   readonly #startedAt: number
   /** The store's time minus monotonic time. */
   offset: number | undefined
+  /** Whether this node's clock matched the store's when they were last compared. */
+  #isClockRight = true
 
   constructor(now: number) {
     this.#startedAt = now
@@ -101,13 +104,19 @@ export class Contacts {
     })
   }
 
+  setClock(offset: number, ownOffset: number): void {
+    this.offset = offset
+    this.#isClockRight = Math.abs(offset - ownOffset) < maxSkewMs
+  }
+
   /** Follows the median of all the holders' clocks. The store's own time breaks a tie. */
   adjustClock(others: ReadonlyArray<Layout.Seat>, ownOffset: number): void {
     const offsets = others.flatMap(({ copy }) => {
       const response = this.#contacts.get(copy)?.response
       return response?._tag === "Answered" ? [response.offset] : []
     })
-    if (offsets.length < others.length) return
-    this.offset = median([ownOffset, ...offsets, ...others.length % 2 === 1 ? [this.offset ?? ownOffset] : []])
+    if (offsets.length < others.length || (others.length === 0 && !this.#isClockRight)) return
+    const tieBreaker = others.length % 2 === 1 ? [this.offset ?? ownOffset] : []
+    this.setClock(median([ownOffset, ...offsets, ...tieBreaker]) ?? ownOffset, ownOffset)
   }
 }

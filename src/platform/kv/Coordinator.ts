@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import * as Problems from "../../library/actor/Problems.ts"
+import { sequenceAt } from "../../library/cluster/state/HybridClock.ts"
 import * as Bounded from "../../os/Bounded.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
 import { median } from "./Contacts.ts"
@@ -29,6 +30,7 @@ interface Memory {
 const surveyTimeoutMs = 4000
 /** The election has already waited for the last master. */
 const lostTimeoutMs = 1500
+const salvageTimeoutMs = 600_000
 const candidatesPerRound = 6
 const maxSurveyed = 24
 const maxRemembered = 64
@@ -107,6 +109,26 @@ const decide = Effect.fnUntraced(function*(site: Site.Site, memory: Memory, reco
   }
 })
 
+/** The store's time continues if a holder has kept running. Otherwise, a clock that is behind the last write loses a tie. */
+const clockOf = (site: Site.Site, { current }: Planner.Change, peers: ReadonlyArray<Quorum.Peer>): number => {
+  const clocks = peers.map(({ wallTime }) => wallTime)
+  const plausible = clocks.filter((offset) => sequenceAt(site.now() + offset) >= (current[0]?.state.sequence ?? 0))
+  return median(current.flatMap(({ storeTime }) => storeTime ?? [])) ??
+    median(clocks.length === 2 && plausible.length === 1 ? plausible : clocks) ?? 0
+}
+
+/** Has the holders that set their files aside rescue the intact rows. */
+const salvage = (site: Site.Site): Effect.Effect<unknown, KvError> =>
+  Effect.forEach(
+    site.known?.active.filter(({ node }) => Site.isAlive(site.view, node)) ?? [],
+    ({ node }) =>
+      Effect.flatMap(
+        randomId,
+        (copy) => site.call(node, (_) => _.KvSalvage({ copy }), { timeoutMs: salvageTimeoutMs })
+      ),
+    { concurrency: "unbounded" }
+  )
+
 const change = Effect.fnUntraced(
   function*(site: Site.Site, plan: Planner.Change, survey: Quorum.Survey, responses: Responses) {
     const { latest, peers } = survey
@@ -115,9 +137,7 @@ const change = Effect.fnUntraced(
       const hasExited = response?._tag === "Failure" && response.failure.reason === "exited"
       return !hasExited && !Layout.includes(peers, seat.copy) && !Quorum.isLost(survey, seat)
     }).map(({ copy }) => copy)
-    const offset = median(plan.current.flatMap(({ storeTime }) => storeTime ?? [])) ??
-      median(peers.map(({ wallTime }) => wallTime)) ?? 0
-    const layout = yield* TermChange.run(site, plan, { unfenced, offset })
+    const layout = yield* TermChange.run(site, plan, { unfenced, offset: clockOf(site, plan, peers) })
     site.learn(layout)
     const isContinued = latest === undefined || Quorum.activeIn(survey).some(({ state }) => isComplete(state))
     yield* Effect.annotateLogs(
@@ -135,9 +155,11 @@ const pass = Effect.fnUntraced(function*(
   reviews: ReadonlyArray<Review>
 ): Effect.fn.Return<Status, KvError> {
   const creates = reviews.some((review) => review.creates)
+  const recovers = reviews.some((review) => review.recovers)
+  if (recovers) yield* salvage(site)
   for (let changes = 0; changes < maxChanges && Site.isCoordinator(site.view); changes++) {
     if (site.known === undefined && !creates && memory.callers.size === 0) return KvStatus.unused
-    const { plan, responses, survey } = yield* decide(site, memory, reviews.some((review) => review.recovers))
+    const { plan, responses, survey } = yield* decide(site, memory, recovers)
     for (const node of responses.keys()) {
       if (!survey.peers.some((peer) => peer.node === node && peer.state !== undefined)) memory.callers.delete(node)
     }
@@ -152,8 +174,9 @@ const pass = Effect.fnUntraced(function*(
       })
     }
     const failures = [...responses.values()].flatMap((each) => Result.isSuccess(each) ? each.success.failure ?? [] : [])
-    const status = KvStatus.make(survey, plan._tag === "Wait" ? [...failures, plan.obstacle].join("; ") : undefined)
-    yield* Problems.replace(KvStatus.group, KvStatus.problems(status), { isListed: true })
+    const repairs = failures.length === 0 ? undefined : `${failures.join("; ")}; free some space, or repair the disk`
+    const status = KvStatus.make(survey, plan._tag === "Wait" ? repairs ?? plan.obstacle : undefined)
+    yield* Problems.replace(KvStatus.group, KvStatus.problems(status, site.view), { isListed: true })
     return status
   }
   return yield* stale()

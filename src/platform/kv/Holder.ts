@@ -148,13 +148,21 @@ export const make = Effect.fnUntraced(function*(
       ),
     KvInstall: (payload) =>
       Effect.suspend(() => {
-        contacts.offset = payload.now - site.now()
+        contacts.setClock(payload.now - site.now(), site.wallTime() - site.now())
         contacts.admit(payload.layout)
         return Effect.andThen(Effect.map(local.run("install", payload), local.update), Effect.asVoid(watch.wake.open))
       }),
     KvComplete: (payload) => Effect.asVoid(Effect.map(local.run("complete", payload), local.update)),
     KvDiscard: (payload) => Effect.map(local.run("discard", payload), () => local.update(undefined)),
     KvApply: (payload) => Effect.map(local.run("apply", payload), () => local.room),
+    KvSalvage: (payload) =>
+      Effect.flatMap(
+        local.run("salvage", payload),
+        (counts) =>
+          counts === undefined
+            ? Effect.void
+            : Effect.annotateLogs(Effect.logWarning("rescued the intact rows of a damaged key-value file"), counts)
+      ),
     KvLastBatch: () => local.run("lastBatch"),
     KvCatchUp: (payload) => local.run("catchUp", payload),
     KvPutPart: (payload) => local.run("putPart", payload),

@@ -55,6 +55,7 @@ export class KvRpc extends RpcGroup.make(
     error
   }),
   Rpc.make("KvDiscard", { payload: { copy: Schema.String, over: Schema.Finite }, error }),
+  Rpc.make("KvSalvage", { payload: { copy: Schema.String }, error }),
   // The primary calls these.
   /** Returns the room on the disk. */
   Rpc.make("KvApply", { payload: { term, batch: S.Batch }, success: Schema.Finite, error }),

@@ -1,5 +1,7 @@
 /** Describes the key-value store's health to operators. PURE. */
 import type { Problem } from "../../library/actor/Problem.ts"
+import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as CopyState from "./CopyState.ts"
 import type { Status } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
@@ -28,9 +30,18 @@ export const make = ({ latest, peers }: Survey, obstacle: string | undefined): S
   return { layout: latest, obstacle, holders, bytes, maxBytes, conflicts }
 }
 
-export const problems = ({ bytes, conflicts, holders, maxBytes, obstacle }: Status): ReadonlyArray<Problem> => {
+export const problems = (
+  { bytes, conflicts, holders, maxBytes, obstacle }: Status,
+  { members }: ClusterView
+): ReadonlyArray<Problem> => {
   const missing = holders.filter(({ state }) => state === "missing").map(({ node }) => node)
+  const old = FeatureLevel.lagging(members.filter(({ status }) => status === "alive"), FeatureLevel.v6)
   return [
+    old.length > 0 && {
+      subject: "releases",
+      message: `functions have no key-value bindings on ${old.join(", ")}, because the release there is too old`,
+      remedy: `Stop each node, or upgrade it to Shoal ${FeatureLevel.v6.since} or later.`
+    },
     obstacle !== undefined && {
       subject: "availability",
       message: `the key-value store rejects writes: ${obstacle}`,

@@ -70,7 +70,7 @@ export class LocalCopy {
       check: "kv",
       subject: file,
       message: "its copy of the key-value store was damaged, and has been set aside",
-      remedy: `Check the disk. Once \`shoal kv status\` shows the store as available, delete ${file}*.`,
+      remedy: `Check the disk. Once the store is available and has your data, delete ${file}*.`,
       isWarning: true
     }))
     const isFull = this.state !== undefined && this.room <= 0

@@ -95,6 +95,10 @@ export const plan = (survey: Survey, nonce: string): Plan => {
   const departing = current.filter((peer, i) => !isCovered && isConnected(peer) && (i === 0 || peer.room > 0))
   const active = usable.filter((peer) => staying.includes(peer) || Layout.includes(departing, peer.copy))
   if (active.length === 0) return wait("no node has room for it; free some disk space")
+  const full = diverged.some(isConnected) ? active.filter(({ room }) => room <= 0) : []
+  if (full.length > 0) {
+    return wait(`the copy on ${namesOf(diverged)} must be merged; free some disk space on ${namesOf(full)}`)
+  }
   const absent = (latest === undefined ? [] : Layout.holders(latest)).filter((seat) =>
     !Layout.includes(active, seat.copy) && !Quorum.isForgotten(survey, seat) && !Quorum.isLost(survey, seat) &&
     !peers.some(({ copy, isLeaving }) => copy === seat.copy && isLeaving)

@@ -65,6 +65,11 @@ export class Primary {
     return Deferred.isDoneUnsafe(this.#ended)
   }
 
+  /** A holder whose disk is nearly full. */
+  get fullNode(): string | undefined {
+    return this.parts.local.room <= 0 ? this.parts.site.self : [...this.#rooms].find(([, room]) => room <= 0)?.[0]
+  }
+
   end(error: KvError = stale()): void {
     if (Deferred.doneUnsafe(this.#ended, Exit.fail(error))) this.parts.site.nudge()
   }
@@ -98,8 +103,8 @@ export class Primary {
   /** Without submissions, it sweeps. */
   #write(submissions: ReadonlyArray<Submission>) {
     return this.exclusively(Effect.suspend(() => {
-      const { local, maxBytes, now, site } = this.parts
-      const fullNode = [...this.#rooms.set(site.self, local.room)].find(([, room]) => room <= 0)?.[0]
+      const { local, maxBytes, now } = this.parts
+      const { fullNode } = this
       const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
       const sweeps = submissions.length === 0
       return Effect.tap(
@@ -131,13 +136,13 @@ export class Primary {
 
   /** Stores a part on every holder. Parts count only if they arrive in order. */
   upload(part: Part): Effect.Effect<void, KvError> {
-    const { local, site } = this.parts
+    const { site } = this.parts
     // The write that follows is rejected.
-    if (Math.min(local.room, ...this.#rooms.values()) <= 0) return Effect.void
+    if (this.fullNode !== undefined) return Effect.void
     const send = ({ node }: { readonly node: string }) =>
       site.call(node, (_) => _.KvPutPart({ term: this.layout.id, part }), { isBulk: true })
     return Effect.map(Effect.forEach(this.layout.active, send, { concurrency: "unbounded" }), () => {
-      if (part.index !== (this.#uploads.get(part.blob)?.count ?? 0)) return
+      if (part.index > 0 && part.index !== this.#uploads.get(part.blob)?.count) return
       Bounded.set(this.#uploads, part.blob, { count: part.index + 1, at: site.now() }, maxTracked)
     })
   }

@@ -68,15 +68,18 @@ const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
 const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
   const { layout: { active, id: term }, parts: { local, now, site } } = primary
   yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
+  const requireRoom = Effect.suspend(() => primary.fullNode === undefined ? Effect.void : stale("a disk is full"))
   const other = CopyState.historyOf((yield* verify(primary, node))[1])
   let after: string | undefined = ""
   const step = Effect.gen(function*() {
+    yield* requireRoom
     const { range } = yield* local.run("range", { after: after ?? "" })
     const difference = yield* site.call(node, (_) => _.KvCompare({ term, range }), bulk)
     const { batch, isWhole } = yield* local.run("draftMerge", { term, difference, other, now: now() })
     const lacking = new Set<string | null>()
     for (const { blob, size } of difference.rows) {
       if (blob === null || !batch.rows.some((row) => row.blob === blob)) continue
+      yield* requireRoom
       if (yield* copyBlob(primary, { id: blob, size: size ?? 0 }, node, active)) continue
       lacking.add(blob)
       yield* Effect.annotateLogs(Effect.logWarning("a merge skipped a large value that was only partly copied"), {

@@ -128,6 +128,57 @@ describe("the key-value store", () => {
     expect(cluster.get(2, "first")).toBeNull()
   })
 
+  it("recovers every key from three copies that are each damaged elsewhere", () => {
+    start(3)
+    const all = [1, 2, 3]
+    for (const machine of all) cluster.put(1, `key${machine}`, "intact")
+    const before = cluster.contents(1)
+    cluster.world.runFor(2000)
+    cluster.crash(all)
+    for (const machine of all) {
+      cluster.machine(machine).storage.kv.database?.exec(
+        `UPDATE rows SET value = x'00' WHERE path LIKE '%key${machine}'`
+      )
+    }
+    cluster.start(all)
+    expect(cluster.get(2, "first")).toEqual(failure("unavailable", "shoal kv recover"))
+    admin(2, "kv/recover", {})
+    cluster.settle()
+    expect(cluster.contents(3)).toEqual(before)
+  })
+
+  it("keeps its time while only the holder with a wrong clock runs", () => {
+    start(3)
+    cluster.machine(3).skew.offset = 7_200_000
+    cluster.put(1, "session", "1", { ttlMs: 3_600_000 })
+    cluster.stop([1, 2])
+    cluster.world.runFor(10_000)
+    expect(cluster.get(3, "session")).toBe("1")
+  })
+
+  it("starts with the right one of two clocks", () => {
+    for (const offset of [-7_200_000, 7_200_000]) {
+      start(2)
+      cluster.powerOff([1, 2])
+      cluster.machine(1).skew.offset = offset
+      cluster.start([1, 2])
+      cluster.put(1, "session", "1", { ttlMs: 60_000 })
+      cluster.machine(1).skew.offset = 0
+      cluster.world.runFor(10_000)
+      expect(cluster.get(2, "session")).toBe("1")
+      cluster.world.runFor(51_000)
+      expect(cluster.get(2, "session")).toBeNull()
+    }
+  })
+
+  it("stores no part of a large value that it rejects", () => {
+    start(1)
+    expect(cluster.put(1, "first", "", { value: encode("", 1e6), ifVersion: null })).toEqual(
+      failure("condition-failed", "exists")
+    )
+    expect(count(1, "parts")).toBe(0)
+  })
+
   it("refuses the only copy if it is from before the last start", () => {
     start(1)
     cluster.stop([1])

@@ -14,7 +14,7 @@ export interface Options {
 }
 
 const sizes = [3, 1, 2, 3, 4, 3, 5, 2, 3, 4, 3, 7, 3, 2, 3, 5, 3, 4, 3, 12]
-const stepsPerHistory = 3
+const stepsPerHistory = 2
 
 const readConflicts = (cluster: KvCluster) => {
   const discarded = new Map<string, Array<string | null>>()

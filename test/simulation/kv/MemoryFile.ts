@@ -19,6 +19,7 @@ export class MemoryFile implements Executor.CopyFile {
   /** Makes every command fail. */
   failure: string | undefined
   readonly #damaged: Array<string> = []
+  #aside: DatabaseSync | undefined
   #isChanged = false
 
   readonly exists = () => this.database !== undefined
@@ -35,8 +36,14 @@ export class MemoryFile implements Executor.CopyFile {
 
   readonly setAside = () => {
     this.#damaged.push(`store.db.damaged-${this.#damaged.length}`)
-    this.remove()
+    this.#aside = this.database
+    this.database = undefined
   }
+
+  /** Without a mark, the nodes must notice a rollback by comparing their copies. */
+  readonly readMark = () => ""
+  readonly writeMark = () => {}
+  readonly openDamaged = () => this.#aside as DatabaseSync
 
   readonly take = () => {
     throw new Error("a simulated node has no other data directory")

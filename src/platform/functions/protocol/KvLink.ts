@@ -23,7 +23,7 @@ interface Lifetime {
 }
 
 interface Repeatable {
-  /** For an hour after a write has been applied, a write to the same key with the same idempotency key changes nothing,
+  /** For an hour after a write has been applied, the same kind of write with the same idempotency key changes nothing,
    * and gets the first result. */
   readonly idempotencyKey?: string | undefined
 }

@@ -1,5 +1,6 @@
 /** One node's copy of the store. Each method is one synced transaction, and checks the caller's term first, so a fenced
  * primary can change nothing. Invariants: K1, K2. */
+import type { DatabaseSync } from "node:sqlite"
 import type * as KvLink from "../../functions/protocol/KvLink.ts"
 import type { CopyState, History } from "../CopyState.ts"
 import type { Payload } from "../KvRpc.ts"
@@ -9,6 +10,7 @@ import * as Paths from "../Paths.ts"
 import * as Comparison from "./Comparison.ts"
 import { type Conditions, Draft } from "./Draft.ts"
 import * as Rows from "./Rows.ts"
+import * as Salvage from "./Salvage.ts"
 import type { Table } from "./Table.ts"
 
 /** The request is for another term, and changed nothing. */
@@ -130,6 +132,21 @@ export class Copy {
     const others = proposed.filter((each) => Layout.signature(each) !== Layout.signature(layout))
     this.#save({ copy, promised: layout.term, proposed: [...others.slice(0, maxProposals), layout] })
     return this.#state
+  }
+
+  /** Marks a copy that has lost writes as incomplete. */
+  demote(): void {
+    this.#save({ history: undefined })
+  }
+
+  /** Makes this empty copy an incomplete one, in a term of its own, so that it is merged with any others. */
+  rescue({ copy, from }: { readonly copy: string; readonly from: DatabaseSync }): void {
+    let sequence = 0
+    this.#save({ copy, layout: { term: 0, id: `0-${copy}`, bases: [], active: [], absent: [], diverged: [] } }, () => {
+      sequence = Salvage.copy(from, this.#table)
+      this.#table.setRecord("position", { previous: sequence, sequence, paths: [] } satisfies Position)
+    })
+    this.#state = { ...this.#state, sequence }
   }
 
   lastBatch(): Batch {

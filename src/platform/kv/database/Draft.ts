@@ -49,8 +49,9 @@ export class Draft {
       writes.flatMap((write) => {
         const { idempotencyKey, key, namespace } = write
         if (idempotencyKey === undefined) return this.#write(write)
+        const kind = write._tag === "Increment" ? write.by : write._tag
         return this.#once(
-          JSON.stringify([namespace, key, write._tag, idempotencyKey]),
+          JSON.stringify([namespace, key, kind, idempotencyKey]),
           0,
           [write],
           () => [this.#write(write)]

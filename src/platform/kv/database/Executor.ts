@@ -17,8 +17,14 @@ export interface CopyFile {
   /** Runs a command. Calls `onChange` first if another program has changed the file since the last one. */
   readonly guard: <A>(run: () => A, onChange: () => void, isReadOnly: boolean) => A
   readonly setAside: () => void
-  /** The files that were set aside, and that the operator has not deleted. */
+  /** The files that were set aside, and that the operator has not deleted, oldest first. */
   readonly damaged: () => ReadonlyArray<string>
+  /** Opens one of those files. */
+  readonly openDamaged: (path: string) => DatabaseSync
+  /** Keeps a copy's latest position outside its file, to reveal a rollback or a truncated write-ahead log. The mark is
+   * not synced, so it may lag. */
+  readonly readMark: () => string
+  readonly writeMark: (mark: string) => void
   readonly remove: () => void
   /** Replaces this file with another. Both must be closed. */
   readonly take: (path: string) => void
@@ -36,6 +42,8 @@ export interface Inspection {
 export interface Commands extends Pick<Copy, keyof Copy> {
   readonly inspect: () => Inspection
   readonly discard: (payload: Payload<"KvDiscard">) => void
+  /** Does nothing if the node has a copy. */
+  readonly salvage: (payload: Payload<"KvSalvage">) => { readonly rows: number } | undefined
   /** Keeps the newer of this copy and the one in an unused data directory. Returns the ID of the one that it deleted. */
   readonly adopt: (dataDir: string) => string | undefined
 }
@@ -59,13 +67,25 @@ const replaces = (a: CopyState.CopyState | undefined, b: CopyState.CopyState | u
   a?.history !== undefined &&
   (b === undefined || CopyState.supersedes(CopyState.historyOf(a, b.history === undefined), b))
 
+/** A copy's marks sort in the order of its positions. */
+const markOf = ({ copy, layout, sequence }: CopyState.CopyState): string =>
+  [copy, layout?.term ?? 0, sequence].map((part) => String(part).padStart(20)).join("")
+
+const load = (file: CopyFile, limits: Limits): Copy => {
+  const copy = new Copy(new Table(file.open()), limits)
+  const found = markOf(copy.state())
+  const expected = file.readMark()
+  if (expected.startsWith(found.slice(0, 20)) && found < expected) copy.demote()
+  return copy
+}
+
 export const make = (
   file: CopyFile,
   fileIn: (dataDir: string) => CopyFile,
   limits: Limits = defaultLimits
 ): (command: Command) => Reply => {
   let copy: Copy | undefined
-  const open = (): Copy => copy ??= new Copy(new Table(file.open()), limits)
+  const open = (): Copy => copy ??= load(file, limits)
   const find = (): Copy | undefined => copy ?? (file.exists() ? open() : undefined)
   const close = (): void => {
     copy = undefined
@@ -84,6 +104,18 @@ export const make = (
       if (state?.copy !== expected.copy || state.promised !== expected.over) throw new Stale()
       close()
       file.remove()
+    },
+    salvage: (payload) => {
+      const { damaged, state } = own.inspect()
+      const path = damaged.at(-1)
+      if (state !== undefined || path === undefined) return undefined
+      const from = file.openDamaged(path)
+      try {
+        open().rescue({ ...payload, from })
+        return { rows: open().totals().rows }
+      } finally {
+        from.close()
+      }
     },
     adopt: (dataDir) => {
       const other = fileIn(dataDir)
@@ -132,6 +164,7 @@ export const make = (
     try {
       const isReadOnly = command[0] === "read" || command[0] === "draft"
       const value = file.guard(() => runChecked(command), close, isReadOnly)
+      if (copy && (command[0] === "apply" || command[0] === "install")) file.writeMark(markOf(copy.state()))
       return { value, room: isReadOnly ? undefined : file.room() }
     } catch (cause) {
       if (cause instanceof Stale) return { reason: "stale", message: cause.message, room: undefined }

@@ -44,10 +44,12 @@ export const make = (path: string, { sequence, writer }: Dot, content?: Content)
   return row
 }
 
+export const isIntact = (row: Header | Row): boolean =>
+  row.digest === row.digest >>> 0 && checksumOf(row) === row.checksum &&
+  (!("value" in row) || (row.value instanceof Uint8Array && crc32(row.value) === row.digest))
+
 export const verify = <A extends Header | Row>(row: A): A => {
-  const isIntact = row.digest === row.digest >>> 0 && checksumOf(row) === row.checksum &&
-    (!("value" in row) || (row.value instanceof Uint8Array && crc32(row.value) === row.digest))
-  if (!isIntact) throw new Damage("a row does not match its checksum")
+  if (!isIntact(row)) throw new Damage("a row does not match its checksum")
   return row
 }
 

@@ -13,7 +13,10 @@ const maxDamaged = 3
 const pragmas = `PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
   PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -8192; PRAGMA cell_size_check = ON`
 
-export const pathIn = (dataDir: string): string => Path.resolve(dataDir, "kv", "store.db")
+const lenient = { readOnly: true, defensive: false }
+const { O_CREAT, O_WRONLY } = Fs.constants
+
+const pathIn = (dataDir: string): string => Path.resolve(dataDir, "kv", "store.db")
 
 const sync = (directory: string): void => {
   const descriptor = Fs.openSync(directory, "r")
@@ -38,6 +41,8 @@ const observe = (path: string): { readonly inodes: string; readonly times: strin
 export const make = (dataDir: string): CopyFile => {
   const path = pathIn(dataDir)
   const directory = Path.dirname(path)
+  const markPath = Path.resolve(dataDir, "kv-position")
+  let markFile: number | undefined
   let database: DatabaseSync | undefined
   let observed: ReturnType<typeof observe> | undefined
   const remove = (): void => ["", "-wal"].forEach((suffix) => Fs.rmSync(path + suffix, { force: true }))
@@ -47,11 +52,14 @@ export const make = (dataDir: string): CopyFile => {
   }
   const damaged = (): ReadonlyArray<string> =>
     (Fs.existsSync(directory) ? Fs.readdirSync(directory) : []).filter((name) => /\.damaged-\d+$/.test(name))
-      .map((name) => Path.join(directory, name))
+      .map((name) => Path.join(directory, name)).sort()
   return {
     path,
     damaged,
     remove,
+    readMark: () => Fs.existsSync(markPath) ? Fs.readFileSync(markPath, "utf8") : "",
+    writeMark: (mark) => void Fs.writeSync(markFile ??= Fs.openSync(markPath, O_WRONLY | O_CREAT, 0o600), mark, 0),
+    openDamaged: (other) => new (process.getBuiltinModule("node:sqlite").DatabaseSync)(other, lenient),
     exists: () => Fs.existsSync(path),
     open: () => {
       const isNew = !Fs.existsSync(path)
@@ -66,7 +74,8 @@ export const make = (dataDir: string): CopyFile => {
     },
     close: () => {
       database?.close()
-      database = observed = undefined
+      if (markFile !== undefined) Fs.closeSync(markFile)
+      database = markFile = observed = undefined
     },
     guard: (run, onChange, isReadOnly) => {
       const { inodes, times } = observe(path)

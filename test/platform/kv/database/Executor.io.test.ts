@@ -86,6 +86,7 @@ describe("a copy's file", () => {
       const at = Math.floor(random() * bytes.length)
       bytes.fill(random() * 256, at, Math.min(bytes.length, at + (seed % 4 === 0 ? 4096 : 1)))
       Fs.writeFileSync(copy.file.path, seed % 10 === 0 ? intact.subarray(0, at) : bytes)
+      Fs.rmSync(Path.join(copy.dir, "kv-position"), { force: true })
       if (copy.run("inspect").state === undefined) refused++
       else {
         copy.begin()
@@ -128,6 +129,43 @@ describe("a copy's file", () => {
     copy.file.open().exec("DELETE FROM parts")
     copy.close()
     expect(copy.run("inspect")).toMatchObject({ state: undefined, damaged: [expect.any(String)] })
+  })
+
+  it("becomes incomplete if its write-ahead log is lost", () => {
+    const copy = filled()
+    const before = Fs.readFileSync(copy.file.path)
+    copy.begin()
+    copy.write([put("new")])
+    copy.close()
+    expect(copy.run("inspect").state?.history).toBeDefined()
+    copy.close()
+    Fs.writeFileSync(copy.file.path, before)
+    expect(copy.run("inspect").state).toMatchObject({ copy: "a", history: undefined })
+  })
+
+  it.each([
+    [
+      "a changed value",
+      (bytes: Buffer) => Buffer.from(bytes.toString("latin1").replaceAll("150key", "150kez"), "latin1"),
+      299
+    ],
+    [
+      "a lost page",
+      (bytes: Buffer) => bytes.fill(0, bytes.indexOf("150key") & ~4095, (bytes.indexOf("150key") | 4095) + 1),
+      270
+    ],
+    ["a lost end", (bytes: Buffer) => bytes.subarray(0, bytes.indexOf("250key")), 220],
+    ["a lost header", (bytes: Buffer) => bytes.fill(1, 0, 100), 0]
+  ])("gives up its intact rows after %s", (_, damage, atLeast) => {
+    const copy = filled()
+    Fs.writeFileSync(copy.file.path, damage(Fs.readFileSync(copy.file.path)))
+    expect(copy.run("inspect").state).toBeUndefined()
+    copy.run("salvage", { copy: "b" })
+    expect(copy.run("inspect").state).not.toHaveProperty("history")
+    copy.begin("b")
+    const kept = keys.filter((key) => copy.read([key])[0] !== null)
+    expect(kept.length).toBeGreaterThanOrEqual(atLeast)
+    expect(copy.read(kept)).toEqual(kept.map(valueOf))
   })
 
   it("stops serving when it is deleted or overwritten while it is open", () => {
