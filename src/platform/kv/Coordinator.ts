@@ -28,8 +28,7 @@ interface Memory {
 
 /** A holder that is silent for this long is left out. */
 const surveyTimeoutMs = 4000
-/** The election has already waited for the last master. */
-const lostTimeoutMs = 1500
+const suspectTimeoutMs = 2000
 const salvageTimeoutMs = 600_000
 const candidatesPerRound = 6
 const maxSurveyed = 24
@@ -38,8 +37,12 @@ const maxChanges = 3
 
 const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => number.toString(36))
 
+/** Gossip or the election may already have waited for the node. */
+const timeoutOf = ({ view }: Site.Site, node: string): number =>
+  node === view.lost || !Site.isAlive(view, node) ? suspectTimeoutMs : surveyTimeoutMs
+
 const ask = (site: Site.Site, responses: Responses, node: string): Effect.Effect<unknown> =>
-  site.call(node, (_) => _.KvReport({}), { timeoutMs: node === site.view.lost ? lostTimeoutMs : surveyTimeoutMs }).pipe(
+  site.call(node, (_) => _.KvReport({}), { timeoutMs: timeoutOf(site, node) }).pipe(
     Effect.map(({ storeTime, wallTime, ...report }) => {
       site.learn(report.known)
       return { ...report, wallTime: wallTime - site.now(), storeTime: storeTime && storeTime - site.now() }
@@ -67,7 +70,7 @@ const holdersToAsk = ({ self, view }: Site.Site, survey: Quorum.Survey, { caller
   const named = (seats: ReadonlyArray<Layout.Seat>, id: string): boolean => seats.some(({ node }) => node === id)
   const needed = layouts.flatMap(({ active, diverged }) => [...active, ...diverged])
   return view.members.filter(({ id, status }) =>
-    callers.has(id) || (named(needed, id) && (status !== "dead" || id === self)) ||
+    ((callers.has(id) || named(needed, id)) && (status !== "dead" || id === self)) ||
     (status === "alive" && named(layouts.flatMap(Layout.holders), id))
   ).map(({ id }) => id)
 }

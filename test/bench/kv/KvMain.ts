@@ -20,6 +20,7 @@ const usage = (problem: string): never => {
 
 const formats: Readonly<Record<string, RegExp>> = {
   baselines: /^[01]$/,
+  copies: /^\d+$/,
   on: /^(all|primary|other)$/,
   keys: /^[1-9]\d{2,}$/,
   few: /^[1-9]\d{2,}$/

@@ -62,6 +62,15 @@ export const run = async (options: typeof defaults): Promise<void> => {
   }
 
   Store.signal(small.nodes.flatMap(Fleet.pidsOf), "SIGKILL")
+  // V8 keeps the heap that the load needed, so only a new process shows what the data itself costs.
+  Store.signal(large.nodes.flatMap(Fleet.pidsOf), "SIGKILL")
+  await sleep(1000)
+  await Promise.all(large.nodes.map((node) => Store.join(node, Math.min(...large.nodes))))
+  await Store.awaitInstances(large.nodes)
+  const primary = await Store.awaitHolders(large.nodes)
+  await sleep(1000 * settle)
+  measureMemory(`${large.name}, after a restart`, { ...large, primary })
+  if (copies === 0) return
   const { bytes } = await Store.status(large.primary)
   const times = await Fleet.inTurn(Array(copies).keys(), (round) => handOver(Math.min(...large.nodes) + round, keys))
   console.log(

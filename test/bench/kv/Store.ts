@@ -34,7 +34,7 @@ export const call = async (node: number, task: Task): Promise<number> => {
 export const sweep = async (node: number, task: "fill" | "verify", keys: number): Promise<void> => {
   for (let from = 0; from < keys; from += sweepKeys) {
     await awaitInstances([node])
-    await call(node, { task, callers: 32, from, to: Math.min(keys, from + sweepKeys) })
+    await call(node, { task, callers: 256, from, to: Math.min(keys, from + sweepKeys) })
   }
 }
 

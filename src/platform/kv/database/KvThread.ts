@@ -26,7 +26,7 @@ const start = (dataDir: string) => {
   const worker = new Worker(PackageFile.find("platform/kv/database/KvMain", main), {
     name: "kv",
     workerData: dataDir,
-    resourceLimits: { maxYoungGenerationSizeMb: 8 }
+    resourceLimits: { maxYoungGenerationSizeMb: 4 }
   })
   const channel = new Channel<ThreadApi, unknown>((message) => worker.postMessage(message))
   let failure = "the database thread stopped"

@@ -11,7 +11,7 @@ const reservedBytes = 32 * 1024 * 1024
 const maxDamaged = 3
 
 const pragmas = `PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
-  PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -8192; PRAGMA cell_size_check = ON`
+  PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -4096; PRAGMA cell_size_check = ON`
 
 const lenient = { readOnly: true, defensive: false }
 const { O_CREAT, O_WRONLY } = Fs.constants
