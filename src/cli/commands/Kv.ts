@@ -1,7 +1,7 @@
 /** `shoal kv`: shows the key-value store's holders and conflicts, and recovers it. */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
-import { Cleared, Conflicts, Status } from "../../platform/api/KvSchemas.ts"
+import { Cleared, type Conflict, Conflicts, Status } from "../../platform/api/KvSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
@@ -47,6 +47,12 @@ const clear = Effect.fnUntraced(function*(flags: Inspect.Flags, server: URL) {
   }
 })
 
+const formatConflict = (conflict: Conflict, { json }: Inspect.Flags): string => {
+  const { key, namespace, value } = conflict
+  const line = `${namespace}  ${JSON.stringify(key)}  ${value === null ? "a deletion" : "a value"} was discarded`
+  return json ? JSON.stringify(conflict) : Table.clean(line)
+}
+
 export const conflicts = Effect.fn("Kv.conflicts")(function*(flags: Inspect.Flags & { readonly clear: boolean }) {
   const server = yield* AdminClient.server(flags)
   if (flags.clear) return yield* clear(flags, server)
@@ -58,11 +64,7 @@ export const conflicts = Effect.fn("Kv.conflicts")(function*(flags: Inspect.Flag
       timeout
     })
     if (after === "" && page.conflicts.length === 0 && !flags.json) yield* Console.log("no conflicts")
-    for (const conflict of page.conflicts) {
-      const { key, namespace, value } = conflict
-      const line = `${namespace}  ${JSON.stringify(key)}  ${value === null ? "a deletion" : "a value"} was discarded`
-      yield* Console.log(flags.json ? JSON.stringify(conflict) : Table.clean(line))
-    }
+    for (const conflict of page.conflicts) yield* Console.log(formatConflict(conflict, flags))
     after = page.next
   }
 })

@@ -32,9 +32,9 @@ const review = (kv: Store, request?: Review): Effect.Effect<KvSchemas.Status, Ad
   })
 
 const run = (kv: Store, operation: KvLink.Operation) =>
-  Effect.flatMap(
+  Effect.tap(
     kv.run(operation),
-    (result) => result._tag === "Failure" ? AdminError.unavailable(result.message) : Effect.succeed(result)
+    (result) => result._tag === "Failure" ? AdminError.unavailable(result.message) : Effect.void
   )
 
 /** Does not create the store. */

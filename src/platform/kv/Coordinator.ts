@@ -159,7 +159,10 @@ const pass = Effect.fnUntraced(function*(
 ): Effect.fn.Return<Status, KvError> {
   const creates = reviews.some((review) => review.creates)
   const recovers = reviews.some((review) => review.recovers)
-  if (recovers) yield* salvage(site)
+  const rescue = recovers ? yield* Effect.result(salvage(site)) : undefined
+  if (rescue?._tag === "Failure") {
+    return { ...KvStatus.unused, obstacle: `${rescue.failure.message}; fix that or stop the node, and try again` }
+  }
   for (let changes = 0; changes < maxChanges && Site.isCoordinator(site.view); changes++) {
     if (site.known === undefined && !creates && memory.callers.size === 0) return KvStatus.unused
     const { plan, responses, survey } = yield* decide(site, memory, recovers)

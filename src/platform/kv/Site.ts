@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Latch from "effect/Latch"
+import type { RpcClientError } from "effect/rpc/RpcClientError"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
@@ -137,18 +138,16 @@ export const make = Effect.fnUntraced(function*(
     },
     superseded: (layout) =>
       Effect.suspend(() => Layout.isLater(site.known, layout) ? Effect.void : Deferred.await(changed)),
-    call: <A>(id: string, request: Request<A>, { isBulk, timeoutMs = defaultTimeoutMs }: CallOptions = {}) => {
-      const sent: Effect.Effect<A, unknown> = id === site.self
-        ? Effect.timeoutOrElse(Effect.flatMap(own, request), {
-          duration: timeoutMs,
-          orElse: () => Effect.fail("timed out")
-        })
-        : client.call({ id, lane: isBulk === true ? "kv-bulk" : "kv", within: timeoutMs }, request<unknown>)
-      return Effect.mapError(sent, (cause) => {
+    call: (id, request, { isBulk, timeoutMs: within = defaultTimeoutMs } = {}) => {
+      const onError = (cause: unknown): KvError => {
         const error = toError(id, cause)
         site.learn(error.layout)
         return error
-      })
+      }
+      const lane = isBulk === true ? "kv-bulk" : "kv"
+      return id === site.self
+        ? Effect.timeoutOrElse(Effect.flatMap(own, request), { duration: within, orElse: () => onError("timed out") })
+        : Effect.mapError(client.call({ id, lane, within }, request<KvError | RpcClientError>), onError)
     },
     review: (given = {}, after) => review(site, cluster, given, after),
     nudge: () => void wake.openUnsafe()

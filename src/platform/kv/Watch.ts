@@ -86,7 +86,9 @@ export class Watch {
     this.wake.closeUnsafe()
     yield* this.pingAll
     const { layout, room } = this.#local
-    const isWell = layout !== undefined && room > 0 && this.#hasLease(layout) &&
+    const isWell = layout !== undefined && room > 0 &&
+      (layout.active.length >= Layout.copies || layout.active.length >= Site.candidates(site.view).length) &&
+      this.#hasLease(layout) &&
       this.#others(layout.active).every((seat) => this.contacts.isAnswering(seat))
     if (site.hasCopy && (!isWell || site.now() > site.reviewedAt + reviewIntervalMs)) site.nudge()
     yield* Effect.timeoutOption(this.wake.await, Math.max(0, began + intervalMs - site.now()))

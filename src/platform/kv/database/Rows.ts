@@ -1,7 +1,7 @@
 /** Creates and verifies rows. A row keeps its checksums from the primary to every disk, so damage never spreads. */
 import { crc32 } from "node:zlib"
 import type { Dot } from "../../../library/cluster/state/Version.ts"
-import type { Blob, Row } from "../KvSchemas.ts"
+import type { Blob, Part, Row } from "../KvSchemas.ts"
 
 export type Header = Omit<Row, "value">
 
@@ -52,6 +52,9 @@ export const verify = <A extends Header | Row>(row: A): A => {
   if (!isIntact(row)) throw new Damage("a row does not match its checksum")
   return row
 }
+
+/** Covers the part's identity, so that a damaged index cannot substitute another part. */
+export const checksumOfPart = ({ blob, data, index }: Part): number => crc32(data, crc32(`${blob} ${index}`))
 
 export const isLive = ({ expiresAt, size }: Header, now: number): boolean =>
   size !== null && (expiresAt === null || expiresAt > now)

@@ -1,6 +1,5 @@
 /** Copies the intact rows of a damaged file into an empty table. The result must never count as complete. */
 import type { DatabaseSync } from "node:sqlite"
-import { crc32 } from "node:zlib"
 import type { Row } from "../KvSchemas.ts"
 import * as Rows from "./Rows.ts"
 import type { Table } from "./Table.ts"
@@ -38,7 +37,9 @@ export const copy = (from: DatabaseSync, to: Table): number => {
   // Lets SQLite read a file that is shorter than its header says.
   from.exec("PRAGMA writable_schema = ON")
   for (const { blob, checksum, data, part: index } of scan<StoredPart>(from, "parts")) {
-    if (data instanceof Uint8Array && crc32(data, index >>> 0) === checksum) to.putPart({ blob, index, data })
+    if (data instanceof Uint8Array && Rows.checksumOfPart({ blob, index, data }) === checksum) {
+      to.putPart({ blob, index, data })
+    }
   }
   let sequence = 0
   for (const row of scan<Row>(from, "rows")) {

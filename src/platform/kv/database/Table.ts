@@ -197,12 +197,18 @@ export class Table {
     const sql = "SELECT checksum, data FROM parts WHERE blob = ? AND part = ?"
     const [found] = this.#all<{ checksum: number; data: unknown }>(sql, blob, index)
     if (found === undefined) return null
-    if (found.data instanceof Uint8Array && crc32(found.data, index) === found.checksum) return found.data
+    const { checksum, data } = found
+    if (data instanceof Uint8Array && Rows.checksumOfPart({ blob, index, data }) === checksum) return data
     throw new Rows.Damage("a large value does not match its checksum")
   }
 
   putPart({ blob, data, index }: Part): void {
-    this.#prepare("INSERT OR IGNORE INTO parts VALUES (?, ?, ?, ?)").run(blob, index, crc32(data, index), data)
+    this.#prepare("INSERT OR IGNORE INTO parts VALUES (?, ?, ?, ?)").run(
+      blob,
+      index,
+      Rows.checksumOfPart({ blob, index, data }),
+      data
+    )
   }
 
   hasBlob({ id, size }: Blob): boolean {

@@ -120,16 +120,19 @@ describe("a copy's file", () => {
     expect(copy.read(["a"])).toEqual([null])
   })
 
-  it("is set aside if a large value has lost a part", () => {
-    const copy = open()
-    copy.begin()
-    copy.run("putPart", { term: "1-a", part: { blob: "b", index: 0, data: valueOf("a") } })
-    copy.write([{ _tag: "Put", namespace, key: "a", value: new Uint8Array(), blob: { id: "b", size: 20 } }])
-    copy.close()
-    copy.file.open().exec("DELETE FROM parts")
-    copy.close()
-    expect(copy.run("inspect")).toMatchObject({ state: undefined, damaged: [expect.any(String)] })
-  })
+  it.each(["DELETE FROM parts", "UPDATE OR REPLACE parts SET blob = 'b' WHERE blob = 'c'"])(
+    "is set aside after %s",
+    (damage) => {
+      const copy = open()
+      copy.begin()
+      for (const blob of "bc") copy.run("putPart", { term: "1-a", part: { blob, index: 0, data: valueOf(blob) } })
+      copy.write([{ _tag: "Put", namespace, key: "a", value: new Uint8Array(), blob: { id: "b", size: 20 } }])
+      copy.close()
+      copy.file.open().exec(damage)
+      copy.close()
+      expect(copy.run("inspect")).toMatchObject({ state: undefined, damaged: [expect.any(String)] })
+    }
+  )
 
   it("becomes incomplete if its write-ahead log is lost", () => {
     const copy = filled()
