@@ -141,12 +141,14 @@ export class KvCluster extends Fleet {
     this.machine(machine).setPaused(isPaused)
   }
 
-  /** Replaces the current partition. The other machines form one more side. */
+  /** Replaces the current partition. The other machines form one more side. As after `heal`, nodes that have only
+   * just been reconnected do not count as one side. */
   split(...groups: ReadonlyArray<ReadonlyArray<number>>): void {
     const all = [...groups, [...this.machines.keys()].filter((machine) => !groups.flat().includes(machine))]
     this.net.heal()
+    this.log.push(`${(this.world.now / 1000).toFixed(3)} split ${all.join(" from ")}`)
     this.net.partition(...all.map((side) => side.flatMap(addressesOf)))
-    all.forEach((side, i) => side.forEach((machine) => this.sides.set(machine, `${this.world.now} ${i}`)))
+    all.forEach((side, i) => side.forEach((machine) => this.sides.set(machine, `${this.sides.get(machine)} ${i}`)))
   }
 
   /** A node may still count as cut off until gossip has caught up. */

@@ -37,7 +37,7 @@ const scrubBytes = { atStart: 16 * 1024 * 1024, step: 256 * 1024 }
 /** The calls of `maintain` between two passes over all rows. */
 const scrubRest = 600
 const maxProposals = 32
-/** The most queries for one page of a listing, if its keys have expired but have not been swept. */
+/** The most queries for one page of a listing, if most of its keys have been deleted or have expired. */
 const maxListSteps = 20
 
 const attributesOf = ({ expiresAt, metadata }: Rows.Header): KvLink.Attributes => ({
@@ -219,7 +219,7 @@ export class Copy {
     const live: Array<Rows.Header> = []
     let next: string | undefined = after === undefined ? "" : Paths.of(namespace, after)
     for (let step = 0; step < maxListSteps && next !== undefined && live.length <= limit; step++) {
-      const size = step === 0 ? limit + 1 : this.#limits.step
+      const size = Math.max(limit + 1, Math.min(this.#limits.step, 4 ** step))
       const rows = this.#table.list(Paths.of(namespace, prefix), next, size)
       live.push(...rows.filter((row) => Rows.isLive(row, now)))
       next = rows[size - 1]?.path

@@ -140,10 +140,10 @@ export class Table {
     return released
   }
 
-  /** Lists the rows under a prefix that are live, or have expired but are still there. */
+  /** Lists the rows under a prefix. It includes tombstones, because a row that a query skips is not verified. */
   list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
     const sql = `SELECT ${header} FROM rows WHERE path >= max(?1, ?2) AND path < ?1 || ${beyond} AND path != ?2
-      AND size IS NOT NULL ORDER BY path LIMIT ?3`
+      ORDER BY path LIMIT ?3`
     const rows = this.#all<Rows.Header>(sql, prefix, after, limit).map(Rows.verify)
     for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) this.#verifyGap(path)
     return rows

@@ -113,6 +113,12 @@ describe("a copy's file", () => {
     }
   })
 
+  it("does not leave a key out of a listing because its row looks like a tombstone", () => {
+    const database = filled().file.open()
+    database.exec("UPDATE rows SET size = NULL WHERE path = 'test key 150'")
+    expect(() => new Table(database).list("test ", "", 1000)).toThrow("checksum")
+  })
+
   it("tells a put from a deletion with the same idempotency key", () => {
     const copy = open()
     copy.begin()
