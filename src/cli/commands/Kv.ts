@@ -3,7 +3,7 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import { Cleared, type Conflict, Conflicts, Status } from "../../platform/api/KvSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
-import { usage } from "../Failure.ts"
+import { CommandError, usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import * as Inspect from "./Inspect.ts"
@@ -35,6 +35,13 @@ export const recover = Effect.fn("Kv.recover")(function*(flags: Inspect.Flags & 
     timeout
   })
   const found = yield* Progress.unless(flags.json, "recovering", recovering)
+  if (found.obstacle !== null) {
+    return yield* new CommandError({
+      message: `cannot recover the store: ${found.obstacle}`,
+      reason: "unavailable",
+      retryable: true
+    })
+  }
   yield* Inspect.report(flags, found, describe(found))
 })
 

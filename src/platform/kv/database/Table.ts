@@ -27,8 +27,11 @@ const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7
     checksum = ?8, metadata = ?9, value = excluded.value`
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
-const selectPrevious = `SELECT ${header} FROM rows WHERE path < ? ORDER BY path DESC LIMIT 1`
-const selectNext = `SELECT ${header} FROM rows WHERE path > ? ORDER BY path LIMIT 1`
+const selectAround = (column: string): ReadonlyArray<string> => [
+  `SELECT ${header} FROM rows WHERE ${column} < ? ORDER BY ${column} DESC LIMIT 1`,
+  `SELECT ${header} FROM rows WHERE ${column} >= ? ORDER BY ${column} LIMIT 2`
+]
+const neighbors = { path: selectAround("path"), blob: selectAround("blob") }
 /** No text contains the byte FF, so it sorts after every path with a given prefix. */
 const beyond = "CAST(x'ff' AS TEXT)"
 
@@ -75,6 +78,7 @@ export class Table {
 
   #find<A extends Rows.Header>(sql: string, path: string): A | undefined {
     const row = this.#prepare(sql).get(path) as A | undefined
+    if (row !== undefined && row.path !== path) throw new Rows.Damage("an index leads to the wrong row")
     return row && Rows.verify(row)
   }
 
@@ -113,9 +117,8 @@ export class Table {
   }
 
   /** A search that a damaged index entry has misled ends beside that entry. */
-  #verifyGap(path: string): void {
-    this.#find(selectPrevious, path)
-    this.#find(selectNext, path)
+  #verifyGap(value: string, index: keyof typeof neighbors = "path"): void {
+    for (const sql of neighbors[index]) this.#all<Rows.Header>(sql, value).forEach(Rows.verify)
   }
 
   /** Returns the blobs of the rows that were replaced. */
@@ -167,14 +170,21 @@ export class Table {
         `SELECT ${header} FROM rows WHERE size IS NULL ORDER BY sequence LIMIT ?`,
         limits.tombstones
       )
-    ].map((row) => Rows.verify(row).path)
+    ].map((row) => {
+      if (Rows.isLive(Rows.verify(row), now)) throw new Rows.Damage("an index leads to the wrong row")
+      return row.path
+    })
   }
 
   verifyTotals(): void {
-    const sum = `SELECT count(*) AS rows, coalesce(sum(checksum), 0) % ${modulus} AS checksum FROM rows`
-    const [found] = this.#all<Totals>(sum)
+    const sum =
+      `SELECT count(*) AS rows, count(blob) AS blobs, coalesce(sum(checksum), 0) % ${modulus} AS checksum FROM rows`
+    const [found] = this.#all<Totals & { readonly blobs: number }>(sum)
     const { checksum, rows } = this.totals
-    if (found?.rows !== rows || found.checksum !== checksum || this.#number("SELECT count(path) FROM rows") !== rows) {
+    if (
+      found?.rows !== rows || found.checksum !== checksum || this.#number("SELECT count(path) FROM rows") !== rows ||
+      this.#number("SELECT count(*) FROM rows WHERE blob IS NOT NULL") !== found.blobs
+    ) {
       throw new Rows.Damage("its rows do not match their recorded total")
     }
   }
@@ -230,8 +240,14 @@ export class Table {
     return this.#all<Blob>(sql).map(({ id }) => id)
   }
 
+  /** Verifies whatever the indexes lead to first, because a deletion cannot be undone. */
   removeIfUnused(blob: string): void {
-    this.#prepare("DELETE FROM parts WHERE blob = ?1 AND NOT EXISTS (SELECT 1 FROM rows WHERE blob = ?1)").run(blob)
+    this.#verifyGap(blob, "blob")
+    if (this.pathsOf(blob).length > 0) return
+    for (const { index } of this.#all<Part>(`SELECT part AS "index" FROM parts WHERE blob = ?`, blob)) {
+      if (this.getPart(blob, index) === null) throw new Rows.Damage("an index is out of order")
+    }
+    this.#prepare("DELETE FROM parts WHERE blob = ?").run(blob)
   }
 
   /** Gives some free pages back to the file system. */

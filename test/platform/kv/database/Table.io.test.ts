@@ -1,0 +1,86 @@
+import { expect, it } from "@effect/vitest"
+import * as Result from "effect/Result"
+import * as Fs from "node:fs"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import { onTestFinished } from "vitest"
+import * as Rows from "../../../../src/platform/kv/database/Rows.ts"
+import { Table } from "../../../../src/platform/kv/database/Table.ts"
+
+const now = 100
+const value = Uint8Array.of(1)
+const rows = Array.from({ length: 10 }, (_, i) =>
+  Rows.make(
+    `n k${i}`,
+    { writer: "w", sequence: i + 2 },
+    [
+      { value },
+      undefined,
+      { value, expiresAt: now - 1 },
+      { value, expiresAt: now + 1 },
+      { value, blob: { id: `b${i >> 3}`, size: 1 } }
+    ][i % 5]
+  ))
+const live = rows.filter((row) => Rows.isLive(row, now)).map(({ path }) => path)
+const blobs = ["b0", "b1", "b2"]
+
+/** Each check must either hold or throw. */
+const checks: Record<string, (table: Table, database: DatabaseSync) => boolean> = {
+  ...Object.fromEntries(
+    rows.map(({ checksum, path }) => [`get ${path}`, (table: Table) => table.get(path)?.checksum === checksum])
+  ),
+  list: (table) => table.list("n ", "", 100).map(({ path }) => path).join() === rows.map(({ path }) => path).join(),
+  sweep: (table) => !table.obsolete(now, { expired: 9, tombstones: 9 }).some((path) => live.includes(path)),
+  parts: (table) => blobs.every((blob, i) => (table.getPart(blob, 0)?.[0] ?? i) === i),
+  collect: (table, database) => {
+    for (const blob of table.unusedBlobs()) table.removeIfUnused(blob)
+    return database.prepare("SELECT data FROM parts NOT INDEXED WHERE data < x'02'").all().length === 2
+  }
+}
+
+it("gives no wrong result and deletes nothing, whichever bit of an index is flipped", () => {
+  const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
+  onTestFinished(() => Fs.rmSync(dir, { recursive: true }))
+  const file = Path.join(dir, "store.db")
+  const original = new DatabaseSync(file)
+  const filled = new Table(original)
+  filled.transact(() => {
+    filled.change({ rows, removed: [] })
+    blobs.forEach((blob, i) => filled.putPart({ blob, index: 0, data: Uint8Array.of(i) }))
+  })
+  const pages = original.prepare("SELECT rootpage FROM sqlite_schema WHERE type = 'index'").all()
+  original.close()
+  const intact = Fs.readFileSync(file)
+  const run = (bytes: Buffer) => {
+    Fs.writeFileSync(file, bytes, { flag: "r+" })
+    const database = new DatabaseSync(file)
+    database.exec("PRAGMA cell_size_check = ON; PRAGMA journal_mode = MEMORY; BEGIN")
+    const opened = Result.try(() => {
+      const table = new Table(database)
+      table.verifyTotals()
+      return table
+    })
+    const results = Object.entries(checks).map(([name, check]) => ({
+      name,
+      result: Result.merge(Result.flatMap(opened, (table) => Result.try(() => check(table, database))))
+    }))
+    database.close()
+    return results
+  }
+  expect(run(intact).filter(({ result }) => result !== true)).toEqual([])
+  const wrong: Array<string> = []
+  for (const start of pages.map(({ rootpage }) => (Number(rootpage) - 1) * 4096)) {
+    for (let offset = 0; offset < 4096; offset++) {
+      const isFree = offset >= 8 + 2 * intact.readUInt16BE(start + 3) && offset < intact.readUInt16BE(start + 5)
+      for (let bit = 0; bit < 8 && !isFree; bit++) {
+        const bytes = Buffer.from(intact)
+        bytes.writeUInt8(intact.readUInt8(start + offset) ^ (1 << bit), start + offset)
+        for (const { name, result } of run(bytes)) {
+          if (result === false) wrong.push(`${name}: ${start / 4096} ${offset} ${bit}`)
+        }
+      }
+    }
+  }
+  expect(wrong).toEqual([])
+})
