@@ -61,6 +61,7 @@ export class Copy {
     if (state === undefined && table.totals.rows > 0) throw new Rows.Damage("its state is missing")
     const sequence = table.record<Position>("position")?.sequence ?? 0
     this.#state = { copy: "", promised: 0, proposed: [], ...state, sequence, isWarm: false }
+    table.verifyPages()
     this.verify()
     this.#scrubbed = table.scrub("", scrubBytes.atStart)
     this.#unused = new Map(table.unusedBlobs().map((blob) => [blob, grace.upload]))

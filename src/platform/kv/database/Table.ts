@@ -28,7 +28,7 @@ const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
 const selectAround = (column: string): ReadonlyArray<string> => [
-  `SELECT ${header} FROM rows WHERE ${column} < ? ORDER BY ${column} DESC LIMIT 1`,
+  `SELECT ${header} FROM rows WHERE ${column} < ? ORDER BY ${column} DESC LIMIT 2`,
   `SELECT ${header} FROM rows WHERE ${column} >= ? ORDER BY ${column} LIMIT 2`
 ]
 const neighbors = { path: selectAround("path"), blob: selectAround("blob") }
@@ -46,6 +46,15 @@ const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals => ({
   bytes: totals.bytes + sign * Rows.bytesOf(row),
   checksum: (totals.checksum + sign * row.checksum + modulus) % modulus
 })
+
+/** A damaged page can show an intact entry in the place of another. */
+const verifyOrder = (rows: ReadonlyArray<Rows.Header>, index: keyof typeof neighbors): void => {
+  const keys = rows.map((row) => Buffer.from(row[index] ?? ""))
+  const isSorted = keys.every((key, i) => key.compare(keys[i - 1] ?? key) >= 0)
+  if (!isSorted || new Set(rows.map(({ path }) => path)).size < rows.length) {
+    throw new Rows.Damage("an index is out of order")
+  }
+}
 
 export class Table {
   totals: Totals
@@ -118,7 +127,8 @@ export class Table {
 
   /** A search that a damaged index entry has misled ends beside that entry. */
   #verifyGap(value: string, index: keyof typeof neighbors = "path"): void {
-    for (const sql of neighbors[index]) this.#all<Rows.Header>(sql, value).forEach(Rows.verify)
+    const [before = [], after = []] = neighbors[index].map((sql) => this.#all<Rows.Header>(sql, value))
+    verifyOrder([...before.reverse(), ...after].map(Rows.verify), index)
   }
 
   /** Returns the blobs of the rows that were replaced. */
@@ -148,6 +158,7 @@ export class Table {
     const sql = `SELECT ${header} FROM rows WHERE path >= max(?1, ?2) AND path < ?1 || ${beyond} AND path != ?2
       ORDER BY path LIMIT ?3`
     const rows = this.#all<Rows.Header>(sql, prefix, after, limit).map(Rows.verify)
+    verifyOrder(rows, "path")
     for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) this.#verifyGap(path)
     return rows
   }
@@ -174,6 +185,13 @@ export class Table {
       if (Rows.isLive(Rows.verify(row), now)) throw new Rows.Damage("an index leads to the wrong row")
       return row.path
     })
+  }
+
+  /** Reads the whole file. */
+  verifyPages(): void {
+    if (this.#prepare("PRAGMA quick_check(1)").get()?.["quick_check"] !== "ok") {
+      throw new Rows.Damage("a page is malformed")
+    }
   }
 
   verifyTotals(): void {

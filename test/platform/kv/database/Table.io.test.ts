@@ -10,9 +10,10 @@ import { Table } from "../../../../src/platform/kv/database/Table.ts"
 
 const now = 100
 const value = Uint8Array.of(1)
+/** Each entry of the path index has 16 bytes, so one bit can turn a pointer to it into a pointer to another. */
 const rows = Array.from({ length: 10 }, (_, i) =>
   Rows.make(
-    `n k${i}`,
+    `n k${i}`.padEnd(11, "x"),
     { writer: "w", sequence: i + 2 },
     [
       { value },
@@ -46,7 +47,8 @@ it("gives no wrong result and deletes nothing, whichever bit of an index is flip
   const original = new DatabaseSync(file)
   const filled = new Table(original)
   filled.transact(() => {
-    filled.change({ rows, removed: [] })
+    // The first row ID has a shorter encoding.
+    filled.change({ rows: [Rows.make("a".repeat(12), { writer: "w", sequence: 1 }, { value }), ...rows], removed: [] })
     blobs.forEach((blob, i) => filled.putPart({ blob, index: 0, data: Uint8Array.of(i) }))
   })
   const pages = original.prepare("SELECT rootpage FROM sqlite_schema WHERE type = 'index'").all()
@@ -58,6 +60,7 @@ it("gives no wrong result and deletes nothing, whichever bit of an index is flip
     database.exec("PRAGMA cell_size_check = ON; PRAGMA journal_mode = MEMORY; BEGIN")
     const opened = Result.try(() => {
       const table = new Table(database)
+      table.verifyPages()
       table.verifyTotals()
       return table
     })
