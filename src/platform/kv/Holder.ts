@@ -129,7 +129,10 @@ export const make = Effect.fnUntraced(function*(
   const { contacts } = watch
   const holder: Holder = { ...options, watch, primary: undefined, turn: site.view.bootId % 6 }
   local.onChange = () => assignPrimary(holder)
-  yield* local.inspect
+  // Verifying a large file takes seconds. Calls wait for that only if no other holder could serve them.
+  const hasOthers = site.known?.active.some(({ node }) => node !== site.self) === true
+  if (hasOthers) site.fork(Effect.andThen(local.inspect, watch.wake.open))
+  else yield* local.inspect
   yield* Background.fork("key-value pings", watch.run)
   yield* Background.fork("key-value maintenance", maintain(holder))
   return {

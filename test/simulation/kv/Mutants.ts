@@ -40,7 +40,11 @@ export const all: ReadonlyArray<Mutant> = [
     "install(incomplete)",
     "install(incomplete, history)"
   ]),
-  mutant("damaged-file-keeps-version", "bad-file", 3, "durable", ["database/Copy", "this.#table.verifyTotals()", ""]),
+  mutant("damaged-file-keeps-version", "lost-rows", 3, "durable", [
+    "database/Copy",
+    "this.#table.verifyTotals()",
+    "this.#table.totals = this.#table.list('', '', -1).reduce((sum, row) => ({ ...sum, rows: sum.rows + 1, bytes: sum.bytes + Rows.bytesOf(row), checksum: sum.checksum + row.checksum }), { ...this.#table.totals, rows: 0, bytes: 0, checksum: 0 })"
+  ]),
   mutant("conflict-unreported", "two-sides", 2, "durable", [
     "database/Comparison",
     "!isConflict || loser",

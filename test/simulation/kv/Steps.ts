@@ -252,6 +252,17 @@ export const steps = {
       cluster.world.runFor(2500)
     }
   },
+  /** The primary's file loses rows, and would then be the source of a new copy. */
+  "lost-rows": {
+    minSize: 3,
+    run: ({ cluster, holders: [primary = 0, wiped = 0] }) => {
+      const all = cluster.running
+      cluster.powerOff(all)
+      cluster.machine(primary).storage.kv.database?.exec("DELETE FROM rows WHERE rowid % 2 = 0")
+      cluster.machine(wiped).storage.kv.remove()
+      cluster.start(all)
+    }
+  },
   "bad-disk": {
     minSize: 3,
     isSeamless: always,

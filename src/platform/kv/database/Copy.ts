@@ -86,7 +86,9 @@ export class Copy {
   }
 
   #change(changes: Changes): void {
-    for (const blob of this.#table.change(changes)) this.#unused.set(blob, grace.download)
+    for (const blob of this.#table.change(changes, this.#state.history === undefined)) {
+      this.#unused.set(blob, grace.download)
+    }
   }
 
   #append(batch: Batch): boolean {

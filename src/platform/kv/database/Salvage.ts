@@ -45,7 +45,7 @@ export const copy = (from: DatabaseSync, to: Table): number => {
   for (const row of scan<Row>(from, "rows")) {
     const blob = Rows.blobOf(row)
     if (!Rows.isIntact(row) || (blob !== undefined && !to.hasBlob(blob))) continue
-    to.change({ rows: [row], removed: [] })
+    to.change({ rows: [row], removed: [] }, true)
     sequence = Math.max(sequence, row.sequence)
   }
   return sequence

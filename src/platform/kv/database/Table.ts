@@ -131,12 +131,13 @@ export class Table {
     verifyOrder([...before.reverse(), ...after].map(Rows.verify), index)
   }
 
-  /** Returns the blobs of the rows that were replaced. */
-  change({ removed, rows }: Changes): ReadonlyArray<string> {
+  /** Returns the blobs of the rows that were replaced. A fill need not verify its misses, because it ends by comparing
+   * the totals. */
+  change({ removed, rows }: Changes, isFill = false): ReadonlyArray<string> {
     const released: Array<string> = []
     const release = (path: string): void => {
       const old = this.#find(selectHeader, path)
-      if (old === undefined) return
+      if (old === undefined) return isFill ? undefined : this.#verifyGap(path)
       this.totals = adjust(this.totals, old, -1)
       if (old.blob !== null) released.push(old.blob)
     }
@@ -187,10 +188,10 @@ export class Table {
     })
   }
 
-  /** Reads the whole file. */
+  /** Reads the whole file, and compares each index with its table. */
   verifyPages(): void {
-    if (this.#prepare("PRAGMA quick_check(1)").get()?.["quick_check"] !== "ok") {
-      throw new Rows.Damage("a page is malformed")
+    if (this.#prepare("PRAGMA integrity_check(1)").get()?.["integrity_check"] !== "ok") {
+      throw new Rows.Damage("it fails SQLite's integrity check")
     }
   }
 

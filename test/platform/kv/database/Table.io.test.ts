@@ -37,6 +37,11 @@ const checks: Record<string, (table: Table, database: DatabaseSync) => boolean> 
   collect: (table, database) => {
     for (const blob of table.unusedBlobs()) table.removeIfUnused(blob)
     return database.prepare("SELECT data FROM parts NOT INDEXED WHERE data < x'02'").all().length === 2
+  },
+  rewrite: (table) => {
+    const before = table.totals.rows
+    table.change({ rows, removed: [] })
+    return table.totals.rows === before
   }
 }
 
@@ -60,7 +65,7 @@ it("gives no wrong result and deletes nothing, whichever bit of an index is flip
     database.exec("PRAGMA cell_size_check = ON; PRAGMA journal_mode = MEMORY; BEGIN")
     const opened = Result.try(() => {
       const table = new Table(database)
-      table.verifyPages()
+      // Without `verifyPages`, because a file can also be damaged while it is open.
       table.verifyTotals()
       return table
     })
