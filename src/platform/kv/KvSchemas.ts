@@ -4,9 +4,10 @@ import { CopyState, History } from "./CopyState.ts"
 import { Layout } from "./Layout.ts"
 
 /** A request changed nothing on this copy, or its outcome is unknown. It is safe to retry, with `layout` if that is
- * newer. `stale`: the request is for another term or another node. `disk`: the node cannot use its file. */
+ * newer. `stale`: the request is for another term or another node. `disk`: the node cannot use its file. `mismatch`:
+ * the copy and the primary disagree on a row, so one of them is damaged. */
 export class KvError extends Schema.TaggedError<KvError>()("KvError", {
-  reason: Schema.Literals(["stale", "disk", "exited", "unreachable"]),
+  reason: Schema.Literals(["stale", "disk", "mismatch", "exited", "unreachable"]),
   message: Schema.String,
   layout: Schema.optional(Layout)
 }) {}
@@ -46,6 +47,8 @@ export const Batch = Schema.Struct({
   ...Changes.fields,
   previous: Schema.Finite,
   sequence: Schema.Finite,
+  /** The total checksum afterward, given the rows that the primary read. */
+  checksum: Schema.optional(Schema.Finite),
   history: Schema.optional(History)
 })
 export type Batch = typeof Batch.Type

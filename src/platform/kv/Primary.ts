@@ -97,7 +97,7 @@ export class Primary {
     return Effect.andThen(
       Effect.forEach(this.layout.active.slice(1), send, { concurrency: "unbounded", discard: true }),
       local.run("apply", payload)
-    )
+    ).pipe(Effect.tapError(({ reason }) => reason === "mismatch" ? local.run("close") : Effect.void))
   }
 
   /** Without submissions, it sweeps. */

@@ -147,6 +147,17 @@ describe("the key-value store", () => {
     expect(cluster.contents(3)).toEqual(before)
   })
 
+  it.each([0, 1])("does not spread a write that the disk of running holder %i has lost", (position) => {
+    start(3)
+    const { kv } = cluster.machine(cluster.settle()[position] ?? 0).storage
+    kv.database?.exec("CREATE TEMP TABLE old AS SELECT * FROM rows WHERE path LIKE '% first'")
+    increment(1, "first", { by: 500 })
+    kv.database?.exec("REPLACE INTO rows SELECT * FROM old")
+    expect(increment(1, "first")).toMatchObject({ count: 502 })
+    expect(cluster.settle().map((machine) => cluster.get(machine, "first"))).toEqual(["502", "502", "502"])
+    expect(kv.damaged()).toHaveLength(1)
+  })
+
   it("keeps its time while only the holder with a wrong clock runs", () => {
     start(3)
     cluster.machine(3).skew.offset = 7_200_000

@@ -16,6 +16,9 @@ import type { Table } from "./Table.ts"
 /** The request is for another term, and changed nothing. */
 export class Stale extends Error {}
 
+/** The primary read other rows than this copy has, so the batch could spread damage. Nothing changed. */
+export class Mismatch extends Error {}
+
 export interface Limits {
   readonly tombstones: number
   /** The rows in one step of a comparison or a sweep. */
@@ -92,13 +95,14 @@ export class Copy {
   }
 
   #append(batch: Batch): boolean {
-    const { history, previous, removed, rows, sequence } = batch
+    const { checksum, history, previous, removed, rows, sequence } = batch
     if (previous !== this.#state.sequence) return false
     if (sequence === previous) return true
     const isComplete = this.#state.history !== undefined
     if (isComplete && rows.map(Rows.blobOf).some((blob) => blob && !this.#table.hasBlob(blob))) return false
     this.#save({ sequence, ...isComplete && history && { history } }, () => {
       this.#change(batch)
+      if (isComplete && checksum !== undefined && checksum !== this.#table.totals.checksum) throw new Mismatch()
       const paths = [...removed, ...rows.map(({ path }) => path)]
       this.#table.setRecord("position", { previous, sequence, paths } satisfies Position)
     })

@@ -4,7 +4,7 @@ import { failure } from "../../functions/protocol/KvLink.ts"
 import type { Batch, Result, Row, Submission, Write } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as Rows from "./Rows.ts"
-import type { Table } from "./Table.ts"
+import { adjust, type Table } from "./Table.ts"
 
 export interface Conditions {
   readonly term: string
@@ -31,6 +31,7 @@ export class Draft {
   readonly #table: Table
   readonly #conditions: Conditions
   readonly #rows = new Map<string, Row>()
+  readonly #read = new Map<string, Row | undefined>()
   readonly #previous: number
   #sequence: number
   #bytes: number
@@ -62,16 +63,28 @@ export class Draft {
   finish(obsolete: ReadonlyArray<string>): Batch {
     const rows = [...this.#rows.values()]
     const previous = this.#previous
+    let { totals } = this.#table
+    for (const path of new Set([...obsolete, ...this.#rows.keys()])) {
+      const old = this.#stored(path)
+      if (old !== undefined) totals = adjust(totals, old, -1)
+    }
+    for (const row of rows) totals = adjust(totals, row, 1)
     return {
       rows,
       removed: obsolete,
+      checksum: totals.checksum,
       previous,
       sequence: rows.length + obsolete.length > 0 ? this.#sequence : previous
     }
   }
 
   #get(path: string): Row | undefined {
-    return this.#rows.get(path) ?? this.#table.get(path)
+    return this.#rows.get(path) ?? this.#stored(path)
+  }
+
+  #stored(path: string): Row | undefined {
+    if (!this.#read.has(path)) this.#read.set(path, this.#table.get(path))
+    return this.#read.get(path)
   }
 
   #stamp(path: string, content: Rows.Content | undefined): Row {

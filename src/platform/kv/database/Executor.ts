@@ -4,7 +4,7 @@ import type { DatabaseSync } from "node:sqlite"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as CopyState from "../CopyState.ts"
 import type { Payload } from "../KvRpc.ts"
-import { Copy, defaultLimits, type Limits, Stale } from "./Copy.ts"
+import { Copy, defaultLimits, type Limits, Mismatch, Stale } from "./Copy.ts"
 import * as Rows from "./Rows.ts"
 import { Table } from "./Table.ts"
 
@@ -41,6 +41,8 @@ export interface Inspection {
 
 export interface Commands extends Pick<Copy, keyof Copy> {
   readonly inspect: () => Inspection
+  /** The next command opens the file again, and so verifies it. */
+  readonly close: () => void
   readonly discard: (payload: Payload<"KvDiscard">) => void
   /** Does nothing if the node has a copy. */
   readonly salvage: (payload: Payload<"KvSalvage">) => { readonly rows: number } | undefined
@@ -52,7 +54,7 @@ export type Command = readonly [name: keyof Commands, input: unknown]
 
 export type Reply =
   & { readonly room: number | undefined }
-  & ({ readonly value: unknown } | { readonly reason: "stale" | "disk"; readonly message: string })
+  & ({ readonly value: unknown } | { readonly reason: "stale" | "disk" | "mismatch"; readonly message: string })
 
 const codes = { error: 1, corrupt: 11, full: 13, notADatabase: 26, shortRead: 522 }
 
@@ -99,6 +101,7 @@ export const make = (
       conflicts: copy?.conflicts() ?? 0,
       damaged: file.damaged()
     }),
+    close,
     discard: (expected) => {
       const state = find()?.state()
       if (state?.copy !== expected.copy || state.promised !== expected.over) throw new Stale()
@@ -167,6 +170,7 @@ export const make = (
       if (copy && (command[0] === "apply" || command[0] === "install")) file.writeMark(markOf(copy.state()))
       return { value, room: isReadOnly ? undefined : file.room() }
     } catch (cause) {
+      if (cause instanceof Mismatch) return { reason: "mismatch", message: "its copies disagree", room: undefined }
       if (cause instanceof Stale) return { reason: "stale", message: cause.message, room: undefined }
       return { reason: "disk", message: `cannot use ${file.path}: ${SystemError.messageOf(cause)}`, room: undefined }
     }

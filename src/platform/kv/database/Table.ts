@@ -40,7 +40,7 @@ export interface Identified {
   readonly id: string
 }
 
-const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals => ({
+export const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals => ({
   rows: totals.rows + sign,
   tombstones: totals.tombstones + (row.size === null ? sign : 0),
   bytes: totals.bytes + sign * Rows.bytesOf(row),
