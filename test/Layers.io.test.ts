@@ -244,6 +244,7 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
     ...onManager,
     provides: [RateLimiter.RateLimiterStore]
   }),
+  "KvStore.layer": check(Shoal.KvStore.layer("SESSIONS"), { ...nothing, provides: [KeyValueStore.KeyValueStore] }),
   "Store.layerMemory": check(Shoal.Store.layerMemory, { ...nothing, provides: [Store] })
 }
 
