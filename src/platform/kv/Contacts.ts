@@ -4,7 +4,7 @@
  * A response to a ping is a lease: the responder lets no term start without the caller until it has expired.
  * Invariants: K4. */
 import * as Bounded from "../../os/Bounded.ts"
-import * as Layout from "./Layout.ts"
+import type * as Layout from "./Layout.ts"
 
 export type Response =
   | { readonly _tag: "Answered"; readonly promised: number; readonly offset: number }

@@ -52,7 +52,6 @@ const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
 
 const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
   const { layout: { id: term }, parts: { local, site } } = primary
-  if (CopyState.isComplete(yield* site.call(seat.node, (_) => _.KvState({})))) return
   yield* fillRows(primary, seat.node)
   let blobs: ReadonlyArray<Blob> = []
   do {
@@ -63,6 +62,17 @@ const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
   const { history = CopyState.noHistory } = yield* local.run("state")
   yield* site.call(seat.node, (_) => _.KvComplete({ term, history }))
   site.nudge()
+})
+
+const fillAll = Effect.fnUntraced(function*(primary: Primary) {
+  const { layout: { active: [, ...others] }, parts: { local, site } } = primary
+  const incomplete = yield* Effect.filter(
+    others,
+    ({ node }) => Effect.map(site.call(node, (_) => _.KvState({})), (state) => !CopyState.isComplete(state))
+  )
+  // Without a second complete copy, a fill from a damaged file would overwrite the last good rows.
+  if (incomplete.length > 0 && incomplete.length === others.length) yield* local.run("verify")
+  for (const seat of incomplete) yield* fill(primary, seat)
 })
 
 const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
@@ -96,8 +106,7 @@ const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
 
 /** Runs until the term ends. A merge ends it, so that the merged copy can become active in the next. */
 export const run = (primary: Primary): Effect.Effect<void, KvError> => {
-  const { active, diverged: [diverged] } = primary.layout
+  const [diverged] = primary.layout.diverged
   if (diverged !== undefined) return Effect.map(primary.exclusively(merge(primary, diverged)), () => primary.end())
-  const fills = Effect.forEach(active.slice(1), (seat) => fill(primary, seat))
-  return primary.during(Effect.all([fills, primary.sweep], { concurrency: 2, discard: true }))
+  return primary.during(Effect.all([fillAll(primary), primary.sweep], { concurrency: 2, discard: true }))
 }

@@ -158,6 +158,18 @@ describe("the key-value store", () => {
     expect(kv.damaged()).toHaveLength(1)
   })
 
+  it("does not fill the only other copy from a file that has lost a row", () => {
+    start(2)
+    cluster.stop([2])
+    cluster.put(1, "other", "1")
+    cluster.machine(1).storage.kv.database?.exec("DELETE FROM rows WHERE path LIKE '% first'")
+    cluster.start([2])
+    cluster.world.runFor(5000)
+    admin(1, "kv/recover", {})
+    cluster.settle()
+    expect(Object.fromEntries(cluster.contents(2))).toEqual({ first: "1", other: "1" })
+  })
+
   it("keeps its time while only the holder with a wrong clock runs", () => {
     start(3)
     cluster.machine(3).skew.offset = 7_200_000
