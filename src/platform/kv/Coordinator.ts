@@ -30,6 +30,7 @@ interface Memory {
 const surveyTimeoutMs = 4000
 const suspectTimeoutMs = 2000
 const salvageTimeoutMs = 600_000
+const redialMs = 500
 const candidatesPerRound = 6
 const maxSurveyed = 24
 const maxRemembered = 64
@@ -41,8 +42,10 @@ const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => numbe
 const timeoutOf = ({ view }: Site.Site, node: string): number =>
   node === view.lost || !Site.isAlive(view, node) ? suspectTimeoutMs : surveyTimeoutMs
 
-const ask = (site: Site.Site, responses: Responses, node: string): Effect.Effect<unknown> =>
+const ask = (site: Site.Site, responses: Responses, node: string, began: number): Effect.Effect<unknown> =>
   site.call(node, (_) => _.KvReport({}), { timeoutMs: timeoutOf(site, node) }).pipe(
+    // A crash first closes the connection. Only a refused one proves the exit, and spares the wait for a lease.
+    Effect.retry({ times: 2, while: ({ reason }) => reason === "unreachable" && site.now() < began + redialMs }),
     Effect.map(({ storeTime, wallTime, ...report }) => {
       site.learn(report.known)
       return { ...report, wallTime: wallTime - site.now(), storeTime: storeTime && storeTime - site.now() }
@@ -107,7 +110,10 @@ const decide = Effect.fnUntraced(function*(site: Site.Site, memory: Memory, reco
     const nodes = wantsCandidates ? candidatesToAsk(site, survey, responses) : holders
     if (nodes.length === 0) return { plan, survey, responses }
     const began = site.now()
-    yield* Effect.forEach(nodes, (node) => ask(site, responses, node), { concurrency: "unbounded", discard: true })
+    yield* Effect.forEach(nodes, (node) => ask(site, responses, node, began), {
+      concurrency: "unbounded",
+      discard: true
+    })
     if (site.now() > began + 1.25 * surveyTimeoutMs) return yield* stale("the master was paused")
   }
 })

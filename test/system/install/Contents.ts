@@ -64,7 +64,8 @@ const referencesOf = (name: string, text: string): ReadonlyArray<string> => {
     return Array.from(code.matchAll(/(?:from |import[( ])"(\.[^"]+)\.js"/g), ([, path]) => beside(`${path}.d.ts`))
   }
   if (name.endsWith(".md") && !name.startsWith("dist/")) {
-    return Array.from(text.matchAll(/\]\((?!https?:)([^)#\s]+)/g), ([, path = ""]) => beside(path))
+    const prose = text.replace(/^```[^]*?^```/gm, "")
+    return Array.from(prose.matchAll(/\]\((?!https?:)([^)#\s]+)/g), ([, path = ""]) => beside(path))
   }
   if (!name.endsWith(".js") || isExample(name)) return []
   return specifiersOf(text).flatMap((specifier) =>

@@ -196,6 +196,8 @@ export class Table {
   }
 
   verifyTotals(): void {
+    // A cached page could hide a bad one in the file.
+    this.#database.exec("PRAGMA shrink_memory")
     const sum =
       `SELECT count(*) AS rows, count(blob) AS blobs, coalesce(sum(checksum), 0) % ${modulus} AS checksum FROM rows`
     const [found] = this.#all<Totals & { readonly blobs: number }>(sum)
