@@ -48,7 +48,7 @@ export const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals =
 })
 
 /** A damaged page can show an intact entry in the place of another. */
-const verifyOrder = (rows: ReadonlyArray<Rows.Header>, index: keyof typeof neighbors): void => {
+const verifyOrder = (rows: ReadonlyArray<Partial<Rows.Header>>, index: keyof typeof neighbors): void => {
   const keys = rows.map((row) => Buffer.from(row[index] ?? ""))
   const isSorted = keys.every((key, i) => key.compare(keys[i - 1] ?? key) >= 0)
   if (!isSorted || new Set(rows.map(({ path }) => path)).size < rows.length) {
@@ -171,7 +171,10 @@ export class Table {
   identify(after: string, last: string | undefined, limit: number): ReadonlyArray<Identified> {
     const sql = `SELECT path, printf('%x.%x', sequence, checksum) AS id FROM rows
       WHERE path > ? AND path <= coalesce(?, ${beyond}) ORDER BY path LIMIT ?`
-    return this.#all(sql, after, last ?? null, limit)
+    const found = this.#all<Identified>(sql, after, last ?? null, limit)
+    verifyOrder(found, "path")
+    for (const path of [after, found.at(-1)?.path ?? after]) this.#verifyGap(path)
+    return found
   }
 
   /** Lists the paths of expired rows, and of the oldest tombstones. */
