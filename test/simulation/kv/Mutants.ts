@@ -23,6 +23,9 @@ const mutant = (
   }))
 })
 
+/** The batch's checksum would stop some bugs before a caller could see them. */
+const unchecked: Edit = ["database/Copy", "isComplete && checksum !== undefined", "false"]
+
 export const all: ReadonlyArray<Mutant> = [
   // Merging
   mutant("one-cursor", "two-sides", 2, "durable", [
@@ -58,8 +61,8 @@ export const all: ReadonlyArray<Mutant> = [
     "hasMajority"
   ]),
   mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
-  mutant("last-batch-not-shared", "crash", 3, "converges", ["TermChange", "current.every(isEqual)", "true"]),
-  mutant("no-fencing", "freeze", 3, "atomic", [
+  mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
+  mutant("no-fencing", "freeze", 3, "atomic", unchecked, [
     "database/Copy",
     "this.#requireActive(term)\n    if (!this.#append(batch))",
     "if (!this.#append({ ...batch, previous: this.#state.sequence }))"
