@@ -1,4 +1,4 @@
-/** What a holder has learned by pinging the others: whether it may serve reads, which of them have exited, and the time.
+/** Tracks read leases, peer exits and the store's clock from ping responses.
  * Times are monotonic, in milliseconds. PURE.
  *
  * A response to a ping is a lease: the responder lets no term start without the caller until it has expired.
