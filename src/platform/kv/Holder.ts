@@ -173,6 +173,7 @@ export const make = Effect.fnUntraced(function*(
     KvRange: (payload) => local.run("range", payload),
     KvCompare: (payload) => local.run("compare", payload),
     KvFill: (payload) => local.run("fill", payload),
+    KvSettle: (payload) => local.run("settle", payload),
     KvMissing: () => local.run("missing"),
     KvState: () => local.run("state"),
     KvVerify: () => local.run("verify")

@@ -72,6 +72,8 @@ export class KvRpc extends RpcGroup.make(
   }),
   Rpc.make("KvCompare", { payload: { term, range: S.Range }, success: S.Difference, error }),
   Rpc.make("KvFill", { payload: { term, difference: S.Difference }, error }),
+  /** Applies some of a fill's deferred changes, if all of them together lead to the primary's total checksum. */
+  Rpc.make("KvSettle", { payload: { term, checksum: Schema.Finite }, error }),
   /** Lists some of the blobs that the copy lacks. */
   Rpc.make("KvMissing", { payload: {}, success: Schema.Array(S.Blob), error }),
   Rpc.make("KvComplete", { payload: { term, history: History }, error }),

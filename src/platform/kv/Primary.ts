@@ -82,9 +82,10 @@ export class Primary {
     )
   }
 
-  /** Runs an effect while no batch is in flight. */
+  /** Runs an effect while no batch is in flight. After a mismatch, both copies reopen their files, which verifies them. */
   exclusively<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
-    return this.#lock.withPermit(this.during(effect))
+    const reopen = ({ reason }: KvError) => reason === "mismatch" ? this.parts.local.run("close") : Effect.void
+    return this.#lock.withPermit(this.during(Effect.tapError(effect, reopen)))
   }
 
   /** Applies a batch here last, so that a primary that is cut off changes nothing. Even an empty batch proves that the
@@ -97,7 +98,7 @@ export class Primary {
     return Effect.andThen(
       Effect.forEach(this.layout.active.slice(1), send, { concurrency: "unbounded", discard: true }),
       local.run("apply", payload)
-    ).pipe(Effect.tapError(({ reason }) => reason === "mismatch" ? local.run("close") : Effect.void))
+    )
   }
 
   /** Without submissions, it sweeps. */

@@ -2,7 +2,7 @@
  * between two batches, so it compares copies that stand still. Invariants: K3. */
 import * as Effect from "effect/Effect"
 import * as CopyState from "./CopyState.ts"
-import { type Blob, KvError, stale } from "./KvSchemas.ts"
+import { type Blob, type KvError, stale } from "./KvSchemas.ts"
 import type { Seat } from "./Layout.ts"
 import * as Paths from "./Paths.ts"
 import type { Primary } from "./Primary.ts"
@@ -37,9 +37,8 @@ const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
     const own = yield* local.run("totals")
     if (totals.checksum === own.checksum && totals.rows === own.rows && totals.bytes === own.bytes) return true
     if (after === undefined) {
-      // One of the files is damaged. Opening this one again checks it in full.
-      yield* Effect.andThen(verify(primary, node), local.run("close"))
-      return yield* new KvError({ reason: "mismatch", message: `${node}'s copy still differs` })
+      yield* site.call(node, (_) => _.KvSettle({ term, checksum: own.checksum }))
+      return false
     }
     const difference = yield* local.run("compare", { term, range })
     if (difference.rows.length > 0 || difference.ids !== "") {

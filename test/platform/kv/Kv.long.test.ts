@@ -170,6 +170,32 @@ describe("the key-value store", () => {
     expect(Object.fromEntries(cluster.contents(2))).toEqual({ first: "1", other: "1" })
   })
 
+  it.each([
+    ["loses a row", "DELETE FROM rows WHERE path LIKE '% z'"],
+    ["goes back to an old row", "REPLACE INTO rows SELECT * FROM old"]
+  ])("keeps a returning copy's rows if the primary %s during the fill", (_, damage) => {
+    start(2)
+    const { database } = cluster.machine(1).storage.kv
+    increment(1, "z")
+    database?.exec("CREATE TEMP TABLE old AS SELECT * FROM rows WHERE path LIKE '% z'")
+    increment(1, "z")
+    cluster.put(1, "expiring", "", { ttlMs: 3000 })
+    cluster.stop([2])
+    cluster.world.runFor(5000)
+    for (let i = 0; i < 40; i++) cluster.put(1, `key${i}`, "", { value: encode("", 60_000) })
+    cluster.put(1, "zz", "")
+    cluster.machine(2).start([1])
+    for (let ms = 0; ms < 30_000 && count(2, "rows WHERE path LIKE '% key%'") === 0; ms++) cluster.world.runFor(1)
+    expect(count(2, "rows WHERE path LIKE '% zz'")).toBe(0)
+    database?.exec(damage)
+    cluster.world.runFor(5000)
+    expect(cluster.machine(1).storage.kv.damaged()).toHaveLength(1)
+    cluster.crash([1])
+    cluster.world.runFor(30_000)
+    admin(2, "kv/recover", {})
+    expect(cluster.get(2, "z")).toBe("2")
+  })
+
   it("keeps its time while only the holder with a wrong clock runs", () => {
     start(3)
     cluster.machine(3).skew.offset = 7_200_000

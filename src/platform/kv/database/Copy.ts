@@ -9,6 +9,7 @@ import * as Layout from "../Layout.ts"
 import * as Paths from "../Paths.ts"
 import * as Comparison from "./Comparison.ts"
 import { type Conditions, Draft } from "./Draft.ts"
+import * as Fill from "./Fill.ts"
 import * as Rows from "./Rows.ts"
 import * as Salvage from "./Salvage.ts"
 import type { Table } from "./Table.ts"
@@ -56,6 +57,8 @@ export class Copy {
   #state: CopyState
   #scrubbed: string
   #rests = 0
+  /** The term in which the totals have confirmed the deferred changes. */
+  #confirmed: string | undefined
 
   constructor(table: Table, limits: Limits) {
     this.#table = table
@@ -159,12 +162,19 @@ export class Copy {
   lastBatch(): Batch {
     const { paths = [], previous = 0, sequence = 0 } = this.#table.record<Position>("position") ?? {}
     const rows = paths.flatMap((path) => this.#table.get(path) ?? [])
-    return { previous, sequence, rows, removed: paths, history: this.#state.history }
+    const { checksum } = this.#table.totals
+    return { previous, sequence, rows, removed: paths, checksum, history: this.#state.history }
   }
 
   catchUp({ batch, term }: Payload<"KvCatchUp">): boolean {
     this.#requirePrepared(term)
-    return this.#append(batch)
+    try {
+      return this.#append(batch)
+    } catch (cause) {
+      // The fill that follows finds out which copy is damaged.
+      if (cause instanceof Mismatch) return false
+      throw cause
+    }
   }
 
   install({ history, layout, sequence }: Payload<"KvInstall">): CopyState {
@@ -174,6 +184,7 @@ export class Copy {
       { layout, sequence, history, proposed: [], isWarm: true },
       () => {
         this.#table.setRecord("position", position)
+        this.#table.cancelDeferred()
         if (history === undefined || this.#state.history !== undefined) return
         // The operator has accepted an incomplete copy.
         this.#change({ rows: [], removed: this.#table.missingBlobs(-1).flatMap(({ id }) => this.#table.pathsOf(id)) })
@@ -266,7 +277,16 @@ export class Copy {
 
   fill({ difference, term }: Payload<"KvFill">): void {
     this.#requireActive(term)
-    this.#table.transact(() => this.#change(Comparison.mirror(this.#table, difference, this.#limits.step)))
+    this.#table.transact(() => this.#change(Fill.admit(this.#table, difference, this.#limits.step)))
+  }
+
+  settle({ checksum, term }: Payload<"KvSettle">): void {
+    this.#requireActive(term)
+    if (this.#confirmed !== term && this.#table.deferredChecksum() !== checksum) throw new Mismatch()
+    this.#confirmed = term
+    const changes = this.#table.deferred(this.#limits.step)
+    if (changes.removed.length === 0) throw new Mismatch()
+    this.#table.transact(() => this.#change(changes))
   }
 
   complete({ history, term }: Payload<"KvComplete">): CopyState {

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Worker } from "node:worker_threads"
 import { Channel, type Notification, type Request } from "../../../os/Channel.ts"
+import * as IdleHeap from "../../../os/IdleHeap.ts"
 import * as PackageFile from "../../../os/PackageFile.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { KvDisk } from "../KvDisk.ts"
@@ -14,6 +15,7 @@ export interface ThreadApi {
   readonly close: Notification
 }
 
+const idleMs = 10_000
 const closeTimeout = "5 seconds"
 /** Bounds the commands that pile up behind a disk that hangs. */
 const maxPending = 256
@@ -33,6 +35,9 @@ const start = (dataDir: string) => {
   let pending = 0
   worker.on("message", channel.receive)
   worker.on("error", (error) => failure = String(error))
+  // Copying or loading a store grows the node's heap, long after its own idle check.
+  const trimming = setInterval(IdleHeap.shrink, idleMs, idleMs).unref()
+  worker.once("exit", () => clearInterval(trimming))
   const exited = new Promise<void>((resolve) => worker.once("exit", () => resolve(channel.close())))
   return {
     isRunning: () => worker.threadId >= 0,

@@ -1,5 +1,6 @@
 /** The SQLite tables of a copy. Every read verifies its checksum, and the totals reveal rows that have vanished. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
+import { deserialize, serialize } from "node:v8"
 import { crc32 } from "node:zlib"
 import type { Blob, Changes, Part, Row, Totals } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
@@ -20,6 +21,7 @@ const schema = `
   CREATE INDEX tombstones ON rows (sequence) WHERE size IS NULL;
   CREATE INDEX large ON rows (blob) WHERE blob IS NOT NULL;
   CREATE TABLE parts (blob TEXT, part INTEGER, checksum INTEGER, data BLOB, PRIMARY KEY (blob, part));
+  CREATE TABLE deferred (path TEXT PRIMARY KEY, delta INTEGER, row BLOB);
   PRAGMA user_version = ${format};`
 
 const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, coalesce(?10, x''))
@@ -137,6 +139,7 @@ export class Table {
     const released: Array<string> = []
     const release = (path: string): void => {
       const old = this.#find(selectHeader, path)
+      if (isFill) this.#prepare("DELETE FROM deferred WHERE path = ?").run(path)
       if (old === undefined) return isFill ? undefined : this.#verifyGap(path)
       this.totals = adjust(this.totals, old, -1)
       if (old.blob !== null) released.push(old.blob)
@@ -152,6 +155,29 @@ export class Table {
       this.totals = adjust(this.totals, row, 1)
     }
     return released
+  }
+
+  /** Records that a fill would replace or remove a row. Any change to that row cancels this. */
+  defer(path: string, row: Row | undefined): void {
+    const delta = (row?.checksum ?? 0) - (this.#find(selectHeader, path)?.checksum ?? 0)
+    this.#prepare("REPLACE INTO deferred VALUES (?, ?, ?)").run(path, delta, row === undefined ? null : serialize(row))
+  }
+
+  /** The total checksum once all deferred changes have been applied. */
+  deferredChecksum(): number {
+    return (this.totals.checksum + this.#number(`SELECT sum(delta) % ${modulus} FROM deferred`) + modulus) % modulus
+  }
+
+  deferred(limit: number): Changes {
+    const found = this.#all<{ path: string; row: Uint8Array | null }>("SELECT * FROM deferred LIMIT ?", limit)
+    return {
+      rows: found.flatMap(({ row }) => row === null ? [] : Rows.verify<Row>(deserialize(row))),
+      removed: found.map(({ path }) => path)
+    }
+  }
+
+  cancelDeferred(): void {
+    this.#prepare("DELETE FROM deferred").run()
   }
 
   /** Lists the rows under a prefix. It includes tombstones, because a row that a query skips is not verified. */
