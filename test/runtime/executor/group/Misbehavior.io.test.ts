@@ -125,7 +125,9 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
   it("does not reset its neighbors when it loops forever while loading", async () => {
     const { causes, failures, pool, start, write } = await open(mode)
     const neighbor = await start()
-    const spec = write("for (;;);", { options: { group: "g", startupMs: 6000 } })
+    // A loop that waited for a core would run again with a longer timeout, which the watchdog's limit can precede.
+    const code = "for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500)"
+    const spec = write(code, { options: { group: "g", startupMs: 6000 } })
     const error = await pool.start(spec).catch((error: Executor.StartError) => error.reason)
     assert.deepStrictEqual([error, causes()], ["init-timeout", [[spec.version, "blocking"]]])
     assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [1, []])
