@@ -4,7 +4,7 @@
  * On a small machine, that limit is a few megabytes above the live heap, and a transfer would spend most of its CPU time
  * marking the same objects. While one runs, the limit is therefore raised, and minor collections free the buffers. */
 import * as V8 from "node:v8"
-import * as Vm from "node:vm"
+import * as GarbageCollector from "./GarbageCollector.ts"
 
 const MiB = 1024 * 1024
 /** More than a transfer has in flight, because a buffer that survives two collections needs a major one. */
@@ -15,20 +15,9 @@ const headroomBytes = 64 * MiB
 const minGrowthPercent = 30
 const quietMs = 5000
 
-type Collect = (options: { readonly type: "minor" }) => void
-
-let collect: Collect | undefined
 let pendingBytes = 0
 /** Set while the limit is raised. */
 let quiet: NodeJS.Timeout | undefined
-
-/** The flag affects only new contexts. It is restored at once, because the compile cache depends on the flags. */
-const exposeCollector = (): Collect => {
-  V8.setFlagsFromString("--expose-gc")
-  const exposed: Collect = Vm.runInNewContext("gc")
-  V8.setFlagsFromString("--no-expose-gc")
-  return exposed
-}
 
 const raiseLimit = (): NodeJS.Timeout => {
   const percent = Math.round(100 * headroomBytes / V8.getHeapStatistics().used_heap_size)
@@ -44,6 +33,5 @@ export const add = (bytes: number): void => {
   if ((pendingBytes += bytes) < stepBytes) return
   pendingBytes = 0
   quiet = quiet?.refresh() ?? raiseLimit()
-  collect ??= exposeCollector()
-  collect({ type: "minor" })
+  GarbageCollector.collect({ type: "minor" })
 }

@@ -15,7 +15,6 @@ export interface ThreadApi {
   readonly close: Notification
 }
 
-const idleMs = 10_000
 const closeTimeout = "5 seconds"
 /** Bounds the commands that pile up behind a disk that hangs. */
 const maxPending = 256
@@ -36,8 +35,7 @@ const start = (dataDir: string) => {
   worker.on("message", channel.receive)
   worker.on("error", (error) => failure = String(error))
   // Copying or loading a store grows the node's heap, long after its own idle check.
-  const trimming = setInterval(IdleHeap.shrink, idleMs, idleMs).unref()
-  worker.once("exit", () => clearInterval(trimming))
+  worker.once("exit", IdleHeap.watch())
   const exited = new Promise<void>((resolve) => worker.once("exit", () => resolve(channel.close())))
   return {
     isRunning: () => worker.threadId >= 0,
