@@ -56,6 +56,10 @@ export const supersedes = ({ marks, version }: History, { copy, layout, sequence
   layout === undefined || Version.covers(version, { writer: layout.id, sequence }) ||
   [layout.id, `${layout.id}:${sequence}`, `${layout.id}:${sequence}:${copy}`].some((mark) => marks.includes(mark))
 
+/** Whether a history continued from a complete copy at exactly this position. */
+export const continuesAt = ({ marks }: History, { sequence, writer }: Version.Dot): boolean =>
+  marks.includes(`${writer}:${sequence}`)
+
 /** Whether a history continued from a term, so that its own writes came after all of that term's. */
 export const continues = ({ marks }: History, term: string): boolean =>
   marks.some((mark) => mark.split(":", 1)[0] === term)

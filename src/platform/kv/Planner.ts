@@ -78,10 +78,11 @@ export const plan = (survey: Survey, nonce: string): Plan => {
   }
   const current = rank(survey, Quorum.current(survey))
   if (latest !== undefined && current.length === 0 && !survey.recovers) {
-    return wait(
-      `no complete, current copy is left on ${namesOf(latest.active)}; bring one back, or accept the loss with ` +
-        "`shoal kv recover`"
-    )
+    const down = latest.active.filter(({ node }) => !peers.some((peer) => peer.node === node))
+    const cause = down.length > 0
+      ? `no complete, current copy is running; start ${namesOf(down)}`
+      : `no complete, current copy is left on ${namesOf(latest.active)}; bring one back`
+    return wait(`${cause}, or accept the loss with \`shoal kv recover\``)
   }
   const history = historyOf(current.map(({ state }) => state))
   const others = Quorum.copiesIn(survey).filter((peer) => !current.includes(peer))

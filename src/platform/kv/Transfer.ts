@@ -2,7 +2,7 @@
  * between two batches, so it compares copies that stand still. Invariants: K3. */
 import * as Effect from "effect/Effect"
 import * as CopyState from "./CopyState.ts"
-import { type Blob, type KvError, stale } from "./KvSchemas.ts"
+import { type Batch, type Blob, type KvError, stale } from "./KvSchemas.ts"
 import type { Seat } from "./Layout.ts"
 import * as Paths from "./Paths.ts"
 import type { Primary } from "./Primary.ts"
@@ -78,32 +78,48 @@ const fillAll = Effect.fnUntraced(function*(primary: Primary) {
   for (const seat of incomplete) yield* fill(primary, seat)
 })
 
-const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
-  const { layout: { active, id: term }, parts: { local, now, site } } = primary
-  yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
+/** Commits a batch after copying the large values that it takes from the rows of `node`. */
+const commitFrom = Effect.fnUntraced(function*(primary: Primary, node: string, theirs: Batch["rows"], batch: Batch) {
   const requireRoom = Effect.suspend(() => primary.fullNode === undefined ? Effect.void : stale("a disk is full"))
-  const other = CopyState.historyOf((yield* verify(primary, node))[1])
+  const lacking = new Set<string | null>()
+  yield* requireRoom
+  for (const { blob, size } of theirs) {
+    if (blob === null || !batch.rows.some((row) => row.blob === blob)) continue
+    yield* requireRoom
+    if (yield* copyBlob(primary, { id: blob, size: size ?? 0 }, node, primary.layout.active)) continue
+    lacking.add(blob)
+    yield* Effect.annotateLogs(Effect.logWarning("a merge skipped a large value that was only partly copied"), { node })
+  }
+  yield* primary.commit({ ...batch, rows: batch.rows.filter(({ blob }) => !lacking.has(blob)) })
+})
+
+const mergeRows = Effect.fnUntraced(function*(primary: Primary, node: string, other: CopyState.History) {
+  const { layout: { id: term }, parts: { local, now, site } } = primary
   let after: string | undefined = ""
   const step = Effect.gen(function*() {
-    yield* requireRoom
     const { range } = yield* local.run("range", { after: after ?? "" })
     const difference = yield* site.call(node, (_) => _.KvCompare({ term, range }), bulk)
     const { batch, isWhole } = yield* local.run("draftMerge", { term, difference, other, now: now() })
-    const lacking = new Set<string | null>()
-    for (const { blob, size } of difference.rows) {
-      if (blob === null || !batch.rows.some((row) => row.blob === blob)) continue
-      yield* requireRoom
-      if (yield* copyBlob(primary, { id: blob, size: size ?? 0 }, node, active)) continue
-      lacking.add(blob)
-      yield* Effect.annotateLogs(Effect.logWarning("a merge skipped a large value that was only partly copied"), {
-        node
-      })
-    }
-    yield* primary.commit({ ...batch, rows: batch.rows.filter(({ blob }) => !lacking.has(blob)) })
+    yield* commitFrom(primary, node, difference.rows, batch)
     if (isWhole) after = difference.last
     return after === undefined
   })
   yield* Effect.repeat(step, { until: (isDone) => isDone })
+})
+
+/** A copy that is just one batch ahead was interrupted. That batch is discarded whole, because merging it by key could
+ * keep a receipt without its write. It is still reported, since a rollback of the other copies looks the same. */
+const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
+  const { layout: { id: term }, parts: { local, site } } = primary
+  yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
+  const [ours, theirs] = yield* verify(primary, node)
+  const other = CopyState.historyOf(theirs)
+  const last = yield* site.call(node, (_) => _.KvLastBatch({}), bulk)
+  const writer = theirs.layout?.id ?? ""
+  if (CopyState.continuesAt(CopyState.historyOf(ours), { writer, sequence: last.previous })) {
+    const rows = last.rows.filter((_) => _.writer === writer && _.sequence > last.previous && !Paths.isInternal(_.path))
+    yield* commitFrom(primary, node, rows, yield* local.run("draftDiscard", { term, rows }))
+  } else yield* mergeRows(primary, node, other)
   yield* primary.commit(yield* local.run("draftConclusion", other))
 })
 

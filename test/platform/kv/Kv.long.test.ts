@@ -196,6 +196,25 @@ describe("the key-value store", () => {
     expect(cluster.get(2, "z")).toBe("2")
   })
 
+  it("applies the retry of a write that only a returning holder had synced", () => {
+    start(3)
+    const [primary = 0, ahead = 0, behind = 0] = cluster.settle()
+    cluster.split([behind])
+    for (const key of ["first", "other"]) {
+      cluster.post(primary, { _tag: "Increment", namespace, key, by: 1, idempotencyKey: "order" }, () => {})
+    }
+    cluster.world.runFor(200)
+    cluster.powerOff([1, 2, 3])
+    cluster.heal()
+    cluster.start([primary, behind])
+    expect(increment(primary, "first")).toMatchObject({ count: 2 })
+    cluster.start([ahead])
+    cluster.settle()
+    expect(admin(1, "kv/conflicts").conflicts).toContainEqual(expect.objectContaining({ key: "first", value: "2" }))
+    for (const key of ["first", "other"]) increment(ahead, key, { idempotencyKey: "order" })
+    expect(Object.fromEntries(cluster.contents(1))).toEqual({ first: "3", other: "1" })
+  })
+
   it("keeps its time while only the holder with a wrong clock runs", () => {
     start(3)
     cluster.machine(3).skew.offset = 7_200_000

@@ -102,6 +102,18 @@ export const merge = (
   return { batch, isWhole: bytes <= maxBytes }
 }
 
+/** The batch that reports rows as discarded. */
+export const discard = (
+  { sequence: previous }: CopyState.CopyState,
+  term: string,
+  rows: ReadonlyArray<Row>
+): Batch => ({
+  rows: rows.map((row, i) => toConflict(row, { writer: term, sequence: previous + i + 1 })),
+  removed: [],
+  previous,
+  sequence: previous + rows.length
+})
+
 /** The batch that ends a merge. Only now may this copy claim to have seen the other's writes. */
 export const conclude = (state: CopyState.CopyState, other: CopyState.History): Batch => ({
   rows: [],

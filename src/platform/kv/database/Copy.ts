@@ -301,6 +301,10 @@ export class Copy {
     return Comparison.merge(this.#table, this.#state, changes, input)
   }
 
+  draftDiscard({ rows, term }: { readonly term: string; readonly rows: Changes["rows"] }): Batch {
+    return Comparison.discard(this.#state, term, rows)
+  }
+
   draftConclusion(other: History): Batch {
     return Comparison.conclude(this.#state, other)
   }
