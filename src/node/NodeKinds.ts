@@ -6,6 +6,7 @@ import * as CertificateRecord from "../platform/certificates/CertificateRecord.t
 import * as OrderRecord from "../platform/certificates/OrderRecord.ts"
 import * as DomainRecord from "../platform/domains/DomainRecord.ts"
 import * as ScheduleRecord from "../platform/jobs/schedule/ScheduleRecord.ts"
+import * as KvEngine from "../platform/kv/engine/EngineRecord.ts"
 import * as KvLayout from "../platform/kv/Layout.ts"
 import * as Maintenance from "../platform/placement/Maintenance.ts"
 import * as RolloutRecord from "../platform/rollout/RolloutRecord.ts"
@@ -32,6 +33,7 @@ export const all: ReadonlyArray<Kind.Known> = [
   AccountRecord.kind,
   CertificateRecord.kind,
   DomainRecord.kind,
+  KvEngine.kind,
   KvLayout.kind,
   Maintenance.kind,
   OrderRecord.kind,

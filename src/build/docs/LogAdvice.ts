@@ -213,6 +213,14 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "An upgrade left a copy in the logged directory. If `shoal kv status` shows the store as available, no action is needed."
     ],
     ["rescued the intact rows of a damaged key-value file", "The other rows are lost, unless another copy has them."],
+    [
+      "the key-value store was not moved",
+      "The store still uses its previous engine. Fix the cause, and move it again."
+    ],
+    [
+      "the key-value store continues without its database",
+      "An operator gave the database up. Restore the latest backup."
+    ],
     ["a key-value operation failed", "This is a bug in Shoal. Report it with the stack trace."],
     [
       "closed a key-value connection",

@@ -1,29 +1,39 @@
 /** `shoal kv`: shows the key-value store's holders and conflicts, and recovers it. */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
-import { Cleared, type Conflict, Conflicts, Status } from "../../platform/api/KvSchemas.ts"
+import { Cleared, type Conflict, Conflicts, Engine, Status } from "../../platform/api/KvSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import * as Inspect from "./Inspect.ts"
+import * as KvEngine from "./KvEngine.ts"
 
 const timeout = "1 minute"
 
 const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(1))} MiB`
 
-const describe = ({ bytes, conflicts, holders, maxBytes, obstacle }: Status): string =>
-  holders.length === 0 && obstacle === null ? "no function has used the key-value store yet" : [
+const describe = ({ bytes, conflicts, holders, maxBytes, ...embedded }: Status, engine?: Engine): string => {
+  const isEmbedded = engine?.name !== "postgres"
+  const obstacle = (isEmbedded ? embedded.obstacle : null) ?? engine?.obstacle ?? null
+  if (isEmbedded && holders.length === 0 && obstacle === null) return "no function has used the key-value store yet"
+  return [
     `status     ${obstacle === null ? "available" : `unavailable: ${obstacle}`}`,
-    ...maxBytes === 0 ? [] : [`size       ${mebibytes(bytes)} of ${mebibytes(maxBytes)}`],
-    ...holders.map(({ node, state }) => `holder     ${node} (${state})`),
-    ...conflicts === 0 ? [] : [`conflicts  ${conflicts}; see \`shoal kv conflicts\``]
+    ...engine === undefined ? [] : KvEngine.describe(engine),
+    ...isEmbedded && maxBytes > 0 ? [`size       ${mebibytes(bytes)} of ${mebibytes(maxBytes)}`] : [],
+    ...isEmbedded || engine.move !== null ? holders.map(({ node, state }) => `holder     ${node} (${state})`) : [],
+    ...isEmbedded && conflicts > 0 ? [`conflicts  ${conflicts}; see \`shoal kv conflicts\``] : []
   ].map((line) => Table.clean(line)).join("\n")
+}
 
 export const status = Effect.fn("Kv.status")(function*(flags: Inspect.Flags) {
-  const asking = AdminClient.call(yield* AdminClient.server(flags), "GET /system/kv", { reads: Status, timeout })
-  const found = yield* Progress.unless(flags.json, "asking the holders", asking)
-  yield* Inspect.report(flags, found, describe(found))
+  const server = yield* AdminClient.server(flags)
+  const asking = Effect.all([
+    AdminClient.call(server, "GET /system/kv", { reads: Status, timeout }),
+    AdminClient.call(server, "GET /system/kv/engine", { reads: Engine, timeout })
+  ], { concurrency: 2 })
+  const [found, engine] = yield* Progress.unless(flags.json, "asking the holders", asking)
+  yield* Inspect.report(flags, { ...found, engine }, describe(found, engine))
 })
 
 export const recover = Effect.fn("Kv.recover")(function*(flags: Inspect.Flags & { readonly acceptLoss: boolean }) {

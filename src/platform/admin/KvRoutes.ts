@@ -2,16 +2,20 @@
 import * as Effect from "effect/Effect"
 import * as Base64 from "effect/encoding/Base64"
 import * as Result from "effect/Result"
+import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { Membership } from "../../library/membership/Membership.ts"
 import type { MemberId } from "../../library/swim/Member.ts"
 import * as AdminError from "../api/AdminError.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import type * as KvSchemas from "../api/KvSchemas.ts"
+import type { Catalog } from "../catalog/Catalog.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import type { Kv } from "../kv/Kv.ts"
 import type { Review } from "../kv/KvSchemas.ts"
 import * as KvStatus from "../kv/KvStatus.ts"
 import * as Paths from "../kv/Paths.ts"
+import * as Lazy from "../lazy/Lazy.ts"
+import type { Sealing } from "../secrets/Sealing.ts"
 
 type Store = Kv["Service"]
 
@@ -69,7 +73,23 @@ export const forget = Effect.fnUntraced(function*(kv: Store, membership: Members
   yield* review(kv, { forget: name })
 })
 
-export const make = (kv: Store): Handlers => ({
+const withEngine = Lazy.fromImport(() => import("./KvEngineRoutes.ts"))
+
+const unmoved: KvSchemas.Engine = {
+  name: "embedded",
+  database: null,
+  obstacle: null,
+  move: null,
+  failure: null,
+  hasLeftover: false
+}
+
+export const make = (kv: Store): Handlers<Catalog | ClusterManager | Kv | Sealing> => ({
+  "kv.engine": () => Effect.flatMap(kv.exists, (yes) => yes ? withEngine((_) => _.describe) : Effect.succeed(unmoved)),
+  "kv.move": ({ payload }) => withEngine((_) => Effect.andThen(_.move(payload), _.describe)),
+  "kv.cancelMove": () => withEngine((_) => Effect.andThen(_.cancel, _.describe)),
+  "kv.connect": ({ payload }) => withEngine((_) => Effect.andThen(_.connect(payload.url), _.describe)),
+  "kv.prune": () => withEngine((_) => _.prune),
   "kv.status": () => review(kv),
   "kv.recover": () =>
     Effect.filterOrElse(review(kv), ({ obstacle }) => obstacle === null, () => review(kv, { recovers: true })),

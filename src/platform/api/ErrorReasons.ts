@@ -47,6 +47,7 @@ export const reasons = {
   "release-running": [409, ["admin"], false, "Another upgrade is in progress."],
   "restart-failed": [422, ["executor"], false, "A replacement did not start, so the restart stopped."],
   "rollout-decided": [409, ["catalog"], false, "The rollout's current phase does not allow this action."],
+  "engine-conflict": [409, ["admin"], false, "The key-value store's engine cannot be changed as requested."],
   "rollout-running": [409, ["catalog"], false, "The function already has a rollout in progress."],
   "secret-in-use": [409, ["admin"], false, "A live, aliased or canary version uses the secret."],
   "start-failed": [422, ["executor"], false, "The version failed its startup check, so nothing was changed."],

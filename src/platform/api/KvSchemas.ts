@@ -1,6 +1,36 @@
 /** The admin API's view of the key-value store. PURE. */
 import * as Schema from "effect/Schema"
+import { Name, Progress } from "../kv/engine/EngineRecord.ts"
 
+export const Engine = Schema.Struct({
+  name: Name,
+  /** The host and name of the PostgreSQL database that has the store, or a copy of it. */
+  database: Schema.NullOr(Schema.String),
+  /** Why this node cannot use the database, if so. */
+  obstacle: Schema.NullOr(Schema.String),
+  /** The move to the other engine that is under way. */
+  move: Schema.NullOr(Progress),
+  /** Why the latest move failed. */
+  failure: Schema.NullOr(Schema.String),
+  /** Whether the other engine has an old or partial copy. */
+  hasLeftover: Schema.Boolean
+})
+export type Engine = typeof Engine.Type
+
+export const MoveRequest = Schema.Struct({
+  /** `embedded`, or the URL of a PostgreSQL database. */
+  to: Schema.String,
+  /** Gives up a lost database instead of copying from it. */
+  acceptLoss: Schema.optionalKey(Schema.Boolean)
+})
+export type MoveRequest = typeof MoveRequest.Type
+
+export const ConnectRequest = Schema.Struct({ url: Schema.String })
+
+/** Repeat the request until `isDone`. */
+export const Pruned = Schema.Struct({ deleted: Schema.Finite, isDone: Schema.Boolean })
+
+/** Describes the embedded engine. */
 export const Status = Schema.Struct({
   /** Why the store rejects writes, if it does. */
   obstacle: Schema.NullOr(Schema.String),

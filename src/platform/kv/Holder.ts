@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Background from "../../library/actor/Background.ts"
+import type { Reader } from "./database/Copy.ts"
 import type { Handlers } from "./KvRpc.ts"
 import { KvError, type Report } from "./KvSchemas.ts"
 import { type Parts, Primary } from "./Primary.ts"
@@ -18,6 +19,7 @@ interface Holder extends Options {
   primary: Primary | undefined
   /** Selects the holder that this node reads from. */
   turn: number
+  scans: number
 }
 
 const maintenanceIntervalMs = 1000
@@ -78,7 +80,7 @@ const maintain = Effect.fnUntraced(function*({ local, site }: Holder) {
   }
 })
 
-type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload"
+type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload" | "KvUsage" | "KvOpenScan"
 
 /** Serves callers, or passes their requests on. */
 const route = (holder: Holder): Pick<Handlers, Routed> => {
@@ -102,14 +104,25 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
     if (holder.primary?.layout.id === term) return serve(holder.primary)
     return hops <= 0 ? refuse(site) : site.call(node, request, options)
   }
+  const read = <A>(
+    { hops, pass }: { readonly hops: number; readonly pass: string },
+    serve: (reader: Reader) => Effect.Effect<A, KvError>,
+    request: Site.Request<A>
+  ) => {
+    const term = watch.readable?.id
+    return term === undefined ? toHolder(hops, request) : serve({ term, pass, now: watch.now() })
+  }
+  const openScan = (reader: Reader, namespace: string) => {
+    const scan = `${site.view.bootId}.${++holder.scans}`
+    return Effect.as(local.run("openScan", { ...reader, namespace, scan }), { node: site.self, scan })
+  }
   const bulk = { isBulk: true }
   return {
-    KvRead: ({ hops, reads }) => {
-      const term = watch.readable?.id
-      return term === undefined
-        ? toHolder(hops, (_) => _.KvRead({ hops: 0, reads }))
-        : local.run("read", { term, reads, now: watch.now() })
-    },
+    KvRead: (payload) =>
+      read(payload, (_) => local.run("read", { ..._, reads: payload.reads }), (_) => _.KvRead({ ...payload, hops: 0 })),
+    KvUsage: (payload) => read(payload, (_) => local.run("usage", _), (_) => _.KvUsage({ ...payload, hops: 0 })),
+    KvOpenScan: (payload) =>
+      read(payload, (_) => openScan(_, payload.namespace), (_) => _.KvOpenScan({ ...payload, hops: 0 })),
     KvDownload: (payload) =>
       watch.readable === undefined
         ? toHolder(payload.hops, (_) => _.KvDownload({ ...payload, hops: 0 }), bulk)
@@ -121,13 +134,31 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
   }
 }
 
+/** The requests that concern only the file. */
+const passThrough = (local: Options["local"]) =>
+  ({
+    KvScan: (payload) => local.run("scan", payload),
+    KvCloseScan: (payload) => local.run("closeScan", payload),
+    KvLastBatch: () => local.run("lastBatch"),
+    KvCatchUp: (payload) => local.run("catchUp", payload),
+    KvPutPart: (payload) => local.run("putPart", payload),
+    KvGetPart: (payload) => local.run("getPart", payload),
+    KvRange: (payload) => local.run("range", payload),
+    KvCompare: (payload) => local.run("compare", payload),
+    KvFill: (payload) => local.run("fill", payload),
+    KvSettle: (payload) => local.run("settle", payload),
+    KvMissing: () => local.run("missing"),
+    KvState: () => local.run("state"),
+    KvVerify: () => local.run("verify")
+  }) satisfies Partial<Handlers>
+
 export const make = Effect.fnUntraced(function*(
   options: Options
-): Effect.fn.Return<Omit<Handlers, "KvReview">, never, Scope.Scope> {
+): Effect.fn.Return<Omit<Handlers, "KvReview" | "KvProbe">, never, Scope.Scope> {
   const { local, site } = options
   const watch = new Watch(site, local)
   const { contacts } = watch
-  const holder: Holder = { ...options, watch, primary: undefined, turn: site.view.bootId % 6 }
+  const holder: Holder = { ...options, watch, primary: undefined, turn: site.view.bootId % 6, scans: 0 }
   local.onChange = () => assignPrimary(holder)
   // Verifying a large file takes seconds. Calls wait for that only if no other holder could serve them.
   const hasOthers = site.known?.active.some(({ node }) => node !== site.self) === true
@@ -166,16 +197,6 @@ export const make = Effect.fnUntraced(function*(
             ? Effect.void
             : Effect.annotateLogs(Effect.logWarning("rescued the intact rows of a damaged key-value file"), counts)
       ),
-    KvLastBatch: () => local.run("lastBatch"),
-    KvCatchUp: (payload) => local.run("catchUp", payload),
-    KvPutPart: (payload) => local.run("putPart", payload),
-    KvGetPart: (payload) => local.run("getPart", payload),
-    KvRange: (payload) => local.run("range", payload),
-    KvCompare: (payload) => local.run("compare", payload),
-    KvFill: (payload) => local.run("fill", payload),
-    KvSettle: (payload) => local.run("settle", payload),
-    KvMissing: () => local.run("missing"),
-    KvState: () => local.run("state"),
-    KvVerify: () => local.run("verify")
+    ...passThrough(local)
   }
 })

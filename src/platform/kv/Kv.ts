@@ -7,6 +7,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Rpc from "effect/rpc/Rpc"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Stream from "effect/Stream"
 import { Catalog } from "../catalog/Catalog.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
@@ -20,6 +21,9 @@ import * as Layout from "./Layout.ts"
 
 export class Kv extends Context.Service<Kv, {
   readonly run: (operation: KvLink.Operation) => Effect.Effect<Outcome>
+  readonly namespaces: KvNode["namespaces"]
+  readonly scan: KvNode["scan"]
+  readonly engines: Effect.Effect<KvNode["engines"]>
   /** Whether the store may have been created. Any operation creates it. */
   readonly exists: Effect.Effect<boolean>
   /** Has the master review the holders. Returns undefined if the cluster has no store. */
@@ -52,15 +56,17 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
       loaded ? loaded.post(operation, done) : void fork(Effect.map(node.get, (_) => _.post(operation, done)))
     link.handle({ kv: (operation, { end }) => post(operation, end) })
     if (hasCopy()) node.start()
-    const exists = Effect.map(
-      catalog.value(Layout.kind, Layout.recordName),
-      (_) => Option.isSome(_) || node.isStarted()
-    )
+    const isRecorded = Effect.map(catalog.value(Layout.kind, Layout.recordName), Option.isSome)
+    const exists = Effect.map(isRecorded, (yes) => yes || node.isStarted())
+    const ifExists = <A, E>(use: (found: KvNode) => Effect.Effect<A, E>, otherwise: NoInfer<A>) =>
+      Effect.flatMap(exists, (yes) => yes ? Effect.flatMap(node.get, use) : Effect.succeed(otherwise))
     return {
       run: (operation) => Effect.callback((resume) => post(operation, (result) => resume(Effect.succeed(result)))),
       exists,
-      review: (review) =>
-        Effect.flatMap(exists, (yes) => yes ? Effect.flatMap(node.get, (_) => _.review(review)) : Effect.undefined),
+      namespaces: ifExists((_) => _.namespaces, []),
+      scan: (namespace) => Stream.unwrap(ifExists((_) => Effect.succeed(_.scan(namespace)), Stream.empty)),
+      engines: Effect.map(node.get, ({ engines }) => engines),
+      review: (review) => ifExists<Status | undefined, KvError>((_) => _.review(review), undefined),
       handOver: Effect.suspend(() => {
         isLeaving = true
         return node.isStarted() ? Effect.flatMap(node.get, (_) => _.handOver) : Effect.void

@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
 import * as Background from "../../library/actor/Background.ts"
 import * as Problems from "../../library/actor/Problems.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -12,25 +13,39 @@ import type { Peers } from "../../library/peers/Peers.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { maxHandoverMs } from "../catalog/Departure.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import type * as KvLink from "../functions/protocol/KvLink.ts"
+import type { Sealing } from "../secrets/Sealing.ts"
 import * as Client from "./Client.ts"
 import * as Coordinator from "./Coordinator.ts"
+import * as Embedded from "./engine/Embedded.ts"
+import * as Engine from "./engine/Engine.ts"
+import * as Engines from "./engine/Engines.ts"
+import * as Supervisor from "./engine/Supervisor.ts"
 import * as Holder from "./Holder.ts"
 import { KvDisk } from "./KvDisk.ts"
 import type { Handlers } from "./KvRpc.ts"
+import type { Usage } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
 import * as Layout from "./Layout.ts"
 import { LocalCopy } from "./LocalCopy.ts"
+import * as Paths from "./Paths.ts"
 import * as Site from "./Site.ts"
 
 export interface KvNode {
   readonly handlers: Handlers
+  readonly engines: Engines.Engines
   readonly post: Client.Client
+  /** Lists the namespaces that have keys, by name. */
+  readonly namespaces: Effect.Effect<ReadonlyArray<Usage>, KvLink.Failure>
+  /** Reads a namespace as it was at one moment, in key order, while writes continue. It fails if its holder goes away, or
+   * if nothing is read for five minutes. */
+  readonly scan: (namespace: string) => Stream.Stream<Engine.Entry, KvLink.Failure>
   readonly review: Site.Site["review"]
   readonly handOver: Effect.Effect<void>
   readonly adopt: (dataDir: string) => Effect.Effect<void>
 }
 
-export type Requirements = Catalog | ClusterManager | KvDisk | Peers
+export type Requirements = Catalog | ClusterManager | KvDisk | Peers | Sealing
 
 const recordIntervalMs = 1000
 const handoverPollMs = 100
@@ -94,11 +109,31 @@ export const make = Effect.fnUntraced(function*(
   const local = new LocalCopy(site, yield* KvDisk)
   const isInCatalog = yield* record(site)
   const isRecorded = (): boolean => isInCatalog() || (local.state?.sequence ?? 0) > 0
-  const handlers = { ...yield* Holder.make({ ...options, site, local, isRecorded }), KvReview: Coordinator.make(site) }
+  const handlers: Handlers = {
+    ...yield* Holder.make({ ...options, site, local, isRecorded }),
+    KvReview: Coordinator.make(site),
+    KvProbe: (database) =>
+      // The catalog has the key that the URL was sealed with.
+      Effect.andThen(engines.latest, engines.visit(database)).pipe(
+        Effect.flatMap(({ probe }) => probe),
+        Effect.match({ onSuccess: () => null, onFailure: Engine.causeOf }),
+        Effect.scoped
+      )
+  }
+  const engines = yield* Engines.make(site, Embedded.make(site, handlers))
+  const route = Engines.makeRoute(engines)
   yield* Deferred.succeed(own, handlers)
+  yield* Supervisor.fork(engines)
   return {
     handlers,
-    post: Client.make(site, handlers),
+    engines,
+    post: Client.make(site, route, site.view.bootId.toString(36)),
+    namespaces: Effect.map(
+      route("read", (engine, pass) => engine.usage(pass)),
+      (all) =>
+        all.filter(({ namespace }) => !Paths.isInternal(namespace)).sort((a, b) => a.namespace < b.namespace ? -1 : 1)
+    ),
+    scan: (namespace) => Engine.scan(route, namespace),
     review: site.review,
     handOver: handOver(site),
     adopt: (dataDir) =>

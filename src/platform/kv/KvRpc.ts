@@ -4,16 +4,19 @@ import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import { CopyState, History } from "./CopyState.ts"
+import { Database } from "./engine/EngineRecord.ts"
 import * as S from "./KvSchemas.ts"
 import { Layout } from "./Layout.ts"
 
 const error = S.KvError
 const term = Schema.String
+const pass = Schema.String
+const scan = Schema.String
 const results = Schema.Array(S.Result)
 
 export class KvRpc extends RpcGroup.make(
-  // Any node calls these four. A node that cannot serve one passes it on, once.
-  Rpc.make("KvRead", { payload: { hops: Schema.Finite, reads: Schema.Array(S.Read) }, success: results, error }),
+  // Any node calls these six. A node that cannot serve one passes it on, once.
+  Rpc.make("KvRead", { payload: { hops: Schema.Finite, pass, reads: Schema.Array(S.Read) }, success: results, error }),
   Rpc.make("KvWrite", { payload: { term, hops: Schema.Finite, submission: S.Submission }, success: results, error }),
   Rpc.make("KvUpload", { payload: { term, hops: Schema.Finite, part: S.Part }, error }),
   Rpc.make("KvDownload", {
@@ -21,6 +24,16 @@ export class KvRpc extends RpcGroup.make(
     success: Schema.NullOr(Schema.Uint8Array),
     error
   }),
+  Rpc.make("KvUsage", { payload: { hops: Schema.Finite, pass }, success: Schema.Array(S.Usage), error }),
+  Rpc.make("KvOpenScan", {
+    payload: { hops: Schema.Finite, pass, namespace: Schema.String },
+    success: Schema.Struct({ node: Schema.String, scan }),
+    error
+  }),
+  Rpc.make("KvScan", { payload: { scan, after: Schema.String }, success: S.ScanPage, error }),
+  Rpc.make("KvCloseScan", { payload: { scan }, error }),
+  /** Returns why the node cannot use a database, if so. */
+  Rpc.make("KvProbe", { payload: Database, success: Schema.NullOr(Schema.String), error }),
   /** Fails at once with the master's layout if that is later than `after`. */
   Rpc.make("KvReview", {
     payload: { review: S.Review, after: Schema.optional(Schema.Finite) },

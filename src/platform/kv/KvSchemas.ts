@@ -5,14 +5,16 @@ import { Layout } from "./Layout.ts"
 
 /** A request changed nothing on this copy, or its outcome is unknown. It is safe to retry, with `layout` if that is
  * newer. `stale`: the request is for another term or another node. `disk`: the node cannot use its file. `mismatch`:
- * the copy and the primary disagree on a row, so one of them is damaged. */
+ * the copy and the primary disagree on a row, so one of them is damaged. `closed`: the `Gate` refused it. */
 export class KvError extends Schema.TaggedError<KvError>()("KvError", {
-  reason: Schema.Literals(["stale", "disk", "mismatch", "exited", "unreachable"]),
+  reason: Schema.Literals(["stale", "disk", "mismatch", "closed", "exited", "unreachable"]),
   message: Schema.String,
   layout: Schema.optional(Layout)
 }) {}
 
 export const stale = (message = "its holders are changing"): KvError => new KvError({ reason: "stale", message })
+
+export const closed = (): KvError => new KvError({ reason: "closed", message: "its engine is changing" })
 
 /** A large value. Its parts travel and are stored one at a time, so that they delay nothing else. */
 export const Blob = Schema.Struct({ id: Schema.String, size: Schema.Finite })
@@ -79,6 +81,17 @@ const write = {
 }
 const content = { value: Schema.Uint8Array, blob: Schema.optional(Blob) }
 
+/** Counts expired keys until they have been swept. */
+export const Usage = Schema.Struct({ namespace: Schema.String, keys: Schema.Finite, bytes: Schema.Finite })
+export type Usage = typeof Usage.Type
+
+export const Item = Schema.Struct({ key: Schema.String, ...attributes, ...content })
+export type Item = typeof Item.Type
+
+/** `next` is the path to continue after. */
+export const ScanPage = Schema.Struct({ items: Schema.Array(Item), next: Schema.optional(Schema.String) })
+export type ScanPage = typeof ScanPage.Type
+
 export const Read = Schema.Union([
   Schema.TaggedStruct("Get", target),
   Schema.TaggedStruct("List", {
@@ -115,6 +128,7 @@ export type Result = typeof Result.Type
 /** A process sends one submission at a time. A retry has the same `number`, and a higher `attempt`. */
 export const Submission = Schema.Struct({
   session: Schema.String,
+  pass: Schema.String,
   number: Schema.Finite,
   attempt: Schema.Finite,
   writes: Schema.Array(Write)

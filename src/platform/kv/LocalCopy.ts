@@ -47,7 +47,7 @@ export class LocalCopy {
       this.room = reply.room ?? this.room
       if ("value" in reply) return Effect.succeed(reply.value as ReturnType<Commands[Name]>)
       if (reply.reason === "stale") return Effect.fail(stale(reply.message || undefined))
-      if (reply.reason === "mismatch") return Effect.fail(new KvError({ reason: "mismatch", message: reply.message }))
+      if (reply.reason !== "disk") return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
       const message = `${this.#site.self} ${reply.message}`
       this.#failure = { message, until: this.#site.now() + failureMs }
       this.#site.nudge()

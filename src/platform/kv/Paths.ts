@@ -28,5 +28,8 @@ export const isInternal = (path: string): boolean => path.startsWith("!")
 export const maxInlineBytes = 64 * 1024
 export const partBytes = 512 * 1024
 
+/** A page of a scan ends with the value that exceeds this size. */
+export const pageBytes = 1024 * 1024
+
 export const partsOf = (size: number): ReadonlyArray<number> =>
   Array.from({ length: Math.ceil(size / partBytes) }, (_, index) => index)

@@ -7,7 +7,16 @@ import * as Semaphore from "effect/Semaphore"
 import * as Bounded from "../../os/Bounded.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
 import { Gathering } from "./Gathering.ts"
-import { type Batch, type KvError, type Part, type Result, stale, type Submission, type Write } from "./KvSchemas.ts"
+import {
+  type Batch,
+  closed,
+  type KvError,
+  type Part,
+  type Result,
+  stale,
+  type Submission,
+  type Write
+} from "./KvSchemas.ts"
 import type { Layout } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
@@ -42,7 +51,7 @@ export class Primary {
   /** The number of parts of each blob that every holder has. */
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
   readonly #gathering: Gathering
-  readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result>, KvError>
+  readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result> | undefined, KvError>
 
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
@@ -130,7 +139,7 @@ export class Primary {
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
-      this.#batcher.post(submission, resume)
+      this.#batcher.post(submission, (exit) => resume(Effect.flatMap(exit, (_) => _ ? Effect.succeed(_) : closed())))
       this.#gathering.add()
     })
   }

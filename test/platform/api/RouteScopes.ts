@@ -52,6 +52,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "DELETE /system/functions/:name/versions/:version": ["deploy", "own"],
   "GET /system/alerts": ["read", "never"],
   "GET /system/kv": ["read", "never"],
+  "GET /system/kv/engine": ["read", "never"],
   "GET /system/offsite": ["read", "never"],
   "GET /system/volumes": ["read", "always"],
   "GET /system/volumes/:name": ["read", "own"],

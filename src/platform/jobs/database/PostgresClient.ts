@@ -29,7 +29,8 @@ const compiler = Statement.makeCompiler({
   onCustom: unsupported
 })
 
-const createPool = (url: Redacted.Redacted): Pg.Pool => {
+/** Throws if the driver is not installed. */
+export const createPool = (url: Redacted.Redacted): Pg.Pool => {
   let driver: typeof Pg
   try {
     driver = InstalledPackage.load("pg") as typeof Pg

@@ -3,22 +3,36 @@
 import type { DatabaseSync } from "node:sqlite"
 import type * as KvLink from "../../functions/protocol/KvLink.ts"
 import type { CopyState, History } from "../CopyState.ts"
+import * as Gate from "../engine/Gate.ts"
 import type { Payload } from "../KvRpc.ts"
-import type { Batch, Blob, Changes, Difference, Range, Result, Submission, Totals } from "../KvSchemas.ts"
+import type {
+  Batch,
+  Blob,
+  Changes,
+  Difference,
+  Range,
+  Result,
+  ScanPage,
+  Submission,
+  Totals,
+  Usage
+} from "../KvSchemas.ts"
 import * as Layout from "../Layout.ts"
 import * as Paths from "../Paths.ts"
 import * as Comparison from "./Comparison.ts"
 import { type Conditions, Draft } from "./Draft.ts"
 import * as Fill from "./Fill.ts"
+import { Closed, Mismatch, Stale } from "./Refusals.ts"
 import * as Rows from "./Rows.ts"
 import * as Salvage from "./Salvage.ts"
+import { Scans } from "./Scans.ts"
 import type { Table } from "./Table.ts"
 
-/** The request is for another term, and changed nothing. */
-export class Stale extends Error {}
-
-/** The primary read other rows than this copy has, so the batch could spread damage. Nothing changed. */
-export class Mismatch extends Error {}
+export interface Reader {
+  readonly term: string
+  readonly pass: string
+  readonly now: number
+}
 
 export interface Limits {
   readonly tombstones: number
@@ -44,16 +58,13 @@ const maxProposals = 32
 /** The most queries for one page of a listing, if most of its keys have been deleted or have expired. */
 const maxListSteps = 20
 
-const attributesOf = ({ expiresAt, metadata }: Rows.Header): KvLink.Attributes => ({
-  metadata: metadata ?? undefined,
-  expiresAt: expiresAt ?? undefined
-})
-
 export class Copy {
   readonly #table: Table
   readonly #limits: Limits
   /** The blobs that may have no row, with their remaining grace. */
   readonly #unused: Map<string, number>
+  readonly #scans: Scans
+  #cachedGate: Gate.Gate | undefined
   #state: CopyState
   #scrubbed: string
   #rests = 0
@@ -63,12 +74,14 @@ export class Copy {
   constructor(table: Table, limits: Limits) {
     this.#table = table
     this.#limits = limits
+    this.#scans = new Scans(table, limits.step)
     const state = table.record<CopyState>("state")
     if (state === undefined && table.totals.rows > 0) throw new Rows.Damage("its state is missing")
     const sequence = table.record<Position>("position")?.sequence ?? 0
     this.#state = { copy: "", promised: 0, proposed: [], ...state, sequence, isWarm: false }
     table.verifyPages()
     this.verify()
+    table.measureUsage()
     this.#scrubbed = table.scrub("", scrubBytes.atStart)
     this.#unused = new Map(table.unusedBlobs().map((blob) => [blob, grace.upload]))
   }
@@ -91,7 +104,14 @@ export class Copy {
     if (this.#state.proposed.at(-1)?.id !== term) throw new Stale()
   }
 
+  get #gate(): Gate.Gate {
+    return this.#cachedGate ??= Gate.decode(this.#table.get(Gate.path))
+  }
+
   #change(changes: Changes): void {
+    const paths = [...changes.removed, ...changes.rows.map(({ path }) => path)]
+    if (paths.includes(Gate.path)) this.#cachedGate = undefined
+    this.#scans.preserve(paths)
     for (const blob of this.#table.change(changes, this.#state.history === undefined)) {
       this.#unused.set(blob, grace.download)
     }
@@ -127,7 +147,7 @@ export class Copy {
   }
 
   conflicts(): number {
-    return this.#table.count(Paths.of(Paths.conflicts, ""))
+    return this.#table.usage.keysIn(Paths.conflicts)
   }
 
   verify(): CopyState {
@@ -179,6 +199,7 @@ export class Copy {
 
   install({ history, layout, sequence }: Payload<"KvInstall">): CopyState {
     this.#requirePrepared(layout.id)
+    if (history === undefined || layout.diverged.length > 0) this.#scans.closeAll()
     const position: Position = { previous: sequence, sequence, paths: [] }
     this.#save(
       { layout, sequence, history, proposed: [], isWarm: true },
@@ -196,16 +217,18 @@ export class Copy {
   /** Returns the next batch and its results, without applying it. `sweeps` also removes obsolete rows. */
   draft(
     input: Conditions & { readonly submissions: ReadonlyArray<Submission>; readonly sweeps: boolean }
-  ): { readonly batch: Batch; readonly results: ReadonlyArray<ReadonlyArray<Result>> } {
+  ): { readonly batch: Batch; readonly results: ReadonlyArray<ReadonlyArray<Result> | undefined> } {
     this.#requireActive(input.term)
     const table = this.#table
-    const draft = new Draft(table, this.#state.sequence, input)
+    const draft = new Draft(table, this.#state.sequence, this.#gate, input)
     const results = input.submissions.map((submission) => draft.submit(submission))
     const { step } = this.#limits
     const tombstones = Math.min(step, Math.max(0, table.totals.tombstones - this.#limits.tombstones))
     return {
       results,
-      batch: draft.finish(input.sweeps ? table.obsolete(input.now, { expired: step, tombstones }) : [])
+      batch: draft.finish(
+        input.sweeps ? table.obsolete(Gate.clock(this.#gate, input.now), { expired: step, tombstones }) : []
+      )
     }
   }
 
@@ -214,23 +237,38 @@ export class Copy {
     if (!this.#append(batch)) throw new Stale()
   }
 
-  read(
-    { now, reads, term }: { readonly term: string; readonly now: number; readonly reads: ReadonlyArray<KvLink.Read> }
-  ): ReadonlyArray<Result> {
+  /** Returns the time for lifetimes. */
+  #admit({ now, pass, term }: Reader): number {
     const { history, isWarm, layout } = this.#state
     if (!isWarm || layout?.id !== term || history === undefined) throw new Stale()
-    return reads.map((read): Result => {
-      if (read._tag === "List") return this.#list(read, now)
-      const row = this.#table.get(Paths.of(read.namespace, read.key))
-      if (row === undefined || !Rows.isLive(row, now)) return { _tag: "Missing" }
-      return {
-        _tag: "Found",
-        value: row.value,
-        blob: Rows.blobOf(row),
-        version: Rows.versionOf(row),
-        ...attributesOf(row)
-      }
-    })
+    if (!Gate.admits(this.#gate, pass, "read")) throw new Closed()
+    return Gate.clock(this.#gate, now)
+  }
+
+  read(input: Reader & { readonly reads: ReadonlyArray<KvLink.Read> }): ReadonlyArray<Result> {
+    const now = this.#admit(input)
+    return input.reads.map((read) =>
+      read._tag === "List"
+        ? this.#list(read, now)
+        : Rows.toResult(this.#table.get(Paths.of(read.namespace, read.key)), now)
+    )
+  }
+
+  usage(reader: Reader): ReadonlyArray<Usage> {
+    this.#admit(reader)
+    return this.#table.usage.list()
+  }
+
+  openScan({ namespace, scan, ...reader }: Reader & { readonly namespace: string; readonly scan: string }): void {
+    this.#scans.open(scan, { namespace, now: this.#admit(reader), sequence: this.#state.sequence })
+  }
+
+  scan({ after, scan }: Payload<"KvScan">): ScanPage {
+    return this.#scans.page(scan, after)
+  }
+
+  closeScan({ scan }: Payload<"KvCloseScan">): void {
+    this.#scans.close(scan)
   }
 
   #list({ after, limit, namespace, prefix }: KvLink.List, now: number): KvLink.Page {
@@ -243,7 +281,7 @@ export class Copy {
       next = rows[size - 1]?.path
     }
     if (live.length > limit) next = live[limit - 1]?.path
-    const keys = live.slice(0, limit).map((row) => ({ key: Paths.keyOf(row.path), ...attributesOf(row) }))
+    const keys = live.slice(0, limit).map(Rows.toKey)
     return { _tag: "Page", keys, next: next && Paths.keyOf(next) }
   }
 
@@ -317,7 +355,9 @@ export class Copy {
     // A merge sends many blobs before the batch that uses them.
     if ((this.#state.layout?.diverged.length ?? 0) > 0) return
     this.#table.transact(() => {
+      this.#scans.maintain()
       for (const [blob, left] of this.#unused) {
+        if (this.#scans.needs(blob)) continue
         if (left > 0) this.#unused.set(blob, left - 1)
         else if (this.#unused.delete(blob)) this.#table.removeIfUnused(blob)
       }

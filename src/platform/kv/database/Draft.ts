@@ -1,6 +1,8 @@
-/** Builds the primary's next batch from its callers' writes. It only reads the table. */
+/** Builds the next batch from the callers' writes, for either engine. It only reads the table. */
+import { hash } from "node:crypto"
 import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
 import { failure } from "../../functions/protocol/KvLink.ts"
+import * as Gate from "../engine/Gate.ts"
 import type { Batch, Result, Row, Submission, Write } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as Rows from "./Rows.ts"
@@ -27,17 +29,34 @@ const receiptMs = 3_600_000
 const textOf = ({ value }: Row): string => Buffer.from(value.buffer, value.byteOffset, value.length).toString()
 const encoder = new TextEncoder()
 
+const receiptOf = (write: Write): string | undefined => {
+  const { idempotencyKey, key, namespace } = write
+  if (idempotencyKey === undefined) return undefined
+  const kind = write._tag === "Increment" ? write.by : write._tag
+  return hash("sha256", JSON.stringify([namespace, key, kind, idempotencyKey]), "base64url")
+}
+
+/** The rows that a submission may read. */
+export const pathsOf = ({ session, writes }: Submission): ReadonlyArray<string> => [
+  ...writes.map(({ key, namespace }) => Paths.of(namespace, key)),
+  ...[session, ...writes.flatMap((write) => receiptOf(write) ?? [])].map((id) => Paths.of(Paths.receipts, id))
+]
+
+type Source = Pick<Table, "get" | "totals">
+
 export class Draft {
-  readonly #table: Table
+  readonly #table: Source
   readonly #conditions: Conditions
   readonly #rows = new Map<string, Row>()
   readonly #read = new Map<string, Row | undefined>()
   readonly #previous: number
+  #gate: Gate.Gate
   #sequence: number
   #bytes: number
   #writes = 0
 
-  constructor(table: Table, previous: number, conditions: Conditions) {
+  constructor(table: Source, previous: number, gate: Gate.Gate, conditions: Conditions) {
+    this.#gate = gate
     this.#table = table
     this.#conditions = conditions
     this.#previous = previous
@@ -45,19 +64,15 @@ export class Draft {
     this.#bytes = table.totals.bytes
   }
 
-  submit({ number, session, writes }: Submission): ReadonlyArray<Result> {
-    return this.#once(session, number, writes, () =>
-      writes.flatMap((write) => {
-        const { idempotencyKey, key, namespace } = write
-        if (idempotencyKey === undefined) return this.#write(write)
-        const kind = write._tag === "Increment" ? write.by : write._tag
-        return this.#once(
-          JSON.stringify([namespace, key, kind, idempotencyKey]),
-          0,
-          [write],
-          () => [this.#write(write)]
-        )
-      }))
+  /** Returns undefined if the gate refuses the submission, and no earlier attempt has applied it. */
+  submit({ number, pass, session, writes }: Submission): ReadonlyArray<Result> | undefined {
+    const apply = (write: Write): ReadonlyArray<Result> => {
+      const id = receiptOf(write)
+      return id === undefined ? [this.#write(write)] : this.#once(id, 0, [write], () => [this.#write(write)])
+    }
+    const isAdmitted = Gate.admits(this.#gate, pass, "write")
+    const results = this.#once(session, number, writes, () => isAdmitted ? writes.flatMap(apply) : [])
+    return results.length === writes.length ? results : undefined
   }
 
   finish(obsolete: ReadonlyArray<string>): Batch {
@@ -144,7 +159,8 @@ export class Draft {
   #replace(write: Write, old: Row | undefined, row: Row): Result {
     const { blobs, fullNode, maxBytes } = this.#conditions
     const growth = Rows.bytesOf(row) - Rows.bytesOf(old)
-    const grows = growth > 0 || (growth === 0 && write.idempotencyKey !== undefined)
+    // A full store can still be moved.
+    const grows = row.path !== Gate.path && (growth > 0 || (growth === 0 && write.idempotencyKey !== undefined))
     if (fullNode !== undefined && (grows || row.blob !== null)) {
       return failure("full", `the disk of ${fullNode} is nearly full; free some space there`)
     }
@@ -154,6 +170,7 @@ export class Draft {
     if (row.blob !== null && !blobs.includes(row.blob)) return { _tag: "Missing" }
     this.#bytes += growth
     this.#writes++
+    if (row.path === Gate.path) this.#gate = Gate.decode(row)
     this.#rows.set(row.path, row)
     return { _tag: "Written", version: Rows.versionOf(row) }
   }

@@ -4,7 +4,8 @@ import type { DatabaseSync } from "node:sqlite"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as CopyState from "../CopyState.ts"
 import type { Payload } from "../KvRpc.ts"
-import { Copy, defaultLimits, type Limits, Mismatch, Stale } from "./Copy.ts"
+import { Copy, defaultLimits, type Limits } from "./Copy.ts"
+import { Closed, Mismatch, Stale } from "./Refusals.ts"
 import * as Rows from "./Rows.ts"
 import { Table } from "./Table.ts"
 
@@ -54,7 +55,10 @@ export type Command = readonly [name: keyof Commands, input: unknown]
 
 export type Reply =
   & { readonly room: number | undefined }
-  & ({ readonly value: unknown } | { readonly reason: "stale" | "disk" | "mismatch"; readonly message: string })
+  & ({ readonly value: unknown } | {
+    readonly reason: "stale" | "disk" | "mismatch" | "closed"
+    readonly message: string
+  })
 
 const codes = { error: 1, corrupt: 11, full: 13, notADatabase: 26, shortRead: 522 }
 
@@ -171,6 +175,7 @@ export const make = (
       return { value, room: isReadOnly ? undefined : file.room() }
     } catch (cause) {
       if (cause instanceof Mismatch) return { reason: "mismatch", message: "its copies disagree", room: undefined }
+      if (cause instanceof Closed) return { reason: "closed", message: "its engine is changing", room: undefined }
       if (cause instanceof Stale) return { reason: "stale", message: cause.message, room: undefined }
       return { reason: "disk", message: `cannot use ${file.path}: ${SystemError.messageOf(cause)}`, room: undefined }
     }

@@ -1,9 +1,12 @@
 /** Creates and verifies rows. A row keeps its checksums from the primary to every disk, so damage never spreads. */
 import { crc32 } from "node:zlib"
 import type { Dot } from "../../../library/cluster/state/Version.ts"
-import type { Blob, Part, Row } from "../KvSchemas.ts"
+import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import type { Blob, Item, Part, Result, Row } from "../KvSchemas.ts"
+import * as Paths from "../Paths.ts"
 
 export type Header = Omit<Row, "value">
+export type Sized = Pick<Row, "path" | "size" | "metadata">
 
 /** The file cannot be trusted, and must be set aside. */
 export class Damage extends Error {}
@@ -65,7 +68,25 @@ export const blobOf = ({ blob, size }: Header): Blob | undefined =>
   blob === null ? undefined : { id: blob, size: size ?? 0 }
 
 /** The size that counts toward the store's limit. */
-export const bytesOf = (row: Header | undefined): number =>
+export const bytesOf = (row: Sized | undefined): number =>
   row === undefined || row.size === null
     ? 0
     : overheadBytes + row.size + Buffer.byteLength(row.path) + Buffer.byteLength(row.metadata ?? "")
+
+const attributesOf = ({ expiresAt, metadata }: Header): KvLink.Attributes => ({
+  metadata: metadata ?? undefined,
+  expiresAt: expiresAt ?? undefined
+})
+
+export const toKey = (row: Header): KvLink.Page["keys"][number] => ({
+  key: Paths.keyOf(row.path),
+  ...attributesOf(row)
+})
+
+export const toItem = (row: Row): Item => ({ ...toKey(row), value: row.value, blob: blobOf(row) })
+
+/** The result of reading a key. */
+export const toResult = (row: Row | undefined, now: number): Result =>
+  row === undefined || !isLive(row, now)
+    ? { _tag: "Missing" }
+    : { _tag: "Found", value: row.value, blob: blobOf(row), version: versionOf(row), ...attributesOf(row) }

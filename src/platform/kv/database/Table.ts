@@ -5,6 +5,7 @@ import { crc32 } from "node:zlib"
 import type { Blob, Changes, Part, Row, Totals } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as Rows from "./Rows.ts"
+import { Tally } from "./Tally.ts"
 
 const format = 1
 const header = "path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata"
@@ -22,6 +23,7 @@ const schema = `
   CREATE INDEX large ON rows (blob) WHERE blob IS NOT NULL;
   CREATE TABLE parts (blob TEXT, part INTEGER, checksum INTEGER, data BLOB, PRIMARY KEY (blob, part));
   CREATE TABLE deferred (path TEXT PRIMARY KEY, delta INTEGER, row BLOB);
+  CREATE TABLE preserved (scan TEXT, ${columns.replace("path", "path TEXT")}, PRIMARY KEY (scan, path));
   PRAGMA user_version = ${format};`
 
 const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, coalesce(?10, x''))
@@ -42,6 +44,12 @@ export interface Identified {
   readonly id: string
 }
 
+interface Cursor {
+  readonly prefix: string
+  readonly after: string
+  readonly sequence: number
+}
+
 export const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals => ({
   rows: totals.rows + sign,
   tombstones: totals.tombstones + (row.size === null ? sign : 0),
@@ -60,6 +68,9 @@ const verifyOrder = (rows: ReadonlyArray<Partial<Rows.Header>>, index: keyof typ
 
 export class Table {
   totals: Totals
+  readonly usage: Tally = new Tally()
+  /** The open transaction's changes to `usage`. */
+  #pending = new Tally()
   readonly #database: DatabaseSync
   readonly #statements = new Map<string, StatementSync>()
 
@@ -96,11 +107,13 @@ export class Table {
   /** Returns once the changes are synced. */
   transact(change: () => void): void {
     const before = this.totals
+    this.#pending = new Tally()
     this.#prepare("BEGIN").run()
     try {
       change()
       if (this.totals !== before) this.setRecord("totals", this.totals)
       this.#prepare("COMMIT").run()
+      for (const each of this.#pending.list()) this.usage.add(each)
     } catch (cause) {
       this.totals = before
       if (this.#database.isTransaction) this.#database.exec("ROLLBACK")
@@ -142,6 +155,7 @@ export class Table {
       if (isFill) this.#prepare("DELETE FROM deferred WHERE path = ?").run(path)
       if (old === undefined) return isFill ? undefined : this.#verifyGap(path)
       this.totals = adjust(this.totals, old, -1)
+      this.#pending.count(old, -1)
       if (old.blob !== null) released.push(old.blob)
     }
     for (const path of removed) {
@@ -153,6 +167,7 @@ export class Table {
       release(path)
       this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
       this.totals = adjust(this.totals, row, 1)
+      this.#pending.count(row, 1)
     }
     return released
   }
@@ -190,8 +205,39 @@ export class Table {
     return rows
   }
 
-  count(prefix: string): number {
-    return this.#number(`SELECT count(size) FROM rows WHERE path >= ?1 AND path < ?1 || ${beyond}`, prefix)
+  /** Call it once, after verifying the file. */
+  measureUsage(): void {
+    const rows: Iterable<unknown> = this.#prepare("SELECT path, size, metadata FROM rows").iterate()
+    for (const row of rows as Iterable<Rows.Sized>) {
+      if (typeof row.path !== "string" || typeof (row.metadata ?? "") !== "string") {
+        throw new Rows.Damage("a row is malformed")
+      }
+      this.usage.count(row, 1)
+    }
+  }
+
+  /** Saves a row that a scan still needs. Returns its blob, if any. */
+  preserve(scan: string, path: string, { after, sequence }: Cursor): string | undefined {
+    const sql = `INSERT OR IGNORE INTO preserved SELECT ?, ${columns} FROM rows
+      WHERE path = ? AND path > ? AND sequence <= ? AND size IS NOT NULL RETURNING blob`
+    return this.#all<Row>(sql, scan, path, after, sequence)[0]?.blob ?? undefined
+  }
+
+  /** Reads the rows under a prefix in order, with the preserved ones in place of the current ones. */
+  withPreserved(scan: string, { after, prefix }: Cursor): Iterable<Row> {
+    const range = `path >= max(?2, ?3) AND path < ?2 || ${beyond} AND path != ?3`
+    const rows: Iterable<unknown> = this.#prepare(
+      `SELECT ${columns} FROM rows WHERE ${range}
+        AND NOT EXISTS (SELECT 1 FROM preserved WHERE scan = ?1 AND path = rows.path)
+      UNION ALL SELECT ${columns} FROM preserved WHERE scan = ?1 AND ${range} ORDER BY path`
+    ).iterate(scan, prefix, after)
+    return rows as Iterable<Row>
+  }
+
+  releasePreserved(open: ReadonlyArray<string>, limit: number): void {
+    this.#prepare(`DELETE FROM preserved WHERE rowid IN
+      (SELECT rowid FROM preserved WHERE scan NOT IN (SELECT value FROM json_each(?)) LIMIT ?)`)
+      .run(JSON.stringify(open), limit)
   }
 
   identify(after: string, last: string | undefined, limit: number): ReadonlyArray<Identified> {

@@ -48,7 +48,7 @@ const open = () => {
       run("install", { layout, sequence: state.sequence, history: CopyState.historyOf(state), now: 0 })
     },
     write: (writes: ReadonlyArray<Write>, maxBytes = 1e9) => {
-      const submissions = [{ session: dir, number: ++number, attempt: number, writes }]
+      const submissions = [{ session: dir, pass: "", number: ++number, attempt: number, writes }]
       const { batch, results } = run("draft", {
         term,
         now: 0,
@@ -62,7 +62,7 @@ const open = () => {
       return results.flat()
     },
     read: (wanted: ReadonlyArray<string>) =>
-      run("read", { term, now: 0, reads: wanted.map((key) => ({ _tag: "Get", namespace, key })) })
+      run("read", { term, pass: "", now: 0, reads: wanted.map((key) => ({ _tag: "Get", namespace, key })) })
         .map((result) => result._tag === "Found" ? result.value : null)
   }
 }

@@ -1,0 +1,90 @@
+/** The interface that the embedded holders and PostgreSQL both implement. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as BufferGarbage from "../../../os/BufferGarbage.ts"
+import * as KvLink from "../../functions/protocol/KvLink.ts"
+import type { Handlers } from "../KvRpc.ts"
+import type { Blob, Item, ScanPage, Usage } from "../KvSchemas.ts"
+import * as Paths from "../Paths.ts"
+
+export type Calls<E> = Pick<Handlers<E>, "KvRead" | "KvWrite" | "KvUpload" | "KvDownload">
+export type Request<A> = <E>(calls: Calls<E>) => Effect.Effect<A, E>
+
+/** The gate refused the request, which changed nothing. */
+export const closed = { _tag: "Closed" } as const
+export type Refusal = KvLink.Failure | typeof closed
+
+export interface Timing {
+  readonly kind: "read" | "write"
+  /** When the caller began to wait, on the monotonic clock. */
+  readonly since: number
+}
+
+export interface Snapshot {
+  readonly page: (after: string) => Effect.Effect<ScanPage, KvLink.Failure>
+  readonly part: (blob: string, index: number) => Effect.Effect<Uint8Array | null, KvLink.Failure>
+}
+
+export interface Engine {
+  /** Retries a request for up to `deadlineMs`. */
+  readonly send: <A>(timing: Timing, request: (term: string) => Request<A>) => Effect.Effect<A, Refusal>
+  readonly usage: (pass: string) => Effect.Effect<ReadonlyArray<Usage>, Refusal>
+  readonly snapshot: (pass: string, namespace: string) => Effect.Effect<Snapshot, Refusal, Scope.Scope>
+  /** Fails if the other side of a partition could be changing the gate too. */
+  readonly requireMajority: Effect.Effect<void, KvLink.Failure>
+}
+
+/** Chooses the engine and the pass for a request. */
+export type Route = <A, R>(
+  kind: Timing["kind"],
+  use: (engine: Engine, pass: string) => Effect.Effect<A, Refusal, R>
+) => Effect.Effect<A, KvLink.Failure, R>
+
+export interface Entry extends KvLink.Attributes {
+  readonly key: string
+  readonly value: Uint8Array
+}
+
+export const deadlineMs = 15_000
+
+const preamble = "the key-value store is unavailable: "
+
+export const unavailable = (cause: string): KvLink.Failure => KvLink.failure("unavailable", preamble + cause)
+
+export const causeOf = ({ message }: { readonly message: string }): string => message.replace(preamble, "")
+
+/** Returns undefined if a part is missing. */
+export const download = Effect.fnUntraced(function*(part: Snapshot["part"], { id, size }: Blob) {
+  const value = new Uint8Array(size)
+  for (const index of Paths.partsOf(size)) {
+    const data = yield* part(id, index)
+    if (data === null) return undefined
+    value.set(data, index * Paths.partBytes)
+    BufferGarbage.add(data.length)
+  }
+  return value
+})
+
+const toEntry = Effect.fnUntraced(function*({ part }: Snapshot, { blob, ...entry }: Item) {
+  BufferGarbage.add(entry.value.length)
+  const value = blob === undefined ? entry.value : yield* download(part, blob)
+  return value === undefined ? yield* Effect.fail(unavailable("a large value is missing")) : { ...entry, value }
+})
+
+/** Reads a namespace as it was at one moment, in key order. */
+export const scan = (route: Route, namespace: string): Stream.Stream<Entry, KvLink.Failure> =>
+  Stream.unwrap(
+    Effect.map(route("read", (engine, pass) => engine.snapshot(pass, namespace)), (snapshot) =>
+      Stream.paginate(
+        "",
+        Effect.fnUntraced(function*(after: string) {
+          const { items, next } = yield* snapshot.page(after)
+          return [
+            yield* Effect.forEach(items, (item) => toEntry(snapshot, item)),
+            Option.fromUndefinedOr(next)
+          ] as const
+        })
+      ))
+  )

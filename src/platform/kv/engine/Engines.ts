@@ -1,0 +1,113 @@
+/** Finds the engine that the catalog names, and waits while a move has closed it. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import type * as Scope from "effect/Scope"
+import { Catalog } from "../../catalog/Catalog.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as Lazy from "../../lazy/Lazy.ts"
+import { Sealing } from "../../secrets/Sealing.ts"
+import type { Postgres } from "../postgres/Postgres.ts"
+import type { Site } from "../Site.ts"
+import { type Engine, type Refusal, type Route, type Timing, unavailable } from "./Engine.ts"
+import * as EngineRecord from "./EngineRecord.ts"
+
+type Record = EngineRecord.EngineRecord
+
+export interface Engines {
+  readonly site: Site
+  readonly embedded: Engine
+  readonly record: Effect.Effect<Record>
+  /** Asks the master for the record. */
+  readonly latest: Effect.Effect<Record>
+  /** Changes the record, unless a move has begun or ended since `seen`. */
+  readonly update: (seen: Record, change: Partial<Record>) => Effect.Effect<Record, KvLink.Failure>
+  /** The connections to the cluster's database. */
+  readonly postgres: (database: EngineRecord.Database) => Effect.Effect<Postgres, KvLink.Failure>
+  /** Connects to any database until the scope closes. */
+  readonly visit: (database: EngineRecord.Database) => Effect.Effect<Postgres, KvLink.Failure, Scope.Scope>
+}
+
+/** How long calls wait for a move. After that they fail at once, so that they do not tie up their functions. */
+const patienceMs = 10_000
+const pollMs = 200
+
+const withPostgres = Lazy.fromImport(() => import("../postgres/Postgres.ts"))
+
+export const get = (
+  engines: Engines,
+  { database }: Record,
+  name: EngineRecord.Name
+): Effect.Effect<Engine, KvLink.Failure> =>
+  name === "postgres" && database !== undefined ? engines.postgres(database) : Effect.succeed(engines.embedded)
+
+/** Explains why an engine refuses the cluster's pass although no move is under way. */
+export const describeMismatch = ({ database, engine }: Record): string =>
+  engine === "postgres"
+    ? `PostgreSQL at ${database?.label} no longer has its current data`
+    : "the holders no longer have its current data; continue with `shoal kv move embedded --accept-loss`"
+
+export const makeRoute = (engines: Engines): Route => {
+  const closedAt = new Map<Timing["kind"], { readonly at: number; readonly generation: number }>()
+  return Effect.fnUntraced(
+    function*<A, R>(kind: Timing["kind"], use: (engine: Engine, pass: string) => Effect.Effect<A, Refusal, R>) {
+      let record = yield* engines.record
+      while (true) {
+        const { engine, generation, pass } = record
+        const result = yield* Effect.result(use(yield* get(engines, record, engine), pass))
+        if (Result.isSuccess(result)) return closedAt.delete(kind), result.success
+        if (result.failure._tag === "Failure") return yield* Effect.fail(result.failure)
+        record = yield* engines.latest
+        if (record.pass !== pass) continue
+        const now = engines.site.now()
+        if (closedAt.get(kind)?.generation !== generation) closedAt.set(kind, { at: now, generation })
+        if (now > (closedAt.get(kind)?.at ?? now) + patienceMs) break
+        yield* Effect.sleep(pollMs)
+      }
+      const moving = "it is being moved to another engine; nothing changed, so try again later"
+      return yield* Effect.fail(unavailable(record.move === undefined ? describeMismatch(record) : moving))
+    }
+  )
+}
+
+export const make = Effect.fnUntraced(function*(
+  site: Site,
+  embedded: Engine
+): Effect.fn.Return<Engines, never, Catalog | Sealing | Scope.Scope> {
+  const catalog = yield* Catalog
+  const sealing = yield* Sealing
+  const name = Manifest.FunctionName.make(EngineRecord.recordName)
+  const record = Effect.map(catalog.value(EngineRecord.kind, name), Option.getOrElse(() => EngineRecord.initial))
+  const connect = ({ label, url: sealed }: EngineRecord.Database) =>
+    sealing.open(sealed).pipe(
+      Effect.mapError(({ message }) => unavailable(`cannot read its database URL: ${message}`)),
+      Effect.flatMap((url) => withPostgres(({ make }) => Effect.succeed(make({ label, url, now: site.now }))))
+    )
+  let current: { readonly url: string; readonly postgres: Postgres } | undefined
+  yield* Effect.addFinalizer(() => current?.postgres.close ?? Effect.void)
+  return {
+    site,
+    embedded,
+    record,
+    latest: Effect.andThen(catalog.refresh, record),
+    update: (seen, change) =>
+      catalog.update(
+        EngineRecord.kind,
+        name,
+        (found = EngineRecord.initial) =>
+          found.generation === seen.generation && found.move?.pass === seen.move?.pass
+            ? Result.succeed({ ...found, ...change, revision: found.revision + 1 })
+            : Result.fail({ message: "a move has begun or ended meanwhile; see `shoal kv status`" })
+      )
+        .pipe(Effect.mapError(({ message }) => KvLink.failure("unavailable", message))),
+    // A replaced pool finishes its calls, and then closes its idle connections by itself.
+    postgres: (database) =>
+      Effect.suspend(() =>
+        current?.url === database.url
+          ? Effect.succeed(current.postgres)
+          : Effect.map(connect(database), (postgres) => (current = { url: database.url, postgres }).postgres)
+      ),
+    visit: (database) => Effect.acquireRelease(connect(database), ({ close }) => close)
+  }
+})

@@ -1,0 +1,82 @@
+/** Reads keys, listings and snapshots from PostgreSQL. */
+import * as Effect from "effect/Effect"
+import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as Rows from "../database/Rows.ts"
+import { closed } from "../engine/Engine.ts"
+import * as Gate from "../engine/Gate.ts"
+import type { Payload } from "../KvRpc.ts"
+import type { Result, ScanPage, Usage } from "../KvSchemas.ts"
+import * as Paths from "../Paths.ts"
+import type { DatabaseError, Query } from "./Connections.ts"
+import * as Tables from "./Tables.ts"
+
+export type Outcome<A> = Effect.Effect<A, DatabaseError | typeof closed>
+
+interface Range {
+  readonly prefix: string
+  readonly after: string
+  readonly now: number
+}
+
+const scanRows = 1000
+const inRange = `FROM shoal_kv WHERE path >= $1 AND path < $2 AND path > $3 AND (expires_at IS NULL OR expires_at > $4)
+  ORDER BY path LIMIT $5`
+
+const valuesOf = ({ after, now, prefix }: Range): ReadonlyArray<unknown> => {
+  const first = Buffer.from(prefix)
+  return [first, Buffer.concat([first, Uint8Array.of(0xff)]), Buffer.from(after), now]
+}
+
+export const admit = (query: Query, pass: string, paths: ReadonlyArray<string> = []): Outcome<Tables.Selection> =>
+  Effect.flatMap(
+    Tables.select(query, paths),
+    ({ gate, now, rows }) =>
+      Gate.admits(gate, pass, "read") ? Effect.succeed({ gate, rows, now: Gate.clock(gate, now) }) : Effect.fail(closed)
+  )
+
+const list = (query: Query, { after, limit, namespace, prefix }: KvLink.List, now: number): Outcome<Result> => {
+  const range = {
+    now,
+    prefix: Paths.of(namespace, prefix),
+    after: after === undefined ? "" : Paths.of(namespace, after)
+  }
+  return Effect.map(
+    query<Tables.Stored>(`SELECT ${Tables.header} ${inRange}`, ...valuesOf(range), limit + 1),
+    (found) => {
+      const keys = found.slice(0, limit).map(Tables.toRow).map(Rows.toKey)
+      return { _tag: "Page", keys, next: found.length > limit ? keys.at(-1)?.key : undefined }
+    }
+  )
+}
+
+export const read = (query: Query, { pass, reads }: Payload<"KvRead">): Outcome<ReadonlyArray<Result>> =>
+  Effect.flatMap(
+    admit(query, pass, reads.flatMap((each) => each._tag === "Get" ? Paths.of(each.namespace, each.key) : [])),
+    ({ now, rows }) =>
+      Effect.forEach(reads, (each) =>
+        each._tag === "List"
+          ? list(query, each, now)
+          : Effect.succeed(Rows.toResult(rows.get(Paths.of(each.namespace, each.key)), now)))
+  )
+
+export const part = (query: Query, blob: string, index: number): Effect.Effect<Uint8Array | null, DatabaseError> =>
+  Effect.map(
+    query<{ readonly data: Buffer }>("SELECT data FROM shoal_kv_parts WHERE blob = $1 AND part = $2", blob, index),
+    ([found]) => found?.data ?? null
+  )
+
+export const usage = (query: Query, pass: string): Outcome<ReadonlyArray<Usage>> =>
+  Effect.andThen(
+    admit(query, pass),
+    query<Usage>("SELECT namespace, keys::float8, bytes::float8 FROM shoal_kv_usage WHERE keys > 0")
+  )
+
+export const page = (query: Query, range: Range): Effect.Effect<ScanPage, DatabaseError> =>
+  query<Tables.Stored>(
+    `SELECT * FROM (SELECT *, sum(size) OVER (ORDER BY path) - size AS earlier FROM (SELECT * ${inRange}) AS a) AS b
+      WHERE earlier <= ${Paths.pageBytes} ORDER BY path`,
+    ...valuesOf(range),
+    scanRows
+  ).pipe(
+    Effect.map((found) => ({ items: found.map(Tables.toRow).map(Rows.toItem), next: found.at(-1)?.path.toString() }))
+  )
