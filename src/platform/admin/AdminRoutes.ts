@@ -87,6 +87,7 @@ export type Services =
   | Volumes.Loader
 
 const withBackup = Lazy.fromImport(() => import("../backup/BackupRoutes.ts"))
+const withKvData = Lazy.fromImport(() => import("./KvDataRoutes.ts"))
 const withOffsite = Lazy.fromImport(() => import("../backup/offsite/OffsiteSetup.ts"))
 const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
 
@@ -134,6 +135,14 @@ export const make = Effect.fnUntraced(function*(
     ...CertificateRoutes.make(certificates),
     ...JobRoutes.make(jobs),
     ...KvRoutes.make(kv),
+    "kvData.namespaces": (request) => withKvData((_) => _.namespaces(request)),
+    "kvData.removeNamespace": (request) => withKvData((_) => _.removeNamespace(request)),
+    "kvData.keys": (request) => withKvData((_) => _.keys(request)),
+    "kvData.get": (request) => withKvData((_) => _.get(request)),
+    "kvData.put": (request) => withKvData((_) => _.put(request)),
+    "kvData.delete": (request) => withKvData((_) => _.remove(request)),
+    "kvData.export": (request) => withKvData((_) => _.exportKeys(request)),
+    "kvData.import": (request) => withKvData((_) => _.importKeys(request)),
     ...OffsiteRoutes.handlers,
     "offsite.enable": ({ payload }) => withOffsite((_) => _.enable(payload)),
     "offsite.preview": ({ payload }) => withOffsite((_) => _.preview(payload)),

@@ -25,6 +25,7 @@ import { error, extensible, name, paged, query, refused, repeated, StartFailed, 
 import type { Policy } from "./EndpointPolicy.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
 import * as JobSchemas from "./JobSchemas.ts"
+import { KvDataGroup } from "./KvDataGroup.ts"
 import { KvGroup } from "./KvGroup.ts"
 import { Machine } from "./MachineSchemas.ts"
 import { OffsiteGroup } from "./OffsiteGroup.ts"
@@ -35,6 +36,7 @@ import * as TaskSchemas from "./TaskSchemas.ts"
 import * as VolumeSchemas from "./VolumeSchemas.ts"
 
 export { Refused, StartFailed } from "./EndpointParts.ts"
+export { KvDataGroup } from "./KvDataGroup.ts"
 export { KvGroup } from "./KvGroup.ts"
 export { OffsiteGroup } from "./OffsiteGroup.ts"
 export * from "./Schemas.ts"
@@ -520,7 +522,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
-    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup).add(KvGroup)
+    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup).add(KvGroup).add(KvDataGroup)
     .annotateMerge(
       OpenApi.annotations({
         title: "Shoal",

@@ -5,7 +5,14 @@ import type { Scope } from "../functions/protocol/Grant.ts"
 
 /** How to check a token that is limited to certain functions or secrets. With `inHandler`, the handler must call
  * `Permissions.require` for each resource that the request names, and omit the others from lists. */
-export type Limit = "always" | "inHandler" | "clusterWide" | "functionInPath" | "functionInQuery" | "secretInPath"
+export type Limit =
+  | "always"
+  | "inHandler"
+  | "clusterWide"
+  | "functionInPath"
+  | "functionInQuery"
+  | "namespaceInQuery"
+  | "secretInPath"
 
 export interface Policy {
   /** The tokens that may use the endpoint. By default, it requires the `admin` scope. */

@@ -40,6 +40,7 @@ const checks: Readonly<Record<Limit, Check>> = {
   inHandler: () => Effect.void,
   clusterWide: allFunctions("this request requires a token with access to all functions"),
   functionInPath: ({ grant, params }) => require(grant, "functions", [params.name ?? ""]),
+  namespaceInQuery: ({ grant, query }) => require(grant, "namespaces", [query.get("namespace") ?? ""]),
   secretInPath: ({ grant, params }) => require(grant, "secrets", [params.name ?? ""]),
   functionInQuery: (request) => {
     const name = request.query.get("function")

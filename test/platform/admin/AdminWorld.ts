@@ -122,7 +122,7 @@ export const layer = (
       Layer.mock(Activity)({ outbox: new Outbox(), read: () => Effect.succeed(overrides.activity ?? noActivity) }),
       Layer.mock(Jobs)({}),
       Layer.mock(Keys)({}),
-      Layer.mock(Kv)({ exists: Effect.succeed(false), review: () => Effect.undefined }),
+      Layer.mock(Kv)({ exists: Effect.succeed(false), namespaces: Effect.succeed([]), review: () => Effect.undefined }),
       Layer.mock(Sealing)({}),
       Layer.mock(Volumes.Loader)({}),
       Layer.succeed(AdminDomain, undefined),

@@ -44,6 +44,8 @@ const secretChanges: ReadonlyArray<Probe> = [
   { status: 403, path: "/system/secrets/SHARED?force=true", body: { value: "x" } },
   { status: 200, path: "/system/secrets/SHOP_KEY?force=true", body: { value: "x" } }
 ]
+const namespaceAt = (route: string): ReadonlyArray<Probe> =>
+  ["bank", "shop/OWN"].map((name) => ({ status: 403, path: `/system/kv/${route}?namespace=${name}&key=a` }))
 const jobAt = (suffix: string): ReadonlyArray<Probe> => [{ status: 404, path: `/system/jobs/bank-1${suffix}` }]
 
 const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
@@ -63,6 +65,14 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "GET /system/secrets/:name/rotation": [...denied, { status: 200, path: "/system/secrets/SHARED/rotation" }],
   "GET /system/queues": readable,
   "GET /system/volumes": readable,
+  "GET /system/kv/namespaces": readable,
+  "GET /system/kv/keys": namespaceAt("keys"),
+  "GET /system/kv/value": namespaceAt("value"),
+  "PUT /system/kv/value": namespaceAt("value"),
+  "DELETE /system/kv/value": namespaceAt("value"),
+  "GET /system/kv/export": namespaceAt("export"),
+  "POST /system/kv/import": namespaceAt("import"),
+  "DELETE /system/kv/namespaces": namespaceAt("namespaces"),
   "GET /system/schedules": [...readable, { status: 403, path: "/system/schedules?function=bank" }],
   "GET /system/logs": [...denied, { status: 403, path: "/system/logs?function=bank&function=shop" }],
   "GET /system/jobs": [...denied, { status: 403, path: "/system/jobs?function=bank&function=shop" }],

@@ -4,6 +4,7 @@
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type { Grant } from "../../../platform/functions/protocol/Grant.ts"
+import { maxValueBytes } from "../../../platform/functions/protocol/KvLink.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as DispatchState from "../dispatch/DispatchState.ts"
 import type * as Exchange from "../http/Exchange.ts"
@@ -19,8 +20,9 @@ export const maxStreams = 128
 /** Timeout for receiving a request body. */
 const bodyMs = 300_000
 const metricsMs = 1000
-/** Writes to these paths copy files or run startup checks, which have their own time limits. */
-const slowPaths = /^\/system\/(?:functions|restore|bundles|files|volumes|baseline)(?:\/|$)/
+/** Writes to these paths copy data or run startup checks, which have their own time limits. */
+const slowPaths =
+  /^\/system\/(?:functions|restore|bundles|files|volumes|baseline|kv\/(?:value|import|namespaces))(?:\/|$)/
 
 export interface Options extends AccessOptions {
   readonly link: ControlLink
@@ -55,7 +57,8 @@ export class AdminRelay {
 
   #handle(exchange: Exchange.Exchange, path: string, query: string, grant: Grant | undefined): void {
     const { request } = exchange
-    const { answerMetrics, maxBodyBytes: maxBytes = defaultMaxBytes, server } = this.#options
+    const routeMaxBytes = path === "/system/kv/value" ? maxValueBytes : defaultMaxBytes
+    const { answerMetrics, maxBodyBytes: maxBytes = routeMaxBytes, server } = this.#options
     if (path === DashboardAccess.tokenPath) return DashboardAccess.respond(exchange, this.#access.pageToken(exchange))
     if (path === "/system/metrics" && answerMetrics !== undefined) {
       if (grant?.functions === undefined) return answerMetrics(exchange)

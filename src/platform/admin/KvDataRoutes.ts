@@ -1,0 +1,249 @@
+/** The admin routes for the key-value store's data, loaded on first use. Only a write creates the store. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as BufferGarbage from "../../os/BufferGarbage.ts"
+import * as AdminError from "../api/AdminError.ts"
+import * as AdminResponse from "../api/AdminResponse.ts"
+import type { Query, RouteRequest } from "../api/AdminRouter.ts"
+import type { Value } from "../api/KvDataSchemas.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as Operations from "../functions/kv/Operations.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
+import * as KvLink from "../functions/protocol/KvLink.ts"
+import * as KvNames from "../functions/protocol/KvNames.ts"
+import * as BulkJson from "../kv/data/BulkJson.ts"
+import { Kv } from "../kv/Kv.ts"
+
+const maxImportBytes = 4 * 1024 * 1024
+const concurrency = 1000
+const chunkLength = 48 * 1024
+/** A larger value is loaded only with a permit, because it stays in memory until the client has read it. */
+const largeBytes = 512 * 1024
+const largeReads = Semaphore.makeUnsafe(2)
+const utf8 = new TextEncoder()
+
+const toError = ({ message, reason }: KvLink.Failure): AdminError.AdminError =>
+  reason === "full" ? AdminError.of("full", message) : AdminError.unavailable(message)
+
+const checked = <A>(parse: () => A): Effect.Effect<A, AdminError.AdminError> =>
+  Effect.try({ try: parse, catch: (error) => AdminError.badRequest(Operations.toFailure(error).message) })
+
+/** Also keeps the store's internal namespaces out of reach. */
+const namespaceOf = (query: Query<"namespace">): Effect.Effect<string, AdminError.AdminError> => {
+  const name = query.get("namespace") ?? ""
+  return KvNames.isNamespace(name)
+    ? Effect.succeed(name)
+    : Effect.fail(AdminError.badRequest(`the namespace must be FUNCTION/BINDING, or ${KvNames.sharedRule}`))
+}
+
+const toNumber = (text: string | null): number | undefined => text === null ? undefined : Number(text.trim() || NaN)
+
+/** Validates and runs an operation. Returns undefined if there is no store. */
+const run = Effect.fnUntraced(function*(operation: KvLink.Read | KvLink.Delete) {
+  const kv = yield* Kv
+  yield* checked(() => Operations.parse({ ...operation }, operation.namespace, 0))
+  const result = (yield* kv.exists) ? yield* kv.run(operation) : undefined
+  return result?._tag === "Failure" ? yield* toError(result) : result
+})
+
+const list = (options: Omit<KvLink.List, "_tag">) =>
+  Effect.map(
+    run({ _tag: "List", ...options }),
+    (page): KvLink.Page => page?._tag === "Page" ? page : { _tag: "Page", keys: [] }
+  )
+
+const describe = (key: string, { expiresAt, metadata = "null" }: KvLink.Attributes) => ({
+  key,
+  metadata: JSON.parse(metadata),
+  expiration: expiresAt === undefined ? null : Operations.toSeconds(expiresAt)
+})
+
+/** Maps each namespace to the functions that bind it in a version with an alias. */
+const findUsers = Effect.gen(function*() {
+  const users = new Map<string, Set<string>>()
+  for (const record of yield* (yield* Catalog).list) {
+    const versions = Object.values(CatalogState.targets(record)).flatMap((id) =>
+      CatalogState.manifestOf(record, id) ?? []
+    )
+    for (const name of versions.flatMap(KvNames.namespacesOf)) {
+      users.set(name, (users.get(name) ?? new Set<string>()).add(record.name))
+    }
+  }
+  return users
+})
+
+export const namespaces = Effect.fnUntraced(function*({ grant }: RouteRequest<"kvData.namespaces">) {
+  const stored = new Map((yield* Effect.mapError((yield* Kv).namespaces, toError)).map((_) => [_.namespace, _]))
+  const users = yield* findUsers
+  const names = [...new Set([...stored.keys(), ...users.keys()])].sort()
+  return {
+    namespaces: names.filter((name) => Grant.covers(grant, "namespaces", name)).map((name) => ({
+      name,
+      keys: stored.get(name)?.keys ?? 0,
+      bytes: stored.get(name)?.bytes ?? 0,
+      functions: [...users.get(name) ?? []].filter((user) => Grant.covers(grant, "functions", user)).sort()
+    }))
+  }
+})
+
+export const removeNamespace = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.removeNamespace">) {
+  const namespace = yield* namespaceOf(query)
+  yield* (yield* Catalog).refresh
+  const users = (yield* findUsers).get(namespace)
+  if (users !== undefined) {
+    const names = AdminError.truncate([...users].join(", "))
+    return yield* AdminError.of("in-use", `${namespace} is used by ${names}; remove the binding or the function first`)
+  }
+  const after = query.get("after") || undefined
+  const { keys, next = null } = yield* list({ namespace, prefix: "", after, limit: KvLink.maxPageSize })
+  if (after === undefined) yield* Effect.annotateLogs(Effect.logInfo("deleting a key-value namespace"), { namespace })
+  yield* Effect.forEach(keys, ({ key }) => run({ _tag: "Delete", namespace, key }), { concurrency, discard: true })
+  return { deleted: keys.length, next }
+})
+
+export const keys = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.keys">) {
+  const { keys, next = null } = yield* list({
+    namespace: yield* namespaceOf(query),
+    prefix: query.get("prefix") ?? "",
+    after: query.get("after") || undefined,
+    limit: toNumber(query.get("limit")) ?? KvLink.maxPageSize
+  })
+  return { keys: keys.map((each) => describe(each.key, each)), next }
+})
+
+/** Encodes text only as fast as the client reads it. */
+const toBytes = (pieces: Iterator<string>): Stream.Stream<Uint8Array> =>
+  Stream.unfold(undefined, () =>
+    Effect.sync(() => {
+      let text = ""
+      for (let piece = pieces.next(); piece.done !== true; piece = pieces.next()) {
+        if ((text += piece.value).length >= chunkLength) break
+      }
+      BufferGarbage.add(text.length)
+      return text === "" ? undefined : [utf8.encode(text), undefined] as const
+    }))
+
+/** A response that has begun can only be aborted. */
+const orAbort = <E extends { readonly message: string }>(namespace: string, body: Stream.Stream<Uint8Array, E>) =>
+  Stream.orDie(Stream.tapError(
+    body,
+    ({ message: cause }) => Effect.annotateLogs(Effect.logWarning("a key-value download failed"), { namespace, cause })
+  ))
+
+function* encodeFound(key: string, found: KvLink.Found): Generator<string> {
+  yield `${JSON.stringify({ ...describe(key, found), size: found.value.length }).slice(0, -1)},`
+  yield* BulkJson.encodeValue(found.value)
+  yield "}"
+}
+
+export const get = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.get">) {
+  const kv = yield* Kv
+  const namespace = yield* namespaceOf(query)
+  const key = query.get("key") ?? ""
+  const maxBytes = Math.min(toNumber(query.get("maxBytes")) ?? Infinity, KvLink.maxValueBytes)
+  const first = yield* run({ _tag: "Get", namespace, key, maxBytes: Math.min(maxBytes, largeBytes) })
+  if (first?._tag !== "Found" && first?._tag !== "Oversized") {
+    return yield* AdminError.notFound(`the key does not exist in ${namespace}`)
+  }
+  const size = first._tag === "Found" ? first.value.length : first.size
+  if (size > maxBytes) {
+    const listed = (yield* list({ namespace, prefix: key, limit: 1 })).keys.find((each) => each.key === key)
+    return { ...describe(key, listed ?? {}), size, value: null, base64: false }
+  }
+  const load = Effect.gen(function*() {
+    if (first._tag === "Found") return first
+    yield* Effect.acquireRelease(largeReads.take(1), () => largeReads.release(1), { interruptible: true })
+    const result = yield* kv.run({ _tag: "Get", namespace, key, maxBytes })
+    if (result._tag === "Found") return result
+    return yield* Effect.fail(result._tag === "Failure" ? result : KvLink.failure("unavailable", "the key has changed"))
+  })
+  const body = Stream.unwrap(Effect.map(load, (found) => toBytes(encodeFound(key, found))))
+  return new AdminResponse.Encoded<typeof Value.Type>("application/json", orAbort(namespace, body))
+})
+
+export const remove = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.delete">) {
+  const target = { namespace: yield* namespaceOf(query), key: query.get("key") ?? "" }
+  const found = yield* run({ _tag: "Get", ...target, maxBytes: 0 })
+  yield* run({ _tag: "Delete", ...target })
+  return { deleted: found === undefined || found._tag === "Missing" ? 0 : 1 }
+})
+
+const write = Effect.fnUntraced(
+  function*(query: Query<"namespace" | "overwrite">, entries: ReadonlyArray<BulkJson.Entry>, overwrites: boolean) {
+    const kv = yield* Kv
+    const namespace = yield* namespaceOf(query)
+    const overwrite = query.get("overwrite") ?? String(overwrites)
+    if (overwrite !== "true" && overwrite !== "false") {
+      return yield* AdminError.badRequest("overwrite must be true or false")
+    }
+    yield* FeatureCheck.ensure(FeatureLevel.v6, "writing to the key-value store")
+    const now = yield* Clock.currentTimeMillis
+    const live = entries.filter(({ expiresAt = Infinity, ttlMs }) => ttlMs !== undefined || expiresAt > now)
+    const counts = { written: 0, kept: 0, expired: entries.length - live.length }
+    const ifVersion = overwrite === "true" ? undefined : null
+    const writeInOrder = Effect.fnUntraced(function*(duplicates: ReadonlyArray<BulkJson.Entry>) {
+      for (const { value: view, ...entry } of duplicates) {
+        // Posting a view to another thread would clone its whole buffer.
+        const value = view.length === view.buffer.byteLength ? view : new Uint8Array(view)
+        const result = yield* kv.run({ _tag: "Put", namespace, ifVersion, value, ...entry })
+        if (result._tag === "Failure" && result.reason !== "condition-failed") return yield* toError(result)
+        counts[result._tag === "Failure" ? "kept" : "written"]++
+      }
+      return undefined
+    })
+    yield* Effect.forEach(Map.groupBy(live, ({ key }) => key).values(), writeInOrder, { concurrency, discard: true })
+    BufferGarbage.add(entries.reduce((sum, { value }) => sum + value.length, 0))
+    return counts
+  }
+)
+
+export const put = Effect.fnUntraced(function*({ payload: value, query }: RouteRequest<"kvData.put">) {
+  const entry = {
+    key: query.get("key") ?? "",
+    value,
+    metadata: query.get("metadata") ?? undefined,
+    expiresAt: BulkJson.toMs(toNumber(query.get("expiration"))),
+    ttlMs: BulkJson.toMs(toNumber(query.get("expirationTtl")))
+  }
+  return yield* write(query, [yield* checked(() => BulkJson.validate(entry))], true)
+})
+
+export const importKeys = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"kvData.import">) {
+  if (payload.length > maxImportBytes) {
+    return yield* AdminError.of("too-large", "the request exceeds 4 MiB; split it, or use `shoal kv import`")
+  }
+  const decoder = new BulkJson.Decoder()
+  const entries = yield* checked(() => decoder.push(payload))
+  yield* checked(() => decoder.end())
+  return yield* write(query, entries, false)
+})
+
+export const exportKeys = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.export">) {
+  const kv = yield* Kv
+  const namespace = yield* namespaceOf(query)
+  const first = yield* list({ namespace, prefix: "", limit: 1 })
+  const isEmpty = first.keys.length === 0 && first.next === undefined
+  if (isEmpty && !(yield* findUsers).has(namespace)) {
+    return yield* AdminError.notFound(`the namespace ${namespace} does not exist`)
+  }
+  let count = 0
+  function* encode(entries: ReadonlyArray<BulkJson.Entry>): Generator<string> {
+    for (const { expiresAt, ...entry } of entries) {
+      yield count++ === 0 ? "\n" : ",\n"
+      // Workers KV counts whole seconds.
+      yield* BulkJson.encode({ ...entry, expiresAt: expiresAt && 1000 * Operations.toSeconds(expiresAt) })
+    }
+  }
+  const body = Stream.succeed(utf8.encode("[")).pipe(
+    Stream.concat(
+      isEmpty ? Stream.empty : Stream.flatMap(Stream.chunks(kv.scan(namespace)), (_) => toBytes(encode(_)))
+    ),
+    Stream.concat(Stream.succeed(utf8.encode(BulkJson.ending)))
+  )
+  return AdminResponse.bytes("application/octet-stream", orAbort(namespace, body))
+})
