@@ -143,6 +143,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "backup is incomplete",
       "Start the nodes that are down, restore a backup, or redeploy."
     ],
+    ["backup lacks a key-value namespace", "Check `shoal kv status`, and take a new backup."],
     ["a key-value download failed", "Check `shoal kv status`, and repeat the export or the read."],
     [
       "backup lacks a volume's current data",

@@ -4,7 +4,7 @@ import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
-import { problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
+import { gapsOf, problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as Archive from "../../platform/backup/Archive.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import * as AdminClient from "../client/AdminClient.ts"
@@ -98,13 +98,15 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
     )
   )
   const missing = inventory.missing()
+  const lost = inventory.missing({ namespaces: new Set() })
+  const gaps = [...problemsOf(inventory.volumes), ...gapsOf(inventory.namespaces)]
   const problems = [
-    ...problemsOf(inventory.volumes),
-    ...missing.length > 0 ? [`no reachable node has the code or assets for ${BackupFile.list(missing)}`] : []
+    ...gaps,
+    ...lost.length > 0 ? [`no reachable node has the code or assets for ${BackupFile.list(lost)}`] : []
   ]
   if (problems.length > 0 && !allowMissing) {
-    // One volume's fault must not leave the code, the secrets and the other volumes without a backup.
-    const written = problemsOf(inventory.volumes).length > 0 ? yield* output.commit({ keepsExisting: true }) : undefined
+    // A fault in one volume or namespace must not leave everything else without a backup.
+    const written = gaps.length > 0 ? yield* output.commit({ keepsExisting: true }) : undefined
     const result = written === undefined ? "no file was written" : `wrote an incomplete backup to ${written.path}`
     return yield* new CommandError({
       reason: "incomplete",
@@ -128,11 +130,18 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
       ? []
       : { name, takenAt: DateTime.formatIso(DateTime.makeUnsafe(snapshot.at)), ...problem && { problem } }
   )
+  const namespaces = inventory.namespaces.flatMap(({ copy, keys, name }) => copy === null ? [] : { name, keys })
   if (flags.json) {
     const result = { file, createdAt, functions, versions, secrets, tokens, bytes, missing }
-    return yield* Inspect.printJson({ ...result, ...volumes.length > 0 && { volumes } })
+    return yield* Inspect.printJson({
+      ...result,
+      ...volumes.length > 0 && { volumes },
+      ...namespaces.length > 0 && { namespaces }
+    })
   }
   yield* print(`backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`)
   for (const { name, takenAt } of volumes) yield* print(`it has the volume of ${name} as of ${takenAt}\n`)
+  const keys = BackupFile.count(namespaces.reduce((sum, { keys }) => sum + keys, 0), "key")
+  if (namespaces.length > 0) yield* print(`it has ${keys} in ${BackupFile.count(namespaces.length, "namespace")}\n`)
   if (secrets > 0) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)
 }, Effect.scoped)

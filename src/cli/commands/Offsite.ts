@@ -166,7 +166,9 @@ export const enable = Effect.fn("Offsite.enable")(function*(flags: EnableFlags) 
 const describeGaps = ({ gaps, state }: Listed): string =>
   gaps === null
     ? state === "incomplete" ? "unknown" : "-"
-    : BackupFile.list(gaps.map(({ kind, name, state }) => `${name} (${state} ${kind === "volume" ? kind : "code"})`)) ||
+    : BackupFile.list(
+      gaps.map(({ kind, name, state }) => `${name} (${state} ${kind === "function" ? "code" : kind})`)
+    ) ||
       "-"
 
 const listDirectly = Effect.fnUntraced(function*(given: string, flags: DestinationFlags) {

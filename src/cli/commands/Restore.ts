@@ -8,6 +8,7 @@ import * as BackupFile from "../input/BackupFile.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
+import * as RestoreKeys from "../restore/RestoreKeys.ts"
 import * as RestoreSources from "../restore/RestoreSources.ts"
 import * as RestoreSteps from "../restore/RestoreSteps.ts"
 import type { Job, Results } from "../restore/RestoreSteps.ts"
@@ -25,27 +26,30 @@ const actions = [
   ["functions", "repaired", "upload the lost code of"],
   ["functions", "conflict", "leave alone, because of a conflict,"],
   ["volumes", "restored", "add the volumes of"],
-  ["volumes", "overwritten", "replace the data in the volumes of"]
+  ["volumes", "overwritten", "replace the data in the volumes of"],
+  ["namespaces", "restored", "add the missing keys of"],
+  ["namespaces", "overwritten", "add and replace the keys of"]
 ] as const
 
 const renderPlan = ({ sources }: Job, plan: Results): string =>
   sources.map((source) => {
     const steps = actions.flatMap(([kind, outcome, action]) => {
-      const names = plan[kind].filter((row) => row.outcome === outcome && source[kind].has(row.name)).map(({ name }) =>
-        name
-      )
+      const names = plan[kind].filter((row) => row.outcome === outcome && source[kind].has(row.name))
+        .map(RestoreKeys.labelOf)
       return names.length === 0 ? [] : `  ${action} ${BackupFile.list(names)}\n`
     })
     const takenAt = BackupFile.formatTime(Date.parse(source.inventory.createdAt))
     return `from ${source.path}, taken at ${takenAt}:\n${steps.join("") || "  change no function or volume\n"}`
   }).join("")
 
-const report = Effect.fnUntraced(function*(flags: Flags, { functions, secrets, tokens, volumes, warnings }: Results) {
+const report = Effect.fnUntraced(function*(flags: Flags, results: Results) {
+  const { functions, namespaces, secrets, tokens, volumes, warnings } = results
   const session = yield* Session
   const tables: ReadonlyArray<readonly [ReadonlyArray<string>, ReadonlyArray<ReadonlyArray<string>>]> = [
     [["SECRET OR KEY", "RESULT"], secrets.map(({ name, outcome }) => [name, outcome])],
     [["TOKEN", "ID", "RESULT"], tokens.map(({ id, name, outcome }) => [name, id, outcome])],
     [["VOLUME", "RESULT", "DATA IN BACKUP"], volumes.map(({ name, outcome, takenAt }) => [name, outcome, takenAt])],
+    [["NAMESPACE", "KEYS IN BACKUP", "RESULT"], namespaces.map(RestoreKeys.toCells)],
     [
       ["NAME", "RESULT", "LIVE IN BACKUP", "VERSIONS"],
       functions.map(({ live, name, outcome, versions }) => [name, outcome, live?.slice(0, 12) ?? "-", String(versions)])
@@ -72,23 +76,31 @@ const stopped = (plan: Results, done: Results, error: CommandError): CommandErro
   const { reason = "failed", remedy, retryable = false } = error
   const progress = `Stopped after ${progressOf(plan, done)}, with ${BackupFile.list(remaining) || "none"} remaining. ` +
     (written.length === 0 ? "" : `The volumes of ${BackupFile.list(written)} already have the backup's data. `) +
+    (done.namespaces.length === 0 ? "" : "The keys that were written remain. ") +
     "Fix the cause and run the command again to continue."
   return new CommandError({
     reason,
     retryable,
     message: error.message,
     remedy: remedy === undefined ? progress : `${remedy}\n${progress}`,
-    answer: { ...error.answer, functions: done.functions, volumes: done.volumes, remaining }
+    answer: {
+      ...error.answer,
+      functions: done.functions,
+      volumes: done.volumes,
+      namespaces: done.namespaces,
+      remaining
+    }
   })
 }
 
-/** Secrets and volumes come first, because a function cannot start without them. */
+/** Secrets and data come first, because a function cannot start without them. */
 const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags }, plan: Results, done: Results) {
   const { json } = job.flags
   yield* RestoreSteps.secrets(job, done, false)
   yield* RestoreSteps.tokens(job, done, false)
   yield* Progress.unless(json, "uploading volumes", RestoreSteps.uploadVolumes(job, plan))
   yield* RestoreSteps.importVolumes(job, plan, done)
+  yield* Progress.unless(json, () => RestoreKeys.progressOf(plan, done), RestoreKeys.restore(job, plan, done))
   yield* Progress.unless(
     json,
     () => `restoring: ${progressOf(plan, done)}`,
@@ -96,32 +108,13 @@ const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags 
   )
 })
 
-export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
-  const { dryRun, json } = flags
-  const { printError } = yield* Session
-  const server = yield* AdminClient.server(flags)
-  const passphrase = yield* BackupSecrets.open(flags.passphraseFile, server)
-  const { missing, sources } = yield* RestoreSources.open(server, flags, passphrase)
-  const job = { server, flags, sources, passphrase }
-  const plan = RestoreSteps.noResults()
-  yield* Progress.unless(json, () => `comparing: ${plan.functions.length} functions`, RestoreSteps.preview(job, plan))
-  if (!json) yield* printError(renderPlan(job, plan))
-  const saved = sources.flatMap(RestoreSteps.savedVolumes)
-  const gaps = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
-  for (const gap of [...gaps, ...problemsOf(saved), ...dryRun ? warningsOf(saved) : []]) {
-    yield* printError(`shoal: ${gap}\n`)
-  }
-  const done = dryRun ? plan : RestoreSteps.noResults()
-  yield* (dryRun ? Effect.void : carryOut(job, plan, done)).pipe(
-    Effect.mapError((error) => stopped(plan, done, error)),
-    Effect.onInterrupt(() =>
-      Effect.sync(() =>
-        done.warnings.push(`interrupted after ${progressOf(plan, done)}; run the command again to continue`)
-      )
-    ),
-    Effect.ensuring(Effect.suspend(() => report(flags, done)))
-  )
-  const { functions, secrets, tokens, volumes } = done
+const conclude = Effect.fnUntraced(function*(
+  { flags, sources }: Job & { readonly flags: Flags },
+  done: Results,
+  missing: ReadonlyArray<string>
+) {
+  const { dryRun } = flags
+  const { functions, namespaces, secrets, tokens, volumes } = done
   const backups = sources.map(({ functions, inventory: { createdAt }, path, volumes }) => ({
     file: path,
     createdAt,
@@ -138,6 +131,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
     tokens,
     missing,
     ...volumes.length > 0 && { volumes },
+    ...namespaces.length > 0 && { namespaces },
     backups
   }
   const conflicts = functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
@@ -153,8 +147,42 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
       answer: result
     })
   }
-  const changed = BackupFile.count(functions.filter(RestoreSteps.isWritten).length, "function")
+  const changed = BackupFile.count(functions.filter(RestoreSteps.isWritten).length, "function") +
+    (namespaces.length === 0
+      ? ""
+      : ` and ${BackupFile.count(namespaces.filter(RestoreSteps.isWritten).length, "namespace")}`)
   const older = backups.length > 1 ? ` and ${BackupFile.count(backups.length - 1, "earlier backup")}` : ""
   const summary = `${dryRun ? "would restore" : "restored"} ${changed} from the backup created at ${createdAt}${older}`
   yield* Inspect.report(flags, result, summary)
+})
+
+export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
+  const targets = yield* RestoreKeys.parseTargets(given.namespaces ?? [], given.skipKv === true)
+  const flags = { ...given, namespaces: [...targets.keys()] }
+  const { dryRun, json } = flags
+  const { printError } = yield* Session
+  const server = yield* AdminClient.server(flags)
+  const passphrase = yield* BackupSecrets.open(flags.passphraseFile, server)
+  const { missing, sources } = yield* RestoreSources.open(server, flags, passphrase)
+  const job = { server, flags, sources, targets, passphrase }
+  const plan = RestoreSteps.noResults()
+  yield* Progress.unless(json, () => `comparing: ${plan.functions.length} functions`, RestoreSteps.preview(job, plan))
+  const omitted = yield* RestoreKeys.preview(job, plan)
+  if (!json) yield* printError(renderPlan(job, plan))
+  const saved = sources.flatMap(RestoreSteps.savedVolumes)
+  const gaps = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
+  for (const gap of [...gaps, ...omitted, ...problemsOf(saved), ...dryRun ? warningsOf(saved) : []]) {
+    yield* printError(`shoal: ${gap}\n`)
+  }
+  const done = dryRun ? plan : RestoreSteps.noResults()
+  yield* (dryRun ? Effect.void : carryOut(job, plan, done)).pipe(
+    Effect.mapError((error) => stopped(plan, done, error)),
+    Effect.onInterrupt(() =>
+      Effect.sync(() =>
+        done.warnings.push(`interrupted after ${progressOf(plan, done)}; run the command again to continue`)
+      )
+    ),
+    Effect.ensuring(Effect.suspend(() => report(flags, done)))
+  )
+  return yield* conclude(job, done, missing)
 }, Effect.scoped)

@@ -76,7 +76,7 @@ export const backup = Command.make(
   "backup",
   { ...archive, ...client },
   (flags) => runClient(flags, () => import("../commands/Backup.ts"), (_) => _.backup(flags))
-).pipe(Command.withDescription("Save all functions to a file, with their versions, assets and secrets"))
+).pipe(Command.withDescription("Save all functions to a file, with their versions, secrets and data"))
 
 export const restore = Command.make("restore", {
   ...archive,
@@ -86,6 +86,13 @@ export const restore = Command.make("restore", {
   names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
   overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
   overwriteVolumes: toggle("overwrite-volumes", "Replace existing volumes, after saving their data in a snapshot"),
+  namespaces: texts({
+    flag: "namespace",
+    metavar: "NAME[=NEW]",
+    description: "Restore only this key-value namespace, optionally under a new name"
+  }),
+  overwriteKeys: toggle("overwrite-keys", "Replace existing keys in the key-value store"),
+  skipKv: toggle("skip-kv", "Do not restore the key-value store"),
   fromCluster: text({
     flag: "from-cluster",
     metavar: "ID",

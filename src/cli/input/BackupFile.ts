@@ -8,7 +8,12 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import type { SavedFunction, SavedVolume } from "../../platform/api/BackupSchemas.ts"
+import {
+  describeNamespace,
+  type SavedFunction,
+  type SavedNamespace,
+  type SavedVolume
+} from "../../platform/api/BackupSchemas.ts"
 import * as Archive from "../../platform/backup/Archive.ts"
 import type { OffsiteError } from "../../platform/backup/offsite/Destination.ts"
 import * as Encryption from "../../platform/backup/offsite/Encryption.ts"
@@ -29,6 +34,7 @@ export class Inventory {
   readonly secrets: Array<SecretSchemas.Saved> = []
   readonly tokens: Array<TokenRecord> = []
   readonly volumes: Array<SavedVolume> = []
+  readonly namespaces: Array<SavedNamespace> = []
   readonly contents = new SummaryBuilder()
   createdAt = ""
   #expected = 0
@@ -46,7 +52,9 @@ export class Inventory {
         this.tokens.push(event.saved)
       } else if (event._tag === "Volume") {
         this.volumes.push(event.saved)
-      } else if (event._tag === "Blob" || event._tag === "VolumeBlob") {
+      } else if (event._tag === "Namespace") {
+        this.namespaces.push(event.saved)
+      } else if (event._tag === "Blob" || event._tag === "KvPart" || event._tag === "VolumeBlob") {
         this.#bytes += ("blob" in event ? event.blob : event).bytes.length
       } else if (event._tag === "End") {
         this.functions.set(event.saved.function.name, event)
@@ -64,13 +72,17 @@ export class Inventory {
     return this.secrets.filter(({ name }) => used.has(name))
   }
 
-  /** Lists the incomplete versions as `NAME@VERSION`, and the volumes that have no snapshot. */
-  missing(only?: Record<"functions" | "volumes", ReadonlySet<string>>): ReadonlyArray<string> {
+  /** Lists the incomplete versions as `NAME@VERSION`, and the volumes and namespaces that have no copy. */
+  missing(only?: Partial<Record<"functions" | "volumes" | "namespaces", ReadonlySet<string>>>): ReadonlyArray<string> {
+    const copied = new Set(this.namespaces.filter(({ copy }) => copy !== null).map(({ name }) => name))
     return [
-      ...[...this.functions].filter(([name]) => only?.functions.has(name) ?? true)
+      ...[...this.functions].filter(([name]) => only?.functions?.has(name) ?? true)
         .flatMap(([name, { missing }]) => missing.map((id) => `${name}@${id.slice(0, 12)}`)),
-      ...this.volumes.filter(({ name, snapshot }) => snapshot === null && (only?.volumes.has(name) ?? true))
-        .map(({ name }) => `the volume of ${name}`)
+      ...this.volumes.filter(({ name, snapshot }) => snapshot === null && (only?.volumes?.has(name) ?? true))
+        .map(({ name }) => `the volume of ${name}`),
+      ...[...only?.namespaces ?? this.namespaces.map(({ name }) => name)].filter((name) => !copied.has(name)).map(
+        describeNamespace
+      )
     ]
   }
 }
@@ -95,9 +107,9 @@ const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
 
 /** Opens a file. Every run of the stream uses the same handle, so the contents stay the same even if a newer backup
  * replaces the file. */
-export const open = Effect.fnUntraced(function*(file: string) {
+export const open = Effect.fnUntraced(function*(file: string, what: string = "the backup") {
   const unreadable = (cause: unknown): CommandError =>
-    new CommandError({ message: SystemError.explainRead(cause, "the backup", file) })
+    new CommandError({ message: SystemError.explainRead(cause, what, file) })
   const stats = yield* Effect.tryPromise({ try: () => Fs.stat(file), catch: unreadable })
   if (!stats.isFile()) return yield* new CommandError({ message: `${file} is not a regular file` })
   const handle = yield* Effect.acquireRelease(

@@ -1,7 +1,8 @@
-/** Finds and verifies the backups that a restore reads. In a destination, `BackupPlan` chooses one for each function and
- * volume. */
+/** Finds and verifies the backups that a restore reads. In a destination, `BackupPlan` chooses one for each function,
+ * volume and namespace. */
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs/promises"
+import { describeNamespace } from "../../platform/api/BackupSchemas.ts"
 import { isSameUrl } from "../../platform/api/OffsiteSchemas.ts"
 import * as BackupPlan from "../../platform/backup/offsite/BackupPlan.ts"
 import { backupsIn, lostIn } from "../../platform/backup/offsite/Destination.ts"
@@ -23,6 +24,7 @@ export interface Flags extends BackupLocation.Flags, BackupPlan.Request {
 export interface Source extends BackupFile.Verified {
   readonly functions: ReadonlySet<string>
   readonly volumes: ReadonlySet<string>
+  readonly namespaces: ReadonlySet<string>
 }
 
 interface Candidate {
@@ -139,32 +141,34 @@ const findCandidates = Effect.fnUntraced(function*(server: URL, flags: Flags, pa
   }
   const incomplete = BackupFile.incompletePath(file)
   if (((yield* statOf(incomplete))?.mtimeMs ?? 0) > (stats?.mtimeMs ?? Infinity)) {
-    yield* warn(`${incomplete} is newer, but lacks some volume's current data`)
+    yield* warn(`${incomplete} is newer, but lacks the current data of some volume or namespace`)
   }
   return [yield* scan(yield* BackupFile.open(file), flags, passphrase)]
 })
 
+const nouns = { function: "code", volume: "volume", namespace: "keys" }
+
 const explainSkip = ({ at, kind, name, skipped }: BackupPlan.Choice<Candidate>): ReadonlyArray<string> =>
   skipped?.gap === undefined ? [] : [
-    `using the ${kind === "volume" ? "volume" : "code"} of ${name} as of ${
-      BackupFile.formatTime(at)
-    }, because later backups lack ` +
+    `using the ${nouns[kind]} of ${name} as of ${BackupFile.formatTime(at)}, because later backups lack ` +
     `${skipped.gap.state === "partial" ? "part of it" : "it"}: ${skipped.gap.problem}` +
     (skipped.gap.state === "partial" ? "; to use the newest anyway, pass --allow-missing" : "")
   ]
 
 /** Returns the backups to restore from, newest first. Fails if they lack a requested name. Also fails if some code or
- * a whole volume is missing, unless --allow-missing is set. */
+ * a whole volume or namespace is missing, unless --allow-missing is set. */
 export const open = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase: Passphrase | undefined) {
   const candidates = yield* findCandidates(server, flags, passphrase)
   const { choices } = BackupPlan.restore(candidates, flags)
-  const unknown = flags.names.filter((name) => !choices.some((choice) => choice.name === name))
+  const labelOf = ({ kind, name }: BackupPlan.Subject): string => kind === "namespace" ? describeNamespace(name) : name
+  const found = new Set(choices.map(labelOf))
+  const unknown = [...flags.names, ...flags.namespaces?.map(describeNamespace) ?? []].filter((name) => !found.has(name))
   if (unknown.length > 0) {
-    const newest = BackupPlan.restore(candidates.slice(0, 1), { ...flags, names: [] }).choices
+    const newest = BackupPlan.restore(candidates.slice(0, 1), { ...flags, names: [], namespaces: [] }).choices
     return yield* new CommandError({
       reason: "not-in-backup",
       message: `${flags.file} does not contain ${BackupFile.list(unknown)}; nothing was restored`,
-      remedy: `It contains ${BackupFile.list([...new Set(newest.map(({ name }) => name))]) || "no functions"}.`
+      remedy: `It contains ${BackupFile.list([...new Set(newest.map(labelOf))]) || "no functions"}.`
     })
   }
   for (const warning of choices.flatMap(explainSkip)) yield* warn(warning)
@@ -172,16 +176,21 @@ export const open = Effect.fnUntraced(function*(server: URL, flags: Flags, passp
   for (const [index, candidate] of candidates.entries()) {
     const taken = choices.filter(({ backup }) => backup === candidate)
     // A full restore takes the secrets and tokens from the newest backup.
-    if (taken.length === 0 && (index > 0 || flags.names.length > 0)) continue
+    if (taken.length === 0 && (index > 0 || !BackupPlan.isFull(flags))) continue
     const namesOf = (kind: BackupPlan.Subject["kind"]) =>
       new Set(taken.filter((each) => each.kind === kind).map(({ name }) => name))
-    sources.push({ ...yield* candidate.verified, functions: namesOf("function"), volumes: namesOf("volume") })
+    sources.push({
+      ...yield* candidate.verified,
+      functions: namesOf("function"),
+      volumes: namesOf("volume"),
+      namespaces: namesOf("namespace")
+    })
   }
   const missing = sources.flatMap((source) => source.inventory.missing(source))
   if (missing.length === 0 || flags.allowMissing) return { sources, missing }
   return yield* new CommandError({
     reason: "incomplete",
-    message: `${flags.file} is missing code or assets for ${BackupFile.list(missing)}; nothing was restored`,
+    message: `${flags.file} is missing code or data for ${BackupFile.list(missing)}; nothing was restored`,
     remedy:
       "Pass --allow-missing to restore everything else. An alias that points to a missing version will fall back to an earlier version.",
     answer: { missing }

@@ -9,6 +9,7 @@ import * as Stream from "effect/Stream"
 import type { Input, Route } from "../../platform/api/AdminRequest.ts"
 import { type Restore, Restored, type SavedVolume } from "../../platform/api/BackupSchemas.ts"
 import type * as Archive from "../../platform/backup/Archive.ts"
+import * as BackupPlan from "../../platform/backup/offsite/BackupPlan.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as RolloutState from "../../platform/rollout/RolloutState.ts"
@@ -19,12 +20,13 @@ import * as Backup from "../commands/Backup.ts"
 import * as Volume from "../commands/Volume.ts"
 import type { CommandError } from "../Failure.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
+import type * as RestoreKeys from "./RestoreKeys.ts"
 import type { Source } from "./RestoreSources.ts"
 
-export interface Flags {
-  readonly names: ReadonlyArray<string>
+export interface Flags extends BackupPlan.Request {
   readonly overwrite: boolean
   readonly overwriteVolumes?: boolean
+  readonly overwriteKeys?: boolean
   readonly skipSecrets?: boolean
   readonly skipTokens?: boolean
 }
@@ -34,6 +36,8 @@ export interface Job {
   readonly flags: Flags
   /** Newest first. */
   readonly sources: ReadonlyArray<Source>
+  /** Maps each namespace that was named to the one that receives its keys. */
+  readonly targets: ReadonlyMap<string, string>
   readonly passphrase: BackupSecrets.Passphrase | undefined
 }
 
@@ -58,11 +62,19 @@ export interface Results {
   readonly secrets: Array<SecretSchemas.Restored>
   readonly tokens: Array<TokenSchemas.Restored>
   readonly volumes: Array<VolumeRow>
+  readonly namespaces: Array<RestoreKeys.Row>
   readonly functions: Array<FunctionRow>
   readonly warnings: Array<string>
 }
 
-export const noResults = (): Results => ({ secrets: [], tokens: [], volumes: [], functions: [], warnings: [] })
+export const noResults = (): Results => ({
+  secrets: [],
+  tokens: [],
+  volumes: [],
+  namespaces: [],
+  functions: [],
+  warnings: []
+})
 
 /** Sends a request and retries transient failures, such as during a change of master. */
 const send = <R extends Route>(server: URL, route: R, input: Input<R>): AdminClient.Result<R> =>
@@ -80,7 +92,7 @@ export const secrets = Effect.fnUntraced(
     if (flags.skipSecrets === true) return
     const names = new Set<string>()
     for (const [index, { functions, inventory }] of sources.entries()) {
-      const all = index === 0 && flags.names.length === 0 ? inventory.secrets : inventory.secretsOf(functions)
+      const all = index === 0 && BackupPlan.isFull(flags) ? inventory.secrets : inventory.secretsOf(functions)
       for (const saved of all.filter(({ name }) => !names.has(name))) {
         const post = (payload: SecretSchemas.Restore) => send(server, "POST /system/restore/secrets", { payload })
         into.secrets.push(yield* BackupSecrets.restore(saved, { dryRun, passphrase, send: post }))
@@ -92,7 +104,7 @@ export const secrets = Effect.fnUntraced(
 
 /** Tokens belong to the cluster rather than to a function, so only a full restore includes them. */
 export const tokens = Effect.fnUntraced(function*({ flags, server, sources }: Job, into: Results, dryRun: boolean) {
-  if (flags.skipTokens === true || flags.names.length > 0) return
+  if (flags.skipTokens === true || !BackupPlan.isFull(flags)) return
   for (const batch of Arr.chunksOf(sources[0]?.inventory.tokens ?? [], TokenSchemas.maxRestoreBatch)) {
     const { read } = yield* send(server, "POST /system/restore/tokens", { payload: { tokens: batch, dryRun } })
     into.tokens.push(...yield* read(Schema.Array(TokenSchemas.Restored), "the restore"))

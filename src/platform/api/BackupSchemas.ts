@@ -47,6 +47,29 @@ export const warningsOf = (volumes: ReadonlyArray<SavedVolume>): ReadonlyArray<s
   volumes.filter(({ snapshot }) => snapshot?.isAtomic === false)
     .map(({ name }) => `the snapshot of the volume of ${name} is not atomic; see \`shoal doctor\``)
 
+/** Stands for every namespace in the backup of a store that could not list them. */
+export const allNamespaces = "*"
+
+/** A key-value namespace as stored in a backup. */
+export const SavedNamespace = Schema.Struct({
+  name: Schema.String,
+  /** The number of its complete copy in the archive, or null if there is none. */
+  copy: Schema.NullOr(Schema.Int),
+  keys: Schema.Int,
+  /** Why there is no copy. */
+  problem: Schema.NullOr(Schema.String)
+})
+export type SavedNamespace = typeof SavedNamespace.Type
+
+export const describeNamespace = (name: string): string =>
+  name === allNamespaces ? "the key-value store" : `the namespace ${name}`
+
+/** Explains each namespace that is not in the backup. */
+export const gapsOf = (namespaces: ReadonlyArray<SavedNamespace>): ReadonlyArray<string> =>
+  namespaces.flatMap(({ name, problem }) =>
+    problem === null ? [] : `${describeNamespace(name)} could not be backed up: ${problem}`
+  )
+
 export const Restore = Schema.Struct({
   ...SavedFunction.fields,
   /** Whether to overwrite an existing function by pointing its aliases at the versions in the backup. */

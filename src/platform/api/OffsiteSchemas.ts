@@ -81,10 +81,10 @@ export const applyChange = (
 
 /** Data that a backup lacks. */
 export const Gap = Schema.Struct({
-  kind: Schema.Literals(["function", "volume"]),
+  kind: Schema.Literals(["function", "volume", "namespace"]),
   name: Schema.String,
   /** A `stale` volume is an intact earlier snapshot. A `partial` copy lacks some paths, or versions that are not live.
-   * An `unusable` one lacks the whole volume, or the live version. */
+   * An `unusable` one lacks the whole volume or namespace, or the live version. */
   state: Schema.Literals(["stale", "partial", "unusable"]),
   problem: Schema.String
 })

@@ -5,6 +5,8 @@
  *     tokens/SHA256                     an access token's hash and permissions
  *     volumes/NAME/record/SHA256        a volume's paths and its latest snapshot (format 2)
  *     volumes/NAME/blobs/SHA256         a blob of that snapshot
+ *     kv/COPY/SHA256                    a part of a copy of a key-value namespace (format 3; see `KvBackup`)
+ *     kv/record/SHA256                  a namespace's name, and which copy before it is complete
  *     functions/NAME/record/SHA256      versions, environments, aliases and history
  *     functions/NAME/files/SHA256       an asset part (stored before the first bundle that uses it)
  *     functions/NAME/bundles/SHA256     the code of a version
@@ -21,32 +23,36 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { SavedFunction, SavedVolume } from "../api/BackupSchemas.ts"
+import { hash } from "node:crypto"
+import * as BufferGarbage from "../../os/BufferGarbage.ts"
+import { SavedFunction, SavedNamespace, SavedVolume } from "../api/BackupSchemas.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import { TokenRecord } from "../tokens/TokenRecord.ts"
 
-/** A backup without volumes uses format 1, which earlier releases can read. */
-const format = 2
+/** A backup uses the oldest format that can hold its data, so that earlier releases can read it. */
+const format = 3
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
 /** The maximum combined number of secrets, private keys and tokens. */
 const maxCredentials = 40_000
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 
+const kvPath = /^kv\/(record|\d{1,9})\/([0-9a-f]{64})$/
 const volumePath = /^volumes\/([a-z0-9-]{1,63})\/(record|blobs)\/([0-9a-f]{64})$/
 
 const FormatJson = Schema.fromJsonString(Schema.Struct({ format: Schema.Int }))
 const HeaderJson = Schema.fromJsonString(
   Schema.Struct({
-    format: Schema.Literals([1, format]),
+    format: Schema.Literals([1, 2, format]),
     createdAt: Schema.DateTimeUtcFromString,
     functions: Schema.Int
   })
 )
 const RecordJson = Schema.fromJsonString(SavedFunction)
 const VolumeJson = Schema.fromJsonString(SavedVolume)
+const NamespaceJson = Schema.fromJsonString(SavedNamespace)
 const SecretJson = Schema.fromJsonString(SecretSchemas.Saved)
 const TokenJson = Schema.fromJsonString(TokenRecord)
 const EndJson = Schema.fromJsonString(Schema.Struct({ entries: Schema.Int }))
@@ -86,6 +92,10 @@ const fromJson = <A>(
 const partsOf = (bundle: Uint8Array): ReadonlyArray<string> =>
   Result.getOrUndefined(AssetIndex.decodeStored(bundle))?.parts.map(({ digest }) => digest) ?? []
 
+export type KvItem =
+  | { readonly _tag: "KvPart"; readonly copy: number; readonly bytes: Uint8Array }
+  | { readonly _tag: "Namespace"; readonly saved: SavedNamespace }
+
 export interface Contents<E> {
   readonly createdAt: DateTime.Utc
   readonly functions: ReadonlyArray<SavedFunction>
@@ -93,6 +103,7 @@ export interface Contents<E> {
   readonly tokens?: ReadonlyArray<TokenRecord> | undefined
   /** Each volume's record is followed by its blobs. */
   readonly volumes?: ReadonlyArray<readonly [SavedVolume, Stream.Stream<Omit<Blob, "kind">, E>]>
+  readonly kv?: Stream.Stream<KvItem, E> | undefined
   /** Loads a bundle or an asset part. If it is not found, it is left out of the archive, and `read` later reports the
    * affected versions as missing. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
@@ -120,7 +131,7 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Str
 
 /** Encodes a backup. Blobs are loaded only as fast as the output is consumed. */
 export const write = <E>(
-  { createdAt, functions, load, secrets = [], tokens = [], volumes = [] }: Contents<E>
+  { createdAt, functions, kv, load, secrets = [], tokens = [], volumes = [] }: Contents<E>
 ): Stream.Stream<Uint8Array, E | Tar.TarError> =>
   Stream.suspend(() => {
     let entries = secrets.length + tokens.length
@@ -147,12 +158,23 @@ export const write = <E>(
         directory(`volumes/${saved.name}/record`, VolumeJson, [saved]),
         Stream.map(blobs, ({ bytes, digest }) => file(`volumes/${saved.name}/blobs/${digest}`, bytes))
       )).pipe(Stream.tap(() => Effect.sync(() => entries++)))
-    const header = { format: volumes.length === 0 ? 1 : format, createdAt, functions: functions.length } as const
+    const keys = Stream.flatMap(kv ?? Stream.empty, (item) => {
+      entries++
+      if (item._tag === "Namespace") return directory("kv/record", NamespaceJson, [item.saved])
+      BufferGarbage.add(item.bytes.length)
+      return Stream.succeed(file(`kv/${item.copy}/${hash("sha256", item.bytes)}`, item.bytes))
+    })
+    const header = {
+      format: kv !== undefined ? format : volumes.length > 0 ? 2 : 1,
+      createdAt,
+      functions: functions.length
+    } as const
     return Stream.succeed(file(headerPath, toJson(HeaderJson, header)))
       .pipe(
         Stream.concat(directory("secrets", SecretJson, secrets)),
         Stream.concat(directory("tokens", TokenJson, tokens)),
         Stream.concat(data),
+        Stream.concat(keys),
         Stream.concat(body),
         Stream.concat(Stream.sync(() => file(endPath, toJson(EndJson, { entries })))),
         Stream.pipeThroughChannel(Tar.encode<E>())
@@ -161,6 +183,7 @@ export const write = <E>(
 
 /** A verified entry of an archive. A function's blobs come between its `Begin` and `End`. */
 export type Event =
+  | KvItem
   | { readonly _tag: "Header"; readonly createdAt: DateTime.Utc; readonly functions: number }
   | { readonly _tag: "Secret"; readonly saved: SecretSchemas.Saved }
   | { readonly _tag: "Token"; readonly saved: TokenRecord }
@@ -221,6 +244,16 @@ const readVolume = Effect.fnUntraced(function*(reader: Reader, path: string, byt
   return [{ _tag: "Volume", saved: yield* fromJson(VolumeJson, bytes, path) }]
 })
 
+const readKv = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
+  const [, copy, digest] = kvPath.exec(path) ?? []
+  // Web Crypto would copy each part.
+  if (digest !== hash("sha256", bytes)) return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
+  reader.entries++
+  BufferGarbage.add(bytes.length)
+  if (copy !== "record") return [{ _tag: "KvPart", copy: Number(copy), bytes }]
+  return [{ _tag: "Namespace", saved: yield* fromJson(NamespaceJson, bytes, path) }]
+})
+
 const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
   const [, name = "", kind, digest] = entryPath.exec(path) ?? []
   const unexpected = (): ArchiveError => corrupt(`unexpected entry ${path.slice(0, 200)}`)
@@ -256,6 +289,7 @@ export const read = <E>(input: Stream.Stream<Uint8Array, E>): Stream.Stream<Even
       const bytes = yield* Stream.mkUint8Array(body)
       if (reader.phase === "header") return yield* readHeader(reader, bytes)
       if (/^(secrets|tokens)\//.test(path)) return yield* readCredential(reader, path, bytes)
+      if (path.startsWith("kv/")) return yield* readKv(reader, path, bytes)
       if (path.startsWith("volumes/")) return yield* readVolume(reader, path, bytes)
       return yield* path === endPath ? readEnd(reader, bytes) : readEntry(reader, path, bytes)
     })

@@ -9,10 +9,17 @@ import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import { unavailable } from "../api/AdminError.ts"
+import { type AdminError, unavailable } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
-import { problemsOf, type Restore, type Restored, type SavedFunction, warningsOf } from "../api/BackupSchemas.ts"
+import {
+  gapsOf,
+  problemsOf,
+  type Restore,
+  type Restored,
+  type SavedFunction,
+  warningsOf
+} from "../api/BackupSchemas.ts"
 import { Catalog, NoCopy } from "../catalog/Catalog.ts"
 import * as CatalogMetrics from "../catalog/CatalogMetrics.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
@@ -32,6 +39,7 @@ import * as SealedBackup from "../secrets/SealedBackup.ts"
 import type { PassphraseKey } from "../secrets/SecretSchemas.ts"
 import * as TokenStore from "../tokens/TokenStore.ts"
 import * as Archive from "./Archive.ts"
+import * as KvBackup from "./KvBackup.ts"
 import type { Lacking } from "./OffsiteRecord.ts"
 import * as VolumeBackup from "./VolumeBackup.ts"
 
@@ -48,7 +56,7 @@ interface Options {
 export const sealed = SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections])
 
 /** Prepares the archive. Without `allowMissing`, it fails if a volume's snapshot does, and the stream fails if a blob
- * cannot be found on any node. `problems` and `lacking` are complete once the stream has ended. */
+ * or a namespace cannot be read. `problems` and `lacking` are complete once the stream has ended. */
 export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, withinMs }: Options) {
   const catalog = yield* Catalog
   const { hasJoined } = yield* catalog.backup.catchUp
@@ -62,8 +70,16 @@ export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, w
   }
   const lacking = {
     volumes: volumes.flatMap(([{ name, problem }]) => problem === null ? [] : name),
-    blobs: new Array<string>()
+    blobs: new Array<string>(),
+    namespaces: new Array<string>()
   }
+  const kv = yield* KvBackup.prepare((saved) => {
+    lacking.namespaces.push(saved.name)
+    problems.push(...gapsOf([saved]))
+    return allowMissing
+      ? Effect.void
+      : Effect.fail(unavailable(`${problems.join("; ")}. Add ?allowMissing=true to skip it`))
+  })
   const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
   const maintenance = new Map(yield* catalog.values(Maintenance.kind))
   const owned = yield* Domains.byFunction
@@ -94,11 +110,12 @@ export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, w
     return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has the bundle or asset ${digest}` })
   })
   yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
-  const archive = Archive.write({
+  const archive = Archive.write<AdminError | NoCopy>({
     createdAt: yield* DateTime.now,
     functions,
     secrets,
     volumes,
+    kv,
     tokens: yield* TokenStore.records,
     load
   })
@@ -107,11 +124,11 @@ export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, w
 })
 
 /** Whether a new backup would have some of the data that the last one lacked. */
-export const hasRecovered = Effect.fnUntraced(function*({ blobs, volumes }: Lacking) {
+export const hasRecovered = Effect.fnUntraced(function*({ blobs, namespaces = [], volumes }: Lacking) {
   const { backup } = yield* Catalog
   for (const digest of blobs) if (Option.isSome(yield* backup.read(digest))) return true
   for (const name of volumes) if (yield* VolumeBackup.hasRecovered(name)) return true
-  return false
+  return yield* KvBackup.hasRecovered(namespaces)
 })
 
 export const recordSuccess = Effect.flatMap(

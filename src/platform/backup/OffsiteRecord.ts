@@ -35,8 +35,12 @@ const Settings = Schema.Struct({
 })
 export type Settings = typeof Settings.Type
 
-/** The volumes, and the digests of the code, that a stored backup lacks. */
-const Lacking = Schema.Struct({ volumes: Schema.Array(Manifest.FunctionName), blobs: Schema.Array(Schema.String) })
+/** The volumes, the digests of the code and the namespaces that a stored backup lacks. */
+const Lacking = Schema.Struct({
+  volumes: Schema.Array(Manifest.FunctionName),
+  blobs: Schema.Array(Schema.String),
+  namespaces: Schema.optionalKey(Schema.Array(Schema.String))
+})
 export type Lacking = typeof Lacking.Type
 
 const Attempt = Schema.Struct({
@@ -113,7 +117,7 @@ export const dueAt = (plan: Plan, situation: Situation): number => {
   const scheduled = nextAfter(plan, startedAt)
   if (endedAt === undefined) return Math.min(scheduled, startedAt + retryMs)
   const isSettled = error === undefined ||
-    (lacking !== undefined && lacking.volumes.length + lacking.blobs.length === 0)
+    (lacking !== undefined && lacking.volumes.length + lacking.blobs.length + (lacking.namespaces?.length ?? 0) === 0)
   return isSettled ? scheduled : Math.min(scheduled, endedAt + retryMs * 2 ** (failedUploads - 1))
 }
 

@@ -92,7 +92,7 @@ describe("Archive", () => {
   it.effect("tells a newer format from a file that is not a backup", () =>
     Effect.gen(function*() {
       const bytes = Buffer.from(yield* write())
-      bytes.write(`"format":3`, bytes.indexOf(`"format":1`))
+      bytes.write(`"format":4`, bytes.indexOf(`"format":1`))
       assert.strictEqual(yield* reasonFor(bytes), "newer-format")
       for (const other of [new Uint8Array(0), code, Buffer.alloc(4096, "x"), bytes.subarray(1024)]) {
         assert.strictEqual(yield* reasonFor(other), "not-a-backup")

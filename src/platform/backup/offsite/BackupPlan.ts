@@ -1,7 +1,9 @@
 /** Decides which backups to delete, and which to restore from. PURE.
  *
- * Completeness belongs to each subject, which is a function's code or a volume. A backup that lacks one subject is a
- * good copy of all the others. Lists of backups are newest first, in the order of their names, which no clock can upset. */
+ * Completeness belongs to each subject, which is a function's code, a volume or a namespace. A backup that lacks one
+ * subject is a good copy of all the others. Lists of backups are newest first, in the order of their names, which
+ * no clock can upset. */
+import { allNamespaces } from "../../api/BackupSchemas.ts"
 import type { Gap } from "../../api/OffsiteSchemas.ts"
 import type { Summary } from "./Summary.ts"
 
@@ -18,8 +20,8 @@ export interface Stored {
 
 export type Subject = Pick<Gap, "kind" | "name">
 
-/** The part of a summary that retention needs. It leaves out the functions, which can be thousands. */
-export type Outline = Omit<Summary, "functions">
+/** The part of a summary that retention needs. It leaves out the functions and namespaces, which can be thousands. */
+export type Outline = Omit<Summary, "functions" | "namespaces">
 
 /** A subject in one backup. */
 export interface Copy<B> {
@@ -34,7 +36,7 @@ export interface Copy<B> {
 const keyOf = ({ kind, name }: Subject): string => `${kind}/${name}`
 
 const gapIn = ({ gaps }: Outline, { kind, name }: Subject): Gap | undefined =>
-  gaps.find((gap) => gap.kind === kind && gap.name === name)
+  gaps.find((gap) => gap.kind === kind && (gap.name === name || gap.name === allNamespaces))
 
 const volumeCopies = <B extends { readonly summary: Outline }>(backups: ReadonlyArray<B>, name: string) =>
   backups.flatMap((backup): ReadonlyArray<Copy<B>> => {
@@ -109,10 +111,38 @@ export const clusterOf = (backups: ReadonlyArray<Stored>, own: string | undefine
   (backups.find(({ clusterId }) => clusterId === own) ?? backups[0])?.clusterId
 
 export interface Request {
-  /** If empty, everything in the newest backup is restored. */
+  /** Each function comes with its volume and its private namespaces. */
   readonly names: ReadonlyArray<string>
+  readonly namespaces?: ReadonlyArray<string>
+  readonly skipKv?: boolean
   readonly allowMissing: boolean
 }
+
+/** A request that names nothing restores everything in the newest backup. */
+export const isFull = ({ names, namespaces = [] }: Pick<Request, "names" | "namespaces">): boolean =>
+  names.length + namespaces.length === 0
+
+const isListed = ({ namespaces = [] }: Summary): boolean => !namespaces.includes(allNamespaces)
+
+/** If a backup could not list the namespaces, the last one that could says which there are. */
+const wantedNamespaces = (summaries: ReadonlyArray<Summary>, request: Request): ReadonlyArray<string> => {
+  if (request.skipKv === true) return []
+  const listed = summaries.filter(isListed)
+  if (isFull(request)) return listed[0]?.namespaces ?? summaries[0]?.namespaces ?? []
+  const owned = request.names.flatMap((owner) =>
+    listed.find(({ functions }) => functions.includes(owner))?.namespaces?.filter((_) => _.startsWith(`${owner}/`)) ??
+      []
+  )
+  return [...new Set([...request.namespaces ?? [], ...owned])]
+}
+
+const namespaceCopies = <B extends { readonly summary: Summary }>(backups: ReadonlyArray<B>, name: string) =>
+  backups.filter(({ summary }) => !isListed(summary) || summary.namespaces?.includes(name))
+    .map((backup): Copy<B> => ({
+      backup,
+      at: backup.summary.createdAt,
+      gap: gapIn(backup.summary, { kind: "namespace", name })
+    }))
 
 export interface Choice<B> extends Subject, Copy<B> {
   /** The newest copy, if it was passed over. */
@@ -128,8 +158,10 @@ export interface RestorePlan<B> {
 /** Chooses a backup for each requested subject, among one cluster's newest backups. */
 export const restore = <B extends { readonly summary: Summary }>(
   backups: ReadonlyArray<B>,
-  { allowMissing, names }: Request
+  request: Request
 ): RestorePlan<B> => {
+  const { allowMissing, names, skipKv = false } = request
+  const summaries = backups.map(({ summary }) => summary)
   const indexed = backups.map((backup) => ({ backup, functions: new Set(backup.summary.functions) }))
   const functionCopies = (name: string): ReadonlyArray<Copy<B>> =>
     indexed.filter(({ functions }) => functions.has(name))
@@ -145,19 +177,22 @@ export const restore = <B extends { readonly summary: Summary }>(
   }
   const { functions = [], volumes = [] } = backups[0]?.summary ?? {}
   const wanted = [
-    ...(names.length > 0 ? names : functions).map((name) => ({
+    ...(isFull(request) ? functions : names).map((name) => ({
       kind: "function" as const,
       name,
       copies: functionCopies(name)
     })),
-    ...(names.length > 0 ? names.filter(hasVolume) : volumes.map(({ name }) => name))
-      .map((name) => ({ kind: "volume" as const, name, copies: volumeCopies(backups, name) }))
+    ...(isFull(request) ? volumes.map(({ name }) => name) : names.filter(hasVolume))
+      .map((name) => ({ kind: "volume" as const, name, copies: volumeCopies(backups, name) })),
+    ...wantedNamespaces(summaries, request)
+      .map((name) => ({ kind: "namespace" as const, name, copies: namespaceCopies(backups, name) }))
   ]
   return {
     choices: wanted.flatMap(({ copies, kind, name }) => {
       const copy = choose(copies, allowMissing)
       return copy === undefined ? [] : { kind, name, ...copy, skipped: copy === copies[0] ? undefined : copies[0] }
     }),
-    isFinal: backups.length > 0 && wanted.every(({ copies }) => copies.some(({ gap }) => gap === undefined))
+    isFinal: summaries.some((summary) => skipKv || isListed(summary)) &&
+      wanted.every(({ copies }) => copies.some(({ gap }) => gap === undefined))
   }
 }

@@ -17,6 +17,7 @@ import * as AdminError from "../../api/AdminError.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
 import * as BackupRoutes from "../BackupRoutes.ts"
+import * as KvBackup from "../KvBackup.ts"
 import * as OffsiteRecord from "../OffsiteRecord.ts"
 import * as OffsiteRoutes from "../OffsiteRoutes.ts"
 import { OffsiteError } from "./Destination.ts"
@@ -26,7 +27,7 @@ import * as Upload from "./Upload.ts"
 
 const checkMs = 15_000
 const snapshotsMs = 2 * 3_600_000
-/** How many volumes and blobs a retry checks. The next scheduled backup covers the rest. */
+/** How many volumes, blobs and namespaces a retry checks. The next scheduled backup covers the rest. */
 const maxLacking = 100
 
 export const failures = Metric.counter("shoal_offsite_backup_failures_total", {
@@ -50,7 +51,7 @@ interface Round extends OffsiteRecord.Known {
 const takeBackup = Effect.fnUntraced(
   function*(plan: OffsiteRecord.Plan, { expected, failedUploads, mountPoint: known, ...round }: Round) {
     // An empty backup could be mistaken for the newest one of a cluster that is waiting to be restored.
-    if ((yield* (yield* Catalog).count) + (yield* VolumePeers.all).length === 0) {
+    if ((yield* (yield* Catalog).count) + (yield* VolumePeers.all).length === 0 && !(yield* KvBackup.hasData)) {
       return { warnings: ["the cluster has nothing to back up yet"] } satisfies Outcome
     }
     const { credentials, passphrase } = yield* OffsiteSetup.unseal(plan)
@@ -68,7 +69,7 @@ const takeBackup = Effect.fnUntraced(
     const stored = yield* Effect.exit(Upload.store(destination, backup.body, { ...plan, ...round, passphrase }))
     if (Exit.isFailure(stored)) return { ...failed(stored.cause), failedUploads: failedUploads + 1 } satisfies Outcome
     const { bytes, name } = stored.value
-    const { blobs, volumes } = backup.lacking
+    const { blobs, namespaces, volumes } = backup.lacking
     const isComplete = backup.problems.length === 0
     if (isComplete) yield* BackupRoutes.recordSuccess
     const error = isComplete ? undefined : `${name} is incomplete: ${backup.problems.join("; ")}`
@@ -79,7 +80,15 @@ const takeBackup = Effect.fnUntraced(
       ),
       lastStored: { name, destinationId: plan.destinationId, url: plan.url, ...mountPoint && { mountPoint } },
       ...isComplete && { lastGood: { name, at: round.at, bytes } },
-      ...error && { error, lacking: { volumes: volumes.slice(0, maxLacking), blobs: blobs.slice(0, maxLacking) } }
+      ...error &&
+        {
+          error,
+          lacking: {
+            volumes: volumes.slice(0, maxLacking),
+            blobs: blobs.slice(0, maxLacking),
+            ...namespaces.length > 0 && { namespaces: namespaces.slice(0, maxLacking) }
+          }
+        }
     } satisfies Outcome
   }
 )

@@ -14,6 +14,7 @@ export const Summary = Schema.Struct({
     /** See `SavedVolume`. */
     isLatest: Schema.optionalKey(Schema.Literal(true))
   })),
+  namespaces: Schema.optionalKey(Schema.Array(Schema.String)),
   gaps: Schema.Array(Gap)
 })
 export type Summary = typeof Summary.Type

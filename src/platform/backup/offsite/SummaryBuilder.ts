@@ -17,6 +17,7 @@ const stateOf = ({ problem, snapshot }: SavedVolume): Gap["state"] | undefined =
 export class SummaryBuilder {
   readonly #functions: Array<string> = []
   readonly #volumes: Array<Summary["volumes"][number]> = []
+  readonly #namespaces: Array<string> = []
   readonly #gaps: Array<Gap> = []
   #createdAt = 0
 
@@ -30,6 +31,10 @@ export class SummaryBuilder {
       if (state !== undefined) {
         this.#gaps.push({ kind: "volume", name, state, problem: problem ?? "it has no snapshot" })
       }
+    } else if (event._tag === "Namespace") {
+      const { name, problem } = event.saved
+      this.#namespaces.push(name)
+      if (problem !== null) this.#gaps.push({ kind: "namespace", name, state: "unusable", problem })
     } else if (event._tag === "End") {
       const { missing, saved: { function: saved } } = event
       this.#functions.push(saved.name)
@@ -45,6 +50,12 @@ export class SummaryBuilder {
   }
 
   get summary(): Summary {
-    return { createdAt: this.#createdAt, functions: this.#functions, volumes: this.#volumes, gaps: this.#gaps }
+    return {
+      createdAt: this.#createdAt,
+      functions: this.#functions,
+      volumes: this.#volumes,
+      ...this.#namespaces.length > 0 && { namespaces: this.#namespaces },
+      gaps: this.#gaps
+    }
   }
 }

@@ -62,7 +62,7 @@ export const findExpired = Effect.fnUntraced(function*(
   }
   const outline = Effect.fnUntraced(function*(backup: BackupPlan.Stored) {
     const summary = yield* Marks.read(destination, backup, () => Effect.succeed(passphrase.key))
-    return { ...backup, summary: summary && Struct.omit(summary, ["functions"]) }
+    return { ...backup, summary: summary && Struct.omit(summary, ["functions", "namespaces"]) }
   })
   return BackupPlan.expired(yield* Effect.forEach(own, outline, { concurrency: 4 }), added, keep)
 })

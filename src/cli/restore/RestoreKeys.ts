@@ -1,0 +1,153 @@
+/** Previews and restores the key-value namespaces of a backup. Keys are added one by one, and none is ever deleted. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { allNamespaces } from "../../platform/api/BackupSchemas.ts"
+import * as Snapshot from "../../platform/catalog/Snapshot.ts"
+import * as Wire from "../../platform/functions/kv/Wire.ts"
+import * as Manifest from "../../platform/functions/Manifest.ts"
+import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
+import type { Entry } from "../../platform/kv/data/BulkJson.ts"
+import * as KvUpload from "../client/KvUpload.ts"
+import { CommandError, usage } from "../Failure.ts"
+import * as BackupFile from "../input/BackupFile.ts"
+import type { Source } from "./RestoreSources.ts"
+import type { Job, Results } from "./RestoreSteps.ts"
+
+export interface Row extends Partial<KvUpload.Counts> {
+  readonly name: string
+  /** The namespace that receives the keys. */
+  readonly target: string
+  outcome: "restored" | "overwritten" | "partly restored" | "skipped for the conflict"
+  /** The number of keys in the backup. */
+  readonly keys: number
+}
+
+const maxHeadBytes = 16 * 1024
+const isHead = Schema.is(Schema.Struct({
+  key: Schema.String,
+  metadata: Schema.optionalKey(Schema.String),
+  expiresAt: Schema.optionalKey(Schema.Finite)
+}))
+
+/** Maps the name in each `--namespace NAME[=TARGET]` to its target. */
+export const parseTargets = Effect.fnUntraced(function*(given: ReadonlyArray<string>, skipsKv: boolean) {
+  const targets = new Map<string, string>()
+  if (skipsKv && given.length > 0) return yield* usage("pass either --namespace or --skip-kv")
+  for (const text of given) {
+    const [name = "", target = name] = text.split(/=(.*)/s)
+    if (![name, target].every(KvNames.isNamespace)) {
+      return yield* usage(
+        `--namespace: expected NAME or NAME=NEW, where each is FUNCTION/BINDING or ${KvNames.sharedRule}`
+      )
+    }
+    if (targets.has(name) || [...targets.values()].includes(target)) {
+      return yield* usage(`--namespace ${text}: name each source and each target only once`)
+    }
+    targets.set(name, target)
+  }
+  return targets
+})
+
+/** Names the namespaces that the restored functions bind, and that the backup has or may lack. */
+const boundIn = ({ functions, inventory }: Source): ReadonlyArray<string> => {
+  const saved = new Set(inventory.namespaces.map(({ name }) => name))
+  return [...functions].flatMap((name) => {
+    const snapshot = inventory.functions.get(name)?.saved.function
+    const live = snapshot?.versions.find(({ version }) => version === Snapshot.target(snapshot, Manifest.live))
+    return live === undefined ? [] : KvNames.namespacesOf(live)
+  }).filter((name) => saved.has(name) || saved.has(allNamespaces))
+}
+
+/** Extends a plan that already has its functions, and returns warnings about it. */
+export const preview = Effect.fnUntraced(function*({ flags, server, sources, targets }: Job, plan: Results) {
+  const conflicts = plan.functions.filter(({ outcome }) => outcome === "conflict")
+  const saved = sources.flatMap(({ inventory, namespaces }) =>
+    inventory.namespaces.filter(({ copy, name }) => copy !== null && namespaces.has(name))
+  )
+  for (const { keys, name } of saved) {
+    const isSkipped = !targets.has(name) && conflicts.some((owner) => name.startsWith(`${owner.name}/`))
+    const outcome = isSkipped ? "skipped for the conflict" : flags.overwriteKeys === true ? "overwritten" : "restored"
+    plan.namespaces.push({ name, target: targets.get(name) ?? name, outcome, keys })
+  }
+  const namespace = saved[0]?.name
+  if (namespace !== undefined) yield* KvUpload.make(server, { namespace, overwrite: false }, KvUpload.noCounts()).flush
+  const omitted = [...new Set(sources.flatMap(boundIn))].filter((name) => !sources.some((_) => _.namespaces.has(name)))
+  return omitted.length === 0 || flags.skipKv === true
+    ? []
+    : [`this restore leaves out the keys of ${BackupFile.list(omitted)}, which its functions use; see --namespace`]
+})
+
+/** Returns a function that yields the entries that each part of a copy completes. It stops at a malformed frame. */
+export const makeDecoder = () => {
+  const decoder = new Wire.Decoder(maxHeadBytes)
+  let header: ReturnType<Wire.Decoder["readHeader"]>
+  return function*(part: Uint8Array): Generator<Entry> {
+    if (header !== "malformed") decoder.push(Buffer.from(part.buffer, part.byteOffset, part.length))
+    while (typeof (header ??= decoder.readHeader()) === "object") {
+      const { fields, size } = header
+      const value = decoder.readValue(size)
+      if (value === undefined) return
+      header = undefined
+      if (isHead(fields)) yield { ...fields, value }
+    }
+  }
+}
+
+const restoreFrom = Effect.fnUntraced(
+  function*(server: URL, source: Source, planned: ReadonlyArray<Row>, into: Results) {
+    const copies = new Map(source.inventory.namespaces.map(({ copy, name }) => [name, copy]))
+    const rows = new Map(planned.map((row) => [copies.get(row.name), row]))
+    const begin = ({ outcome, ...rest }: Row) => {
+      const row: Row & KvUpload.Counts = { ...rest, outcome: "partly restored", ...KvUpload.noCounts() }
+      into.namespaces.push(row)
+      const upload = KvUpload.make(server, { namespace: row.target, overwrite: outcome === "overwritten" }, row)
+      return { row, upload, decode: makeDecoder() }
+    }
+    let current: ReturnType<typeof begin> | undefined
+    yield* Stream.runForEach(
+      source.events,
+      Effect.fnUntraced(function*(event) {
+        if (event._tag !== "KvPart" && event._tag !== "Namespace") return undefined
+        const wanted = rows.get((event._tag === "KvPart" ? event : event.saved).copy)
+        if (wanted === undefined) return undefined
+        const { decode, row, upload } = current ??= begin(wanted)
+        if (event._tag === "KvPart") return yield* upload.add(decode(event.bytes))
+        yield* upload.flush
+        if (row.written + row.kept + row.expired !== row.keys) {
+          const message = `${source.path} is corrupt: ${row.name} does not have ${row.keys} keys`
+          return yield* new CommandError({ reason: "corrupt", message, remedy: "Use another backup." })
+        }
+        row.outcome = wanted.outcome
+        current = undefined
+        return undefined
+      })
+    )
+  }
+)
+
+export const restore = Effect.fnUntraced(function*({ server, sources }: Job, plan: Results, into: Results) {
+  const isSkipped = ({ outcome }: Row): boolean => outcome === "skipped for the conflict"
+  into.namespaces.push(...plan.namespaces.filter(isSkipped))
+  for (const source of sources) {
+    const planned = plan.namespaces.filter((row) => source.namespaces.has(row.name) && !isSkipped(row))
+    if (planned.length > 0) yield* restoreFrom(server, source, planned, into)
+  }
+})
+
+export const progressOf = (plan: Results, done: Results): string => {
+  const sent = done.namespaces.reduce(
+    (sum, { expired = 0, kept = 0, written = 0 }) => sum + expired + kept + written,
+    0
+  )
+  return `restoring: ${sent} of ${BackupFile.count(plan.namespaces.reduce((sum, { keys }) => sum + keys, 0), "key")}`
+}
+
+export const labelOf = ({ name, target = name }: { readonly name: string; readonly target?: string }): string =>
+  name === target ? name : `${name} as ${target}`
+
+export const toCells = ({ expired = 0, kept = 0, keys, outcome, written, ...names }: Row): ReadonlyArray<string> => [
+  labelOf(names),
+  String(keys),
+  written === undefined ? outcome : `${outcome}: ${KvUpload.describe({ written, kept, expired }, "--overwrite-keys")}`
+]
