@@ -29,7 +29,7 @@ interface Flags extends Inspect.Flags {
   readonly namespace: string
 }
 
-type KeyFlags = Flags & { readonly key: string }
+type KeyFlags = Flags & { readonly name: string }
 type FileFlags = Flags & { readonly file: string }
 type Optional<Name extends string> = Readonly<Record<Name, string | undefined>>
 
@@ -79,7 +79,7 @@ export const list = Effect.fn("KvData.list")(function*(flags: Inspect.Flags & Op
   return yield* Inspect.report(flags, found, rows.length === 0 ? "no namespaces" : table)
 })
 
-export const get = Effect.fn("KvData.get")(function*({ key, namespace, ...flags }: KeyFlags) {
+export const get = Effect.fn("KvData.get")(function*({ name: key, namespace, ...flags }: KeyFlags) {
   const { print, terminal } = yield* Session
   const server = yield* AdminClient.server(flags)
   const found = yield* explained(
@@ -93,7 +93,7 @@ export const get = Effect.fn("KvData.get")(function*({ key, namespace, ...flags 
 })
 
 export const put = Effect.fn("KvData.put")(function*(flags: KeyFlags & Optional<"metadata" | "ttl" | "value">) {
-  const { key, metadata, namespace, ttl } = flags
+  const { metadata, name: key, namespace, ttl } = flags
   const { input, printError } = yield* Session
   const server = yield* AdminClient.server(flags)
   const ttlMs = ttl === undefined
@@ -112,7 +112,7 @@ export const put = Effect.fn("KvData.put")(function*(flags: KeyFlags & Optional<
   return yield* Inspect.report(flags, result, `wrote ${count(value.length, "byte")} to ${namespace}`)
 })
 
-export const deleteKey = Effect.fn("KvData.deleteKey")(function*({ key, namespace, ...flags }: KeyFlags) {
+export const deleteKey = Effect.fn("KvData.deleteKey")(function*({ name: key, namespace, ...flags }: KeyFlags) {
   const server = yield* AdminClient.server(flags)
   const result = yield* explained(
     AdminClient.call(server, "DELETE /system/kv/value", { query: { namespace, key }, reads: Deleted, timeout })

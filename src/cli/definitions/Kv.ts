@@ -1,5 +1,6 @@
 /** Flags and help for `shoal kv` and its subcommands. */
 import { Command, optionalArgument, toggle } from "../parser/Cli.ts"
+import * as KvData from "./KvData.ts"
 import { client, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Kv.ts")
@@ -44,5 +45,5 @@ const prune = Command.make("prune", client, (flags) => runClient(flags, loadEngi
 
 export const kv = Command.make("kv", client, (flags) => runClient(flags, load, (_) => _.status(flags))).pipe(
   Command.withDescription("Manage the key-value store"),
-  Command.withSubcommands([status, conflicts, recover, move, connect, prune])
+  Command.withSubcommands([status, ...KvData.commands, conflicts, recover, move, connect, prune])
 )

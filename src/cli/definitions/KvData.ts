@@ -7,7 +7,7 @@ const load = () => import("../commands/KvData.ts")
 const argument = (name: string, description: string) =>
   Argument.String(name).pipe(Argument.withDescription(description))
 const namespace = argument("namespace", "A shared namespace, or FUNCTION/BINDING")
-const key = argument("key", "Name of the key")
+const name = argument("key", "Name of the key")
 
 const list = Command.make("list", {
   namespace: optionalArgument("namespace", "List this namespace's keys"),
@@ -16,12 +16,12 @@ const list = Command.make("list", {
 }, (flags) => runClient(flags, load, (_) => _.list(flags)))
   .pipe(Command.withDescription("List the namespaces, or the keys of one"))
 
-const get = Command.make("get", { namespace, key, ...client }, (flags) => runClient(flags, load, (_) => _.get(flags)))
+const get = Command.make("get", { namespace, name, ...client }, (flags) => runClient(flags, load, (_) => _.get(flags)))
   .pipe(Command.withDescription("Print a value; --json includes its metadata and expiration"))
 
 const put = Command.make("put", {
   namespace,
-  key,
+  name,
   value: optionalArgument("value", "The value, which is otherwise read from stdin"),
   ttl: text({ flag: "ttl", metavar: "DURATION", description: "Time until the key expires" }),
   metadata: text({ flag: "metadata", metavar: "JSON", description: "Metadata to store with the key" }),
@@ -33,7 +33,7 @@ const put = Command.make("put", {
 
 const deleteKey = Command.make(
   "delete",
-  { namespace, key, ...client },
+  { namespace, name, ...client },
   (flags) => runClient(flags, load, (_) => _.deleteKey(flags))
 )
   .pipe(Command.withDescription("Delete a key"))

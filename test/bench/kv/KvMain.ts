@@ -10,6 +10,7 @@ import * as Cost from "./Cost.ts"
 import * as Faults from "./Faults.ts"
 import * as Size from "./Size.ts"
 import * as Store from "./Store.ts"
+import * as Transfer from "./Transfer.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
 
@@ -44,6 +45,7 @@ const parse = <A extends Record<string, string | number>>(defaults: A): A =>
 const parts = new Map([
   ["cost", () => Cost.run(parse(Cost.defaults))],
   ["size", () => Size.run(parse(Size.defaults))],
+  ["transfer", () => Transfer.run(parse(Transfer.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]
 ])
