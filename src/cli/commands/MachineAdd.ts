@@ -169,6 +169,19 @@ const fetchRelease = Effect.fnUntraced(function*({ own, peer }: Found) {
   return yield* Archives.copied(bytes, `${wanted.folder} on ${peer.link.destination}`)
 })
 
+/** Returns the PostgreSQL driver if the machine lacks it. A new machine inherits it for the key-value store. */
+const fetchDriver = Effect.fnUntraced(function*({ own, peer, plan }: Found) {
+  const path = `${Scripts.root}/node_modules/pg`
+  const { env } = yield* Session
+  if (own.files.includes(path)) return undefined
+  if (String(plan.values["queue"]).startsWith("postgres") || env["SHOAL_KV_DATABASE"]) return yield* Archives.pg
+  if (own.keys.length > 0 || peer?.survey.files.includes(path) !== true) return undefined
+  return yield* Effect.catch(
+    Archives.pg,
+    ({ message, remedy }) => Effect.as(Cluster.warn(`${message}. ${remedy}`), undefined)
+  )
+})
+
 /** Lists the steps that bring the machine in line with the plan. */
 const prepare = Effect.fnUntraced(function*(found: Found) {
   const { connect, flags, keys, link, node, others, own, peer, plan } = found
@@ -178,8 +191,7 @@ const prepare = Effect.fnUntraced(function*(found: Found) {
   const program: Scripts.Program = [node.path, release === undefined ? own.entry ?? "" : `${folder}/${release.entry}`]
   const isNewNode = node.path !== own.node?.path
   const needsNode = isNewNode && !own.files.includes(node.path)
-  const hasPg = own.files.includes(`${Scripts.root}/node_modules/pg`)
-  const pg = String(plan.values["queue"]).startsWith("postgres") && !hasPg ? yield* Archives.pg : undefined
+  const pg = yield* fetchDriver(found)
   const lacksKey = keys.slice(0, 1).some((key) => !own.keys.includes(key))
   const restarts = lacksKey || isNewNode || release !== undefined || pg !== undefined || plan.isChanged ||
     !own.isSettled

@@ -5,6 +5,7 @@ import * as NodeCipher from "../../library/member/NodeCipher.ts"
 import { machineOf } from "../../platform/functions/protocol/Twins.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
+import * as LastCopy from "../client/LastCopy.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Cluster from "../machine/Cluster.ts"
 import * as MachinePlan from "../machine/MachinePlan.ts"
@@ -115,6 +116,9 @@ const countLost = ({ cluster }: Found) =>
     ({ replication }) => replication?.unavailable ?? 0
   )
 
+const hasLastCopy = (name: string, { cluster }: Found) =>
+  Effect.map(cluster.authorized(LastCopy.find(cluster.url)), (nodes) => nodes.some((node) => machineOf(node) === name))
+
 /** Waits until the members have seen the node go. A node that failed instead of leaving is forgotten. */
 const confirm = Effect.fnUntraced(function*(name: string, found: Found) {
   const { cluster, destination, target } = found
@@ -131,6 +135,7 @@ const confirm = Effect.fnUntraced(function*(name: string, found: Found) {
   // Nodes count the copies within two seconds of a membership change.
   const lost = target === undefined ? 0 : yield* Effect.delay(countLost(found), "3 seconds")
   if (lost > 0) return yield* failed(`the code of ${lost} function versions is on no other node (see \`shoal doctor\`)`)
+  if (target !== undefined && (yield* hasLastCopy(name, found))) return yield* failed(LastCopy.describe(name))
   if (status === "left") return
   yield* cluster.authorized(AdminClient.perform(cluster.url, "POST /system/forget", { payload: { name } }))
 })
@@ -142,11 +147,16 @@ export const remove = Effect.fn("MachineRemove.remove")(
     const found = yield* Cluster.step(flags, "inspect the cluster", inspect(flags, connect))
     const { cluster, context, destination, machine, member, members, others, target } = found
     const summary = { name, destination, context: context.name, uninstalled: target !== undefined }
+    const outcome = target === undefined ? "forgetting it gives that data up" : "another node must take it over first"
+    const lastCopy = (yield* Cluster.eventually(hasLastCopy(name, found)))
+      ? [`${LastCopy.describe(name)}; ${outcome}`]
+      : []
+    yield* Effect.forEach(lastCopy, Cluster.warn)
     if (dryRun) {
       const action = target === undefined ? "forget" : "hand over the data of, and uninstall,"
       return yield* Inspect.report(flags, { dryRun, ...summary }, `would ${action} ${name}; nothing was changed`)
     }
-    const warnings = [...yield* moveVolumes(flags, found), ...yield* leave(flags, found)]
+    const warnings = [...lastCopy, ...yield* moveVolumes(flags, found), ...yield* leave(flags, found)]
     yield* Cluster.step(flags, "confirm with the other members", Cluster.eventually(confirm(name, found)))
     const seeds = { add: [], remove: member === undefined ? [] : [member.address] }
     for (const { link, node } of yield* Cluster.reach(others, members, connect)) {

@@ -147,7 +147,7 @@ export const pg = Effect.flatMap(Effect.service(Session), ({ entry }) =>
       },
       catch: () =>
         new CommandError({
-          message: "--queue: cannot read the package pg, which the machine needs for PostgreSQL",
+          message: "cannot read the package pg, which the machine needs for PostgreSQL",
           remedy: "Install it next to Shoal, for example with `npm install --global pg`."
         })
     }),

@@ -10,6 +10,7 @@ import { type Child, type Element, h, render } from "./Dom.ts"
 import * as FunctionPanel from "./FunctionPanel.ts"
 import * as Functions from "./Functions.ts"
 import * as Jobs from "./Jobs.ts"
+import * as Kv from "./Kv.ts"
 import * as Log from "./Log.ts"
 import * as Nodes from "./Nodes.ts"
 import * as Polling from "./Polling.ts"
@@ -149,7 +150,7 @@ const view = (): ReadonlyArray<Child> => {
     h(
       "main",
       { key: "main", class: trouble === undefined ? undefined : "stale" },
-      h("div", {}, Functions.view(cluster), Jobs.view()),
+      h("div", {}, Functions.view(cluster), Jobs.view(), Kv.view()),
       Nodes.view(cluster)
     ),
     Toasts.view(),

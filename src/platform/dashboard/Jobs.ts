@@ -5,6 +5,7 @@ import type { Schedule } from "../api/ScheduleSchemas.ts"
 import * as Client from "./Client.ts"
 import { type Child, type Element, h } from "./Dom.ts"
 import { maxRows, refresh, state } from "./JobPolling.ts"
+import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
@@ -19,28 +20,6 @@ const post = async <R extends Route>(route: R, options: Client.Options<R>): Prom
 
 const action = <R extends Route>(label: string, route: R, options: Client.Options<R>): Element =>
   h("button", { type: "button", class: "link", on: { click: () => void post(route, options) } }, label)
-
-/** Renders a table, or nothing if there are no rows. The first cell of each row is its heading. */
-const table = (
-  headings: ReadonlyArray<string>,
-  rows: ReadonlyArray<readonly [key: string, ...cells: ReadonlyArray<ReadonlyArray<Child>>]>
-): Child =>
-  rows.length > 0 && h(
-    "table",
-    { key: headings.join() },
-    h("thead", {}, h("tr", {}, ...headings.map((text) => h("th", { scope: "col" }, text)))),
-    h(
-      "tbody",
-      {},
-      ...rows.map(([key, ...cells]) =>
-        h(
-          "tr",
-          { key },
-          ...cells.map((cell, at) => at === 0 ? h("th", { scope: "row" }, ...cell) : h("td", {}, ...cell))
-        )
-      )
-    )
-  )
 
 const stateOf = (name: Job["state"] | null): Element => h("span", { class: colors[name ?? "waiting"] }, name ?? "")
 

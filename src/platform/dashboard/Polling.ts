@@ -3,6 +3,7 @@ import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
 import * as Details from "./Details.ts"
 import * as JobPolling from "./JobPolling.ts"
+import * as KvPolling from "./KvPolling.ts"
 import { changed, type Cluster, state } from "./State.ts"
 
 const interval = 2000
@@ -77,6 +78,7 @@ export const refresh = async (): Promise<void> => {
     Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
     failures = 0
     void JobPolling.refresh()
+    void KvPolling.refresh()
     void Checkup.refresh(cluster)
     await describe()
   } catch (error) {

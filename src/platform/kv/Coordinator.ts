@@ -2,7 +2,6 @@
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
-import * as Problems from "../../library/actor/Problems.ts"
 import { sequenceAt } from "../../library/cluster/state/HybridClock.ts"
 import * as Bounded from "../../os/Bounded.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
@@ -187,19 +186,18 @@ const pass = Effect.fnUntraced(function*(
     }
     const failures = [...responses.values()].flatMap((each) => Result.isSuccess(each) ? each.success.failure ?? [] : [])
     const repairs = failures.length === 0 ? undefined : `${failures.join("; ")}; free some space, or repair the disk`
-    const status = KvStatus.make(survey, plan._tag === "Wait" ? repairs ?? plan.obstacle : undefined)
-    yield* Problems.replace(KvStatus.group, KvStatus.problems(status, site.view), { isListed: true })
-    return status
+    return KvStatus.make(survey, plan._tag === "Wait" ? repairs ?? plan.obstacle : undefined)
   }
   return yield* stale()
 })
 
 /** Each response comes from a pass that began after the request. */
-export const make = (site: Site.Site): Handlers["KvReview"] => {
+export const make = (site: Site.Site, publish: (status: Status) => Effect.Effect<void>): Handlers["KvReview"] => {
   const memory: Memory = { forgotten: new Set(), callers: new Set() }
   const passes = Batcher.make({
     run: (reviews: ReadonlyArray<Review>) =>
       pass(site, memory, reviews).pipe(
+        Effect.tap(publish),
         Effect.tapError(({ message: cause }) =>
           Effect.annotateLogs(Effect.logDebug("a key-value review failed"), { cause })
         ),

@@ -6,7 +6,6 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import * as Background from "../../library/actor/Background.ts"
-import * as Problems from "../../library/actor/Problems.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as LeftBehind from "../../library/cluster/LeftBehind.ts"
 import type { Peers } from "../../library/peers/Peers.ts"
@@ -23,9 +22,9 @@ import * as Engines from "./engine/Engines.ts"
 import * as Supervisor from "./engine/Supervisor.ts"
 import * as Holder from "./Holder.ts"
 import { KvDisk } from "./KvDisk.ts"
+import * as KvHealth from "./KvHealth.ts"
 import type { Handlers } from "./KvRpc.ts"
 import type { Usage } from "./KvSchemas.ts"
-import * as KvStatus from "./KvStatus.ts"
 import * as Layout from "./Layout.ts"
 import { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
@@ -62,8 +61,7 @@ const record = Effect.fnUntraced(function*(site: Site.Site) {
   const step = Effect.gen(function*() {
     site.learn(recorded = yield* read)
     const { known, view } = site
-    if (!Site.isCoordinator(view)) yield* Problems.replace(KvStatus.group, [])
-    else if (Layout.isLater(known, recorded)) {
+    if (Site.isCoordinator(view) && Layout.isLater(known, recorded)) {
       const name = Manifest.FunctionName.make(Layout.recordName)
       yield* Effect.catch(
         catalog.update(Layout.kind, name, () => Result.succeed(known)),
@@ -111,7 +109,7 @@ export const make = Effect.fnUntraced(function*(
   const isRecorded = (): boolean => isInCatalog() || (local.state?.sequence ?? 0) > 0
   const handlers: Handlers = {
     ...yield* Holder.make({ ...options, site, local, isRecorded }),
-    KvReview: Coordinator.make(site),
+    KvReview: Coordinator.make(site, (status) => KvHealth.publish(engines, status)),
     KvProbe: (database) =>
       // The catalog has the key that the URL was sealed with.
       Effect.andThen(engines.latest, engines.visit(database)).pipe(
@@ -124,10 +122,12 @@ export const make = Effect.fnUntraced(function*(
   const route = Engines.makeRoute(engines)
   yield* Deferred.succeed(own, handlers)
   yield* Supervisor.fork(engines)
+  const watched = KvHealth.watch(engines, Client.make(site, route, site.view.bootId.toString(36)))
+  yield* Background.fork("key-value health", watched.run)
   return {
     handlers,
     engines,
-    post: Client.make(site, route, site.view.bootId.toString(36)),
+    post: watched.post,
     namespaces: Effect.map(
       route("read", (engine, pass) => engine.usage(pass)),
       (all) =>

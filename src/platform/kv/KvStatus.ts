@@ -7,9 +7,6 @@ import type { Status } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
 import type { Survey } from "./Quorum.ts"
 
-/** The group of the problems that the master reports. */
-export const group = "kv"
-
 export const unused: Status = { holders: [], bytes: 0, maxBytes: 0, conflicts: 0 }
 
 export const make = ({ latest, peers }: Survey, obstacle: string | undefined): Status => {
@@ -51,7 +48,7 @@ export const problems = (
       subject: "copies",
       message: `the key-value store lacks its copy on ${missing.join(" and ")}`,
       remedy: "Bring the node back, add another, or run `shoal forget NAME`.",
-      isWarning: true
+      isWarning: holders.some(({ state }) => state === "current")
     },
     bytes > 0.9 * maxBytes && {
       subject: "size",

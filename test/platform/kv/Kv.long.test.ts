@@ -110,6 +110,8 @@ describe("the key-value store", () => {
     cluster.world.runFor(3000)
     increment(1, "first")
     expect(cluster.put(1, "more", "")).toEqual(failure("full", "is nearly full"))
+    expect(JSON.stringify(admin(2, "doctor"))).toContain("a write to test was rejected")
+    expect(cluster.request(1, "/metrics").body).toMatch(/shoal_kv_rejected_total{operation="write",reason="full"} 1/)
     expect(cluster.get(3, "first")).toBe("2")
     expect(cluster.call(2, { _tag: "Delete", namespace, key: "first" })._tag).toBe("Written")
     for (const disk of disks) disk.free = 2 ** 30
@@ -213,6 +215,17 @@ describe("the key-value store", () => {
     expect(admin(1, "kv/conflicts").conflicts).toContainEqual(expect.objectContaining({ key: "first", value: "2" }))
     for (const key of ["first", "other"]) increment(ahead, key, { idempotencyKey: "order" })
     expect(Object.fromEntries(cluster.contents(1))).toEqual({ first: "3", other: "1" })
+  })
+
+  it("warns about one missing copy, and fails the checks without a second", () => {
+    start(3)
+    for (const [lost, machine] of [3, 2].entries()) {
+      cluster.world.runFor(2000)
+      cluster.crash([machine])
+      cluster.world.runFor(20_000)
+      expect(cluster.request(1, "/metrics").body).toContain(`shoal_kv_copies{state="missing"} ${lost + 1}`)
+      expect(admin(1, "doctor").findings).toContainEqual(expect.objectContaining({ check: "kv", isWell: lost === 0 }))
+    }
   })
 
   it("keeps its time while only the holder with a wrong clock runs", () => {

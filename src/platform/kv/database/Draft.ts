@@ -109,7 +109,8 @@ export class Draft {
   #once(id: string, number: number, writes: ReadonlyArray<Write>, run: () => ReadonlyArray<Result>) {
     const path = Paths.of(Paths.receipts, id)
     const stored = this.#get(path)
-    const receipt = stored && JSON.parse(textOf(stored)) as Receipt
+    // A move deletes the old receipts in its destination.
+    const receipt = stored?.size ? JSON.parse(textOf(stored)) as Receipt : undefined
     if (stored !== undefined && receipt?.number === number) {
       // A holder that is still copying may lack these rows, and they are about to be acknowledged.
       this.#rows.set(path, stored)

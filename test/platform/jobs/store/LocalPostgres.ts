@@ -30,6 +30,10 @@ export class LocalPostgres {
   #port = 0
   #server: ChildProcess | undefined
 
+  get pid(): number {
+    return this.#server?.pid ?? 0
+  }
+
   get url(): string {
     return `postgres://shoal:${password}@127.0.0.1:${this.#port}/postgres`
   }
@@ -40,7 +44,7 @@ export class LocalPostgres {
   }
 
   /** Starts the server, or restarts it with the same data and port. */
-  async start(): Promise<void> {
+  async start({ fsync = false } = {}): Promise<void> {
     const options = { cwd: this.#dir, ...user }
     if (this.#port === 0) {
       Fs.writeFileSync(Path.join(this.#dir, "password"), password, { mode: 0o644 })
@@ -50,7 +54,19 @@ export class LocalPostgres {
       this.#port = await freePort()
     }
     // A time zone other than UTC exposes queries that depend on it.
-    const args = ["-D", "data", "-h", "127.0.0.1", "-p", `${this.#port}`, "-k", "", "-F", "-c", "timezone=Asia/Tokyo"]
+    const args = [
+      "-D",
+      "data",
+      "-h",
+      "127.0.0.1",
+      "-p",
+      `${this.#port}`,
+      "-k",
+      "",
+      `--fsync=${fsync}`,
+      "-c",
+      "timezone=Asia/Tokyo"
+    ]
     const server = this.#server = spawn(binary("postgres"), args, { ...options, stdio: ["ignore", "ignore", "pipe"] })
     let log = ""
     server.stderr.on("data", (text) => log += String(text))

@@ -1,0 +1,90 @@
+/** Reports the key-value store's health as metrics, and as problems for `shoal doctor` and alerts. */
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Problems from "../../library/actor/Problems.ts"
+import type * as KvLink from "../functions/protocol/KvLink.ts"
+import type { Client } from "./Client.ts"
+import type { Engines } from "./engine/Engines.ts"
+import type { Status } from "./KvSchemas.ts"
+import * as KvStatus from "./KvStatus.ts"
+import * as Site from "./Site.ts"
+
+export const bytes = Metric.gauge("shoal_kv_bytes", {
+  description: "Size of the embedded key-value store, on the master"
+})
+
+export const maxBytes = Metric.gauge("shoal_kv_max_bytes", {
+  description: "Size limit of the embedded key-value store, on the master"
+})
+
+export const copies = Metric.gauge("shoal_kv_copies", {
+  description:
+    "Copies of the embedded key-value store by state, on the master: primary, current, copying, diverged or missing"
+})
+
+export const conflicts = Metric.gauge("shoal_kv_conflicts", {
+  description: "Discarded key-value writes that have not been cleared, on the master"
+})
+
+export const rejected = Metric.counter("shoal_kv_rejected_total", {
+  description: "Reads and writes through this node that the key-value store rejected, by operation and reason",
+  incremental: true
+})
+
+const intervalMs = 2000
+/** How long a rejected write stays a problem. */
+const rejectionMs = 60_000
+
+/** Publishes the master's review of the holders. They do not matter while the data is in PostgreSQL. */
+export const publish = Effect.fnUntraced(function*({ record, site }: Engines, reviewed: Status) {
+  const status = (yield* record).engine === "embedded" ? reviewed : KvStatus.unused
+  yield* Problems.replace("kv", Site.isCoordinator(site.view) ? KvStatus.problems(status, site.view) : [], {
+    isListed: true
+  })
+  yield* Metric.update(bytes, status.bytes)
+  yield* Metric.update(maxBytes, status.maxBytes)
+  yield* Metric.update(conflicts, status.conflicts)
+  for (const state of ["primary", "current", "copying", "diverged", "missing"]) {
+    yield* Metric.update(
+      Metric.withAttributes(copies, { state }),
+      status.holders.filter((_) => _.state === state).length
+    )
+  }
+})
+
+/** Counts a client's rejections. `run` reports them, and withdraws the master's reports when the node loses that role. */
+export const watch = (
+  engines: Engines,
+  client: Client
+): { readonly post: Client; readonly run: Effect.Effect<never> } => {
+  const { site } = engines
+  let rejectedAt = -Infinity
+  const count = Effect.fnUntraced(
+    function*({ _tag, namespace }: KvLink.Operation, { message, reason }: KvLink.Failure) {
+      const operation = _tag === "Get" || _tag === "List" ? "read" : "write"
+      yield* Metric.update(Metric.withAttributes(rejected, { operation, reason }), 1)
+      if (operation === "read") return
+      rejectedAt = site.now()
+      yield* Problems.report("kv/writes", {
+        check: "kv",
+        message: `a write to ${namespace} was rejected in the last minute: ${message}`,
+        remedy: "Run `shoal kv status`.",
+        isWarning: reason !== "full"
+      })
+    }
+  )
+  return {
+    post: (operation, done) =>
+      client(operation, (result) => {
+        if (result._tag === "Failure" && result.reason !== "condition-failed" && result.reason !== "not-a-counter") {
+          site.fork(count(operation, result))
+        }
+        done(result)
+      }),
+    run: Effect.forever(Effect.gen(function*() {
+      yield* Effect.sleep(intervalMs)
+      if (site.now() > rejectedAt + rejectionMs) yield* Problems.resolve("kv/writes")
+      if (!Site.isCoordinator(site.view)) yield* publish(engines, KvStatus.unused)
+    }))
+  }
+}

@@ -1,0 +1,94 @@
+/** Both engines of the key-value store give the same results. */
+import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
+import { randomBytes } from "node:crypto"
+import { setTimeout as sleep } from "node:timers/promises"
+import { LocalPostgres } from "../../jobs/store/LocalPostgres.ts"
+import * as KvNode from "./KvNode.ts"
+
+const missing = { _tag: "Missing" }
+const failed = { reason: "condition-failed" }
+const random = (size: number) => randomBytes(size).toString("latin1")
+const postgres = new LocalPostgres()
+beforeAll(() => postgres.start())
+afterAll(() => postgres.remove())
+
+describe.each(["embedded", "postgres"])("the %s engine", (name) => {
+  let node: KvNode.KvNode
+  beforeAll(async () => {
+    node = await KvNode.start()
+    expect(await node.move(name === "postgres" ? postgres.url : name)).toMatchObject({ name, failure: null })
+  })
+  afterAll(() => node[Symbol.asyncDispose]())
+  const usage = async (namespace: string) => (await node.run(node.kv.namespaces)).find((_) => _.namespace === namespace)
+
+  it("stores any bytes with their metadata and lifetime", async () => {
+    const { get, put, remove } = node.in("values")
+    const attributes = { metadata: JSON.stringify({ a: "\0é'" }), expiresAt: 4_000_000_000_123 }
+    for (const value of [0, 1, 65_536, 65_537, 1_200_000, 3].map(random)) {
+      await put("key", value, attributes)
+      expect(await get("key")).toMatchObject({ value, ...attributes })
+    }
+    await put("key", "plain")
+    expect(await get("key")).toMatchObject({ metadata: undefined, expiresAt: undefined })
+    expect(await usage("values")).toMatchObject({ keys: 1, bytes: 79 })
+    await remove("key")
+    expect([await get("key"), await usage("values")]).toEqual([missing, undefined])
+  })
+
+  it("lists any keys in the order of their bytes", async () => {
+    const { list, put, scan } = node.in("keys")
+    const keys = ["\0", "\x01\x02", " ", "%", "'", "<b>", "B", "\\x", "a", "a\0b", "a_", "é", "\ufeffa", "\uffff", "😀"]
+    await Promise.all([...keys.toReversed().map((key) => put(key, "")), node.in("keys-2").put("a", "")])
+    expect(await list("", 15)).toEqual({ _tag: "Page", keys: keys.map((key) => ({ key })) })
+    expect(await list("%")).toEqual({ _tag: "Page", keys: [{ key: "%" }] })
+    expect(await list("a", 2)).toEqual({ _tag: "Page", keys: [{ key: "a" }, { key: "a\0b" }], next: "a\0b" })
+    expect(await list("a", 2, "a\0b")).toEqual({ _tag: "Page", keys: [{ key: "a_" }] })
+    expect((await scan()).map(({ key }) => key)).toEqual(keys)
+  })
+
+  it("lets one of several conditional writes win, and never repeats a version", async () => {
+    const { get, put, remove } = node.in("conditions")
+    const results = await Promise.all(["a", "b", "c"].map((value) => put("key", value, { ifVersion: null })))
+    const versions = results.flatMap((result) => result._tag === "Written" ? result.version : [])
+    expect(versions).toHaveLength(1)
+    const [ifVersion] = versions
+    expect(await get("key")).toMatchObject({ version: ifVersion })
+    expect(await remove("key", { ifVersion })).toMatchObject({ _tag: "Written" })
+    await put("key", "a")
+    expect([await put("key", "b", { ifVersion }), await remove("key", { ifVersion })]).toMatchObject([failed, failed])
+  })
+
+  it("counts each increment once", async () => {
+    const { get, increment, put } = node.in("counters")
+    const key = random(256)
+    await Promise.all(Array.from({ length: 1200 }, (_, i) => increment(key, { idempotencyKey: `${i % 700}` })))
+    expect(await get(key)).toMatchObject({ value: "700" })
+    await put("text", "1.5")
+    expect(await increment("text")).toMatchObject({ reason: "not-a-counter" })
+  })
+
+  it("hides expired keys, and sweeps them", async () => {
+    const { get, increment, list, put, scan } = node.in("lifetimes")
+    await put("past", "7", { expiresAt: 1 })
+    expect([await get("past"), await list(""), await scan()]).toEqual([missing, { _tag: "Page", keys: [] }, []])
+    expect(await increment("past", { ttlMs: 200 })).toMatchObject({ count: 1 })
+    await expect.poll(() => usage("lifetimes")).toBeUndefined()
+  })
+
+  it("scans a namespace as it was when the scan began", async () => {
+    const { put, remove, scan } = node.in("snapshot")
+    const entries = Array.from(
+      { length: 2500 },
+      (_, i) => ({ key: `${1000 + i}`, value: random(i > 2495 ? 600_000 : 9) })
+    )
+    await Promise.all(entries.map(({ key, value }) => put(key, value)))
+    const changeAll = async () => {
+      await Promise.all(entries.map(({ key }, i) => i % 3 === 0 ? remove(key) : put(i % 3 === 1 ? key : `${key}+`, "")))
+      await Promise.all(entries.slice(-30).map(({ key }) => put(key, "again")))
+      // A holder frees replaced values after six seconds.
+      if (name === "embedded") await sleep(7500)
+    }
+    expect(await scan(changeAll)).toEqual(entries)
+    expect(await scan()).toHaveLength((await usage("snapshot"))?.keys ?? 0)
+  })
+})
