@@ -89,11 +89,13 @@ const assign = (startup: Uses, { modules, parts }: Library, context: Context): R
   const loadedLater = [...reached(modules, (id) => [...eager(id), ...lazy(id)])].flatMap(lazy)
   const fine = divide([...new Set([...modules, ...loadedLater])].map((id) => [id]), 0)
   // A lazy module may import the loader of another, so those others must not share that loader's chunk either.
-  const loadedLast = [...reached(loadedLater, eager)].flatMap(lazy)
+  const loadedNext = [...reached(loadedLater, eager)].flatMap(lazy)
+  const loadedLast = [...reached(loadedNext, eager)].flatMap(lazy)
   const atStartup = reached(Object.values(startup).flat(), eager)
   // Machines have no `node_modules`, so code that can run without Rolldown must not share a chunk with code that cannot.
   const portable = [...atStartup].filter((id) => !reached([id], eager).values().some(isRolldown))
-  const uses = [...Object.values(startup), ...Object.values(parts), modules, loadedLater, loadedLast, portable]
+  const stages = [modules, loadedLater, loadedNext, loadedLast]
+  const uses = [...Object.values(startup), ...Object.values(parts), ...stages, portable]
   const coarse = divide(uses, maxUses)
   return new Map([...fine, ...[...coarse].filter(([id]) => atStartup.has(id))])
 }
@@ -101,7 +103,7 @@ const assign = (startup: Uses, { modules, parts }: Library, context: Context): R
 /** Modules that no use needs are left to the bundler. */
 export const groups = (startup: Uses, library: Library = { modules: [], parts: {} }): Array<CodeSplittingGroup> => {
   let chunks: ReadonlyMap<string, Chunk> | undefined
-  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 4
+  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 5
   return Array.from({ length: maxUses + coarseUses }, (_, index) => ({
     priority: index + 1,
     debugName: `rank ${index + 1}`,
