@@ -45,7 +45,7 @@ const restart = async (nodes: ReadonlyArray<number>, mebibytes: number): Promise
   Store.signal(pids, "SIGKILL")
   await waitUntil("the nodes exit", () => !pids.some(Fleet.isRunning))
   await Promise.all(
-    nodes.map((node) => Fleet.start(node, "off", { isRoot: false, flags: [`--kv-size=${4 * mebibytes}M`] }))
+    nodes.map((node) => Fleet.start(node, "off", { isRoot: false, flags: [`--kv-size=${4 * mebibytes}MiB`] }))
   )
   await waitUntil("the store accepts writes", () => measure(nodes, ["kv", "put", "other", "key", "value"]))
   await Store.awaitHolders(nodes)
