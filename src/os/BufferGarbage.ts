@@ -28,6 +28,13 @@ const raiseLimit = (): NodeJS.Timeout => {
   }, quietMs).unref()
 }
 
+/** Like `add`, for a worker thread. It leaves the limit alone, because all threads share that setting. */
+export const addInWorker = (bytes: number): void => {
+  if ((pendingBytes += bytes) < stepBytes) return
+  pendingBytes = 0
+  GarbageCollector.collect({ type: "minor" })
+}
+
 /** Records that this many bytes have passed through buffers that will soon be garbage. */
 export const add = (bytes: number): void => {
   if ((pendingBytes += bytes) < stepBytes) return

@@ -197,12 +197,12 @@ const write = Effect.fnUntraced(
       return undefined
     })
     yield* Effect.forEach(Map.groupBy(live, ({ key }) => key).values(), writeInOrder, { concurrency, discard: true })
-    BufferGarbage.add(entries.reduce((sum, { value }) => sum + value.length, 0))
     return counts
   }
 )
 
 export const put = Effect.fnUntraced(function*({ payload: value, query }: RouteRequest<"kvData.put">) {
+  BufferGarbage.add(4 * value.length)
   const entry = {
     key: query.get("key") ?? "",
     value,
@@ -217,6 +217,8 @@ export const importKeys = Effect.fnUntraced(function*({ payload, query }: RouteR
   if (payload.length > maxImportBytes) {
     return yield* AdminError.of("too-large", "the request exceeds 4 MiB; split it, or use `shoal kv import`")
   }
+  // Parsing and replication copy the data several times. Collecting first keeps those copies from surviving.
+  BufferGarbage.add(4 * payload.length)
   const decoder = new BulkJson.Decoder()
   const entries = yield* checked(() => decoder.push(payload))
   yield* checked(() => decoder.end())

@@ -10,8 +10,8 @@ import * as Fleet from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
 import * as Store from "./Store.ts"
 
-/** Each value has `value` random bytes. */
-export const defaults = { small: 100, large: 1024, value: 16_384, nodes: 3 }
+/** Each value has `value` random bytes. The import always runs, because it fills the store. */
+export const defaults = { small: 100, large: 1024, value: 16_384, nodes: 3, steps: "export,backup,restore" }
 
 const file = `${Fleet.scratch}/transfer`
 const steps = {
@@ -24,19 +24,24 @@ const steps = {
 const residentMb = (pid: number): number =>
   Number(/^VmRSS:\s+(\d+)/m.exec(KernelFiles.read(`/proc/${pid}/status`))?.[1] ?? 0) * 1024 / 1e6
 
-/** Runs a command, and returns the CLI's peak memory and the most that any node has added. */
+/** Runs a command, and returns the CLI's peak memory and the most that each node has added. */
 const measure = async (nodes: ReadonlyArray<number>, args: ReadonlyArray<string>) => {
-  const before = nodes.flatMap(Fleet.pidsOf).map((pid) => ({ pid, mb: residentMb(pid) }))
+  const before = nodes.flatMap(Fleet.pidsOf).map((pid) => ({ pid, mb: residentMb(pid), addedMb: 0 }))
   const began = performance.now()
   const flags = ["--json", `--server=${Fleet.urlOf(0)}`, `--key-file=${Fleet.scratch}/key`]
   const running = promisify(execFile)(process.execPath, [Fleet.cli, ...args, ...flags])
-  const peaks = { cliMb: 0, nodeMb: 0 }
+  let cliMb = 0
   const sampler = setInterval(() => {
-    peaks.cliMb = Math.max(peaks.cliMb, residentMb(running.child.pid ?? 0))
-    peaks.nodeMb = Math.max(peaks.nodeMb, ...before.map(({ mb, pid }) => residentMb(pid) - mb))
+    cliMb = Math.max(cliMb, residentMb(running.child.pid ?? 0))
+    for (const node of before) node.addedMb = Math.max(node.addedMb, residentMb(node.pid) - node.mb)
   }, 20)
   const { stdout } = await running.finally(() => clearInterval(sampler))
-  return { ...peaks, seconds: (performance.now() - began) / 1000, result: JSON.parse(stdout) }
+  return {
+    cliMb,
+    nodeMb: before.map(({ addedMb }) => Math.round(addedMb)),
+    seconds: (performance.now() - began) / 1000,
+    result: JSON.parse(stdout)
+  }
 }
 
 /** Starts new processes, so that a step cannot reuse the memory of the one before it. */
@@ -70,6 +75,7 @@ export const run = async ({ large, small, value, ...options }: typeof defaults):
     const keys = Math.ceil(mebibytes * 2 ** 20 / value)
     writeInput(keys, value)
     for (const [name, args] of Object.entries(steps)) {
+      if (name !== "import" && !options.steps.includes(name)) continue
       await restart(nodes, mebibytes)
       const idle = await measure(nodes, ["kv", "get", "other", "key"])
       const { cliMb, nodeMb, result, seconds } = await measure(nodes, args)
@@ -77,11 +83,11 @@ export const run = async ({ large, small, value, ...options }: typeof defaults):
       if ((counted.written ?? counted.keys) !== keys) throw new Error(`${name} missed keys: ${JSON.stringify(result)}`)
       const addedMb = cliMb - idle.cliMb
       console.log(
-        `${name} of ${mebibytes} MiB: ${seconds.toFixed(1)} s, node +${nodeMb.toFixed(0)} MB, CLI +${
+        `${name} of ${mebibytes} MiB: ${seconds.toFixed(1)} s, nodes +${nodeMb.join("/")} MB, CLI +${
           addedMb.toFixed(0)
         } MB`
       )
-      Goal.report(`${name} adds at most 100 MB to any process`, Math.max(nodeMb, addedMb) <= 100)
+      Goal.report(`${name} adds at most 100 MB to any process`, Math.max(...nodeMb, addedMb) <= 100)
       const first = firstRates.get(name)
       if (first === undefined) firstRates.set(name, seconds / mebibytes)
       else Goal.report(`the time of ${name} grows linearly`, seconds / mebibytes <= 1.25 * first)

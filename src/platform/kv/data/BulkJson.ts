@@ -63,6 +63,8 @@ export const validate = (entry: Entry): Entry => {
 const fromBase64 = (text: string): Buffer => {
   const bytes = Buffer.from(text, "base64")
   // `Buffer.from` skips invalid characters, and stops at padding.
+  const padding = text.endsWith("==") ? 2 : text.endsWith("=") ? 1 : 0
+  if (4 * (bytes.length + padding) === 3 * text.length && Buffer.byteLength(text) === text.length) return bytes
   const digits = text.replace(/\s+/g, "").replace(/==?$/, "")
   return /[^\w+/-]/.test(digits) || digits.length % 4 === 1 ? invalid("the value is not valid base64") : bytes
 }

@@ -1,6 +1,7 @@
 /** Relays `/metrics` and authenticated `/system/*` requests to the control plane.
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
+import * as BufferGarbage from "../../../os/BufferGarbage.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type { Grant } from "../../../platform/functions/protocol/Grant.ts"
@@ -23,6 +24,7 @@ const metricsMs = 1000
 /** Writes to these paths copy data or run startup checks, which have their own time limits. */
 const slowPaths =
   /^\/system\/(?:functions|restore|bundles|files|volumes|baseline|kv\/(?:value|import|namespaces))(?:\/|$)/
+const bulkPaths = /^\/system\/(?:backup$|kv\/)/
 
 export interface Options extends AccessOptions {
   readonly link: ControlLink
@@ -102,9 +104,13 @@ export class AdminRelay {
     // A backup takes a snapshot of each volume before it responds.
     const isSlow = request.path === "/system/backup" || (request.method !== "GET" && slowPaths.test(request.path))
     const timeoutMs = isSlow ? Lifecycle.maxRequestMs : adminMs
+    const isBulk = bulkPaths.test(request.path)
+    // Reading the body has made three copies of it.
+    if (isBulk) BufferGarbage.addInWorker(3 * (request.body?.length ?? 0))
     let isStreaming = false
     const onChunk = (chunk: Link.AdminHead | Uint8Array, acknowledge: () => void): void => {
       if (chunk instanceof Uint8Array) {
+        if (isBulk) BufferGarbage.addInWorker(chunk.length)
         return void (this.#access.isRevoked(exchange) ? response.destroy() : response.write(chunk, acknowledge))
       }
       done()
