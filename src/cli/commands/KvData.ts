@@ -42,11 +42,13 @@ const stdin = Effect.map(Session, ({ input }) =>
   ))
 
 /** Says how far a change got if it fails or is interrupted. */
-const unlessFinished = (progress: () => string) =>
-  Effect.onError(() =>
-    Session.use(({ printError }) =>
-      printError(`shoal: stopped partway: ${progress()}; run the command again to continue\n`)
-    )
+const unlessFinished = (progress: () => string) => <A, E, R>(change: Effect.Effect<A, E, R>) =>
+  Effect.onError(
+    change,
+    () =>
+      Session.use(({ printError }) =>
+        printError(`shoal: stopped partway: ${progress()}; run the command again to continue\n`)
+      )
   )
 
 const readNamespaces = (server: URL) =>

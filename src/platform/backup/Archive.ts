@@ -23,6 +23,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+// oxlint-disable-next-line effecttsgo/node-builtin-import -- Web Crypto would copy each part of a namespace
 import { hash } from "node:crypto"
 import * as BufferGarbage from "../../os/BufferGarbage.ts"
 import { SavedFunction, SavedNamespace, SavedVolume } from "../api/BackupSchemas.ts"
@@ -246,7 +247,6 @@ const readVolume = Effect.fnUntraced(function*(reader: Reader, path: string, byt
 
 const readKv = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
   const [, copy, digest] = kvPath.exec(path) ?? []
-  // Web Crypto would copy each part.
   if (digest !== hash("sha256", bytes)) return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
   reader.entries++
   BufferGarbage.add(bytes.length)

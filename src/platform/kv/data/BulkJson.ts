@@ -50,9 +50,8 @@ export function* encode({ expiresAt, key, metadata, ttlMs, value }: Entry): Gene
   yield "}"
 }
 
-/** Converts seconds. Anything but a number becomes NaN, which `validate` rejects. */
 export const toMs = (seconds: unknown): number | undefined =>
-  seconds === undefined || seconds === null ? undefined : typeof seconds === "number" ? Math.round(seconds * 1000) : NaN
+  typeof seconds === "number" ? Math.round(seconds * 1000) : undefined
 
 /** Applies the rules for a function's writes. */
 export const validate = (entry: Entry): Entry => {
@@ -88,6 +87,9 @@ const decodeEntry = (text: string): Entry => {
     invalid(`the entry has an unknown field; use only ${fields.join(", ")}`)
   }
   if (typeof (base64 ?? false) !== "boolean") invalid(`"base64" must be true or false`)
+  if ([expiration, ttl].some((seconds) => typeof (seconds ?? 0) !== "number")) {
+    invalid(`"expiration" and "expiration_ttl" must be numbers of seconds, without quotes`)
+  }
   if (!value.isWellFormed()) invalid("the value has a lone surrogate, which UTF-8 cannot encode")
   return validate({
     key,
@@ -161,6 +163,7 @@ export class Decoder {
 
   #between(character: string): void {
     if (" \t\r\n".includes(character)) return
+    if (this.#state === "next" && character === "]") this.#reject("remove the comma after the last entry")
     this.#state = transitions[this.#state]?.[character] ?? invalid(`line ${this.#line}: ${expected}`)
     if (this.#state !== "entry") return
     this.#depth = 1

@@ -66,6 +66,8 @@ it.each([
   [`{"key":"a","value":"hunter2!","base64":true}`, "not valid base64"],
   [`{"key":"a","value":"hunter2","expirationTtl":60}`, "unknown field"],
   [`{"key":"a","value":"hunter2","expiration":1800000000000}`, "in seconds"],
+  [`{"key":"a","value":"hunter2","expiration_ttl":"60"}`, "without quotes"],
+  [`{"key":"a","value":"hunter2"},`, "remove the comma"],
   [`{"key":"","value":"hunter2"}`, "must not be empty"]
 ])("locates the problem in %s without quoting it", (entry, problem) => {
   expect(() => decode(Buffer.from(`[\n{"key":"b","value":""},\n${entry}]`)))
