@@ -2,9 +2,11 @@
  * `FileCost.ts` measures. The checks of the architecture and the manual stay in `npm test`, because any change can
  * break them. */
 export const files: ReadonlyArray<string> = [
+  "cli/init/Access",
   "cli/init/Accounting",
   "cli/init/Settings",
   "cli/init/Translation",
+  "cli/init/VercelFormats",
   "library/cluster/ClusterManager",
   "library/cluster/leader/CronLimits",
   "library/cluster/leader/NodeElections",

@@ -68,14 +68,23 @@ const attempt = <A>(directory: string, run: () => Promise<A>): Effect.Effect<A, 
       })
   })
 
-const create = (name: string, hasApp: boolean, others: ReadonlyArray<string>): Outcome => {
-  const settings = `${Formatter.formatJson(hasApp ? { name } : { name, main: "index.ts" }, { space: 2 })}\n`
-  const contents = { ...hasApp ? {} : { "index.ts": handler }, "function.json": settings }
+const create = (directory: string, hasApp: boolean): Outcome => {
+  const name = nameOf(directory)
+  const others = Platforms.findOthers(directory)
+  const unsupported = Platforms.findUnsupported(directory)
+  const warnings = unsupported.map(({ files, message }) => `${files.join(", ")}: ${message}`)
+  const fields = { name, ...!hasApp && { main: "index.ts" }, ...warnings.length > 0 && { warnings } }
+  const contents = {
+    ...hasApp ? {} : { "index.ts": handler },
+    "function.json": `${Formatter.formatJson(fields, { space: 2 })}\n`
+  }
   const summary = hasApp ? " for the existing app" : ""
-  if (others.length === 0) return { name, contents, summary }
-  const warning = `Not translated: ${others.slice(0, 10).join(", ")}. For a project in a subdirectory, run ` +
-    `\`shoal init\` there.${hasApp ? "" : " The starter function that follows has none of that project's code."}`
-  return { name, contents, summary, warning, details: { notTranslated: others } }
+  const notTranslated = [...others, ...unsupported.flatMap(({ files }) => files)].sort()
+  if (notTranslated.length === 0) return { name, contents, summary }
+  const nested = `${others.slice(0, 10).join(", ")}. For a project in a subdirectory, run \`shoal init\` there`
+  const warning = `Not translated: ${[...others.length > 0 ? [nested] : [], ...warnings].join(". ")}.` +
+    (hasApp ? "" : " The starter function that follows has none of that project's code.")
+  return { name, contents, summary, warning, details: { notTranslated } }
 }
 
 const isProduction = (stage: string | undefined): boolean => /^(?:prod|production|prd|live)$/i.test(stage ?? "")
@@ -100,7 +109,10 @@ const translate = Effect.fnUntraced(function*(
     return yield* new CommandError({ message: [problem, ...sections].join("\n\n") })
   }
   const table = routes.map((route) => ({ ...route, trigger: Routing.triggerOf(route), type: route.type ?? "fetch" }))
-  const lines = [...DeployReport.describeRoutes(table), ...site === undefined ? [] : [`  static files from ${site}`]]
+  const lines = [
+    ...DeployReport.describeRoutes(table),
+    ...site === undefined ? [] : [`  static files from ${draft.fields.public?.join(", ") ?? site}`]
+  ]
   const environments = [...translated.environments.keys()]
   const chosen = draft.stage === undefined ? "the project's top-level settings" : `the stage ${draft.stage}`
   const stages = environments.length === 0 && draft.stage === undefined ? [] : [
@@ -155,7 +167,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   // A starter function would be deployed in place of an app that is already there.
   const hasApp = isApp || names.some((file) => appMarkers.test(file))
   const { contents, details, environment, name, path = "", summary, warning } = first === undefined
-    ? create(nameOf(directory), hasApp, Platforms.findOthers(directory))
+    ? create(directory, hasApp)
     : yield* translate(directory, [first, ...others], { hasApp, stage: flags.stage })
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {

@@ -169,6 +169,11 @@ const noticesOf = ({ build: { routing }, flags, options, path, settings }: Recip
     ...sent.runtime === "process" && canScale(options) ? WebSocketHint.notices(folder) : [],
     ...settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)],
     ...routing?.spa === true && !isServed ? [`"spa" has no effect because ${path} is not a static site`] : [],
+    ...settings.build?.visibility !== undefined && sent.runtime !== "static" && settings.fields.static === undefined
+      ? [
+        `"public" and "private" do not limit the files that ${path} serves itself. To have Shoal serve them, set "static"`
+      ] :
+      [],
     ...idle.map((name) => `"${name}" has no effect because ${path} is not a static site and has no "routes" or "type"`)
   ]
 }

@@ -159,6 +159,10 @@ const readProcfile = (directory: string): Pick<Settings, "inputs" | "notices" | 
   return { inputs: [file], notices, procfile: commands }
 }
 
+const visibilityOf = (fields: FunctionJson.Decoded) =>
+  (fields.public ?? fields.private) &&
+  { root: fields.static ?? fields.main, public: fields.public, private: fields.private }
+
 /** Reads a function's settings, or returns the defaults if it has no `function.json`. */
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string, environment?: string) {
   const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
@@ -206,7 +210,15 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string, e
     limits: found.limits ?? {},
     external: list(found.external).map((name) => name.trim()),
     files,
-    build: { runtime: found.runtime, command: found.command, directory, excluded, envFiles, staticDirectory },
+    build: {
+      runtime: found.runtime,
+      command: found.command,
+      directory,
+      excluded,
+      envFiles,
+      staticDirectory,
+      visibility: visibilityOf(found)
+    },
     spa: found.spa,
     fields: found,
     notices: [...notices, ...defaults.notices],

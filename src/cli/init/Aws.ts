@@ -1,9 +1,11 @@
 /** Translates Lambda handlers behind API Gateway, for both SAM and the Serverless Framework. */
 import * as Path from "node:path"
 import * as Routing from "../../platform/bundler/Routing.ts"
+import * as Access from "./Access.ts"
 import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
 import type { Draft } from "./Draft.ts"
+import { asServer } from "./Notes.ts"
 import type { Setting } from "./Setting.ts"
 import type { Owner } from "./Variables.ts"
 
@@ -25,7 +27,9 @@ interface Declared {
 /** Finds a function's module and export, or leaves the function out. */
 export const findHandler = (draft: Draft, source: Setting, declared: Declared): Handler | undefined => {
   const { folder = ".", handler, others = [], runtime = "nodejs" } = declared
-  if (!runtime.startsWith("nodejs")) return draft.drop(source, `is left out, because it runs on ${runtime}`)
+  if (!runtime.startsWith("nodejs")) {
+    return draft.drop(source, `is left out, because it runs on ${runtime}. ${asServer}`)
+  }
   const [, module, name] = /^(.+)\.([\w$]+)$/.exec(handler ?? "") ?? []
   const twins = others.filter((other) => Path.parse(other).name === Path.basename(module ?? ""))
   const file = module &&
@@ -169,6 +173,9 @@ export const addResources = (draft: Draft, resources: ReadonlyArray<readonly [st
   for (const [name, resource] of resources) {
     const type = resource.at("Type").text() ?? "unknown type"
     if (/^AWS::WAF.*Association$/.test(type)) draft.block(`${name} in ${resource.file} puts a firewall before the API`)
+    const isGateway = /^AWS::ApiGateway(?:V2)?::(?:DomainName|(?:Rest)?Api$)/.test(type) || name === "ApiGatewayRestApi"
+    const restriction = isGateway ? Access.restrictionIn(resource.at("Properties").except("Body Tags")) : undefined
+    if (restriction !== undefined) draft.block(restriction)
     if (/^AWS::(?:IAM|Logs|CloudWatch|Lambda::Permission|ApplicationInsights|ResourceGroups)\b/.test(type)) {
       resource.ignore("it is a permission or a monitor on AWS")
     } else {

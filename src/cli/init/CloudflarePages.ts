@@ -43,6 +43,7 @@ export const addFunctions = (draft: Draft): void => {
   for (const file of draft.glob(`${site}/_routes.json`)) {
     draft.note("changed", file, "is not applied, so the functions also get the requests that it excludes")
   }
+  draft.hide(["functions", "_routes.json"].map((name) => `${site}/${name}`))
   // This module replaces the directory of functions.
   const worker = draft.findModule(site, "_worker.js")
   if (worker !== undefined) {

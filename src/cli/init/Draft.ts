@@ -22,6 +22,10 @@ export type Source = Setting | string
 
 const nameOf = (source: Source): string => source instanceof Setting ? source.source : source
 
+/** Returns the line of `.gitignore` that matches one path. */
+export const ruleFor = (path: string): string =>
+  Path.posix.join("/", path).replace(/[*[\]\\]/g, "\\$&").replace(/[\r\n]/g, "?")
+
 const maxima = { timeoutMs: Manifest.longestCallMs, memoryMb: Manifest.maxMemoryMb }
 
 export class Draft {
@@ -39,6 +43,8 @@ export class Draft {
   readonly schedules: Array<{ readonly cron: string; readonly path: string }> = []
   /** Paths and globs to leave out of the deploy. */
   readonly excluded: Array<string> = []
+  /** The files that the platform does not serve, as lines of `.gitignore`. */
+  readonly hidden: Array<string> = []
   /** Globs of the files that the handlers read. */
   readonly included = new Set<string>()
   /** The directories that the platform deploys on their own, so that relative paths start elsewhere. */
@@ -48,12 +54,15 @@ export class Draft {
   readonly fields: {
     name?: string | undefined
     static?: string | undefined
+    public?: ReadonlyArray<string> | undefined
     spa?: boolean
     independent?: boolean
     stage?: string
     redirectStatus?: number
     headersForFiles?: boolean
   } = {}
+  /** Whether the project runs as the server in its `Procfile`. */
+  isServer = false
   /** How often the platform attempts a scheduled run. */
   attempts = 1
   /** The region that the platform would provide, even if the project names none. */
@@ -212,6 +221,17 @@ export class Draft {
     if (!FileTree.isDirectory(path)) {
       this.note("todo", source, `${directory} does not exist yet: build it before you deploy`)
     }
+  }
+
+  /** Withholds the files and directories that exist, by their exact paths. */
+  hide(paths: ReadonlyArray<string>): void {
+    for (const path of paths) if (Fs.existsSync(this.path(path))) this.hidden.push(ruleFor(path))
+  }
+
+  /** Reads the rules of a file in the format of `.gitignore`, if it exists. */
+  readRules(file: string): ReadonlyArray<string> {
+    const text = FileTree.isFile(this.path(file)) ? Config.readText(this.path(file)) : ""
+    return text.split(/[\r\n]+/).filter((line) => !/^(?:#|\s*$)/.test(line))
   }
 
   /** Reminds the user of a build command, which a deploy does not run. */

@@ -5,6 +5,7 @@ import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as SitePattern from "../../platform/functions/SitePattern.ts"
+import * as Access from "./Access.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
@@ -61,6 +62,7 @@ const addFunction = (draft: Draft, name: string, source: string, declared: Setti
     each.is(...Routing.methods, ...Routing.methods.map((_) => _.toLowerCase()))
   )
     .flatMap((each) => each.text()?.toUpperCase() ?? [])
+  config.guard("rateLimit excludedPath excludedPattern pattern")
   const overridesFiles = path.exists && config.at("preferStatic").flag() !== true && draft.fields.static !== undefined
   const blocked = config.at("excludedPath").use() !== undefined &&
     { blocked: "it has an excludedPath, which is not supported" }
@@ -176,6 +178,12 @@ export const translate = (draft: Draft, marker: string): void => {
   if (guards.length > 0 || config.at("edge_functions").isOn) {
     const reason = `Shoal does not run edge functions, which may check access: ${guards.slice(0, 5).join(", ") || file}`
     draft.block(reason, config.at("edge_functions"))
+  }
+  for (const each of [config, production]) {
+    each.guard("redirects headers plugins")
+    if (each.at("plugins").list().some((plugin) => Access.isGuard(Config.text(plugin.at("package").raw) ?? ""))) {
+      draft.block(`a plugin in ${file} may restrict access`)
+    }
   }
   checkRuleFiles(draft, base)
   for (const rule of config.at("redirects").list()) addRedirect(draft, rule)

@@ -24,21 +24,35 @@ const levels = Object.keys(headings)
 /** Without these settings, a handler gets requests that were never checked, or lacks its code, files or network. */
 const serious = /\.(?:request(?:Model|Parameters)?|Models|usagePlan|layers|fileSystemConfigs?|vpc(?:Config)?)\b/i
 
+/** The settings of an API or a domain that change neither its callers nor its responses. */
+const harmless =
+  /(?:^|\.)(?:(?:access)?log(?:s|ging\w*|Settings?)|(?:detailed)?metrics\w*|tracing\w*|dataTraceEnabled|\w*tags|description|summary|minimumCompressionSize|certificate(?:Arn|Name)|\w*route53\w*|failOnWarnings|alwaysDeploy|shouldStartNameWithService)(?:\.|$)/i
+
+const maxPaths = 200
+
+/** The remedy for a function that cannot have a route. */
+export const asServer = `Run it as a server that listens on $PORT, with a Procfile or "command" in function.json`
+
+const levelOf = ({ guarded, path, reason }: Leftover): Level =>
+  reason !== undefined
+    ? "ignored"
+    : serious.test(path) || (guarded !== undefined && !harmless.test(guarded))
+    ? "broken"
+    : "unapplied"
+
 /** Lists each setting by its path. Those with the same name, or the same reason, share a note. */
 export const ofLeftovers = (leftovers: ReadonlyArray<Leftover>): ReadonlyArray<Note> =>
-  [...Map.groupBy(leftovers, ({ file, key, reason }) => `${file}\0${reason ?? `\0${key}`}`).values()].map(
-    (group): Note => {
-      const { file: source = "", reason } = group[0] ?? {}
-      const paths = group.map(({ path }) => path).join(", ")
-      return reason === undefined
-        ? {
-          level: serious.test(paths) ? "broken" : "unapplied",
-          source,
-          message: `${paths} ${group.length === 1 ? "is" : "are"} not applied`
-        }
-        : { level: "ignored", source, message: `${paths} (${reason})` }
-    }
-  )
+  [...Map.groupBy(leftovers, (each) => [each.file, levelOf(each), each.reason ?? each.key].join("\0")).values()]
+    .flatMap((group) =>
+      group.slice(0, 1).map((first): Note => {
+        const more = group.length > maxPaths ? " and others" : ""
+        const paths = group.slice(0, maxPaths).map(({ path }) => path).join(", ") + more
+        const outcome = first.reason === undefined
+          ? `${group.length === 1 ? "is" : "are"} not applied`
+          : `(${first.reason})`
+        return { level: levelOf(first), source: first.file, message: `${paths} ${outcome}` }
+      })
+    )
 
 /** Names a file only once for the sources that follow each other in it. */
 const joinSources = (sources: ReadonlyArray<string>): string =>

@@ -3,6 +3,7 @@ import * as Code from "../../platform/bundler/Code.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
+import { asServer } from "./Notes.ts"
 import { because, type Setting } from "./Setting.ts"
 import type { Owner } from "./Variables.ts"
 
@@ -66,7 +67,7 @@ const addFunction = (draft: Draft, name: string, settings: Setting, path: string
   const folder = settings.at("handler").text() ?? "."
   const isClassic = isClassicTemplate(draft, lang)
   if (!isClassic && !/^node\d+(?:-express)?(?:-arm\w+)?$/.test(lang)) {
-    return draft.drop(settings, `is left out, because it uses ${lang}, and not a template such as node22`)
+    return draft.drop(settings, `is left out, because it uses ${lang}, and not a template such as node22. ${asServer}`)
   }
   const file = draft.findModule(folder, "handler.js") ?? draft.findModule(folder, "handler")
   if (file === undefined) return draft.drop(settings, `is left out, because the project has no ${folder}/handler.js`)
@@ -101,6 +102,7 @@ const addFunction = (draft: Draft, name: string, settings: Setting, path: string
       `/var/openfaas/secrets does not exist, so read these from variables: ${secrets.join(", ")}`
     )
   }
+  settings.guard("annotations")
   settings.ignore(because.build, "image build_args build_options skip_build")
 }
 

@@ -15,7 +15,13 @@ const fieldsOf = (draft: Draft): Fields => {
   const types = new Set(draft.routes.map(({ type }) => type))
   const [type] = types.size === 1 ? types : []
   const routes = draft.routes.map(({ type: own, ...route }) => type === undefined ? { ...route, type: own } : route)
-  const site = directory === undefined ? {} : directory === "." ? { spa } : { main: directory, spa }
+  const site = directory === undefined
+    ? {}
+    : directory === "."
+    ? { spa }
+    : draft.isServer
+    ? { static: directory }
+    : { main: directory, spa }
   const routed = { type, emulation: 2, stage, static: directory, spa, independent, guardRoutes: independent, routes }
   const { memoryMb = 0, ...limits } = draft.limits
   // A process has more memory by default than many functions declare.
@@ -24,6 +30,8 @@ const fieldsOf = (draft: Draft): Fields => {
   return {
     blocked: draft.blockers.join("; "),
     ...routes.length === 0 ? site : routed,
+    public: directory && draft.fields.public,
+    private: directory === undefined ? [] : draft.hidden,
     redirectStatus,
     redirects: draft.redirects,
     headers: Object.fromEntries(draft.headers),

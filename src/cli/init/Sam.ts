@@ -1,5 +1,6 @@
 /** Translates the template of an AWS SAM application. */
 import * as Path from "node:path"
+import * as Access from "./Access.ts"
 import * as Aws from "./Aws.ts"
 import * as CloudFormation from "./CloudFormation.ts"
 import type { Template } from "./CloudFormation.ts"
@@ -18,7 +19,7 @@ const propertiesOf = ({ choose, root }: Template, kind: string, resource: Settin
 interface Api {
   readonly get: Properties
   /** The API's settings as they are written, with those in `Globals`. */
-  readonly raw: unknown
+  readonly layers: ReadonlyArray<Setting>
   readonly isImplicit: boolean
 }
 
@@ -29,10 +30,12 @@ const apiOf = (template: Template, kind: string, event: Setting): Api | undefine
   if (id !== undefined && !own.at("Type").is(`AWS::Serverless::${kind}`)) return undefined
   const shared = template.root.at("Globals", kind)
   for (const each of [own.at("Properties"), shared]) each.ignore(because.label, "Name Description Tags OpenApiVersion")
+  own.guard()
+  shared.guard()
   own.ignore(because.account, "DependsOn Metadata")
   return {
     get: propertiesOf(template, kind, own),
-    raw: [shared.raw, own.at("Properties").raw],
+    layers: [shared, own.at("Properties")],
     isImplicit: id === undefined
   }
 }
@@ -66,10 +69,20 @@ const restrictionOf = (draft: Draft, template: Template, event: Setting, api: Ap
   if (get("ResourcePolicy").exists || (type.exists && !/^(?:REGIONAL|EDGE)$/.test(template.text(type) ?? ""))) {
     return "on AWS, a resource policy or a private endpoint limits its callers"
   }
+  const restriction = Access.restrictionIn(
+    [...api.layers, event].flatMap((each) =>
+      each.except("DefinitionBody Models Variables StageVariables Tags RouteSettings RequestParameters")
+    )
+  )
+  if (restriction !== undefined) return restriction
+  const disabled = api.get("DisableExecuteApiEndpoint")
+  if (disabled.exists && template.text(disabled) !== "false" && !api.get("Domain").exists) {
+    return `${disabled.path} turns off its public address`
+  }
   const definition = definitionOf(draft, api)
   const isDefined = (definition === undefined && api.get("DefinitionUri").exists) ||
     /"(?:security|Fn::Transform|x-amazon-apigateway-(?:policy|auth))"|PRIVATE/.test(
-      JSON.stringify(definition ?? api.raw)
+      JSON.stringify(definition ?? api.layers.map(({ raw }) => raw))
     )
   return isDefined ? "the OpenAPI definition of its API may restrict it" : undefined
 }
@@ -121,6 +134,7 @@ const addEvent = (draft: Draft, template: Template, { doubt, handler }: Declared
   }
   if (kind !== "Api" && kind !== "HttpApi") return draft.drop(event, `nothing sends it ${kind} events`)
   const settings = event.at("Properties")
+  event.guard()
   const api = apiOf(template, kind, settings)
   const [path, method] = ["Path", "Method"].map((key) =>
     settings.at(key).exists ? template.text(settings.at(key)) : "*"
@@ -176,6 +190,7 @@ const addFunction = (draft: Draft, template: Template, name: string, resource: S
   for (const [, event] of get("Events").entries()) addEvent(draft, template, { handler, doubt }, event)
   const url = get("FunctionUrlConfig")
   if (url.exists) {
+    url.guard()
     const blocked = template.text(url.at("AuthType")) === "NONE" ? doubt : "on AWS, IAM checks its callers"
     Aws.addHttp(draft, url, handler, { method: "*", path: "*", type: "lambda", blocked })
     addCors(draft, template, "*", url.at("Cors"))

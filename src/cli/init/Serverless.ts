@@ -1,5 +1,6 @@
 /** Translates the configuration of the Serverless Framework. */
 import * as Packages from "../../platform/bundler/Packages.ts"
+import * as Access from "./Access.ts"
 import * as Aws from "./Aws.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
@@ -15,6 +16,8 @@ interface Service {
   readonly stage: string
   readonly isGiven: boolean
   readonly provider: Setting
+  /** The settings of the custom domains and of the plugins that may affect requests. */
+  readonly extensions: ReadonlyArray<Setting>
   /** The paths of the HTTP API, as opposed to the REST API's. */
   readonly httpApiPaths: Set<string>
 }
@@ -39,6 +42,7 @@ const addCors = (draft: Draft, path: string, cors: Setting): void => {
 }
 
 const restrictionOf = (event: Setting): string | undefined => {
+  event.guard()
   const authorizer = event.at("authorizer")
   const name = Config.text(authorizer.raw) ?? Config.text(authorizer.at("name").raw)
   const reasons = [
@@ -50,7 +54,18 @@ const restrictionOf = (event: Setting): string | undefined => {
   for (const key of ["authorizer", "private", "integration"]) {
     if (event.at(key).text() === undefined) event.ignore(because.blocked, key)
   }
-  return reasons.filter((reason) => reason !== false).join(", and ") || undefined
+  return reasons.filter((reason) => reason !== false).join(", and ") ||
+    Access.restrictionIn(event.except("request response documentation"))
+}
+
+const restrictionOfApi = ({ extensions, provider }: Service, kind: string): string | undefined => {
+  const api = provider.at(kind === "http" ? "apiGateway" : "httpApi")
+  const disabled = api.at("disableDefaultEndpoint")
+  const hasDomain = extensions.some(({ exists, path }) => exists && /domain/i.test(path))
+  return Access.restrictionIn([...api.except("request resourcePolicy authorizers"), ...extensions]) ??
+    (disabled.exists && disabled.flag() !== false && !hasDomain
+      ? `${disabled.path} turns off its public address`
+      : undefined)
 }
 
 const addSchedule = (draft: Draft, handler: Aws.Handler, schedule: Setting): void => {
@@ -67,7 +82,8 @@ const addSchedule = (draft: Draft, handler: Aws.Handler, schedule: Setting): voi
   schedule.ignore(because.label, "name description method")
 }
 
-const addEvent = ({ draft, httpApiPaths, provider, stage }: Service, handler: Aws.Handler, event: Setting): void => {
+const addEvent = (service: Service, handler: Aws.Handler, event: Setting): void => {
+  const { draft, httpApiPaths, provider, stage } = service
   const entries = event.entries()
   const [kind, settings] = entries.find(([key]) => /^(?:http|httpApi|schedule)$/.test(key)) ?? []
   if (kind === undefined || settings === undefined) {
@@ -79,7 +95,7 @@ const addEvent = ({ draft, httpApiPaths, provider, stage }: Service, handler: Aw
   if (kind === "schedule") return addSchedule(draft, handler, settings)
   const [path = settings.at("path").text(), method = settings.at("method").text()] =
     settings.text()?.trim().split(/\s+/).reverse() ?? []
-  const blocked = restrictionOf(settings)
+  const blocked = restrictionOf(settings) ?? restrictionOfApi(service, kind)
   if (path === undefined || !isResolved([path, method])) {
     if (blocked !== undefined) draft.block(`${event.source} is a restricted route whose path is unknown`)
     return draft.drop(settings, `is left out, because the path ${path ?? "is missing and"} cannot be resolved`)
@@ -115,7 +131,8 @@ const addVariables = (
     const isDefault = !isResolved(Config.at(own, name)) && isResolved(Config.at(defaults, name)) &&
       !credential.test(name)
     if (isDefault) draft.note("changed", setting, "has its default value, and no longer comes from your shell")
-    const value = Config.at(isDefault ? defaults : own, name)
+    // A secret cannot be empty.
+    const value = setting.raw === "" && !credential.test(name) ? "" : Config.at(isDefault ? defaults : own, name)
     setting.use()
     draft.variables.add(all.source, name, isResolved(value) ? Config.text(value) : undefined, owner)
   }
@@ -195,6 +212,31 @@ const addProvider = (service: Service): void => {
   provider.ignore(because.build, "architecture")
 }
 
+/** The plugins, and their settings, that only build, deploy or emulate a service. */
+const tooling =
+  /offline|local|esbuild|webpack|bundle|typescript|prune|warmup|dotenv|requirements|iam-roles|log-?retention/i
+
+/** Returns the settings of the plugins that may affect requests. `used` holds the values that variables refer to. */
+const addPlugins = (
+  draft: Draft,
+  config: Setting,
+  used: ReadonlyArray<ReadonlyArray<string>>
+): ReadonlyArray<Setting> => {
+  const plugins = (config.at("plugins", "modules").exists ? config.at("plugins", "modules") : config.at("plugins"))
+    .texts()
+  if (plugins.some(Access.isGuard)) draft.block(`a plugin in ${config.file} may check who calls the API`)
+  const groups = Map.groupBy(plugins, (name) => tooling.test(name) ? "changed" as const : "broken" as const)
+  for (const [level, names] of groups) draft.note(level, config.file, `the plugins do not run: ${names.join(", ")}`)
+  const settings = config.at("custom").entries()
+    .filter(([key]) =>
+      /domain/i.test(key) ||
+      (groups.has("broken") && !tooling.test(key) && !used.some((keys) => keys.join() === `custom,${key}`))
+    )
+    .map(([, setting]) => setting)
+  for (const each of settings) each.guard()
+  return settings
+}
+
 const accessProperty = /"(?:Auth(?:orization)?Type":(?!"NONE")|AuthorizerId"|ApiKeyRequired":(?!false))/
 
 export const translate = (draft: Draft, file: string, root = Config.read(draft.path(file))): void => {
@@ -222,7 +264,9 @@ export const translate = (draft: Draft, file: string, root = Config.read(draft.p
   if (provider.at("name").exists && !provider.at("name").is("aws")) {
     return draft.drop(config, "only the functions of the aws provider are translated")
   }
-  const service = { draft, root, stage, isGiven, provider, httpApiPaths: new Set<string>() }
+  const extensions = [provider.at("domain"), provider.at("domains"), ...addPlugins(draft, config, used)]
+  provider.guard("apiGateway httpApi alb apiKeys domain domains")
+  const service = { draft, root, stage, isGiven, provider, extensions, httpApiPaths: new Set<string>() }
   addProvider(service)
   const written = Object.assign({}, ...Config.list(root["functions"]).map((each) => Config.table(open(each))))
   for (const group of config.at("functions").list()) {
@@ -239,10 +283,6 @@ export const translate = (draft: Draft, file: string, root = Config.read(draft.p
     Aws.addResources(draft, group.at("Resources").entries())
     group.ignore(because.label, "Description Outputs")
   }
-  const plugins = (config.at("plugins", "modules").exists ? config.at("plugins", "modules") : config.at("plugins"))
-    .texts()
-  if (plugins.some((name) => /auth|waf/i.test(name))) draft.block(`a plugin in ${file} may check who calls the API`)
-  if (plugins.length > 0) draft.note("changed", file, `the plugins do not run: ${plugins.join(", ")}`)
   if (config.at("useDotenv").isOn) {
     draft.drop(config.at("useDotenv"), `.env is not read. To load it, set "envFile"`, "changed")
   }

@@ -18,7 +18,13 @@ export interface Leftover {
   readonly path: string
   readonly key: string
   readonly reason?: string | undefined
+  /** The part of the path below an API, a domain, a route, a plugin or a binding, if it is under one. */
+  readonly guarded?: string | undefined
 }
+
+/** Settings that refer to each other can expand exponentially. */
+const maxLeaves = 300
+const maxDepth = 16
 
 const idOf = (file: string, keys: ReadonlyArray<Key>): string => JSON.stringify([file, ...keys])
 
@@ -32,6 +38,11 @@ export class Ledger {
   readonly #outcomes = new Map<string, Outcome>()
   /** The settings that contain one with an outcome. */
   readonly #opened = new Set<string>()
+  readonly #guarded = new Set<string>()
+
+  guard({ file, keys }: Setting): void {
+    this.#guarded.add(idOf(file, keys))
+  }
 
   open(file: string, value: unknown): Setting {
     const root = new Setting(this, file, [], value)
@@ -53,13 +64,18 @@ export class Ledger {
     const key = keys.findLast(Predicate.isString) ?? ""
     if (outcome?._tag === "Used" || isHollow(setting)) return
     if (outcome?._tag === "Ignored") return yield { file, path, key, reason: outcome.reason }
-    // The path of a lone field says more than that of its table.
-    if (keys.length === 0 || this.#opened.has(id) || (outcome === undefined && setting.entries().length === 1)) {
+    if (keys.length === 0 || this.#opened.has(id)) {
       for (const child of setting.children) yield* this.#leftoversOf(child)
-    } else yield { file, path, key, reason: outcome && "another setting overrides it" }
+    } else if (outcome !== undefined) yield { file, path, key, reason: "another setting overrides it" }
+    else {
+      for (const leaf of setting.leaves) {
+        const depth = leaf.keys.findIndex((_, at) => this.#guarded.has(idOf(file, leaf.keys.slice(0, at + 1))))
+        yield { file, path: leaf.path, key, guarded: depth === -1 ? undefined : leaf.keys.slice(depth + 1).join(".") }
+      }
+    }
   }
 
-  /** Lists the outermost settings that were not used. */
+  /** Lists the outermost settings that were ignored, and the leaves of those that nothing has considered. */
   get leftovers(): ReadonlyArray<Leftover> {
     const all = this.#roots.flatMap((root) => [...this.#leftoversOf(root)])
     return [...new Map(all.map((each) => [`${each.file} ${each.path}`, each])).values()]
@@ -105,6 +121,29 @@ export class Setting {
 
   get children(): ReadonlyArray<Setting> {
     return Array.isArray(this.raw) ? this.list() : this.entries().map(([, setting]) => setting)
+  }
+
+  *#walk(): Generator<Setting> {
+    const { children, raw } = this
+    const isLeaf = Array.isArray(raw) ? children.every((each) => each.children.length === 0) : children.length === 0
+    if (isLeaf || this.keys.length >= maxDepth) yield this
+    else for (const child of children) yield* child.#walk()
+  }
+
+  /** The innermost settings that have content. A list of plain values counts as one. */
+  get leaves(): ReadonlyArray<Setting> {
+    return [...this.#walk().take(maxLeaves).filter((leaf) => !isHollow(leaf))]
+  }
+
+  /** Lists its fields, apart from these, which are separated by spaces. */
+  except(fields: string): ReadonlyArray<Setting> {
+    return this.entries().flatMap(([key, setting]) => fields.split(" ").includes(key) ? [] : [setting])
+  }
+
+  /** Marks these fields, or all of it, as an API, a domain, a route, a plugin or a binding. An unknown setting there is
+   * serious. */
+  guard(fields?: string): void {
+    for (const each of fields?.split(" ").map((key) => this.at(key)) ?? [this]) this.#ledger.guard(each)
   }
 
   #child(key: Key, raw: unknown): Setting {

@@ -6,9 +6,11 @@ import * as Path from "node:path"
 import * as Code from "../../platform/bundler/Code.ts"
 import * as ConfigProgram from "../../platform/bundler/ConfigProgram.ts"
 import { fileError } from "../../platform/bundler/Diagnostic.ts"
+import * as Frameworks from "../../platform/bundler/Frameworks.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Procfile from "../../platform/bundler/Procfile.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
-import type * as Config from "./Config.ts"
+import * as Config from "./Config.ts"
 import { Draft } from "./Draft.ts"
 import * as Google from "./Google.ts"
 import * as Inspection from "./Inspection.ts"
@@ -49,11 +51,33 @@ const makeReach = (): Inspection.Reach => {
   }
 }
 
+/** Keeps an app in another language deployable. A site would take the place of its `Procfile`. */
+const keepServer = (draft: Draft): void => {
+  const sources = draft.glob("{{,*/,api/**/}*.{py,go,rb,php,rs},go.mod,pom.xml,Gemfile}")
+  // A site may have scripts of its own, and a `Procfile` that only serves its files.
+  const isServer = (file: string): boolean => file.startsWith("api/") || Frameworks.isServerSource(draft.path(file))
+  if (!sources.some((file) => draft.fields.static === undefined || isServer(file))) return
+  const hasServer = draft.hasFile("Procfile") &&
+    Procfile.parse(Config.readLoosely(draft.path("Procfile"))).commands.has("web")
+  if (draft.routes.length > 0) {
+    if (hasServer) {
+      draft.note("broken", "Procfile", "its server does not run beside routes. Deploy it from a directory of its own")
+    }
+  } else if (hasServer) {
+    draft.isServer = true
+    draft.note("changed", "Procfile", "its server runs, and all of its source files are deployed")
+    if (draft.fields.static === "." && draft.fields.public === undefined) draft.fields.static = undefined
+  } else if (draft.fields.static === undefined && !draft.hasFile("package.json")) {
+    draft.note("todo", "function.json", Frameworks.advise(draft.directory) ?? Notes.asServer)
+  }
+}
+
 /** Adds what follows from the handlers' code. `suffix` is added to the names of the draft's secrets. */
 const complete = (draft: Draft, { id, marker }: Platforms.Found, reach: Inspection.Reach, suffix: string): void => {
   if (!is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
   // Without routes, a deploy would warn that the file is not applied.
-  if (draft.routes.length === 0 && /\.(?:toml|jsonc?)$/.test(marker) && id !== "google") draft.excluded.push(marker)
+  if (draft.routes.length === 0 && /^[^/]+\.\w+$/.test(marker) && id !== "google") draft.excluded.push(marker)
+  keepServer(draft)
   const { length } = draft.notes
   Inspection.inspect(draft, reach)
   // A handler that lacks something may fail to load. On its platform, that would not affect the others.
@@ -104,6 +128,7 @@ const choose = (directory: string, found: Found, { evaluated, stage }: Options) 
   for (const file of platform.id === "openfaas" ? [] : Platforms.filesOf(draft.directory, platform.id)) {
     if (file !== platform.marker) draft.note("unapplied", file, `is not applied, because ${platform.marker} is`)
   }
+  for (const { files, message } of Platforms.findUnsupported(directory)) draft.note("broken", files.join(", "), message)
   const reach = makeReach()
   complete(draft, platform, reach, "")
   const stages = [...draft.stages].filter((name) => name !== draft.stage)
@@ -112,11 +137,12 @@ const choose = (directory: string, found: Found, { evaluated, stage }: Options) 
   )
   const shared = new Set(draft.notes.map(Notes.lineOf))
   const notes = [...draft.notes]
-  for (const [name, own] of environments) {
-    complete(own, platform, reach, Output.suffixOf(name))
-    for (const note of own.notes.filter((each) => !shared.has(Notes.lineOf(each)))) {
-      notes.push({ ...note, message: `in the ${name} environment, ${note.message}` })
-    }
+  for (const [name, own] of environments) complete(own, platform, reach, Output.suffixOf(name))
+  const staged = [...environments].flatMap(([name, own]) => own.notes.map((note) => ({ name, note })))
+  for (const [line, group] of Map.groupBy(staged, ({ note }) => Notes.lineOf(note))) {
+    const names = [...new Set(group.map(({ name }) => name))]
+    const place = `in the ${names.join(", ")} environment${names.length === 1 ? "" : "s"}`
+    for (const { note } of shared.has(line) ? [] : group) notes.push({ ...note, message: `${place}, ${note.message}` })
   }
   for (const name of stages.slice(maxEnvironments)) {
     notes.push({ level: "unapplied", source: name, message: "gets no environment. To translate it, pass --stage" })

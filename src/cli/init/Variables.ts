@@ -69,6 +69,7 @@ export class Variables {
   /** `suffix` is added to the names of secrets. `reads` tells whether a function's code mentions a variable. */
   notes(suffix: string, reads: (owner: Owner, name: string) => boolean): ReadonlyArray<Note> {
     const notes = [...this.#rejected]
+    const unknown = new Map<string, Array<string>>()
     for (const [name, all] of this.#declarations) {
       const values = this.#valuesOf(all)
       const source = (all.find(({ value }) => value === undefined) ?? all.at(-1))?.source ?? ""
@@ -76,13 +77,7 @@ export class Variables {
       if (values.size > 1) {
         const message = `${name} differs between functions, which now share their variables. ${remedy}`
         notes.push({ level: "broken", source, message })
-      } else if (values.has(undefined)) {
-        notes.push({
-          level: "todo",
-          source,
-          message: `${name} comes from another file, a service or your shell, so its value is not copied. ${remedy}`
-        })
-      }
+      } else if (values.has(undefined)) unknown.set(source, [...unknown.get(source) ?? [], name])
       const others = all.some(({ owner }) => owner === undefined) ? [] : this.#lacking(all)
       const readers = others.filter((owner) => reads(owner, name)).map((owner) => owner.name)
       if (readers.length > 0) {
@@ -96,6 +91,22 @@ export class Variables {
           message: "now reaches every route, although the others do not seem to read it"
         })
       }
+    }
+    for (const [source, names] of unknown) {
+      const message = names.length === 1
+        ? `${
+          names[0]
+        } comes from another file, a service or your shell, so its value is not copied. Set it with \`shoal secret set ${
+          names[0]
+        }${suffix}\``
+        : `${
+          names.join(", ")
+        } come from another file, a service or your shell, so their values are not copied. Set each with \`shoal secret set NAME${suffix}\``
+      notes.push({
+        level: "todo",
+        source,
+        message: `${message}, or move it to "env" if it is empty or not confidential`
+      })
     }
     return notes
   }

@@ -1,11 +1,14 @@
 /** Translates a Vercel project: the functions in `api`, and `vercel.json`. */
+import * as Path from "node:path/posix"
 import * as Code from "../../platform/bundler/Code.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
+import * as Access from "./Access.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
+import { asServer } from "./Notes.ts"
 import { because, type Setting } from "./Setting.ts"
 import * as VercelIgnore from "./VercelIgnore.ts"
 import * as VercelRules from "./VercelRules.ts"
@@ -24,6 +27,18 @@ const presets = [
 const servers = ["next", "nuxt", "@sveltejs/kit", "@remix-run/node", "@react-router/dev"]
 const backends = ["express", "hono", "fastify", "koa", "elysia", "h3", "@nestjs/core"]
 
+const otherLanguage = /\.(?:py|go|rb|php|rs)$/
+/** Vercel does not serve these from a project's root. */
+const toolFiles = [
+  "package.json",
+  "package-lock.json",
+  "yarn.lock",
+  "pnpm-lock.yaml",
+  "bun.lock",
+  "bun.lockb",
+  "README.md"
+]
+
 const isModule = (file: string): boolean => Entry.sources.some((end) => file.endsWith(end)) && !/\.d\.\w+$/.test(file)
 
 /** `built` is the name that the function has on Vercel, if `file` is its source. */
@@ -32,9 +47,11 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
     return draft.drop(file, "gets no route, because .vercelignore lists it", "changed")
   }
   if (!isModule(file)) {
-    if (!/\.(?:py|go|rb|php|rs)$/.test(file)) return
-    draft.excluded.push(file.replace(/[[\]]/g, "?"))
-    return draft.drop(file, "is left out, because only JavaScript and TypeScript handlers can share a function")
+    if (!otherLanguage.test(file)) return
+    return draft.drop(
+      file,
+      `is left out, because only JavaScript and TypeScript handlers can share a function. ${asServer}`
+    )
   }
   const { names, text, valueOf } = Code.read(draft.path(file))
   const isHandler = names.some((name) => ["default", "*", "fetch", ...Routing.methods].includes(name))
@@ -50,7 +67,7 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
 
 /** With `builds`, Vercel deploys only what they list. */
 const addBuilds = (draft: Draft, builds: Setting): void => {
-  const folders = new Set<string>()
+  const globs: Array<string> = []
   for (const build of builds.list()) {
     const [glob = "", use = ""] = ["src", "use"].map((key) => build.at(key).text()?.replace(/^\.?\//, ""))
     if (/^@(?:vercel|now)\/node(?:@|-server|$)/.test(use)) {
@@ -60,17 +77,23 @@ const addBuilds = (draft: Draft, builds: Setting): void => {
       else if (files.length === 0) draft.drop(build, `${glob} matches no module. Build it and run \`shoal init\` again`)
       for (const file of files) addFunction(draft, file)
       draft.raiseAll({ timeoutMs: build.at("config", "maxDuration"), memoryMb: build.at("config", "memory") })
-    } else if (use.endsWith("/static")) folders.add(/^[^*{]+(?=\/)/.exec(glob)?.[0] ?? ".")
-    else if (use.endsWith("/static-build")) {
-      folders.add(glob.replace(/[^/]*$/, "") + (build.at("config", "distDir").text() ?? "dist"))
-    } else draft.drop(build, `${glob} is left out, because it uses ${use}`)
+    } else if (use.endsWith("/static")) {
+      if (/^[^!]/.test(glob)) globs.push(glob)
+      else draft.drop(build, `"${glob}" is not a supported glob. List its files under "public"`)
+    } else if (use.endsWith("/static-build")) {
+      const output = Path.join(glob.replace(/[^/]*$/, ""), build.at("config", "distDir").text() ?? "dist")
+      globs.push(Path.join(output, "**"))
+    } else {
+      draft.drop(build, `${glob} is left out, because it uses ${use}. ${asServer}`)
+      draft.hide(draft.glob(glob))
+    }
   }
-  const [only = ".", ...others] = folders
-  if (folders.size > 0) draft.publish(builds, others.length === 0 ? only : ".")
+  // A single directory becomes the root of the site. Beside routes, other files keep their paths in the project.
+  const folder = draft.routes.length === 0 ? /^[^*{]+(?=\/)/ : /^[^*{]+(?=\/\*\*(?:\/\*)?$)/
+  const [only, ...others] = new Set(globs.map((glob) => folder.exec(glob)?.[0] ?? "."))
+  if (only !== undefined) draft.publish(builds, others.length === 0 ? only : ".")
+  draft.fields.public = globs
   for (const build of builds.list()) draft.include(build.at("config", "includeFiles"))
-  if (draft.fields.static === ".") {
-    draft.note("changed", builds, "the whole project is public, apart from its server code")
-  }
 }
 
 /** Vercel finds a server framework's app by the name of its file, and ignores the start script. */
@@ -105,6 +128,10 @@ const addSite = (draft: Draft, config: Setting): void => {
   const hasApp = draft.routes.length === 0 && preset === undefined && own === "public" && Entry.findIn(draft.directory)
   const directory = config.at("outputDirectory").text() ?? preset ?? (hasApp ? undefined : own)
   if (directory !== undefined) draft.publish(config, directory)
+  if (draft.fields.static === ".") {
+    const hasFunctions = draft.glob("api/**").some((file) => isModule(file) || otherLanguage.test(file))
+    draft.hide([...hasFunctions ? ["api"] : [], ...toolFiles])
+  }
   if (isSpa === true) draft.fields.spa = true
 }
 
@@ -141,7 +168,16 @@ export const translate = (draft: Draft, marker: string, evaluated?: Config.Table
     if (draft.checkCron(job, cron)) draft.schedules.push({ cron, path })
     if (draft.routes.length === 0) draft.note("broken", job, `${path} is called with POST, and without CRON_SECRET`)
   }
-  VercelIgnore.hideFiles(draft)
+  const { dependencies, devDependencies, scripts = {} } = Packages.manifestOf(draft.directory)
+  const hasBuild = ["buildCommand", "framework"].some((key) => config.at(key).exists) ||
+    Object.keys(scripts).some((name) => name.endsWith("build")) ||
+    presets.some(([name]) => name in { ...dependencies, ...devDependencies })
+  VercelIgnore.hideFiles(draft, { hasBuild })
+  config.guard("routes redirects rewrites headers alias bulkRedirectsPath proxy")
+  for (const rule of config.at("routes").list()) {
+    const restriction = Access.restrictionIn(rule.except("headers has missing"))
+    if (restriction !== undefined) draft.block(restriction)
+  }
   draft.build(config.at("buildCommand"))
   config.ignore(because.label, "$schema version name")
   config.ignore("the project's dependencies show it", "framework")

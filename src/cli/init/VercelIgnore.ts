@@ -1,39 +1,47 @@
 /** Applies `.vercelignore`, whose files Vercel never receives, and therefore neither runs nor serves. */
-import * as Path from "node:path/posix"
-import * as Config from "./Config.ts"
-import type { Draft } from "./Draft.ts"
+import ignore from "ignore"
+import * as Fs from "node:fs"
+import { type Draft, ruleFor } from "./Draft.ts"
 
-const file = ".vercelignore"
+/** The rules that Vercel's client adds, apart from those for files that Shoal never publishes. */
+const defaults = ["npm-debug.log", "config.gypi", "__pycache__", "venv", "CVS"]
 
-interface Rule {
-  readonly glob: string
-  readonly isException: boolean
-}
+const read = (draft: Draft): ReadonlyArray<string> => [
+  ...draft.hasFile("Cargo.toml") ? ["/target"] : [],
+  ...[".vercelignore", ".nowignore"].flatMap((file) => draft.readRules(file)).map((line) => line.replace(/^\.\//, ""))
+]
 
-const read = (draft: Draft): ReadonlyArray<Rule> =>
-  (draft.hasFile(file) ? Config.readText(draft.path(file)) : "").split(/[\r\n]+/).map((line) => line.trim())
-    .filter((line) => !/^(?:#|$|\/?node_modules\b)/.test(line))
-    .map((line) => ({
-      glob: line.replace(/^!|\/$/g, "").replace(/^(?!.*\/)/, "**/").replace(/^\//, ""),
-      isException: line.startsWith("!")
-    }))
-
-/** Returns a test for a path in the project. The last rule that matches it, or a directory above it, decides. */
+/** Returns a test for a path in the project. The path of a directory ends with a slash. */
 export const makeTest = (draft: Draft): (path: string) => boolean => {
-  const rules = read(draft)
-  return (path) =>
-    rules.findLast(({ glob }) => Path.matchesGlob(path, glob) || Path.matchesGlob(path, `${glob}/**`))?.isException ===
-      false
+  const rules = ignore().add([...defaults, ...read(draft)])
+  return (path) => ignore.isPathValid(path) && rules.ignores(path)
 }
 
-/** Keeps the ignored files out of the public directory. */
-export const hideFiles = (draft: Draft): void => {
+/** Copies the rules, so that they also cover files that are added later. */
+export const hideFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boolean }): void => {
   const { static: site } = draft.fields
-  const rules = read(draft)
+  if (site === undefined) return
   const isIgnored = makeTest(draft)
-  if (site === "." && rules.some(({ isException }) => isException)) {
-    draft.block(`${file} keeps files private with patterns that are not supported`)
-  } else if (site === ".") draft.excluded.push(...rules.map(({ glob }) => glob))
-  // A directory that is ignored as a whole is the output of a build, which runs on Vercel.
-  else if (site !== undefined && !isIgnored(site)) draft.excluded.push(...draft.glob(`${site}/**`).filter(isIgnored))
+  const isBuilt = hasBuild && site !== "."
+  // If the output of a build is ignored, Vercel builds it again.
+  if (!isBuilt || !isIgnored(`${site}/any-file`)) {
+    const names = new Set(draft.glob(`${site}/**`).flatMap((path) => path.split("/")))
+    draft.hidden.unshift(...defaults.filter((name) => names.has(name)), ...read(draft))
+  }
+  // A local build also copies the assets that Vercel's build never sees.
+  for (const folder of isBuilt ? ["public", "static"].filter((each) => each !== site) : []) {
+    for (const path of draft.glob(`${folder}/**`).filter(isIgnored)) {
+      draft.hidden.push(ruleFor(site + path.slice(folder.length)))
+    }
+  }
+  // A project with routes is uploaded whole, including the files that are not public.
+  for (
+    const entry of site === "." && draft.routes.length > 0
+      ? Fs.readdirSync(draft.directory, { withFileTypes: true })
+      : []
+  ) {
+    const isUnused = !/^(?:\.|node_modules$|package\.json$)/.test(entry.name) &&
+      isIgnored(entry.name + (entry.isDirectory() ? "/" : ""))
+    if (isUnused) draft.excluded.push(entry.name)
+  }
 }

@@ -1,37 +1,11 @@
 /** Translates the redirects, rewrites, headers and routes in `vercel.json`. */
 import type { Draft } from "./Draft.ts"
 import type { Setting } from "./Setting.ts"
+import { convert, type Pattern } from "./VercelPattern.ts"
 
 export const routePathOf = (file: string): string =>
   `/${file}`.replace(/\.\w+$/, "").replace(/\/index$/, "").replace(/\[\[\.\.\.(.+?)\]\]/g, ":$1*")
     .replace(/\[\.\.\.(.+?)\]/g, ":$1+").replace(/\[(.+?)\]/g, ":$1") || "/"
-
-interface Pattern {
-  readonly path: string
-  /** The placeholder for each group, by its number and by any name. */
-  readonly groups: ReadonlyMap<string, string>
-}
-
-/** Converts a source that uses only whole segments and a final wildcard. */
-const patternOf = (source: string): Pattern | undefined => {
-  const groups = new Map<string, string>()
-  let count = 0
-  const capture = (name: string | undefined, isRest: boolean): string => {
-    const placeholder = isRest ? ":splat" : `:${name?.replace(/^_+/, "") ?? `part${count + 1}`}`
-    groups.set(`${++count}`, placeholder).set(name ?? `${count}`, placeholder)
-    return isRest ? "*" : placeholder
-  }
-  const path = source.replace(/^\^|\$$/g, "").replaceAll("\\/", "/").replace(/^(?!\/)/, "/").replace(/\/\?$/, "")
-    .replace(
-      /(?<=\/)(?::(\w+)(?:\(\[\^\/\][+*]\))?|\((?:\?<(\w+)>)?\[\^\/\][+*]\))(?=\/|$|\\?\.\w+$)/g,
-      (_, name?: string, group?: string) => capture(name ?? group, false)
-    )
-    .replace(
-      /(?::(\w+)(?:[*+]|\(\.[*+]\)\*?)|\((?:\?<(\w+)>)?\.[*+]\)\??|\.\*)(?=(?:\\?\.\w+)?$)/,
-      (_, name?: string, group?: string) => capture(name ?? group, true)
-    ).replaceAll("\\.", ".") || "/"
-  return /[\s()[\]{}|?+\\^$]/.test(path) ? undefined : { path, groups }
-}
 
 /** Converts a destination. One that names a function's file becomes the function's path. */
 const targetOf = (draft: Draft, destination: string, { groups }: Pattern, isRewrite: boolean): string => {
@@ -62,8 +36,8 @@ const targetOf = (draft: Draft, destination: string, { groups }: Pattern, isRewr
   return all === "" ? own : `${own}?${all}`
 }
 
-/** Returns the pattern of a rule, or leaves the rule out. */
-const readRule = (draft: Draft, rule: Setting, kind: string): Pattern | undefined => {
+/** Returns the patterns of a rule, or leaves the rule out. */
+const readRule = (draft: Draft, rule: Setting, kind: string): ReadonlyArray<Pattern> | undefined => {
   const text = rule.at("source").or(rule.at("src")).text() ?? ""
   const conditions = [rule.at("has"), rule.at("missing")].filter(({ isEmpty }) => !isEmpty).map(({ raw }) => raw)
   if (conditions.length > 0) {
@@ -77,7 +51,8 @@ const readRule = (draft: Draft, rule: Setting, kind: string): Pattern | undefine
   if (general !== text) {
     draft.note("changed", rule, `the rule for ${text} now applies to every path that has no file or route`)
   }
-  return patternOf(general) ?? draft.drop(rule, `the rule for ${text} is left out: use :name and a final *`)
+  const patterns = convert(general)
+  return patterns.length > 0 ? patterns : draft.drop(rule, `the rule for ${text} is left out: use :name and a final *`)
 }
 
 const addRoute = (draft: Draft, rule: Setting, force: string): void => {
@@ -86,43 +61,50 @@ const addRoute = (draft: Draft, rule: Setting, force: string): void => {
   const headers = rule.at("headers").entries().map(([name, value]) => [name, value.text() ?? ""] as const)
   const location = headers.find(([name]) => /^location$/i.test(name))?.[1]
   const destination = location ?? rule.at("dest").or(rule.at("destination")).text()
-  const pattern = readRule(draft, rule, "routes")
-  if (/^40[134]$/.test(status) && force !== "" && (pattern === undefined || status !== "404")) {
+  const patterns = readRule(draft, rule, "routes")
+  if (/^40[134]$/.test(status) && force !== "" && (patterns === undefined || status !== "404")) {
     return draft.block(
       `the rule for ${rule.at("src").text()} in ${rule.source} refuses requests, and is not supported`,
       rule
     )
   }
-  if (pattern === undefined) return
-  for (const [name, value] of headers) if (!/^location$/i.test(name)) draft.header(rule, pattern.path, name, value)
+  if (patterns === undefined) return
+  for (const { path } of patterns.filter(({ isCovered }) => !isCovered)) {
+    for (const [name, value] of headers) if (!/^location$/i.test(name)) draft.header(rule, path, name, value)
+  }
   const methods = rule.at("methods")
-  if (methods.exists) draft.drop(methods, `the rule for ${pattern.path} now applies to every method`, "changed")
+  if (methods.exists) {
+    draft.drop(methods, `the rule for ${patterns.at(-1)?.path} now applies to every method`, "changed")
+  }
   if (destination === undefined && status === "200") return void rule.at("continue").flag()
-  const target = targetOf(draft, destination ?? "/404.html", pattern, location === undefined)
-  // With `builds`, a destination names a file by its path in the project.
-  const local = target.startsWith(`/${directory}/`) ? target.slice(directory.length + 1) : target
-  draft.redirect(rule, `${pattern.path} ${local} ${status}${force}`)
+  for (const pattern of patterns) {
+    const target = targetOf(draft, destination ?? "/404.html", pattern, location === undefined)
+    // With `builds`, a destination names a file by its path in the project.
+    const local = target.startsWith(`/${directory}/`) ? target.slice(directory.length + 1) : target
+    draft.redirect(rule, `${pattern.path} ${local} ${status}${force}`)
+  }
 }
 
 export const add = (draft: Draft, config: Setting): void => {
   for (const rule of config.at("headers").list()) {
-    const pattern = readRule(draft, rule, "headers")
-    for (const each of pattern === undefined ? [] : rule.at("headers").list()) {
-      draft.header(rule, pattern?.path ?? "", each.at("key").text() ?? "", each.at("value").text() ?? "")
+    for (const { isCovered, path } of readRule(draft, rule, "headers") ?? []) {
+      for (const each of isCovered ? [] : rule.at("headers").list()) {
+        draft.header(rule, path, each.at("key").text() ?? "", each.at("value").text() ?? "")
+      }
     }
   }
   for (const kind of ["redirects", "rewrites"]) {
     for (const rule of config.at(kind).list()) {
       const isRewrite = kind === "rewrites"
-      const pattern = readRule(draft, rule, kind)
-      if (pattern === undefined) continue
       const status = isRewrite
         ? "200"
         : `${rule.at("statusCode").text() ?? (rule.at("permanent").flag() === false ? 307 : 308)}!`
-      draft.redirect(
-        rule,
-        `${pattern.path} ${targetOf(draft, rule.at("destination").text() ?? "", pattern, isRewrite)} ${status}`
-      )
+      for (const pattern of readRule(draft, rule, kind) ?? []) {
+        draft.redirect(
+          rule,
+          `${pattern.path} ${targetOf(draft, rule.at("destination").text() ?? "", pattern, isRewrite)} ${status}`
+        )
+      }
     }
   }
   // The older `routes` apply before the files and functions, until `"handle": "filesystem"`.

@@ -6,7 +6,7 @@ import * as SiteRedirects from "../../platform/functions/SiteRedirects.ts"
 import * as CloudflarePages from "./CloudflarePages.ts"
 import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
-import type { Draft } from "./Draft.ts"
+import { type Draft, ruleFor } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
 
 interface Worker {
@@ -48,6 +48,10 @@ const addBindings = (draft: Draft, { get, own }: Worker): void => {
   for (const [key, setting] of own.entries()) {
     const names = /^(?:assets|vars|env)$/.test(key) ? [] : bindingsOf(setting.raw)
     for (const name of names) draft.variables.explained.add(name)
+    // Any unknown table may be a new kind of binding.
+    if (setting.children.length > 0 && !/^(?:env|build|placement|limits|migrations|tail_consumers)$/.test(key)) {
+      setting.guard()
+    }
     if (names.length === 0) continue
     const outcome = `${names.map((name) => `env.${name}`).join(", ")} will be undefined`
     const remedy = `${outcome} until you add "kv": ${JSON.stringify(names)} to function.json. The data is not copied`
@@ -56,8 +60,25 @@ const addBindings = (draft: Draft, { get, own }: Worker): void => {
   if (get("access").isOn) {
     draft.block(`${get("access").source} expects Cloudflare Access to check its callers`, get("access"))
   }
-  for (const routes of [get("route"), get("routes")]) {
-    if (routes.isOn) draft.drop(routes, `is not applied. List its hosts under "domains"`, "todo")
+  const routes = [get("route"), get("routes")].filter(({ isOn }) => isOn)
+  for (const each of routes) {
+    const patterns = each.list().map((route) => route.at("pattern").text() ?? route.text() ?? "")
+    for (const route of each.list()) route.ignore(because.account, "zone_id zone_name custom_domain")
+    const partial = patterns.filter((pattern) => /[^/:]\/(?!\*$)/.test(pattern))
+    if (partial.length === 0) draft.note("todo", each, `is not applied. List its hosts under "domains"`)
+    else {draft.note(
+        "broken",
+        each,
+        `the Worker now answers every path, and not only ${
+          partial.join(", ")
+        }. Narrow its "routes", and list its hosts under "domains"`
+      )}
+  }
+  if (get("workers_dev").raw === false && routes.length === 0) {
+    draft.drop(
+      get("workers_dev"),
+      `the Worker had no public address in this file, but anyone can call it on Shoal. To keep it private, add "blocked" to each route that has a path`
+    )
   }
 }
 
@@ -72,17 +93,14 @@ const addAssets = (draft: Draft, { get }: Worker): void => {
   assets.at("html_handling").is("auto-trailing-slash")
   const binding = assets.at("binding")
   if (binding.exists && !binding.is("ASSETS")) draft.drop(binding, "the binding of the assets is always env.ASSETS")
-  for (const each of draft.glob(Path.posix.join(directory, ".assetsignore"))) {
-    const lines = Config.readText(draft.path(each)).split(/[\r\n]+/).map((line) => line.trim())
-      .filter((line) => /^[^#]/.test(line))
-    if (lines.some((line) => line.startsWith("!"))) {
-      draft.block(`${each} keeps files private with patterns that are not supported`)
-    }
-    // These hold code that the Worker may need, and are never public.
-    const hidden = lines.filter((line) => !/^!|_worker\.js|node_modules/.test(line))
-    draft.excluded.push(
-      ...hidden.map((line) => Path.posix.join(directory, /\/./.test(line) ? "" : "**", line.replace(/\/$/, "")))
-    )
+  const root = ruleFor(`${draft.fields.static ?? "."}/`)
+  // A build copies the file from `public`.
+  const folder = FileTree.isDirectory(draft.path(directory)) ? directory : "public"
+  for (
+    const line of draft.readRules(`${folder}/.assetsignore`).filter((each) => !/^\/?_(?:headers|redirects)$/.test(each))
+  ) {
+    const [, sign = "", rule = ""] = /^(!?)(.*)/s.exec(line) ?? []
+    draft.hidden.push(sign + root + (/\/./.test(rule.trimEnd()) ? rule.replace(/^\//, "") : `**/${rule}`))
   }
 }
 

@@ -159,6 +159,9 @@ const Command = Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Text)]
 
 export const HandlerType = Schema.Literals(Routing.handlerTypes)
 const Line = Text.check(Schema.isPattern(/^[^\r\n]*$/, { message: "expected a single line" }))
+const Glob = Text.check(
+  Schema.isPattern(/^[^!]/, { message: `expected a path or a glob. List exceptions under "private"` })
+)
 const Method = Schema.Literals(Routing.methods)
 const Route = Schema.Struct({
   method: field(Schema.Union([Method, Schema.NonEmptyArray(Method)]), "The HTTP methods.", undefined, { text: "all" }),
@@ -239,6 +242,10 @@ const Settings = Schema.Struct({
     Schema.NonEmptyString,
     "A [directory](static-sites.md#static-files-of-a-server) to serve before the function."
   ),
+  public: field(List(Glob), "Globs of the only static files to [publish](static-sites.md#public-files).", undefined, {
+    text: "all"
+  }),
+  private: field(List(Line), "Static files to [withhold](static-sites.md#public-files), as lines of `.gitignore`."),
   files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
   secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
   kv: field(

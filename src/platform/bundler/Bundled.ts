@@ -15,7 +15,7 @@ export interface Generated {
   /** The handlers' modules. */
   readonly modules: ReadonlyArray<string>
   /** The source of each public file, by the path of its copy. */
-  readonly copies?: ReadonlyMap<string, string>
+  readonly copies?: ReadonlyMap<string, string | Uint8Array>
   /** The directory of those copies, if the gateway may serve them. */
   readonly served?: string
 }
@@ -59,6 +59,13 @@ export interface Options {
   readonly staticDirectory?: string | undefined
   /** Files, directories and globs to leave out. */
   readonly excluded?: ReadonlyArray<string>
+  /** Limits the public files. Paths are relative to `directory`. */
+  readonly visibility?: {
+    /** The published directory, as `function.json` spells it. */
+    readonly root?: string | undefined
+    readonly public?: ReadonlyArray<string> | undefined
+    readonly private?: ReadonlyArray<string> | undefined
+  } | undefined
   readonly routing?: Routing | undefined
   /** The function's domains in canonical form, which tell a site's own URLs from those of other sites. */
   readonly domains?: ReadonlyArray<string> | undefined

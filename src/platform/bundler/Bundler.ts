@@ -20,6 +20,7 @@ import * as HandlerGuess from "./HandlerGuess.ts"
 import * as Needs from "./Needs.ts"
 import * as Packages from "./Packages.ts"
 import * as Packer from "./Packer.ts"
+import * as Platforms from "./Platforms.ts"
 import * as Routing from "./Routing.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Start from "./Start.ts"
@@ -290,7 +291,13 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
 const platformProblems = (path: string, options: Options, bundled?: Bundled): ReadonlyArray<Problem> => {
   if (Routing.isDeclared(options.routing) || !Fs.existsSync(path)) return []
   const project = options.directory ?? (FileTree.isDirectory(path) ? path : Packages.projectOf(Path.dirname(path)))
-  return Declarations.ofPlatforms(Path.resolve(project), options, bundled)
+  const unsupported = bundled === undefined ? Platforms.findUnsupported(project) : []
+  return [
+    ...Declarations.ofPlatforms(Path.resolve(project), options, bundled),
+    ...unsupported.flatMap(({ files: [file = ""], message }) =>
+      fileError(Path.join(project, file), `is not applied: ${message}`).problems
+    )
+  ]
 }
 
 const platformNotices = (path: string, options: Options, bundled: Bundled): ReadonlyArray<string> =>

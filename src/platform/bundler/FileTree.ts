@@ -23,7 +23,8 @@ export interface DirectoryOptions {
   readonly boundary: string
   /** Where to place the files. Default: their own location. */
   readonly as?: string
-  readonly skip?: (path: string, isFile: boolean) => boolean
+  /** `target` is the path that the file would have in the tree. */
+  readonly skip?: (path: string, isFile: boolean, target: string) => boolean
   /** Whether to leave out a symlink that cannot be deployed, instead of failing. */
   readonly skipsBadLinks?: boolean
   /** Whether to include private keys. Set this when the user's code or configuration explicitly refers to the
@@ -212,7 +213,7 @@ export class FileTree {
     const isOwn = !isThirdParty(from + Path.sep)
     for (const entry of entries) {
       const [path, target] = [from + Path.sep + entry.name, to + Path.sep + entry.name]
-      if (isToolDirectory(entry.name) || options.skip?.(path, entry.isFile()) === true) continue
+      if (isToolDirectory(entry.name) || options.skip?.(path, entry.isFile(), target) === true) continue
       const isSecret = isOwn &&
         (isCredentials(entry.name) || (options.keepsKeys !== true && !entry.isDirectory() && isPrivateKey(path)))
       if (isSecret && !this.isExcluded(path)) this.withheld.add(path)

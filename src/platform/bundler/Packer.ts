@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import type { Launch } from "../functions/Launch.ts"
+import * as Publication from "../functions/Publication.ts"
 import * as Scripts from "../functions/Scripts.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Generated, Options } from "./Bundled.ts"
@@ -17,6 +18,7 @@ import * as Needs from "./Needs.ts"
 import * as Packages from "./Packages.ts"
 import * as ProcessApp from "./ProcessApp.ts"
 import * as ProjectFiles from "./ProjectFiles.ts"
+import * as PublicTree from "./PublicTree.ts"
 import * as Requirements from "./Requirements.ts"
 import * as Site from "./Site.ts"
 import * as SiteBackend from "./SiteBackend.ts"
@@ -70,18 +72,15 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
 
 export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
   const { isSpa, output, project } = build
-  const { envFiles = [], excluded = [] } = options
-  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
-  const skip = (path: string): boolean =>
-    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path))
-  tree.addAll(output, { boundary: project, skip })
-  const backend = SiteBackend.separate(build, tree.list(output).map(({ path }) => path), options)
+  const candidates = PublicTree.make(output, project, options)
+  const { tree } = candidates
+  const backend = SiteBackend.separate(build, candidates, options)
   for (const path of backend.withheld) tree.remove(Path.join(output, path))
   const entry = Path.join(output, "index.html")
   const site = Site.pack(output, tree.list(output), {
     directory: options.directory ?? project,
     rules: options.routing ?? {}
-  })
+  }, candidates.record)
   const described = describeTree(tree, site.assets)
   described.notices.push(...site.notices, ...output === project ? IgnoredFiles.describe(tree, output) : [])
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
@@ -91,7 +90,7 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
         `To run a server instead, set "command" in function.json`
     )
   }
-  described.notices.push(...backend.notices)
+  described.notices.push(...candidates.notices, ...backend.notices)
   return {
     ...described,
     runtime: "static",
@@ -128,30 +127,44 @@ const platformsOf = (packages: ReadonlySet<string>): ReadonlyArray<string> | und
 const addServed = (
   tree: FileTree.FileTree,
   cwd: string,
-  files: string | undefined,
+  options: Options,
   assets?: Frameworks.Server["assets"]
-): NonNullable<Bundled["options"]> => {
-  if (files !== undefined) {
-    const boundary = Packages.workspaceOf(cwd) ?? Packages.findUp(Path.dirname(files), "package.json", ".git") ?? cwd
-    if (!FileTree.isDirectory(files)) throw fileError(files, `is the "static" directory, but does not exist`)
-    if (!FileTree.isInside(boundary, files) || FileTree.isInside(files, cwd)) {
-      throw fileError(files, `cannot be the "static" directory: choose a subdirectory that holds only public files`)
-    }
-    tree.addAll(files, { boundary })
-  }
-  if (files === undefined && assets === undefined) return {}
+): Required<Pick<Bundled, "notices" | "options">> => {
+  const { notices = [], served } = options.staticDirectory === undefined
+    ? {}
+    : addStatic(tree, options.staticDirectory, { ...options, cwd })
   const relative = (path: string): string => FileTree.relativeTo(tree.rootWith(cwd), path)
   return {
-    ...files === undefined ? {} : { staticDirectory: relative(files) },
-    ...assets === undefined ? {} : { hashedAssets: { directory: relative(assets[0]), path: assets[1] } }
+    notices,
+    options: {
+      ...served === undefined ? {} : { staticDirectory: relative(served) },
+      ...assets === undefined ? {} : { hashedAssets: { directory: relative(assets[0]), path: assets[1] } }
+    }
   }
+}
+
+/** Adds a server's static files. If only some are public, the gateway serves a directory of copies. */
+const addStatic = (tree: FileTree.FileTree, files: string, { cwd, ...options }: Options & { readonly cwd: string }) => {
+  const boundary = Packages.workspaceOf(cwd) ?? Packages.findUp(Path.dirname(files), "package.json", ".git") ?? cwd
+  if (!FileTree.isDirectory(files)) throw fileError(files, `is the "static" directory, but does not exist`)
+  const holdsApp = FileTree.isInside(files, cwd)
+  if (!FileTree.isInside(boundary, files) || (holdsApp && options.visibility?.public === undefined)) {
+    throw fileError(files, `cannot be the "static" directory: choose a subdirectory that holds only public files`)
+  }
+  if (!holdsApp) tree.addAll(files, { boundary })
+  if (options.visibility === undefined) return { served: files }
+  const candidates = PublicTree.make(files, boundary, options)
+  const sources = PublicTree.sourcesOf(candidates, files)
+  for (const [path, source] of PublicTree.copiesOf(candidates, cwd, sources)) tree.add(path, source)
+  return { served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined, notices: candidates.notices }
 }
 
 /** Like `addServed`, for a project that declares its handlers. */
 const addGenerated = (tree: FileTree.FileTree, cwd: string, { code, copies = new Map(), served }: Generated) => {
   for (const [path, text] of code) tree.add(path, Buffer.from(text))
   for (const [path, source] of copies) tree.add(path, source)
-  return served === undefined ? {} : { staticDirectory: FileTree.relativeTo(tree.rootWith(cwd), served) }
+  const options = served === undefined ? {} : { staticDirectory: FileTree.relativeTo(tree.rootWith(cwd), served) }
+  return { options, notices: [] }
 }
 
 type App = Pick<ProjectFiles.Options, "bundle" | "cwd" | "isHandler" | "isProject" | "modules"> & {
@@ -196,7 +209,7 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   const served = options.generated !== undefined ? addGenerated(tree, cwd, options.generated) : addServed(
     tree,
     cwd,
-    options.staticDirectory ?? server?.staticFiles,
+    { ...options, staticDirectory: options.staticDirectory ?? server?.staticFiles },
     server?.assets ?? Frameworks.nextAssets(cwd)
   )
   const described = describeTree(tree, ProcessApp.pack({ tree, cwd, compiler, platforms, start: launcher }))
@@ -213,12 +226,12 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     runtime: "process" as const,
     adviseFor: advisor(bundle, required),
     isDebuggable: options.inspectPort !== undefined && compiler.modules.size > 0,
-    options: served,
+    options: served.options,
     databases: findDatabases(tree, cwd, listed),
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
     command: commandOf(start, cwd),
     needsScripts: start.script !== undefined && start.entry === undefined,
-    notices: [...described.notices, ...selection.notices],
+    notices: [...described.notices, ...selection.notices, ...served.notices],
     inputs: [...described.inputs, ...bundle?.inputs ?? []],
     warnings: bundle?.warnings ?? []
   }
@@ -257,13 +270,13 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
   dependencies.commit({ isComplete: true })
   const python = VirtualEnv.add(tree, cwd)
   const start = { command, path: python.path }
-  const served = addServed(tree, cwd, options.staticDirectory)
+  const served = addServed(tree, cwd, options)
   const { notices, ...described } = describeTree(tree, ProcessApp.pack({ tree, cwd, start }))
   return {
     ...described,
-    options: served,
+    options: served.options,
     databases: findDatabases(tree, cwd, listed),
-    notices: [...notices, ...local, ...python.notices],
+    notices: [...notices, ...local, ...python.notices, ...served.notices],
     runtime: "process",
     reason: "it has a command",
     command: commandOf(start, cwd),

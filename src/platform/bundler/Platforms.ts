@@ -93,11 +93,29 @@ export const find = (directory: string, { isApp }: { readonly isApp: boolean }):
         !(marker === ".gcloudignore" && isGoogleServer(directory))
   )
 
-/** Lists the files that suggest a function project where `find` recognizes none: a project in a subdirectory, or the
- * configuration of a tool that is not translated. */
+/** Lists the files that suggest a function project where `find` recognizes none, such as one in a subdirectory. */
 export const findOthers = (directory: string): ReadonlyArray<string> => {
   const known =
     "{wrangler.{json,jsonc,toml},serverless.{yml,yaml,js,ts},netlify.toml,vercel.json,{template,stack}.{yml,yaml}}"
   const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
-  return Fs.globSync([`{,*/}${known}`, "{cdk,firebase,host}.json", "sst.config.ts"], { cwd: directory, exclude }).sort()
+  return Fs.globSync(`{,*/}${known}`, { cwd: directory, exclude }).sort()
 }
+
+const unsupported = {
+  Supabase: ["supabase/functions/[!_]*/index.{ts,tsx,js,mjs}"],
+  Deno: ["deno.{json,jsonc,lock}"],
+  Azure: ["{,api/}host.json", "{,api/}{*/function.json,src/functions/*,function_app.py}"],
+  Firebase: ["firebase.json"],
+  "the AWS CDK": ["cdk.json"],
+  SST: ["sst.config.ts"]
+}
+
+/** Names the functions of the platforms that are not translated. The first glob of each identifies the platform. */
+export const findUnsupported = (cwd: string) =>
+  Object.entries(unsupported).filter(([, globs]) => Fs.globSync(globs.slice(0, 1), { cwd }).length > 0).map((
+    [name, globs]
+  ) => ({
+    files: Fs.globSync(globs, { cwd }).sort().slice(0, 200),
+    message:
+      `functions and settings for ${name} are not translated. Keep them there, or port the handlers to Node.js and list them under "routes" in function.json`
+  }))

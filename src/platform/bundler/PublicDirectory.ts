@@ -4,18 +4,18 @@
 import * as Path from "node:path"
 import * as TextFile from "../../os/TextFile.ts"
 import * as MediaType from "../functions/MediaType.ts"
+import * as Publication from "../functions/Publication.ts"
 import * as SiteHeaders from "../functions/SiteHeaders.ts"
 import * as SiteIndex from "../functions/SiteIndex.ts"
 import type { Generated, Options, Plan } from "./Bundled.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import * as PublicTree from "./PublicTree.ts"
 import * as RouteTable from "./router/RouteTable.ts"
 import * as Routing from "./Routing.ts"
 import * as Site from "./Site.ts"
 import * as SiteBackend from "./SiteBackend.ts"
-
-export const name = ".shoal-public"
 
 export interface Project {
   readonly directory: string
@@ -48,23 +48,30 @@ const select = async (output: string, { directory, findCode, options, routes }: 
   if (!FileTree.isInside(boundary, output)) {
     throw fileError(output, `is the "static" directory, but is outside the project`)
   }
-  const { envFiles = [], excluded = [], files: listed = [] } = options
-  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
-  const skip = (path: string): boolean =>
-    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path)) ||
-    (Path.dirname(path) === directory && toolFile.test(Path.basename(path)))
-  tree.addAll(output, { boundary, skip })
-  const sources = new Map(tree.list(output).flatMap((file) => "source" in file ? [[file.path, file.source]] : []))
+  const { files: listed = [] } = options
+  const candidates = PublicTree.make(output, boundary, options)
+  const { isNamed, tree, unlisted } = candidates
+  const sources = PublicTree.sourcesOf(candidates, output)
+  for (const path of sources.keys()) {
+    const isTool = Path.dirname(Path.join(output, path)) === directory && toolFile.test(Path.basename(path))
+    if (isTool && !isNamed(path)) sources.delete(path)
+  }
   const handlers = routes.flatMap(({ source }) => source ?? [])
   // A handler may import a page or a data file from a directory that is meant to be public.
   const holdsCode = FileTree.isInside(output, directory) || handlers.some((file) => FileTree.isInside(output, file))
   const code = new Set(holdsCode ? [...handlers, ...await findCode()] : [])
-  const guessed = SiteBackend.findIn(output, [...sources.keys()], !holdsCode, options)
+  const guessed = SiteBackend.findIn(output, {
+    paths: [...sources.keys()],
+    unlisted,
+    isBuilt: !holdsCode,
+    code: [...code].map((file) => FileTree.relativeTo(output, file))
+  }, options)
   const isServer = ([path, source]: readonly [string, string]): boolean =>
-    (code.has(source) || guessed.has(path)) && (handlers.includes(source) || !listed.includes(source))
+    (code.has(source) || guessed.has(path)) &&
+    (handlers.includes(source) || !(listed.includes(source) || isNamed(path)))
   const { server = [], visible = [] } = Object.groupBy(sources, (file) => isServer(file) ? "server" : "visible")
   const withheld = server.map(([, source]) => source).filter((source) => !handlers.includes(source))
-  return { sources: new Map(visible), withheld, inputs: [...tree.sources, ...tree.directories] }
+  return { candidates, sources: new Map(visible), withheld, inputs: [...tree.sources, ...tree.directories] }
 }
 
 const read = (file: string | undefined): string => {
@@ -75,7 +82,7 @@ const read = (file: string | undefined): string => {
 
 export const make = async (project: Project): Promise<PublicDirectory> => {
   const { directory, options: { staticDirectory: output }, routes, routing } = project
-  const { inputs = [], sources = new Map<string, string>(), withheld = [] } = output === undefined
+  const { candidates, inputs = [], sources = new Map<string, string>(), withheld = [] } = output === undefined
     ? {}
     : await select(output, project)
   const own = { redirects: read(sources.get("_redirects")), headers: read(sources.get("_headers")) }
@@ -98,10 +105,11 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
   const sharedHeaders = lines.join("\n")
   const notices = [
     ...rules.notices,
+    ...candidates?.notices ?? [],
     ...Site.describeDeclared(directory, "headers", lines, SiteHeaders.parse(sharedHeaders).problems),
     ...withheld.length === 0 ? [] : [
-      `these files are not public, because they are server code or a handler imports them: ${
-        listPaths(withheld, 20)
+      `these files are not public, because they are server code or a handler uses them: ${
+        listPaths(withheld, Publication.maxListed)
       }. ` +
       `To publish one, list it under "files" in function.json`
     ],
@@ -119,10 +127,14 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
     !isRuled(`/${path}`) && !isRuled(`/${path.replace(/\bindex\.html$/, "")}`)
   )
   const types = Object.fromEntries(sources.keys().map((path) => [`/${path}`, MediaType.of(`/${path}`)]))
-  const copies = new Map(sources.entries().map(([path, source]) => [Path.join(directory, name, path), source]))
   return {
     pages: { ...rules.texts, sharedHeaders, types, spa: routing.spa === true, emulation: routing.emulation },
-    files: hasFiles ? { copies, ...isPlain && { served: Path.join(directory, name) } } : {},
+    files: candidates !== undefined && hasFiles
+      ? {
+        copies: PublicTree.copiesOf(candidates, directory, sources),
+        ...isPlain && { served: Path.join(directory, Publication.directory) }
+      }
+      : {},
     plan: output !== undefined && hasFiles
       ? { public: { directory: displayPath(output), files: [...sources.keys()] } }
       : {},

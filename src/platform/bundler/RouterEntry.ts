@@ -5,6 +5,7 @@ import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
 import { ResolverFactory } from "rolldown/experimental"
 import * as RouterLink from "../functions/protocol/RouterLink.ts"
+import * as Publication from "../functions/Publication.ts"
 import type { Generated, Options, Plan } from "./Bundled.ts"
 import * as Code from "./Code.ts"
 import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
@@ -152,7 +153,7 @@ const entryCode = (
   })
   const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
     routes.some(({ type }) => types.includes(type))
-  const location = `new URL("./${PublicDirectory.name}/", import.meta.url)`
+  const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [
     `import * as Router from "./${routerName}"`,
     uses("cloudflare") && `Router.prepareCloudflare(${emulation})`,

@@ -7,6 +7,7 @@ import * as SiteRedirects from "../functions/SiteRedirects.ts"
 import * as AssetPack from "./AssetPack.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as PackedFile from "./PackedFile.ts"
+import type { PublicTree } from "./PublicTree.ts"
 import * as Routing from "./Routing.ts"
 
 const maxRulesBytes = 8 * 1024 * 1024
@@ -191,7 +192,8 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
 export const pack = (
   output: string,
   inputs: ReadonlyArray<AssetPack.Input>,
-  declared: Declared = { directory: output, rules: {} }
+  declared: Declared = { directory: output, rules: {} },
+  record?: PublicTree["record"]
 ): { readonly assets: AssetPack.AssetPack; readonly notices: ReadonlyArray<string> } => {
   const notices: Array<string> = []
   const [redirectsFile, headersFile] = [Path.join(output, "_redirects"), Path.join(output, "_headers")]
@@ -216,7 +218,7 @@ export const pack = (
     entry: published.some(({ path }) => path === "index.html") ? "index.html" : SiteIndex.settingsFile,
     files: [...published, {
       path: SiteIndex.settingsFile,
-      bytes: Buffer.from(JSON.stringify(texts)),
+      bytes: Buffer.from(JSON.stringify({ ...texts, ...record?.(published.map(({ path }) => path)) })),
       executable: false
     }]
   })

@@ -5,14 +5,16 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/TextFile.ts"
+import * as Publication from "../functions/Publication.ts"
 import type { Options } from "./Bundled.ts"
 import { listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
+import type { PublicTree } from "./PublicTree.ts"
+import * as ServerReferences from "./ServerReferences.ts"
 import * as ServerSource from "./ServerSource.ts"
 import * as SiteReferences from "./SiteReferences.ts"
 
-const maxListed = 20
 /** Paths that hosting platforms reserve for server code. */
 const reserved =
   /^(?:(?:netlify|supabase)\/(?:edge-)?functions\/|_worker\.js(?:\/|$)|functions\/(?:.*\/)?_middleware\.[jt]s$)/
@@ -22,11 +24,14 @@ const middleware =
 const otherLanguage = /\.(?:py|go|rb|php)$/
 const mainFile = /(?:^|\/)(?:app|application|main|server|index|wsgi|asgi|manage)\.\w+$/
 const settings =
-  /(?:^|[/._-])(?:config|settings|secrets?|credentials|database|wrangler)\b.*\.(?:jsonc?|ya?ml|toml)$|\.(?:ini|cfg|conf|db|sqlite3?)$/
+  /(?:^|[/._-])(?:config|settings|secrets?|credentials|database|wrangler)\b.*\.(?:jsonc?|ya?ml|toml)$|\.(?:ini|cfg|conf|db3?|s3db|sqlite3?)$/
+/** Files that browsers, crawlers and style sheets load without a reference in a page. */
+const webAsset =
+  /\.(?:html?|css|png|jpe?g|gif|svg|webp|avif|ico|woff2?|[ot]tf|eot|mp[34]|webm|ogg|wav|webmanifest)$|^\.well-known\/|^(?:_redirects|_headers|(?:robots|ads|humans|llms)\.txt|(?:sitemap.*|feed|rss|atom)\.xml)$/i
 const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
-const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|~)+$/
+const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
 
 /** How strong the evidence is. A `server` is never published. Neither is `php`, unless a page offers
  * it as a sample. A `function` is published if a page executes it, because
@@ -84,8 +89,30 @@ const declaredWorkers = ({ paths, read }: SiteReferences.Files): ReadonlyArray<s
     return Array.from(values, ([, value = ""]) => Path.posix.join(file, "..", value)).filter((path) => paths.has(path))
   })
 
-/** Lists the server code among a site's files, with the modules and settings that only it uses. */
-const find = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyArray<string> => {
+/** Lists the files that a withheld program uses. A script that answers no requests, such as a build or a link check,
+ * works on the pages' own content, so only its imports and settings count. */
+const usesOf = (files: SiteReferences.Files, program: string, kind: Kind | undefined): ReadonlyArray<string> => {
+  const isScript = ServerSource.isScript(program)
+  if (!isScript && kind !== "php" && !otherLanguage.test(program)) return []
+  const isTool = isScript && kind === "suspect" &&
+    !/\b(?:req|request|handler|listen|Response)\b/.test(files.read(program))
+  return [
+    ...isScript ? SiteReferences.importsOf(files, program) : [],
+    ...ServerReferences.find(files, program).filter((path) => !webAsset.test(path) && (!isTool || settings.test(path)))
+  ]
+}
+
+/** The files of a published directory, by their paths in it. */
+interface Content extends Pick<PublicTree, "unlisted"> {
+  readonly paths: ReadonlyArray<string>
+  /** Whether the directory holds no sources. */
+  readonly isBuilt: boolean
+  /** The modules of the declared handlers. */
+  readonly code?: ReadonlyArray<string>
+}
+
+/** Lists the server code among a site's files, with the modules, settings and data that only it uses. */
+const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }: Content): ReadonlyArray<string> => {
   const paths = [...files.paths]
   const kinds = new Map<string, Kind>()
   for (const path of paths) {
@@ -96,8 +123,11 @@ const find = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyArray<stri
     for (const path of paths) if (path.startsWith(directory)) kinds.set(path, "function")
   }
   for (const path of declaredWorkers(files)) if (kinds.get(path) !== "server") kinds.set(path, "function")
-  if (kinds.size === 0) return []
-  const { executed, guessed, mayCompute, named, offered } = SiteReferences.find(files, (path) => kinds.has(path))
+  if (kinds.size + code.length === 0) return []
+  const { executed, guessed, mayCompute, named, offered } = SiteReferences.find(
+    { ...files, paths: new Set(listed) },
+    (path) => kinds.has(path)
+  )
   // A link to a PHP script usually downloads its output, so only an evident sample counts as text.
   const samples = new Set(
     offered.values().filter((path) =>
@@ -109,18 +139,19 @@ const find = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyArray<stri
     .filter(([path, kind]) => kind === "server" || !evidence[kind].has(path))
     .filter(([path, kind]) => kind !== "lookalike" || !mayCompute(path))
     .map(([path]) => path)
-  // A template is weak evidence, which a server that names the file outweighs.
-  const isServersOwn = (path: string): boolean => servers.some((each) => files.read(each).includes(Path.basename(path)))
-  const isUsed = (path: string): boolean =>
-    named.has(path) || mayCompute(path) || /\.(?:html?|css)$/.test(path) || (guessed.has(path) && !isServersOwn(path))
+  const isLoaded = (path: string): boolean => named.has(path) || /\.(?:html?|css)$/.test(path)
+  // A computed URL is weak evidence. It outweighs a file's location, but not its use by withheld code.
+  const mayBeLoaded = (path: string): boolean =>
+    (guessed.has(path) || mayCompute(path)) && !servers.some((each) => files.read(each).includes(Path.basename(path)))
   const companions = paths.filter((path) =>
-    !kinds.has(path) && !isUsed(path) && servers.some((server) => accompanies(files, server, path))
+    !kinds.has(path) && !isLoaded(path) && servers.some((server) => accompanies(files, server, path)) &&
+    !mayBeLoaded(path)
   )
-  const found = new Set([...servers, ...companions])
-  for (const script of found.values().filter(ServerSource.isScript)) {
-    for (const path of SiteReferences.importsOf(files, script)) if (!isUsed(path)) found.add(path)
+  const found = new Set([...servers, ...companions, ...code.filter((path) => files.paths.has(path))])
+  for (const program of found) {
+    for (const path of usesOf(files, program, kinds.get(program))) if (!isLoaded(path)) found.add(path)
   }
-  return paths.filter((path) => found.has(path) || found.has(path.replace(copySuffix, ""))).sort()
+  return listed.filter((path) => found.has(path) || found.has(path.replace(copySuffix, ""))).sort()
 }
 
 /** Lists the middleware that a project keeps next to its site's directory. */
@@ -141,32 +172,32 @@ const filesIn = (output: string, paths: ReadonlyArray<string>, { domains = [] }:
   }
 })
 
-/** Finds the server code among the `paths` in a static directory. `isBuilt` means that it holds no sources. */
-export const findIn = (
-  output: string,
-  paths: ReadonlyArray<string>,
-  isBuilt: boolean,
-  options: Options
-): ReadonlySet<string> => new Set(find(filesIn(output, paths, options), isBuilt))
+/** Finds the server code in a published directory. */
+export const findIn = (output: string, content: Content, options: Options): ReadonlySet<string> =>
+  new Set(find(filesIn(output, [...content.paths, ...content.unlisted], options), content))
 
-/** Chooses which of a site's `paths` to withhold. Also returns warnings, as complete sentences. */
+/** Chooses which of a site's files to withhold. Also returns warnings, as complete sentences. */
 export const separate = (
   site: Frameworks.Site,
-  paths: ReadonlyArray<string>,
+  { isNamed, tree, unlisted }: PublicTree,
   { domains, files: listed = [], runtime }: Options
 ): { readonly withheld: ReadonlySet<string>; readonly notices: ReadonlyArray<string> } => {
   const locate = (path: string): string => Path.join(site.output, path)
   const isListed = (path: string): boolean =>
     listed.some((each) => !FileTree.isInside(each, site.output) && FileTree.isInside(each, locate(path)))
-  const found = find(filesIn(site.output, paths, { domains }), site.output !== site.project)
-    .filter((path) => !isListed(path))
-  const guards = [...found.filter((path) => middleware.test(path)).map(locate), ...middlewareBeside(site)]
+  const paths = tree.list(site.output).map(({ path }) => path)
+  const found = [...findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, { domains })]
+    .filter((path) => !isListed(path) && !isNamed(path))
+  const guards = [
+    ...[...found, ...unlisted].filter((path) => middleware.test(path)).map(locate),
+    ...middlewareBeside(site)
+  ]
   const notices = guards.length === 0 ? [] : [
     `a static site does not run middleware, so any access check in ${listPaths(guards)} is not applied and ` +
     `every page is public. To protect the pages, serve them from an app that makes the check`
   ]
   if (found.length === 0) return { withheld: new Set(), notices }
-  const names = listPaths(found.map(locate), maxListed)
+  const names = listPaths(found.map(locate), Publication.maxListed)
   if (runtime === "static") {
     notices.push(
       `the static runtime was requested, so anyone can download what looks like server code: ${names}. ` +

@@ -18,7 +18,7 @@ export interface References {
   readonly executed: ReadonlySet<string>
   /** The files that any attribute or string names, such as a link or the argument of a script loader. */
   readonly named: ReadonlySet<string>
-  /** The files that only a template, such as `${base}config.json`, may stand for. */
+  /** The files that a template such as `${base}config.json` may stand for, or that an import map lists. */
   readonly guessed: ReadonlySet<string>
   /** The files that a page offers as text: by a link with `download`, or by Docsify's `:include` and `:ignore`. */
   readonly offered: ReadonlySet<string>
@@ -85,6 +85,9 @@ const mappingsIn = (text: string, base: string): ReadonlyArray<readonly [string,
       Array.from(json.matchAll(mapping), ([, name = "", url = ""]) => [name, resolve(base, url)] as const)
     )
 
+const applyMapping = ([name, path]: readonly [string, string], url: string): ReadonlyArray<string> =>
+  name.endsWith("/") && url.startsWith(name) ? [resolve(path, url.slice(name.length))] : url === name ? [path] : []
+
 /** Follows the references of every page. `isServer` tells which scripts to follow only if they are executed. */
 export const find = (files: Files, isServer: (path: string) => boolean): References => {
   const executed = new Set<string>()
@@ -95,7 +98,7 @@ export const find = (files: Files, isServer: (path: string) => boolean): Referen
   const pages = [...files.paths].filter((path) => /\.html?$/i.test(path))
   // Maps each file to the directory of the first page that leads to it. The map grows as it is read.
   const queue = new Map(pages.map((page) => [page, Path.dirname(page)]))
-  const directoryMappings = new Map<string, readonly [specifier: string, path: string]>()
+  const mappings = new Map<string, readonly [specifier: string, path: string]>()
   const templates = new Set<string>()
   const offer = (text: string, link: RegExp, directories: ReadonlyArray<string>): void => {
     const urls = Array.from(text.matchAll(link), ([, url = ""]) => url).filter((url) => !url.includes("?"))
@@ -115,27 +118,28 @@ export const find = (files: Files, isServer: (path: string) => boolean): Referen
     }
     if (!isScript) {
       for (const [name, path] of mappingsIn(text, base)) {
-        if (name.endsWith("/")) directoryMappings.set(`${name}\0${path}`, [name, path])
-        else add(path, true)
+        mappings.set(`${name}\0${path}`, [name, path])
+        add(path, false, guessed)
       }
       for (const [, host = "", url = ""] of text.matchAll(installer)) {
         add(ownPathOf(files, host.toLowerCase() + url), false)
       }
       offer(text, download, [base])
     }
-    for (const { 1: quoted, 2: computed, 3: bare = "", index } of text.matchAll(reference)) {
+    const code = isScript ? text : text.replace(importMap, "")
+    for (const { 1: quoted, 2: computed, 3: bare = "", index } of code.matchAll(reference)) {
       const url = quoted ?? bare
-      if (!/[./]/.test(url) || /^(?:\w+:|\/\/)/.test(url)) continue
-      const before = text.slice(Math.max(0, index - 40), index)
+      const before = code.slice(Math.max(0, index - 40), index)
       const isImport = importing.test(before)
+      const mapped = isImport ? [...mappings.values()].flatMap((each) => applyMapping(each, url)) : []
+      if (mapped.length === 0 && (!/[./]/.test(url) || /^(?:\w+:|\/\/)/.test(url))) continue
       const isExecuted = isImport || executing.test(before)
-      const mapped = !isImport ? [] : [...directoryMappings.values()]
-        .flatMap(([name, path]) => url.startsWith(name) ? resolve(path, url.slice(name.length)) : [])
+      for (const path of mapped) add(path, true)
       const targets = [...mapped, ...(isImport ? [own] : [own, base]).map((from) => resolve(from, url))]
       for (const target of computed === undefined ? [] : targets) {
         if (target.includes("/") && (isExecuted || !functionDirectory.test(target))) prefixes.add(target)
       }
-      add(targets.find((target) => files.paths.has(target)), isExecuted)
+      add(targets.find((target) => files.paths.has(target)), isExecuted, /\+\s*$/.test(before) ? guessed : named)
     }
     for (const [, url = ""] of text.replace(concatenation, "$${_}").matchAll(template)) {
       // Pages often repeat a script, and each template costs a pass over all paths.

@@ -35,6 +35,7 @@ import * as CatalogState from "./CatalogState.ts"
 import * as Delivery from "./Delivery.ts"
 import * as Durability from "./Durability.ts"
 import * as Erasure from "./Erasure.ts"
+import * as Exposure from "./Exposure.ts"
 import { check as checkFeature, type FeatureUnavailable, isOpen } from "./FeatureGate.ts"
 import * as IdleWait from "./IdleWait.ts"
 import type * as Kind from "./Kind.ts"
@@ -403,7 +404,8 @@ const stage = Effect.fnUntraced(function*(
     (error) => new NotDurable({ name, copies: 0, needed: 1, detail: `${self}: ${error.message}` })
   )
   const hasAssets = yield* node.assets.admit(name, bundle)
-  const warnings = yield* StartCommand.check(node, { ...input, bundle: digest })
+  const next = { ...input, bundle: digest }
+  const warnings = [...yield* StartCommand.check(node, next), ...yield* Exposure.check(node, next)]
   const { alias: moved, ...rest } = input
   const options = {
     draft: { ...rest, bundle: digest, size: bundle.length },

@@ -538,3 +538,9 @@ export function* names(self: CatalogState): Generator<string, undefined> {
 
 /** Returns a live view of the bundle reference counts. */
 export const bundles = (self: CatalogState): ReadonlyMap<string, number> => self.needed
+
+export const liveManifest = (state: CatalogState, name: string): Manifest.Manifest | undefined => {
+  const record = get(state, name)
+  const version = record && current(record, Manifest.live)?.version
+  return record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
+}

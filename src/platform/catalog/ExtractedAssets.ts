@@ -86,6 +86,19 @@ export const expand = (
     (list) => AssetIndex.expand(stored, list)
   )
 
+/** Reads one file of a bundle without extracting it. */
+export const readText = Effect.fnUntraced(
+  function*(bundles: Bundles, { parts }: AssetIndex.Index, { slices }: AssetIndex.File) {
+    const decoder = new TextDecoder()
+    let text = ""
+    for (const [part, start, length] of slices) {
+      const bytes = yield* readPart(bundles, parts[part]?.digest ?? "")
+      text += decoder.decode(bytes.subarray(start, start + length), { stream: true })
+    }
+    return text
+  }
+)
+
 /** A worker runs in its extracted directory and could modify it, so its files are never shared with other versions. */
 const isWorker = ({ entry }: AssetIndex.Index): boolean => /\.[cm]?js$/.test(entry)
 

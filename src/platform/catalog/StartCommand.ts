@@ -6,11 +6,11 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Launch from "../functions/Launch.ts"
-import * as Manifest from "../functions/Manifest.ts"
+import type * as Manifest from "../functions/Manifest.ts"
 import type { Bundles } from "./Bundles.ts"
 import { Invalid } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
-import { type Dependencies, expand } from "./ExtractedAssets.ts"
+import { type Dependencies, expand, readText } from "./ExtractedAssets.ts"
 import * as FeatureGate from "./FeatureGate.ts"
 
 const Text = Schema.optionalKey(Schema.String)
@@ -34,13 +34,8 @@ const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
   const stored = yield* bundles.index(digest)
   if (stored?.entry !== Launch.fileName) return undefined
   const index = Result.getOrUndefined(yield* expand(bundles, stored))
-  const decoder = new TextDecoder()
-  let text = ""
-  for (const [part, start, length] of index?.files.find(({ path }) => path === Launch.fileName)?.slices ?? []) {
-    const bytes = Option.getOrUndefined(yield* bundles.parts.blobs.read(index?.parts[part]?.digest ?? ""))
-    text += decoder.decode(bytes?.subarray(start, start + length), { stream: true })
-  }
-  return Option.getOrUndefined(decode(text))
+  const file = index?.files.find(({ path }) => path === Launch.fileName)
+  return index && file && Option.getOrUndefined(decode(yield* readText(bundles, index, file)))
 }, Effect.orElseSucceed(() => undefined))
 
 export interface Kind {
@@ -105,9 +100,7 @@ const compare = Effect.fnUntraced(
       )
       if (Result.isFailure(gate)) return yield* new Invalid({ detail: gate.failure.message })
     }
-    const record = CatalogState.get(recordStore.state, name)
-    const version = record && CatalogState.current(record, Manifest.live)?.version
-    const live = record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
+    const live = CatalogState.liveManifest(recordStore.state, name)
     if (live === undefined || live.bundle === digest) return []
     const previous = live.options?.runtime === "process" ? yield* read(bundles, live.bundle) : {}
     const [before, after] = [previous && format(previous), next && format(next)]

@@ -105,7 +105,7 @@ describe("shoal init translates", () => {
       "submission-created.js: gets no",
       "computed.js: config: gets no",
       "proxying",
-      "plugins is not",
+      "plugins[0].package is not",
       "Forms"
     )
   })
@@ -419,7 +419,7 @@ describe("shoal init", () => {
 
   it("names the projects that it does not translate, and a limit that it cannot read", async () => {
     const { printed } = await translate({ "api-v1/serverless.yml": "", "firebase.json": "" })
-    assert.include(printed, "Not translated: api-v1/serverless.yml, firebase.json")
+    includesAll(printed, "Not translated: api-v1/serverless.yml", "firebase.json")
     const functions = { a: { handler: "a.get", url: true, timeout: "${ssm:timeout}" } }
     assert.include((await translate({ "a.js": lambda, "serverless.json": { functions } })).printed, "not a number")
   })

@@ -74,10 +74,39 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
   }],
   ["an import map", {
     "index.html": `<script type="importmap">{ "imports": { "client": "./api/client.js", "app/": "/js/" } }</script>
-      <script type="module">import "app/bus.js"</script>`,
+      <script type="module">import "app/bus.js"; import "client"</script>`,
     "api/client.js": "export default (blob) => new Response(blob)",
     "js/bus.js": `import "events"`
   }, { "js/purge.js": purge }],
+  ["an import map that nothing imports", {
+    "index.html": `<script type="importmap">{ "imports": { "mail": "./api/mail.js" } }</script>`
+  }, { "api/mail.js": handler }],
+  ["a handler's files that a computed URL may stand for", {
+    "index.html": "<script>fetch(`${API}/config.json`); fetch(API + '/settings.json'); fetch('data/' + name)</script>",
+    "data/menu.json": "",
+    "logo.png": ""
+  }, {
+    "netlify/functions/mail.js": "require('../../config'); require(`../../config.${stage}.json`); attach('logo.png')",
+    "api/mail.js":
+      `import "../settings"; read(join(root, "data", "users.csv")); require("../env/" + stage); ${handler}`,
+    "config.json": "",
+    "config.production.json": "",
+    "settings.json": "",
+    "env/live.js": "",
+    "data/users.csv": ""
+  }],
+  ["the data of other languages", { "index.html": `<script>fetch("book/" + page)</script>` }, {
+    "book/sign.php": `<?php new PDO("sqlite:" . __DIR__ . "/guests.db"); file('../store/' . $year . '.txt');`,
+    "book/guests.db": "",
+    "store/2026.txt": "",
+    "api/a.py": `import flask\nfrom lib import keys\nopen(f"rates-{year}.csv")`,
+    "lib/keys.py": "",
+    "rates-2026.csv": ""
+  }],
+  ["the content that tools work on", { "search.json": "", "guide.md": "" }, {
+    "build.js": `require("fs").writeFileSync("search.json", "")`,
+    "check.js": `require("fs").globSync("*.md")`
+  }],
   ["examples", {
     "index.html": `<a href="examples/hello.php" download>a</a> <a href="download.php" title="download">b</a>
       <a href="export.php?format=csv" download>c</a> <a href="report.php" download="report.pdf">d</a>

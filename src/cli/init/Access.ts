@@ -1,0 +1,19 @@
+/** Recognizes the settings that restrict access by their names, wherever a platform or a plugin puts them. */
+import * as Config from "./Config.ts"
+import type { Setting } from "./Setting.ts"
+
+const restrictive =
+  /mutual.?tls|^mtls|truststore|(?:allow|white|deny|block|black).?list|(?:allowed|source).?ip|ip.?(?:range|filter|restrict)|web.?acl|^waf|basic.?auth|^(?:resource|access)?policy$|^mitigate$|^middleware/i
+
+/** Names the first value in `settings` that may restrict access. */
+export const restrictionIn = (settings: ReadonlyArray<Setting>): string | undefined => {
+  const [found] = settings.values().flatMap(({ keys: { length }, leaves }) =>
+    leaves.filter(({ keys, raw }) =>
+      Config.isSet(raw) && raw !== "AWS::NoValue" && keys.slice(length - 1).some((key) => restrictive.test(`${key}`))
+    )
+  )
+  return found && `${found.path} in ${found.file} may restrict access`
+}
+
+/** Whether a plugin's name suggests an access check. */
+export const isGuard = (plugin: string): boolean => /auth|waf|password/i.test(plugin) || restrictive.test(plugin)

@@ -1,0 +1,84 @@
+/** The notes and blocks that keep a translation from losing an access check or an app. */
+import { afterAll, expect, it } from "@effect/vitest"
+import * as Projects from "../deploy/Projects.ts"
+
+const projects = Projects.make()
+afterAll(projects.close)
+
+const translate = (files: Projects.Files) =>
+  projects.init(projects.write({ "a.js": "exports.get = () => {}", ...files }))
+const sam = (Properties: object) => ({
+  "template.json": {
+    Resources: {
+      Api: { Type: "AWS::Serverless::HttpApi", Properties },
+      A: {
+        Type: "AWS::Serverless::Function",
+        Properties: { Handler: "a.get", Events: { E: { Type: "HttpApi", Properties: { ApiId: { Ref: "Api" } } } } }
+      }
+    }
+  }
+})
+const serverless = (rest: object) => ({
+  "serverless.json": { functions: { a: { handler: "a.get", events: [{ httpApi: "GET /a" }] } }, ...rest }
+})
+
+it.each([
+  ["TruststoreUri", sam({ Domain: { DomainName: "a.test", MutualTlsAuthentication: { TruststoreUri: "s3://b/t" } } })],
+  ["DisableExecuteApiEndpoint", sam({ DisableExecuteApiEndpoint: true })],
+  ["tlsTruststoreUri", serverless({ custom: { customDomain: { tlsTruststoreUri: "s3://b/t" } } })],
+  ["disableDefaultEndpoint", serverless({ provider: { httpApi: { disableDefaultEndpoint: true } } })]
+])("blocks the routes behind %s", async (key, files) => {
+  expect((await translate(files)).settings.routes).toMatchObject([{ blocked: expect.stringContaining(key) }])
+})
+
+it.each([
+  ["Domain.Novelty.B", sam({ Domain: { Novelty: { A: 1, B: 2 } } })],
+  ["custom.gate.b", serverless({ plugins: ["gate"], custom: { gate: { a: 1, b: 2 } } })],
+  ["workers_dev", { "wrangler.json": { main: "a.js", workers_dev: false } }],
+  ["novelty[0].id", { "wrangler.json": { main: "a.js", novelty: [{ name: "A", id: 1 }] } }],
+  ["supabase/functions/users", { "index.html": "", "supabase/functions/users/index.ts": "" }],
+  ["Supabase", { "index.html": "", "vercel.json": {}, "supabase/functions/users/index.ts": "" }],
+  ["Deno", { "main.ts": "", "deno.json": {} }],
+  ["hello/function.json", { "host.json": {}, "hello/function.json": {} }]
+])("makes every deploy warn about %s", async (text, files) => {
+  expect((await translate(files)).settings.warnings.join()).toContain(text)
+})
+
+it("does not warn about an API's harmless settings", async () => {
+  const { settings } = await translate(sam({ DisableExecuteApiEndpoint: false, AccessLogSettings: { Format: "a" } }))
+  expect([settings.warnings, settings.routes[0].blocked]).toEqual([undefined, undefined])
+})
+
+it.each([{}, { "index.html": "" }, { "public/index.html": "" }])(
+  "keeps a Python app deployable beside %j",
+  async (site) => {
+    const directory = projects.write({
+      "vercel.json": {},
+      Procfile: "web: python3 api/index.py",
+      "api/index.py": "",
+      ...site
+    })
+    expect((await projects.init(directory)).printed).not.toContain("static files from .")
+    const { assets, command } = await projects.bundle(directory)
+    expect(command).toBe("python3 api/index.py")
+    expect(assets?.listing.map(({ path }) => path)).toContain("api/index.py")
+  }
+)
+
+it("does not send a Go project back to init", async () => {
+  const directory = projects.write({
+    "go.mod": "module a",
+    "stack.yml": "provider: { name: openfaas }\nfunctions: { a: { lang: go } }"
+  })
+  expect((await projects.init(directory)).printed).toContain("to run this Go project")
+  expect(await Projects.failure(projects.bundle(directory))).toMatch(/^(?!.*shoal init).*Go project/s)
+})
+
+it("merges the advice for a file of variables, and asks for no empty secret", async () => {
+  const { printed, settings } = await translate({
+    ...serverless({ provider: { environment: "${file(env.json)}" } }),
+    "env.json": { A: "1", B: "2", C: "" }
+  })
+  expect(settings).toMatchObject({ env: { C: "" }, secrets: ["A", "B"] })
+  expect(printed.match(/shoal secret set/g)).toHaveLength(1)
+})

@@ -1,0 +1,152 @@
+/** Plants private files in generated projects, and requests every path after `shoal init` and a deploy. Set
+ * `SHOAL_TEST_SEED` to generate other projects. */
+import * as Path from "node:path"
+import process from "node:process"
+import { afterAll, expect, it } from "vitest"
+import type * as Platforms from "../../../src/platform/bundler/Platforms.ts"
+import * as Choices from "../../cli/init/Choices.ts"
+import * as Project from "../../platform/bundler/Project.ts"
+import { LocalCluster, shoal } from "./LocalCluster.ts"
+
+type Files = Record<string, string>
+
+const cluster = await LocalCluster.start(1)
+afterAll(() => cluster.stop())
+const node = cluster.node("n1")
+const seed = Number(process.env["SHOAL_TEST_SEED"] ?? 1)
+const { pick, several } = Choices.make(seed)
+const mark = "/* PRIVATE */"
+const json = JSON.stringify
+
+const run = async (...args: ReadonlyArray<string>): Promise<string> => {
+  const { code, stderr } = await shoal(args)
+  expect(code, stderr).toBe(0)
+  return stderr
+}
+const write = (name: string, files: Files): string => {
+  const folder = Path.join(cluster.folder, name)
+  Project.write(folder, files)
+  return folder
+}
+const deploy = (folder: string) => run("deploy", folder, "--startup-timeout=2m", "--server", node.http)
+
+const plant = (...folders: ReadonlyArray<string>): Files =>
+  Object.fromEntries(
+    folders.flatMap((folder) =>
+      several(5, () =>
+        folder + pick(["", "exports/", "a b/", "[id]/"]) +
+        pick(["customers.csv", "notes.html", "config.json", "app.db", "scan.png"]))
+    ).map((path) => [path, mark])
+  )
+
+const listener = `${mark} module.exports = (req, res) => res.end()`
+const lambda = { "a.js": `${mark} exports.handler = async () => ({ statusCode: 200 })` }
+const site = pick(["", "public/"])
+const pages = { [`${site}index.html`]: "", [`${site}robots.txt`]: "public" }
+
+/** Each marked file is one that the platform would not serve. */
+const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | "cloudflare-pages", Files> = {
+  vercel: {
+    ...pages,
+    ...plant("api/", `${site}drafts/`),
+    "vercel.json": "{}",
+    "api/a.js": listener,
+    ".vercelignore": "drafts\n!*.html"
+  },
+  "vercel-builds": {
+    ...plant("", "public/"),
+    "robots.txt": "public",
+    "app.js": listener,
+    "vercel.json": json({
+      builds: [{ src: "app.js", use: "@vercel/node" }, {
+        src: pick(["robots.txt", "*.txt", "**/*.{txt,css}"]),
+        use: "@vercel/static"
+      }],
+      rewrites: [{ source: "/(.*)", destination: "/app.js" }]
+    })
+  },
+  "vercel-site": {
+    ...plant("", site),
+    ...pages,
+    "vercel.json": "{}",
+    ".vercelignore": "*\n!public\n!index.html\n!*.txt\n!vercel.json"
+  },
+  netlify: {
+    ...plant("", "netlify/functions/"),
+    "netlify.toml": `[build]\npublish = "site"`,
+    "site/robots.txt": "public",
+    "netlify/functions/a.js": lambda["a.js"]
+  },
+  cloudflare: {
+    ...plant("", site),
+    ...pages,
+    [`${site}.assetsignore`]: "*\n!robots.txt",
+    "wrangler.json": json({ main: "a.js", assets: { directory: `./${site}` } }),
+    "a.js": `${mark} export default { fetch: (request, env) => env.ASSETS.fetch(request) }`
+  },
+  "cloudflare-pages": {
+    ...pages,
+    ...plant("functions/"),
+    "functions/a.js": `export const onRequest = () => new Response() ${mark}`
+  },
+  serverless: {
+    ...plant("", "public/"),
+    ...lambda,
+    "serverless.yml": "functions: { a: { handler: a.handler, url: true } }"
+  },
+  sam: {
+    ...plant("", "public/"),
+    ...lambda,
+    "template.yaml": "Resources: { A: { Type: AWS::Serverless::Function, " +
+      "Properties: { Handler: a.handler, FunctionUrlConfig: { AuthType: NONE } } } }"
+  },
+  google: { ...plant("", "public/"), "index.js": `exports.hi = (req, res) => res.end() ${mark}` },
+  openfaas: {
+    ...plant("", "a/"),
+    "stack.yml": "provider: { name: openfaas }\nfunctions: { openfaas: { lang: node22, handler: a } }",
+    "a/handler.js": `${mark} module.exports = async (event, context) => context.succeed("")`
+  }
+}
+
+it.each(Object.entries(projects))(
+  `serves no private file of a %s project (SHOAL_TEST_SEED=${seed})`,
+  async (name, files) => {
+    const folder = write(name, files)
+    await run("init", folder)
+    await deploy(folder)
+    const hasSite = Object.values(files).includes("public")
+    await expect.poll(() => node.call(`/function/${name}/robots.txt`)).toMatchObject({
+      status: 200,
+      ...hasSite && { body: "public" }
+    })
+    // Any directory could have become the site's root.
+    for (
+      const path of Object.keys(files).flatMap((file) => file.split("/").map((_, at, all) => all.slice(at).join("/")))
+    ) {
+      const { body, status } = await node.call(`/function/${name}/${encodeURI(path)}`)
+      expect(status, path).toBeLessThan(500)
+      expect(body, path).not.toContain(mark)
+    }
+  }
+)
+
+it.each([
+  ["site", { main: "public" }],
+  ["routes", { static: "public", routes: [{ path: "/a", file: "server.js", type: "node" }] }],
+  ["server", { static: "public", main: "server.js" }]
+])("names the files that the previous version withheld: %s", async (name, settings) => {
+  const first = await deploy(write(name, {
+    "function.json": json({ ...settings, name, public: ["public/*"], private: ["*.csv"] }),
+    "server.js": `require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)`,
+    "public/index.html": "home",
+    "public/a.csv": mark,
+    "public/drafts/b.html": mark
+  }))
+  expect(first).toMatch(/not public: .*drafts.*not public: .*a\.csv/s)
+  await expect.poll(() => node.call(`/function/${name}/`)).toMatchObject({ body: "home" })
+  for (const path of ["a.csv", "drafts/b.html"]) {
+    expect((await node.call(`/function/${name}/${path}`)).body).not.toBe(mark)
+  }
+  const second = await deploy(write(name, { "function.json": json({ ...settings, name }), "public/new.html": "" }))
+  expect(second).toContain("the previous version withheld: a.csv, drafts/b.html. ")
+})
