@@ -132,7 +132,7 @@ export class Setting {
 
   /** The innermost settings that have content. A list of plain values counts as one. */
   get leaves(): ReadonlyArray<Setting> {
-    return [...this.#walk().take(maxLeaves).filter((leaf) => !isHollow(leaf))]
+    return this.#walk().take(maxLeaves).filter((leaf) => !isHollow(leaf)).toArray()
   }
 
   /** Lists its fields, apart from these, which are separated by spaces. */
