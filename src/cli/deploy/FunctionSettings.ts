@@ -163,6 +163,17 @@ const visibilityOf = (fields: FunctionJson.Decoded) =>
   (fields.public ?? fields.private) &&
   { root: fields.static ?? fields.main, public: fields.public, private: fields.private }
 
+/** Warns that deploying a project's output, such as `dist`, bypasses the project's lists of files. */
+const describeOuterLists = (directory: string): ReadonlyArray<string> => {
+  const parent = dirname(resolve(directory))
+  const file = join(parent, "function.json")
+  if (!existsSync(file)) return parent === dirname(parent) ? [] : describeOuterLists(parent)
+  const root = JsonText.parse(TextFile.readSync(file) ?? "", { lenient: true })
+  return "cause" in root || !["public", "private"].some((name) => root.fields?.has(name)) ? [] : [
+    `"public" and "private" in ${file} do not apply when deploying a subdirectory. To apply them, deploy ${parent}`
+  ]
+}
+
 /** Reads a function's settings, or returns the defaults if it has no `function.json`. */
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string, environment?: string) {
   const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
@@ -183,7 +194,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string, e
       ),
     catch: (cause) => failed(`${file} cannot be read: ${SystemError.messageOf(cause)}`)
   })
-  if (bytes === undefined) return defaults
+  if (bytes === undefined) return { ...defaults, notices: [...describeOuterLists(directory), ...defaults.notices] }
   const text = TextFile.decode(bytes)
   if (text === undefined) return yield* failed(`${file} is not UTF-8 text: save it as UTF-8`)
   const invalid = ({ cause, column, line }: JsonText.Mistake) => failed(`${file}:${line}:${column} ${cause}`)

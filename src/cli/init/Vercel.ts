@@ -93,6 +93,13 @@ const addBuilds = (draft: Draft, builds: Setting): void => {
   const [only, ...others] = new Set(globs.map((glob) => folder.exec(glob)?.[0] ?? "."))
   if (only !== undefined) draft.publish(builds, others.length === 0 ? only : ".")
   draft.fields.public = globs
+  const hasServer = draft.routes.length > 0 || draft.hasFile("Procfile") ||
+    Packages.manifestOf(draft.directory).scripts?.["start"] !== undefined
+  if (only === undefined && !hasServer && draft.hasFile("index.html")) {
+    draft.block(
+      `${builds.source} lists no static files, but without a Procfile, the project would be published as a site`
+    )
+  }
   for (const build of builds.list()) draft.include(build.at("config", "includeFiles"))
 }
 
@@ -136,7 +143,7 @@ const addSite = (draft: Draft, config: Setting): void => {
 }
 
 export const translate = (draft: Draft, marker: string, evaluated?: Config.Table): void => {
-  const file = marker.includes(".") ? marker : "vercel.json"
+  const file = Path.extname(marker) !== "" ? marker : "vercel.json"
   const config = draft.ledger.open(file, evaluated ?? (file === marker ? Config.read(draft.path(file)) : {}))
   if (config.at("builds").isOn) addBuilds(draft, config.at("builds"))
   else {

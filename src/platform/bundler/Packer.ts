@@ -151,12 +151,32 @@ const addStatic = (tree: FileTree.FileTree, files: string, { cwd, ...options }: 
   if (!FileTree.isInside(boundary, files) || (holdsApp && options.visibility?.public === undefined)) {
     throw fileError(files, `cannot be the "static" directory: choose a subdirectory that holds only public files`)
   }
-  if (!holdsApp) tree.addAll(files, { boundary })
-  if (options.visibility === undefined) return { served: files }
+  const withheld: Array<string> = []
+  const skip = (path: string): boolean => {
+    const isExcluded = tree.isExcluded(path)
+    if (isExcluded) withheld.push(FileTree.relativeTo(Fs.realpathSync(files), path))
+    return isExcluded
+  }
+  if (!holdsApp) tree.addAll(files, { boundary, skip })
+  if (options.visibility === undefined) {
+    tree.add(...PublicTree.recordFile(cwd, { root: FileTree.relativeTo(boundary, files), withheld }))
+    return { served: files }
+  }
   const candidates = PublicTree.make(files, boundary, options)
   const sources = PublicTree.sourcesOf(candidates, files)
+  const content = { paths: [...sources.keys()], unlisted: candidates.unlisted, isBuilt: false }
+  const code = holdsApp
+    ? [...SiteBackend.findIn(files, content, options)].filter((path) => !candidates.isNamed(path))
+    : []
+  for (const path of code) sources.delete(path)
+  const notices = code.length === 0 ? candidates.notices : [
+    ...candidates.notices,
+    `these files are not public, because the server uses them: ${
+      listPaths(code.map((path) => Path.join(files, path)), Publication.maxListed)
+    }. To publish one, add its exact path to "public" in function.json`
+  ]
   for (const [path, source] of PublicTree.copiesOf(candidates, cwd, sources)) tree.add(path, source)
-  return { served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined, notices: candidates.notices }
+  return { served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined, notices }
 }
 
 /** Like `addServed`, for a project that declares its handlers. */

@@ -44,7 +44,9 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
     "functions/*.{js,mjs,ts}",
     /^(?:(?:module\.)?exports\.|export\s+(?:const|(?:async\s+)?function)\s+)handler\b/m
   ]],
-  vercel: ["Vercel", ["{vercel,now}.json"], ["vercel.{,m}{js,ts}", /^export const config\b/m], ["api"]],
+  vercel: ["Vercel", ["{vercel,now}.json"], ["vercel.{,m}{js,ts}", /^export const config\b/m], ["api"], [
+    ".vercelignore"
+  ]],
   google: [
     "Google Cloud",
     ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/],
@@ -83,6 +85,10 @@ const isGoogleServer = (directory: string): boolean =>
   Fs.globSync("{app.yaml,Dockerfile,Procfile}", { cwd: directory }).length > 0 ||
   !matches(Path.join(directory, "package.json"), /^(?![^]*"start"\s*:)/)
 
+const isPlainSite = (directory: string): boolean =>
+  Fs.globSync("{,public/}index.html", { cwd: directory }).length > 0 &&
+  !matches(Path.join(directory, "package.json"), /"start"\s*:/)
+
 /** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
@@ -90,6 +96,7 @@ export const find = (directory: string, { isApp }: { readonly isApp: boolean }):
       ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) &&
         Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
       : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions")) &&
+        (marker !== ".vercelignore" || (!isApp && isPlainSite(directory))) &&
         !(marker === ".gcloudignore" && isGoogleServer(directory))
   )
 

@@ -30,15 +30,54 @@ const matches = (glob: string, path: string): boolean => {
     : path === glob || (path.startsWith(start) && Path.posix.matchesGlob(undotted(path), undotted(glob)))
 }
 
+/** Lists the rules that match nothing as lines of `.gitignore`, but would match a public file as a shell's glob, as a
+ * Windows path, or from the published directory. */
+const findMisspelled = (
+  rules: ReadonlyArray<string>,
+  { directory, paths, root }: {
+    readonly directory: string
+    readonly root: string
+    readonly paths: ReadonlyArray<string>
+  }
+): ReadonlyArray<string> => {
+  const visible = new Set(paths.flatMap(Publication.ancestorsOf).map((path) => Path.join(root, path)))
+  return rules.filter((rule) => /^(?![!#]).*(?:[{\\]|\/.)/.test(rule)).filter((rule) => {
+    const path = rule.trim().replaceAll("\\", "/")
+    const glob = Path.posix.join(/\/./.test(path) ? "." : "**", path)
+    const found = [...new Set([directory, root])].flatMap((cwd) =>
+      Fs.globSync(glob, { cwd, exclude: isInternal }).map((each) => Path.join(cwd, each))
+    )
+    const strict = ignore({ allowRelativePaths: true }).add(rule)
+    return found.some((each) => visible.has(each)) &&
+      !found.some((each) =>
+        strict.ignores(FileTree.relativeTo(directory, each) + (FileTree.isDirectory(each) ? "/" : ""))
+      )
+  })
+}
+
 /** Symlinks in `output` must stay inside `boundary`. */
 export const make = (output: string, boundary: string, options: Options): PublicTree => {
   const { directory = output, envFiles = [], excluded = [], visibility } = options
-  const globs = visibility?.public?.map((glob) => Path.posix.join(".", glob))
-  const rules = ignore().add(visibility?.private ?? [])
+  const globs = visibility?.public?.map((glob) => Path.posix.join(".", glob).normalize())
+  const lines = visibility?.private?.map((line) => line.normalize().replace(/^\.\//, "/")) ?? []
+  const rules = ignore().add(lines)
   // The lists spell the directory as `function.json` does, even if it is a symlink.
   const declared = Path.resolve(directory, visibility?.root ?? ".")
   const root = Path.join(declared, Path.relative(Fs.realpathSync(declared), output))
-  const nameOf = (path: string): string => FileTree.relativeTo(directory, Path.join(root, path))
+  const nameOf = (path: string): string => FileTree.relativeTo(directory, Path.join(root, path)).normalize()
+  const testRules = (file: string) => {
+    const name = nameOf(FileTree.relativeTo(output, file)) + (FileTree.isDirectory(file) ? "/" : "")
+    const inner = name.replace(/^(?:\.{0,2}\/)+/, "")
+    return inner === "" ? { ignored: false, unignored: false } : rules.test(inner)
+  }
+  /** A symlink or a compressed copy is as private as its original, unless a rule makes an exception for it. */
+  const isPrivate = (file: string): boolean => {
+    const { ignored, unignored } = testRules(file)
+    if (ignored || unignored) return ignored
+    return [...new Set([file, file.replace(/(?<=\w)\.(?:gz|br|zst)$/, "")])].filter((each) => Fs.existsSync(each))
+      .map((each) => Fs.realpathSync.native(each))
+      .some((real) => real !== file && FileTree.isInside(output, real) && testRules(real).ignored)
+  }
   const seen: Array<string> = []
   const omitted = { public: new Array<string>(), private: new Array<string>() }
   const skip = (source: string, isFile: boolean, target: string): boolean => {
@@ -48,8 +87,7 @@ export const make = (output: string, boundary: string, options: Options): Public
     if (visibility === undefined) return false
     const name = nameOf(path) + (!isFile && FileTree.isDirectory(source) ? "/" : "")
     const isListed = /^_(?:redirects|headers)$/.test(path) || globs?.some((glob) => matches(glob, name)) !== false
-    const inner = name.replace(/^(?:\.{0,2}\/)+/, "")
-    if (isListed && (inner === "" || !rules.ignores(inner))) return false
+    if (isListed && !isPrivate(target)) return false
     omitted[isListed ? "private" : "public"].push(target)
     return true
   }
@@ -64,7 +102,11 @@ export const make = (output: string, boundary: string, options: Options): Public
   }
   const files = tree.list(output)
   const unused = globs?.filter((glob) => !files.some(({ path }) => matches(glob, nameOf(path)))) ?? []
+  const misspelled = findMisspelled(lines, { directory, root, paths: files.map(({ path }) => path) })
   const notices = [
+    misspelled.length > 0 &&
+    `these rules under "private" match nothing, so their files are public: ${misspelled.join(", ")}. ` +
+      `Write each path relative to function.json, with forward slashes and without braces`,
     omitted.public.length > 0 &&
     `these files are not public: ${listPaths(omitted.public, Publication.maxListed)}. ` +
       `To publish one, add it to "public" in function.json`,
@@ -92,9 +134,13 @@ export const make = (output: string, boundary: string, options: Options): Public
 export const sourcesOf = ({ tree }: PublicTree, output: string): Map<string, string> =>
   new Map(tree.list(output).flatMap((file) => "source" in file ? [[file.path, file.source]] : []))
 
+/** Returns the path and the content of the record, for the function in `directory`. */
+export const recordFile = (directory: string, record: Publication.Publication) =>
+  [Path.join(directory, Publication.fileName), Buffer.from(JSON.stringify(record))] as const
+
 /** Returns the files to add to the function in `directory`: a copy of each public file, and the record. */
 export const copiesOf = ({ record }: PublicTree, directory: string, sources: ReadonlyMap<string, string>) =>
   new Map<string, string | Uint8Array>([
     ...sources.entries().map(([path, source]) => [Path.join(directory, Publication.directory, path), source] as const),
-    [Path.join(directory, Publication.fileName), Buffer.from(JSON.stringify(record(sources.keys())))]
+    recordFile(directory, record(sources.keys()))
   ])

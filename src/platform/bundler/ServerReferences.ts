@@ -13,40 +13,73 @@ const joining = /\b(?:join|resolve)\(((?:[^()]|\([^()]{0,100}\)){1,500})\)/gi
 const literal = /(["'`])(?=((?:(?!\1).){1,300})\1(\s*\+|\s*\.\s*\$)?)/g
 const pythonImport = /^[ \t]*(?:from \.*([\w.]+) )?import ([\w.]+)/gm
 const maxWildcards = 3
+/** The text before a string that is a URL or a message. */
+const beforeText = /\b(?:fetch|axios(?:\.\w+)?|redirect|console\.\w+|Error)\(\s*$/
+/** The text before a string that is the value of a variable or a constant. */
+const beforeValue = /(?:[^=!<>]=|\bdefine\(\s*["']\w+["'],)[\w\s$.+/()]*$/
+
+interface Name {
+  readonly name: string
+  readonly isImport?: boolean
+  /** Whether it starts in a computed directory. */
+  readonly hasBase?: boolean
+  /** Whether a variable holds it, so that it may be the computed directory of another name. */
+  readonly isAssigned?: boolean
+}
 
 /** Turns the arguments of a call such as `join(root, "data", name)` into one string. */
 const joinArguments = (list: string): string =>
-  `\`${list.split(",").map((each) => /^(["'`])(.*)\1$/.exec(each.trim())?.[2] ?? "*").join("/")}\``
+  `\`${
+    list.trim().replace(/,$/, "").split(",").map((each) => /^(["'`])(.*)\1$/.exec(each.trim())?.[2] ?? "*").join("/")
+  }\``
 
 /** Lists the strings in a program that may be paths, with `*` for each computed part. */
-function* namesIn(source: string): Generator<{ readonly name: string; readonly isImport: boolean }> {
+function* namesIn(source: string): Generator<Name> {
   const text = source.replace(concatenation, "*").replace(joining, (call, list: string) => joinArguments(list) + call)
   for (const { 2: body = "", 3: continued, index } of text.matchAll(literal)) {
-    const name = (body.replace(placeholder, "*") + (continued === undefined ? "" : "*")).replace(/\*+/g, "*")
-      .replace(/^(?:sqlite3?|file):/, "").replace(/^(?:\*?\/)+|\?\w+=.*/g, "")
-    if (!/^[\p{L}\p{N}_ ./@*~-]+$/u.test(name) || !/\w/.test(name) || name.split("*").length > maxWildcards + 1) {
+    const before = text.slice(Math.max(0, index - 40), index)
+    if (beforeText.test(before)) continue
+    const whole = (body.replace(placeholder, "*") + (continued === undefined ? "" : "*")).replace(/\*+/g, "*")
+      .replace(/^(?:sqlite3?|file):/, "")
+    const name = whole.replace(/^(?:\*?\/)+|\?\w+=.*/g, "")
+    if (
+      !/^[\p{L}\p{M}\p{N}_ ./@*~()[\]&+,'-]+$/u.test(name) || !/\w/.test(name) ||
+      name.split("*").length > maxWildcards + 1
+    ) {
       continue
     }
     yield {
       name,
-      isImport: /\b(?:import|require)\(\s*(?:\w+\.|\w+\s*\+\s*)?$/.test(text.slice(Math.max(0, index - 40), index))
+      isImport: /\b(?:import|require)\(\s*(?:\w+\.|\w+\s*\+\s*)?$/.test(before),
+      hasBase: /^\*?\//.test(whole) || /\w\s*[+./]\s*$/.test(before),
+      isAssigned: beforeValue.test(before)
     }
   }
   for (const [, from = "", module = ""] of source.matchAll(pythonImport)) {
-    for (const name of [from, `${from}.${module}`]) yield { name: `${name.replaceAll(".", "/")}.py`, isImport: false }
+    for (const name of [from, `${from}.${module}`]) yield { name: `${name.replaceAll(".", "/")}.py` }
   }
 }
 
+const directoriesOf = (paths: ReadonlySet<string>): ReadonlySet<string> =>
+  new Set(new Set(paths.values().map((path) => Path.dirname(path))).values().flatMap(Publication.ancestorsOf))
+
 /** Lists the files that `program` names. Its working directory is unknown, so a name may start in any directory above
- * it. A script counts only if it is imported, because servers also name the scripts of their pages. */
+ * it, or in one that a variable holds.
+ * A script counts only if it is imported, because servers also name the scripts of their pages. */
 export const find = ({ paths, read }: Files, program: string): ReadonlyArray<string> => {
   const home = Path.dirname(program)
   const found = new Map<string, ReadonlyArray<string>>()
-  for (const { isImport, name } of namesIn(read(program))) {
+  const names = [...namesIn(read(program))]
+  const roots = [".", ...Publication.ancestorsOf(home)]
+  const assigned = new Set(
+    names.flatMap(({ isAssigned, name }) => isAssigned === true ? roots.map((root) => Path.join(root, name, ".")) : [])
+  )
+  const bases = assigned.size === 0 ? assigned : assigned.intersection(directoriesOf(paths))
+  for (const { hasBase = false, isImport = false, name } of names) {
     // A word with a placeholder, such as `item${id}`, is rarely a path.
     if (name.includes("*") && !/[./]/.test(name)) continue
     const isLocal = isImport && name.startsWith(".")
-    for (const directory of isLocal ? [home] : [".", ...Publication.ancestorsOf(home)]) {
+    for (const directory of isLocal ? [home] : hasBase ? [...roots, ...bases] : roots) {
       const path = Path.join(directory, name)
       const key = `${isImport} ${path}`
       if (found.has(key)) continue

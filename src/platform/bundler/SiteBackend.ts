@@ -31,6 +31,7 @@ const webAsset =
 const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
+const comment = /(?<=^|[\s;])\/\/.*|^[ \t]*\/\*[^]{0,10000}?\*\//gm
 const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
 
 /** How strong the evidence is. A `server` is never published. Neither is `php`, unless a page offers
@@ -95,7 +96,7 @@ const usesOf = (files: SiteReferences.Files, program: string, kind: Kind | undef
   const isScript = ServerSource.isScript(program)
   if (!isScript && kind !== "php" && !otherLanguage.test(program)) return []
   const isTool = isScript && kind === "suspect" &&
-    !/\b(?:req|request|handler|listen|Response)\b/.test(files.read(program))
+    !/\b(?:req|request|handler|listen|Response)\b/.test(files.read(program).replace(comment, ""))
   return [
     ...isScript ? SiteReferences.importsOf(files, program) : [],
     ...ServerReferences.find(files, program).filter((path) => !webAsset.test(path) && (!isTool || settings.test(path)))

@@ -15,7 +15,7 @@ type Version = Pick<Manifest.Manifest, "bundle" | "name" | "options">
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Publication.Publication))
 
-/** Lists a version's public files. The record is absent for a site or routes that were packed before 0.8.0. */
+/** Lists a version's public files. The record is absent if the version was packed before 0.8.0. */
 const read = Effect.fnUntraced(function*(bundles: Bundles, { bundle, options = {} }: Version) {
   if ((options.static ?? options.runtime) === undefined) return { paths: [] }
   yield* bundles.ensure(bundle)
@@ -30,9 +30,9 @@ const read = Effect.fnUntraced(function*(bundles: Bundles, { bundle, options = {
   if (prefix === undefined) return { paths: [] }
   const paths = index.files.flatMap(({ path }) => path.startsWith(prefix) ? [path.slice(prefix.length)] : [])
     .filter((path) => SiteIndex.isPublic(`/${path}`))
-  if (site === undefined && home === undefined) return { paths, record: { root: staticDirectory, withheld: [] } }
-  const name = site === undefined ? `${home}${Publication.fileName}` : SiteIndex.settingsFile
-  const file = index.files.find((each) => each.path === name && AssetIndex.sizeOf(each) <= AssetIndex.maxListBytes)
+  const isRecord = (path: string): boolean =>
+    site === undefined ? `/${path}`.endsWith(`/${Publication.fileName}`) : path === SiteIndex.settingsFile
+  const file = index.files.find((each) => isRecord(each.path) && AssetIndex.sizeOf(each) <= AssetIndex.maxListBytes)
   return { paths, record: file && Option.getOrUndefined(decode(yield* readText(bundles, index, file))) }
 })
 

@@ -82,3 +82,15 @@ it("merges the advice for a file of variables, and asks for no empty secret", as
   expect(settings).toMatchObject({ env: { C: "" }, secrets: ["A", "B"] })
   expect(printed.match(/shoal secret set/g)).toHaveLength(1)
 })
+
+it("applies .vercelignore to a site without vercel.json", async () => {
+  const directory = projects.write({ "index.html": "", "a.csv": "", ".vercelignore": "*.csv" })
+  await projects.init(directory)
+  expect((await projects.bundle(directory)).printed).toContain("not public: a.csv")
+})
+
+it("does not publish a project whose builds have no static files", async () => {
+  const builds = [{ src: "app.py", use: "@vercel/python" }]
+  const { settings } = await translate({ "index.html": "", "app.py": "", "vercel.json": { builds } })
+  expect(settings.blocked).toContain("no static files")
+})

@@ -36,7 +36,7 @@ export const indexOf = ({ assets }: Pick<Bundler.Bundled, "assets">): AssetIndex
   return index
 }
 
-export const pathsOf = (bundled: Bundler.Bundled): ReadonlyArray<string> =>
+export const pathsOf = (bundled: Pick<Bundler.Bundled, "assets">): ReadonlyArray<string> =>
   indexOf(bundled).files.map(({ path }) => path).filter((path) => !path.startsWith(".shoal-"))
 
 /** Returns the content of each packed file. */

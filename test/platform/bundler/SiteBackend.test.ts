@@ -103,6 +103,20 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "lib/keys.py": "",
     "rates-2026.csv": ""
   }],
+  ["directories in variables, wrapped calls and punctuation", { "store/menu.json": "", "data/users.json": "" }, {
+    "api/a.js": `const home = path.join(process.cwd(), "store"); on("data"); read(path.join(home, "users.json"))
+      read(join(\n  root,\n  "vault",\n  "keys.json",\n)); ${handler}`,
+    "store/users.json": "",
+    "vault/keys.json": "",
+    "save.php": `<?php $home = "orders/"; file("$home/all.csv"); file($home . "new.csv"); file("leads (1).csv");`,
+    "orders/all.csv": "",
+    "orders/new.csv": "",
+    "leads (1).csv": ""
+  }],
+  ["URLs, messages and comments", { "menu.json": "", "cv.pdf": "", "posts/a.md": "" }, {
+    "api/a.js": "fetch(`${API}/${id}.json`); console.log(`${name}.pdf`); " + handler,
+    "build.js": "// Runs for each pull request.\nrequire('fs').readFileSync(`posts/${name}.md`)"
+  }],
   ["the content that tools work on", { "search.json": "", "guide.md": "" }, {
     "build.js": `require("fs").writeFileSync("search.json", "")`,
     "check.js": `require("fs").globSync("*.md")`

@@ -150,3 +150,15 @@ it.each([
   const second = await deploy(write(name, { "function.json": json({ ...settings, name }), "public/new.html": "" }))
   expect(second).toContain("the previous version withheld: a.csv, drafts/b.html. ")
 })
+
+it("names the files that a server's previous version excluded", async () => {
+  const settings = { static: "public", main: "server.js" }
+  await deploy(write("excluded", {
+    "function.json": json({ ...settings, files: ["!public/*.csv"] }),
+    "server.js": `require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)`,
+    "public/index.html": "",
+    "public/a.csv": mark
+  }))
+  const second = await deploy(write("excluded", { "function.json": json(settings), "public/new.html": "" }))
+  expect(second).toContain("the previous version withheld: a.csv. ")
+})
