@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as BufferGarbage from "../../os/BufferGarbage.ts"
 import { Imported } from "../../platform/api/KvDataSchemas.ts"
-import * as BulkJson from "../../platform/kv/data/BulkJson.ts"
+import * as BulkJson from "../../platform/functions/kv/BulkJson.ts"
 import { CommandError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import * as AdminClient from "./AdminClient.ts"
@@ -87,7 +87,7 @@ export const make = (server: URL, target: Target, counts: Counts) => {
         bytes += Buffer.byteLength(line)
         if (lines.push(line) === batchKeys || bytes >= batchBytes) yield* flush
       }
-      BufferGarbage.add(entry.value.length)
+      BufferGarbage.addLean(entry.value.length)
     }
   })
   return { add, flush }

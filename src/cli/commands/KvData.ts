@@ -10,9 +10,9 @@ import * as HttpBody from "../../os/HttpBody.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import { Deleted, Emptied, Keys, Namespaces, Value } from "../../platform/api/KvDataSchemas.ts"
+import * as BulkJson from "../../platform/functions/kv/BulkJson.ts"
 import * as Operations from "../../platform/functions/kv/Operations.ts"
 import { maxValueBytes } from "../../platform/functions/protocol/KvLink.ts"
-import * as BulkJson from "../../platform/kv/data/BulkJson.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
 import * as KvUpload from "../client/KvUpload.ts"
@@ -197,7 +197,7 @@ export const exportKeys = Effect.fn("KvData.exportKeys")(function*({ file, names
       seen.tail = (seen.tail + String.fromCharCode(...chunk.subarray(-BulkJson.ending.length))).slice(
         -BulkJson.ending.length
       )
-      BufferGarbage.add(chunk.length)
+      BufferGarbage.addLean(chunk.length)
       return output?.append(chunk) ?? print(chunk)
     })
   )
@@ -224,7 +224,7 @@ const forEachBatch = Effect.fnUntraced(function*(
       remedy
     })
   yield* Stream.runForEach(bytes, (chunk) => {
-    BufferGarbage.add(chunk.length)
+    BufferGarbage.addLean(chunk.length)
     return Effect.flatMap(Effect.try({ try: () => decoder.push(chunk), catch: reject }), use)
   })
   yield* Effect.try({ try: () => decoder.end(), catch: reject })

@@ -4,24 +4,15 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { allNamespaces } from "../../platform/api/BackupSchemas.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
+import type { Entry } from "../../platform/functions/kv/BulkJson.ts"
 import * as Wire from "../../platform/functions/kv/Wire.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
-import type { Entry } from "../../platform/kv/data/BulkJson.ts"
 import * as KvUpload from "../client/KvUpload.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import type { Source } from "./RestoreSources.ts"
-import type { Job, Results } from "./RestoreSteps.ts"
-
-export interface Row extends Partial<KvUpload.Counts> {
-  readonly name: string
-  /** The namespace that receives the keys. */
-  readonly target: string
-  outcome: "restored" | "overwritten" | "partly restored" | "skipped for the conflict"
-  /** The number of keys in the backup. */
-  readonly keys: number
-}
+import type { Job, NamespaceRow as Row, Results } from "./RestoreSteps.ts"
 
 const maxHeadBytes = 16 * 1024
 const isHead = Schema.is(Schema.Struct({

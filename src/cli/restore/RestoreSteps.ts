@@ -16,11 +16,11 @@ import * as RolloutState from "../../platform/rollout/RolloutState.ts"
 import type * as SecretSchemas from "../../platform/secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../../platform/tokens/TokenSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import type * as KvUpload from "../client/KvUpload.ts"
 import * as Backup from "../commands/Backup.ts"
 import * as Volume from "../commands/Volume.ts"
 import type { CommandError } from "../Failure.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
-import type * as RestoreKeys from "./RestoreKeys.ts"
 import type { Source } from "./RestoreSources.ts"
 
 export interface Flags extends BackupPlan.Request {
@@ -57,12 +57,21 @@ export interface VolumeRow {
   readonly takenAt: string
 }
 
+export interface NamespaceRow extends Partial<KvUpload.Counts> {
+  readonly name: string
+  /** The namespace that receives the keys. */
+  readonly target: string
+  outcome: "restored" | "overwritten" | "partly restored" | "skipped for the conflict"
+  /** The number of keys in the backup. */
+  readonly keys: number
+}
+
 /** The planned or completed steps of a restore. */
 export interface Results {
   readonly secrets: Array<SecretSchemas.Restored>
   readonly tokens: Array<TokenSchemas.Restored>
   readonly volumes: Array<VolumeRow>
-  readonly namespaces: Array<RestoreKeys.Row>
+  readonly namespaces: Array<NamespaceRow>
   readonly functions: Array<FunctionRow>
   readonly warnings: Array<string>
 }

@@ -12,11 +12,11 @@ import type { Value } from "../api/KvDataSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as BulkJson from "../functions/kv/BulkJson.ts"
 import * as Operations from "../functions/kv/Operations.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
-import * as BulkJson from "../kv/data/BulkJson.ts"
 import { Kv } from "../kv/Kv.ts"
 
 const maxImportBytes = 4 * 1024 * 1024
@@ -124,7 +124,7 @@ const toBytes = (pieces: Iterator<string>): Stream.Stream<Uint8Array> =>
       for (let piece = pieces.next(); piece.done !== true; piece = pieces.next()) {
         if ((text += piece.value).length >= chunkLength) break
       }
-      BufferGarbage.add(text.length)
+      BufferGarbage.addLean(text.length)
       return text === "" ? undefined : [utf8.encode(text), undefined] as const
     }))
 
@@ -202,7 +202,7 @@ const write = Effect.fnUntraced(
 )
 
 export const put = Effect.fnUntraced(function*({ payload: value, query }: RouteRequest<"kvData.put">) {
-  BufferGarbage.add(4 * value.length)
+  BufferGarbage.addLean(4 * value.length)
   const entry = {
     key: query.get("key") ?? "",
     value,
@@ -218,7 +218,7 @@ export const importKeys = Effect.fnUntraced(function*({ payload, query }: RouteR
     return yield* AdminError.of("too-large", "the request exceeds 4 MiB; split it, or use `shoal kv import`")
   }
   // Parsing and replication copy the data several times. Collecting first keeps those copies from surviving.
-  BufferGarbage.add(4 * payload.length)
+  BufferGarbage.addLean(4 * payload.length)
   const decoder = new BulkJson.Decoder()
   const entries = yield* checked(() => decoder.push(payload))
   yield* checked(() => decoder.end())

@@ -23,9 +23,8 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-// oxlint-disable-next-line effecttsgo/node-builtin-import -- Web Crypto would copy each part of a namespace
-import { hash } from "node:crypto"
 import * as BufferGarbage from "../../os/BufferGarbage.ts"
+import * as Sha256 from "../../os/Sha256.ts"
 import { SavedFunction, SavedNamespace, SavedVolume } from "../api/BackupSchemas.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -162,8 +161,8 @@ export const write = <E>(
     const keys = Stream.flatMap(kv ?? Stream.empty, (item) => {
       entries++
       if (item._tag === "Namespace") return directory("kv/record", NamespaceJson, [item.saved])
-      BufferGarbage.add(item.bytes.length)
-      return Stream.succeed(file(`kv/${item.copy}/${hash("sha256", item.bytes)}`, item.bytes))
+      BufferGarbage.addLean(item.bytes.length)
+      return Stream.succeed(file(`kv/${item.copy}/${Sha256.hex(item.bytes)}`, item.bytes))
     })
     const header = {
       format: kv !== undefined ? format : volumes.length > 0 ? 2 : 1,
@@ -247,9 +246,9 @@ const readVolume = Effect.fnUntraced(function*(reader: Reader, path: string, byt
 
 const readKv = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
   const [, copy, digest] = kvPath.exec(path) ?? []
-  if (digest !== hash("sha256", bytes)) return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
+  if (digest !== Sha256.hex(bytes)) return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
   reader.entries++
-  BufferGarbage.add(bytes.length)
+  BufferGarbage.addLean(bytes.length)
   if (copy !== "record") return [{ _tag: "KvPart", copy: Number(copy), bytes }]
   return [{ _tag: "Namespace", saved: yield* fromJson(NamespaceJson, bytes, path) }]
 })

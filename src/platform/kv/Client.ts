@@ -4,7 +4,6 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
-import * as BufferGarbage from "../../os/BufferGarbage.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
 import { download, type Request, type Route, unavailable } from "./engine/Engine.ts"
@@ -63,7 +62,6 @@ const putLarge = Effect.fnUntraced(function*(
     for (const index of Paths.partsOf(value.length)) {
       const data = new Uint8Array(value.subarray(index * Paths.partBytes, (index + 1) * Paths.partBytes))
       yield* send("write", (term) => (_) => _.KvUpload({ term, hops: 1, part: { blob, index, data } }))
-      BufferGarbage.add(data.length)
     }
   }
   return unavailable("its holders keep changing")

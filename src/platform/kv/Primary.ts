@@ -139,7 +139,7 @@ export class Primary {
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
-      this.#batcher.post(submission, (exit) => resume(Effect.flatMap(exit, (_) => _ ? Effect.succeed(_) : closed())))
+      this.#batcher.post(submission, (exit) => resume(Effect.filterOrFail(exit, (_) => _ !== undefined, closed)))
       this.#gathering.add()
     })
   }

@@ -8,17 +8,26 @@ import * as KernelFiles from "../../../src/os/KernelFiles.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
+import * as Database from "./Database.ts"
 import * as Store from "./Store.ts"
 
 /** Each value has `value` random bytes. The import always runs, because it fills the store. */
-export const defaults = { small: 100, large: 1024, value: 16_384, nodes: 3, steps: "export,backup,restore" }
+export const defaults = {
+  small: 100,
+  large: 1024,
+  value: 16_384,
+  nodes: 3,
+  steps: "export,backup,restore,postgres,embedded"
+}
 
 const file = `${Fleet.scratch}/transfer`
 const steps = {
   import: ["kv", "import", "bench", file],
   export: ["kv", "export", "bench", file],
   backup: ["backup", file],
-  restore: ["restore", file, "--overwrite-keys"]
+  restore: ["restore", file, "--overwrite-keys"],
+  postgres: ["kv", "move", "postgres"],
+  embedded: ["kv", "move", "embedded"]
 }
 
 const residentMb = (pid: number): number =>
@@ -73,13 +82,17 @@ export const run = async ({ large, small, value, ...options }: typeof defaults):
   const firstRates = new Map<string, number>()
   for (const mebibytes of new Set([small, large])) {
     const keys = Math.ceil(mebibytes * 2 ** 20 / value)
+    await using database = await Database.start()
+    process.env["SHOAL_KV_DATABASE"] = database.url
     writeInput(keys, value)
     for (const [name, args] of Object.entries(steps)) {
       if (name !== "import" && !options.steps.includes(name)) continue
       await restart(nodes, mebibytes)
       const idle = await measure(nodes, ["kv", "get", "other", "key"])
       const { cliMb, nodeMb, result, seconds } = await measure(nodes, args)
-      const counted = result.namespaces?.[0] ?? result
+      const counted =
+        (args[1] === "move" ? await Store.inspect<typeof result>(0, "/system/kv/namespaces") : result).namespaces
+          ?.[0] ?? result
       if ((counted.written ?? counted.keys) !== keys) throw new Error(`${name} missed keys: ${JSON.stringify(result)}`)
       const addedMb = cliMb - idle.cliMb
       console.log(

@@ -1,5 +1,6 @@
 /** Reads a namespace as it was at one moment, while writes continue. A row that a scan has yet to read is preserved
  * before it changes, so a scan needs at most as much space as its namespace. */
+import * as BufferGarbage from "../../../os/BufferGarbage.ts"
 import type { Item, ScanPage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import { Mismatch, Stale } from "./Refusals.ts"
@@ -69,6 +70,7 @@ export class Scans {
       if (row.sequence > scan.sequence || row.size === null) continue
       scan.pageRows++
       bytes += row.size
+      BufferGarbage.addInWorker(row.size)
       if (Rows.isLive(row, scan.now)) items.push(Rows.toItem(row))
     }
     if (scan.remaining !== scan.pageRows) throw new Mismatch()

@@ -49,6 +49,9 @@ export interface Entry extends KvLink.Attributes {
 
 export const deadlineMs = 15_000
 
+/** The approximate garbage of a scanned row, apart from its value. */
+const rowBytes = 512
+
 const preamble = "the key-value store is unavailable: "
 
 export const unavailable = (cause: string): KvLink.Failure => KvLink.failure("unavailable", preamble + cause)
@@ -62,14 +65,14 @@ export const download = Effect.fnUntraced(function*(part: Snapshot["part"], { id
     const data = yield* part(id, index)
     if (data === null) return undefined
     value.set(data, index * Paths.partBytes)
-    BufferGarbage.add(data.length)
   }
   return value
 })
 
 const toEntry = Effect.fnUntraced(function*({ part }: Snapshot, { blob, ...entry }: Item) {
-  BufferGarbage.add(entry.value.length)
-  const value = blob === undefined ? entry.value : yield* download(part, blob)
+  const counted: Snapshot["part"] = (id, index) => (BufferGarbage.addLean(Paths.partBytes), part(id, index))
+  BufferGarbage.addLean(rowBytes + entry.value.length)
+  const value = blob === undefined ? entry.value : yield* download(counted, blob)
   return value === undefined ? yield* Effect.fail(unavailable("a large value is missing")) : { ...entry, value }
 })
 

@@ -2,8 +2,8 @@
  * ends before that is started over, and one that ends after it is completed. Invariants: K5. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import { createHash } from "node:crypto"
 import * as KvLink from "../../functions/protocol/KvLink.ts"
+import { Digest } from "../database/Digest.ts"
 import * as Paths from "../Paths.ts"
 import type { Entry } from "./Engine.ts"
 import { type EngineRecord, other, type Progress } from "./EngineRecord.ts"
@@ -30,21 +30,19 @@ const digest = Effect.fnUntraced(function*(
   side: Side.Side,
   visit?: (namespace: string, entries: ReadonlyArray<Entry>) => Effect.Effect<void, KvLink.Failure>
 ) {
-  const hash = createHash("sha256")
+  const hash = new Digest()
   const usage = yield* side.usage
   const totalKeys = usage.reduce((sum, { keys, namespace }) => Paths.isInternal(namespace) ? sum : sum + keys, 0)
   let keys = 0
   for (const namespace of usage.map((each) => each.namespace).sort()) {
     yield* Stream.runForEachArray(side.scan(namespace), (entries) => {
-      for (const { expiresAt, key, metadata, value } of entries) {
-        hash.update(JSON.stringify([namespace, key, metadata, expiresAt, value.length])).update(value)
-      }
+      for (const entry of entries) hash.add(namespace, entry)
       if (!Paths.isInternal(namespace)) keys += entries.length
       attempt.progress = { phase, keys, totalKeys }
       return visit?.(namespace, entries) ?? Effect.void
     })
   }
-  return hash.digest("hex")
+  return hash.finish()
 })
 
 /** Both gates were read before the source is claimed, so a mover that was paused cannot clear a finished copy. */

@@ -39,11 +39,12 @@ export const make = (label: string, url: Redacted.Redacted): Connections => {
     reserve: Effect.gen(function*() {
       let isBroken = false
       const client = yield* Effect.acquireRelease(
-        attempt(async () => (pool ??= createPool(url)).connect()),
+        attempt(() => (pool ??= createPool(url)).connect()),
         (client, exit) => Effect.sync(() => client.release(isBroken || Exit.isFailure(exit)))
       )
       return (text, ...values) =>
-        attempt(async () => [await client.query(text, values)].flat().at(-1)?.rows ?? []).pipe(
+        attempt(() => client.query(text, values)).pipe(
+          Effect.map((result) => [result].flat().at(-1)?.rows ?? []),
           Effect.onError(() => Effect.sync(() => isBroken = true))
         )
     }),

@@ -90,9 +90,10 @@ export const make = ({ label, now, url }: Options): Postgres => {
     KvDownload: ({ blob, index }) => use((query) => Reads.part(query, blob, index)),
     KvUpload: ({ part }) => use((query) => Writes.upload(query, part)),
     KvWrite: ({ submission }) =>
-      Effect.flatMap(
+      Effect.filterOrFail(
         use((query) => Writes.submit(query, submission)),
-        (_) => _ ? Effect.succeed(_) : Effect.fail(closed)
+        (results) => results !== undefined,
+        () => closed
       )
   }
   const takeSlot = Effect.acquireRelease(snapshots.take(1), () => snapshots.release(1), { interruptible: true })

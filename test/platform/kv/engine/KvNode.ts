@@ -1,4 +1,5 @@
 /** Runs a real node in this process, beside a PostgreSQL server. */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as ManagedRuntime from "effect/ManagedRuntime"
 import * as Redacted from "effect/Redacted"
@@ -12,6 +13,7 @@ import type * as KvLink from "../../../../src/platform/functions/protocol/KvLink
 import { Kv } from "../../../../src/platform/kv/Kv.ts"
 import { waitUntil } from "../../../tools/Waiting.ts"
 
+export type Services = Effect.Services<ReturnType<typeof Routes.move>>
 export type KvNode = Awaited<ReturnType<typeof start>>
 
 export const start = async () => {
@@ -19,8 +21,8 @@ export const start = async () => {
   const any = "127.0.0.1:0"
   const keys = [Redacted.make(Buffer.alloc(32, dataDir).toString("base64"))]
   const runtime = ManagedRuntime.make(Node.layer({ name: "n1", dataDir, bind: any, http: any, lingerMs: 0, keys }))
-  /** The node has more services than its type shows. */
-  const run = <A, E, R>(effect: Effect.Effect<A, E, R>) => runtime.runPromise(effect as Effect.Effect<A, E>)
+  // The node has more services than its type shows.
+  const run = Effect.runPromiseWith(Context.makeUnsafe<Services>((await runtime.context()).mapUnsafe))
   const kv = await run(Kv)
   const call = (operation: KvLink.Operation) => run(kv.run(operation))
   const settle = () => waitUntil("the move ends", () => run(Routes.describe).then((_) => _.move === null && _))

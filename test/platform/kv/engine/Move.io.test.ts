@@ -24,7 +24,7 @@ const start = async () => {
   return node
 }
 
-const refusal = async <E, R>(node: KvNode.KvNode, request: Effect.Effect<unknown, E, R>) =>
+const refusal = async <A, E>(node: KvNode.KvNode, request: Effect.Effect<A, E, KvNode.Services>) =>
   JSON.stringify(await node.run(Effect.flip(request)))
 
 describe("a move", () => {

@@ -1,8 +1,8 @@
 import { expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as BulkJson from "../../../../src/platform/functions/kv/BulkJson.ts"
 import { KvError } from "../../../../src/platform/functions/kv/KvError.ts"
-import * as BulkJson from "../../../../src/platform/kv/data/BulkJson.ts"
 
 const upTo = (maximum: number) => Schema.Int.check(Schema.isBetween({ minimum: 0, maximum }))
 const Text = Schema.Array(Schema.Literals(["a", "é", "🐟", "\"", "\\", "{", "}", "]", ",", "\n", "\0", "\ufeff"]))

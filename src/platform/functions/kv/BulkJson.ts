@@ -5,10 +5,10 @@
 import { isUtf8 } from "node:buffer"
 import { StringDecoder } from "node:string_decoder"
 import { TextDecoder } from "node:util"
-import { KvError } from "../../functions/kv/KvError.ts"
-import * as Operations from "../../functions/kv/Operations.ts"
-import { invalid } from "../../functions/kv/Operations.ts"
-import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import type * as KvLink from "../protocol/KvLink.ts"
+import { KvError } from "./KvError.ts"
+import * as Operations from "./Operations.ts"
+import { invalid } from "./Operations.ts"
 
 export type Entry = Pick<KvLink.Put, "expiresAt" | "key" | "metadata" | "ttlMs" | "value">
 
