@@ -33,7 +33,11 @@ export const explain = (error: CommandError): CommandError => {
       message: "this node has no key-value store",
       remedy: "Upgrade the cluster to Shoal 0.8.0 or later."
     })
-    : new CommandError({ answer, message, remedy: "`shoal kv list [NAMESPACE]` lists the namespaces or their keys." })
+    : new CommandError({
+      reason: "not-found",
+      message,
+      remedy: "`shoal kv list [NAMESPACE]` lists the namespaces or their keys."
+    })
 }
 
 /** Retries transient failures, such as during a change of holders. */

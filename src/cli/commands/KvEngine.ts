@@ -1,6 +1,7 @@
 /** `shoal kv move`, `connect` and `prune`: change the key-value store's engine. */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
+import { Namespaces } from "../../platform/api/KvDataSchemas.ts"
 import { Engine, Pruned } from "../../platform/api/KvSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError, usage } from "../Failure.ts"
@@ -34,11 +35,19 @@ export const describe = (engine: Engine): ReadonlyArray<string> => [
   ...engine.failure === null
     ? []
     : [`last move  ${engine.move ? "is stuck or being undone" : "was undone"}: ${engine.failure}`],
-  ...engine.hasLeftover ? [`old copy   in ${nameOf(engine, "other")}; delete it with \`shoal kv prune\``] : []
+  ...engine.hasLeftover
+    ? [
+      `old copy   in ${nameOf(engine, "other")}${
+        engine.failure ? ", possibly incomplete" : ""
+      }; delete it with \`shoal kv prune\``
+    ]
+    : []
 ]
 
 const report = (flags: Inspect.Flags, engine: Engine) => {
-  const leftover = engine.hasLeftover ? `; \`shoal kv prune\` deletes the old copy in ${nameOf(engine, "other")}` : ""
+  const leftover = engine.hasLeftover
+    ? `; \`shoal kv prune\` deletes the ${engine.failure ? "unfinished" : "old"} copy in ${nameOf(engine, "other")}`
+    : ""
   return Inspect.report(flags, engine, Table.clean(`the store is in ${nameOf(engine, "current")}${leftover}`))
 }
 
@@ -72,6 +81,16 @@ const cancel = Effect.fnUntraced(function*(flags: Inspect.Flags, server: URL) {
   yield* report(flags, last)
 })
 
+const warn = (text: string) => Session.use(({ printError }) => printError(`shoal: warning: ${Table.clean(text)}\n`))
+
+const warnOfLoss = Effect.fnUntraced(function*(server: URL, { failure }: Engine) {
+  const { namespaces } = yield* AdminClient.call(server, "GET /system/kv/namespaces", { reads: Namespaces, timeout })
+  const keys = namespaces.reduce((sum, each) => sum + each.keys, 0)
+  const source = failure === null ? "an outdated copy" : "the copy of an unfinished move, which may be incomplete"
+  const contents = keys === 0 ? "the store is empty" : `the store has ${keys} keys from ${source}`
+  yield* warn(`${contents}; restore a newer backup with \`shoal restore BACKUP --overwrite-keys\``)
+})
+
 export const move = Effect.fn("KvEngine.move")(function*(flags: MoveFlags) {
   const { acceptLoss, engine } = flags
   const server = yield* AdminClient.server(flags)
@@ -80,8 +99,14 @@ export const move = Effect.fn("KvEngine.move")(function*(flags: MoveFlags) {
     return yield* usage("name the engine: `shoal kv move postgres` or `shoal kv move embedded`")
   }
   const payload = { to: engine === "postgres" ? yield* urlFromEnv : engine, acceptLoss }
+  const before = yield* AdminClient.call(server, "GET /system/kv/engine", request)
   const starting = AdminClient.call(server, "POST /system/kv/move", { ...request, payload })
-  const last = yield* follow(flags, server, yield* Progress.unless(flags.json, "checking both engines", starting))
+  const started = yield* Progress.unless(flags.json, "checking both engines", starting)
+  if (acceptLoss) yield* warnOfLoss(server, before)
+  else if (before.hasLeftover && before.database !== started.database) {
+    yield* warn(`${before.database} keeps its old copy; drop the shoal_kv* tables there when you no longer need it`)
+  }
+  const last = yield* follow(flags, server, started)
   if ((last.name === "embedded") !== (engine === "embedded")) {
     return yield* failed(`the move was undone, and the store stays in ${nameOf(last, "current")}: ${last.failure}`)
   }

@@ -1,6 +1,7 @@
 /** The admin routes that change the key-value store's engine. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Schedule from "effect/Schedule"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as AdminError from "../api/AdminError.ts"
 import type * as KvSchemas from "../api/KvSchemas.ts"
@@ -13,6 +14,7 @@ import * as Gate from "../kv/engine/Gate.ts"
 import * as Side from "../kv/engine/Side.ts"
 import * as Supervisor from "../kv/engine/Supervisor.ts"
 import { Kv } from "../kv/Kv.ts"
+import type { Payload } from "../kv/KvRpc.ts"
 import * as Paths from "../kv/Paths.ts"
 import * as Site from "../kv/Site.ts"
 import { Sealing } from "../secrets/Sealing.ts"
@@ -33,16 +35,19 @@ const load = Effect.gen(function*() {
 const requireIdle = ({ move }: EngineRecord): Effect.Effect<void, AdminError.AdminError> =>
   move === undefined ? Effect.void : refuse("a move is under way; wait for it, or run `shoal kv move --cancel`")
 
+const probeAll = ({ site }: Engines.Engines, payload: Payload<"KvProbe">) =>
+  orUnavailable(Effect.forEach(
+    Site.candidates(site.view),
+    ({ id: node }) => Effect.map(site.call(node, (_) => _.KvProbe(payload)), (cause) => ({ node, cause })),
+    { concurrency: 32 }
+  ))
+
 /** Seals a URL, and checks that every node can use it. */
 const visit = Effect.fnUntraced(function*(engines: Engines.Engines, text: string) {
-  const { site } = engines
   const url = yield* Effect.mapError(Effect.fromResult(QueueSetting.parse(text)), AdminError.badRequest)
   const database: Database = { label: QueueSetting.labelOf(url), url: yield* (yield* Sealing).seal(url) }
-  yield* Effect.forEach(Site.candidates(site.view), ({ id }) =>
-    Effect.flatMap(
-      orUnavailable(site.call(id, (_) => _.KvProbe(database))),
-      (cause) => cause === null ? Effect.void : refuse(`on ${id}: ${cause}`)
-    ), { concurrency: 16 })
+  const failed = (yield* probeAll(engines, { database })).find(({ cause }) => cause !== null)
+  if (failed !== undefined) return yield* refuse(`on ${failed.node}: ${failed.cause}`)
   const postgres = yield* orUnavailable(engines.visit(database))
   return { database, postgres, gate: yield* orUnavailable(postgres.probe) }
 })
@@ -78,9 +83,15 @@ const requireHolders = Effect.fnUntraced(function*(engines: Engines.Engines, rec
 
 /** Opens the embedded engine with whatever it has. */
 const abandon = Effect.fnUntraced(function*(engines: Engines.Engines, record: EngineRecord) {
-  const serving = Effect.flatMap(Engines.get(engines, record, record.engine), (engine) => engine.usage(record.pass))
-  if ((record.move !== undefined && record.failure === undefined) || (yield* Effect.isSuccess(serving))) {
-    return yield* refuse("the store's data is still available, so leave out --accept-loss")
+  const { database, engine, pass } = record
+  if (record.failure === undefined) yield* requireIdle(record)
+  const witness = engine === "postgres" && database !== undefined
+    ? (yield* probeAll(engines, { database, pass })).find(({ cause }) => cause === null)?.node
+    : (yield* Effect.isSuccess(engines.embedded.usage(pass)))
+    ? engines.site.self
+    : undefined
+  if (witness !== undefined) {
+    return yield* refuse(`the store's data is still available through ${witness}, so nothing is lost`)
   }
   const side = yield* orUnavailable(Side.open(engines.site, engines.embedded))
   const next = { generation: Math.max(record.generation, side.gate.generation) + 1, pass: yield* Side.randomId }
@@ -134,16 +145,37 @@ const retireEmpty = Effect.fnUntraced(function*({ embedded, site }: Engines.Engi
   return false
 })
 
+/** Whether the current database still serves the store, but does not see a change to the gate. A standby may lag. */
+const isRival = (engines: Engines.Engines, { database, pass }: EngineRecord, { mover }: Gate.Gate) =>
+  database === undefined ?
+    Effect.succeed(false) :
+    Effect.flatMap(engines.postgres(database), ({ probe }) => probe).pipe(
+      Effect.match({
+        onFailure: () => false,
+        onSuccess: (gate = Gate.initial) => Gate.admits(gate, pass, "read") && gate.mover !== mover
+      }),
+      Effect.repeat({ while: (yes) => yes, times: 4, schedule: Schedule.spaced(250) })
+    )
+
 export const connect = Effect.fnUntraced(function*(url: string) {
   const { engines, record } = yield* load
-  const { database, gate } = yield* visit(engines, url)
+  const { database, gate, postgres } = yield* visit(engines, url)
   const isOwn = gate?.store === record.store
   if (isOwn && record.move !== undefined) return yield* orUnavailable(engines.update(record, { database }))
   yield* requireIdle(record)
-  if (gate?.state !== "open") {
+  if (gate === undefined || !Gate.isServing(gate)) {
     return yield* refuse(`${database.label} has no key-value store in use; copy the data there with \`shoal kv move\``)
   }
   if (record.engine === "postgres" && !isOwn) return yield* refuse(`${database.label} has another cluster's store`)
+  // This proves that the database accepts writes, and undoes a move that a lost cluster had begun.
+  const side = yield* orUnavailable(Side.open(engines.site, postgres))
+  if (!side.isInUse) return yield* refuse(`the store has just been moved out of ${database.label}`)
+  yield* orUnavailable(side.set({ state: "open" }))
+  if (record.engine === "postgres" && (yield* isRival(engines, record, side.gate))) {
+    return yield* refuse(
+      `${database.label} is a separate copy, and may lack writes; move the store to \`embedded\` and on from there`
+    )
+  }
   if (record.engine === "embedded" && !(yield* orUnavailable(retireEmpty(engines)))) {
     return yield* refuse("the embedded store has keys, which this would hide; export and delete its namespaces first")
   }

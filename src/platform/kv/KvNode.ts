@@ -19,6 +19,7 @@ import * as Coordinator from "./Coordinator.ts"
 import * as Embedded from "./engine/Embedded.ts"
 import * as Engine from "./engine/Engine.ts"
 import * as Engines from "./engine/Engines.ts"
+import * as Gate from "./engine/Gate.ts"
 import * as Supervisor from "./engine/Supervisor.ts"
 import * as Holder from "./Holder.ts"
 import { KvDisk } from "./KvDisk.ts"
@@ -110,11 +111,15 @@ export const make = Effect.fnUntraced(function*(
   const handlers: Handlers = {
     ...yield* Holder.make({ ...options, site, local, isRecorded }),
     KvReview: Coordinator.make(site, (status) => KvHealth.publish(engines, status)),
-    KvProbe: (database) =>
+    KvProbe: ({ database, pass }) =>
       // The catalog has the key that the URL was sealed with.
       Effect.andThen(engines.latest, engines.visit(database)).pipe(
         Effect.flatMap(({ probe }) => probe),
-        Effect.match({ onSuccess: () => null, onFailure: Engine.causeOf }),
+        Effect.match({
+          onSuccess: (gate = Gate.initial) =>
+            pass === undefined || Gate.admits(gate, pass, "read") ? null : "it lacks the data",
+          onFailure: Engine.causeOf
+        }),
         Effect.scoped
       )
   }

@@ -32,8 +32,12 @@ export class KvRpc extends RpcGroup.make(
   }),
   Rpc.make("KvScan", { payload: { scan, after: Schema.String }, success: S.ScanPage, error }),
   Rpc.make("KvCloseScan", { payload: { scan }, error }),
-  /** Returns why the node cannot use a database, if so. */
-  Rpc.make("KvProbe", { payload: Database, success: Schema.NullOr(Schema.String), error }),
+  /** Returns why the node cannot reach a database, or read from it with `pass`. */
+  Rpc.make("KvProbe", {
+    payload: { database: Database, pass: Schema.optional(pass) },
+    success: Schema.NullOr(Schema.String),
+    error
+  }),
   /** Fails at once with the master's layout if that is later than `after`. */
   Rpc.make("KvReview", {
     payload: { review: S.Review, after: Schema.optional(Schema.Finite) },

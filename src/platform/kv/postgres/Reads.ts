@@ -65,10 +65,23 @@ export const part = (query: Query, blob: string, index: number): Effect.Effect<U
     ([found]) => found?.data ?? null
   )
 
+/** Skips from one namespace to the next in the data itself, so that wrong counts cannot hide one from a backup. */
+const selectUsage = `WITH RECURSIVE found (name) AS (
+    SELECT ''::bytea
+    UNION ALL
+    SELECT (
+      SELECT substring(path FOR position(' ' IN path) - 1) FROM shoal_kv WHERE path >= name || '!'::bytea
+      ORDER BY path LIMIT 1
+    ) FROM found WHERE name IS NOT NULL
+  )
+  SELECT namespace, greatest(keys, 1)::float8 AS keys, greatest(bytes, 0)::float8 AS bytes
+  FROM (SELECT encode(name, 'escape') AS namespace FROM found WHERE name <> '') AS names
+  LEFT JOIN shoal_kv_usage USING (namespace)`
+
 export const usage = (query: Query, pass: string): Outcome<ReadonlyArray<Usage>> =>
   Effect.andThen(
     admit(query, pass),
-    query<Usage>("SELECT namespace, keys::float8, bytes::float8 FROM shoal_kv_usage WHERE keys > 0")
+    query<Usage>(selectUsage)
   )
 
 export const page = (query: Query, range: Range): Effect.Effect<ScanPage, DatabaseError> =>

@@ -44,6 +44,7 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect(await list("a", 2)).toEqual({ _tag: "Page", keys: [{ key: "a" }, { key: "a\0b" }], next: "a\0b" })
     expect(await list("a", 2, "a\0b")).toEqual({ _tag: "Page", keys: [{ key: "a_" }] })
     expect((await scan()).map(({ key }) => key)).toEqual(keys)
+    expect([await usage("keys"), await usage("keys-2")]).toMatchObject([{ keys: 15 }, { keys: 1 }])
   })
 
   it("lets one of several conditional writes win, and never repeats a version", async () => {

@@ -42,6 +42,7 @@ describe("a move", () => {
     await postgres.stop()
     const [removed] = await Promise.all([remove("gone"), postgres.start()])
     expect(removed._tag).toBe("Written")
+    await sql("TRUNCATE shoal_kv_usage")
     expect(await node.move("embedded")).toMatchObject({ name: "embedded", failure: null })
     expect(await increment("n", { idempotencyKey: "once" })).toMatchObject({ count: 1 })
     expect(await node.run(Routes.prune)).toEqual({ deleted: 3, isDone: true })
@@ -77,6 +78,22 @@ describe("a move", () => {
     await node.run(Routes.connect(postgres.url))
     await node.move("embedded")
     expect(await node.in("a").get("kept")).toMatchObject({ value: "1" })
+  })
+
+  it("connects to a source that was left frozen, but not to a separate copy", async () => {
+    await using first = await start()
+    await first.move(postgres.url)
+    const copies = ["", "_parts", "_usage", "_state"].map((suffix) => `shoal_kv${suffix}`)
+      .map((name) => `CREATE TABLE copy.${name} (LIKE ${name} INCLUDING ALL); INSERT INTO copy.${name} TABLE ${name};`)
+    await sql(`CREATE SCHEMA copy; ${copies.join("")}`)
+    expect(await refusal(first, Routes.connect(`${postgres.url}?options=-csearch_path%3Dcopy`))).toContain(
+      "separate copy"
+    )
+    await first.run(Routes.connect(`${postgres.url}?sslmode=disable`))
+    await sql("UPDATE shoal_kv SET value = replace(encode(value, 'escape'), 'open', 'frozen')::bytea")
+    await using node = await KvNode.start()
+    await node.run(Routes.connect(postgres.url))
+    expect(await node.in("a").increment("kept")).toMatchObject({ count: 2 })
   })
 
   it("leaves a copy to return to if the database is lost", async () => {
