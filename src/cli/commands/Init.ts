@@ -3,11 +3,12 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
-import { mkdir, readdir, writeFile } from "node:fs/promises"
+import { mkdir, readdir, realpath, writeFile } from "node:fs/promises"
 import { basename, join, resolve } from "node:path"
 import * as SystemError from "../../os/SystemError.ts"
 import { BundleError } from "../../platform/bundler/Diagnostic.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
+import * as Frameworks from "../../platform/bundler/Frameworks.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import { quote } from "../../platform/functions/Scripts.ts"
@@ -34,6 +35,10 @@ const appMarkers = /^(?:Procfile|index\.html|go\.mod|(?:app|main|manage)\.py|(?:
 
 const hasEntry = (directory: string): boolean =>
   (Entry.startScriptOf(directory) ?? Entry.findIn(directory) ?? Entry.findNested(directory)) !== undefined
+
+/** Whether a deploy would find a site or a framework's build. Detection fails for a project that is not built yet. */
+const hasBuild = (directory: string): Promise<boolean> =>
+  realpath(directory).then(Frameworks.detect).then((build) => build !== undefined, Schema.is(BundleError))
 
 interface Flags {
   readonly directory: string | undefined
@@ -167,7 +172,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   // A starter function would be deployed in place of an app that is already there.
   const hasApp = isApp || names.some((file) => appMarkers.test(file))
   const { contents, details, environment, name, path = "", summary, warning } = first === undefined
-    ? create(directory, hasApp)
+    ? create(directory, hasApp || (yield* attempt(directory, () => hasBuild(directory))))
     : yield* translate(directory, [first, ...others], { hasApp, stage: flags.stage })
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {

@@ -5,11 +5,17 @@ import type { Setting } from "./Setting.ts"
 const restrictive =
   /mutual.?tls|^mtls|truststore|(?:allow|white|deny|block|black).?list|(?:allowed|source).?ip|ip.?(?:range|filter|restrict)|web.?acl|^waf|basic.?auth|^(?:resource|access)?policy$|^mitigate$|^middleware/i
 
+/** The path of a list of CORS origins, which limits the pages that can read a response, and not the callers. */
+const corsList = /cors[._-]?(?:(?:origin|domain)s?[._-]?)?(?:allow|white).?list/gi
+
+const isRestrictive = (keys: ReadonlyArray<string | number>): boolean =>
+  keys.join(".").replace(corsList, "cors").split(".").some((key) => restrictive.test(key))
+
 /** Names the first value in `settings` that may restrict access. */
 export const restrictionIn = (settings: ReadonlyArray<Setting>): string | undefined => {
   const [found] = settings.values().flatMap(({ keys: { length }, leaves }) =>
     leaves.filter(({ keys, raw }) =>
-      Config.isSet(raw) && raw !== "AWS::NoValue" && keys.slice(length - 1).some((key) => restrictive.test(`${key}`))
+      Config.isSet(raw) && raw !== "AWS::NoValue" && isRestrictive(keys.slice(length - 1))
     )
   )
   return found && `${found.path} in ${found.file} may restrict access`

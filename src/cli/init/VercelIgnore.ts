@@ -17,6 +17,14 @@ export const makeTest = (draft: Draft): (path: string) => boolean => {
   return (path) => ignore.isPathValid(path) && rules.ignores(path)
 }
 
+/** Whether a rule can match in `site`. A deploy would mistake `/assets` for a misspelling of `/dist/assets`. */
+const reaches = (rule: string, site: string): boolean => {
+  const pattern = rule.replace(/^!/, "").trimEnd()
+  if (site === "." || !/\/./.test(pattern)) return true
+  const [first] = pattern.replace(/^\//, "").split("/")
+  return ignore({ allowRelativePaths: true }).add(`/${first}`).ignores(`${site.split("/")[0]}/`)
+}
+
 /** Copies the rules, so that they also cover files that are added later. */
 export const hideFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boolean }): void => {
   const { static: site } = draft.fields
@@ -26,7 +34,8 @@ export const hideFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boole
   // If the output of a build is ignored, Vercel builds it again.
   if (!isBuilt || !isIgnored(`${site}/any-file`)) {
     const names = new Set(draft.glob(`${site}/**`).flatMap((path) => path.split("/")))
-    draft.hidden.unshift(...defaults.filter((name) => names.has(name)), ...read(draft))
+    const rules = read(draft).filter((rule) => reaches(rule, site))
+    draft.hidden.unshift(...defaults.filter((name) => names.has(name)), ...rules)
   }
   // A local build also copies the assets that Vercel's build never sees.
   for (const folder of isBuilt ? ["public", "static"].filter((each) => each !== site) : []) {

@@ -4,7 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Publication from "../functions/Publication.ts"
 import type { Options } from "./Bundled.ts"
-import { listPaths } from "./Diagnostic.ts"
+import { fileError, listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 
 export interface PublicTree {
@@ -55,7 +55,7 @@ const findMisspelled = (
   })
 }
 
-/** Symlinks in `output` must stay inside `boundary`. */
+/** Symlinks in `output` must stay inside `boundary`. Throws if a misspelled rule would leave a file public. */
 export const make = (output: string, boundary: string, options: Options): PublicTree => {
   const { directory = output, envFiles = [], excluded = [], visibility } = options
   const globs = visibility?.public?.map((glob) => Path.posix.join(".", glob).normalize())
@@ -103,10 +103,14 @@ export const make = (output: string, boundary: string, options: Options): Public
   const files = tree.list(output)
   const unused = globs?.filter((glob) => !files.some(({ path }) => matches(glob, nameOf(path)))) ?? []
   const misspelled = findMisspelled(lines, { directory, root, paths: files.map(({ path }) => path) })
+  if (misspelled.length > 0) {
+    throw fileError(
+      Path.join(directory, "function.json"),
+      `has rules under "private" that match nothing, so their files would be public: ${misspelled.join(", ")}. ` +
+        `Write each path relative to function.json, with forward slashes and without braces, or remove the rule`
+    )
+  }
   const notices = [
-    misspelled.length > 0 &&
-    `these rules under "private" match nothing, so their files are public: ${misspelled.join(", ")}. ` +
-      `Write each path relative to function.json, with forward slashes and without braces`,
     omitted.public.length > 0 &&
     `these files are not public: ${listPaths(omitted.public, Publication.maxListed)}. ` +
       `To publish one, add it to "public" in function.json`,

@@ -181,6 +181,22 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("POST /1/b/c", { body: "x" }), `200 ["ada",{"id":"1","rest":["b","c"]},"x"]`)
   })
 
+  it.each(["/admin/*", "/*"])("keeps an escaped path from skipping the check of %s", async (path) => {
+    const routes = [{ path, file: "a.js", overridesFiles: true }]
+    const app = await start({ type: "cloudflare", static: "public", routes }, {
+      "public/admin/a.txt": "private",
+      "public/a b.txt": "file",
+      "a.js": `export default { fetch: (request, env) => new URL(request.url).pathname.startsWith("/admin/")
+        ? new Response("no", { status: 401 }) : env.ASSETS.fetch(request) }`
+    })
+    await answers(app, {
+      "/admin/a.txt": "401 no",
+      "/admin%2fa.txt": "307 /admin/a.txt",
+      "/%61dmin/a.txt": "307 /admin/a.txt",
+      "/a%20b.txt": "200 file"
+    })
+  })
+
   it("creates a WorkerEntrypoint for each call", async () => {
     const app = await start({ type: "cloudflare", env: { A: "1" } }, {
       "index.js": `import { WorkerEntrypoint } from "cloudflare:workers"

@@ -94,3 +94,30 @@ it("does not publish a project whose builds have no static files", async () => {
   const { settings } = await translate({ "index.html": "", "app.py": "", "vercel.json": { builds } })
   expect(settings.blocked).toContain("no static files")
 })
+
+it.each([
+  [{ corsWhitelist: ["https://a.test"] }, false],
+  [{ cors: { origin_allowlist: ["https://a.test"] } }, false],
+  [{ cors: { ipWhitelist: ["192.0.2.1"] } }, true],
+  [{ corsWhitelist: ["https://a.test"], whitelist: ["192.0.2.1"] }, true]
+])("tells a list of CORS origins from a list of callers: %j", async (custom, isBlocked) => {
+  const { settings } = await translate(serverless({ plugins: ["gate"], custom }))
+  expect(settings.routes[0].blocked !== undefined).toBe(isBlocked)
+})
+
+it("copies only the rules of .vercelignore that can match in the site", async () => {
+  const directory = projects.write({
+    "vercel.json": {},
+    ".vercelignore": "/assets\n/*.md\n/p*/a.csv\n**/b.csv\ndrafts/",
+    "public/index.html": "",
+    "public/assets/a.css": ""
+  })
+  expect((await projects.init(directory)).settings.private).toEqual(["/p*/a.csv", "**/b.csv", "drafts/"])
+  expect((await projects.bundle(directory)).assets?.listing.map(({ path }) => path)).toContain("assets/a.css")
+})
+
+it("writes no starter function beside a built site", async () => {
+  const directory = projects.write({ "package.json": {}, "dist/index.html": "" })
+  await projects.init(directory)
+  expect((await projects.bundle(directory)).runtime).toBe("static")
+})

@@ -25,8 +25,8 @@ it("withholds a private file under each of its names", async () => {
   expect(Project.pathsOf(await projects.bundle(directory))).toEqual(["index.html"])
 })
 
-it.each(["/drafts/", "drafts/*.csv", "*.{csv,db}", "dist\\drafts"])("warns that %s withholds nothing", async (rule) => {
-  expect((await projects.bundle(site([rule], "drafts/a.csv"))).printed).toContain(`their files are public: ${rule}.`)
+it.each(["/drafts/", "drafts/*.csv", "*.{csv,db}", "dist\\drafts"])("refuses the misspelled rule %s", async (rule) => {
+  expect(await Projects.failure(projects.bundle(site([rule], "drafts/a.csv")))).toContain(`would be public: ${rule}.`)
 })
 
 it("accepts exceptions, and rules for files that do not exist", async () => {

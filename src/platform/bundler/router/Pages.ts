@@ -31,6 +31,8 @@ export interface Visit {
   readonly base: string
   /** Finds the route for a path and query. */
   readonly find: (target: string) => Found | undefined
+  /** Whether a handler passed the client's URL on to the files, perhaps after checking its path. */
+  readonly isForwarded?: boolean
 }
 
 /** Resolves to undefined if nothing matches. */
@@ -64,12 +66,16 @@ const chooseOrigin = (response: unknown, { headers: sent }: Request): unknown =>
   return copy
 }
 
+/** Whether a path escapes a character that needs no escape, such as a letter or a slash. */
+const hasNeedlessEscape = (pathname: string): boolean =>
+  pathname.matchAll(/%[0-7][\da-f]/gi).some(([escape]) => /[\w./-]/.test(decodeURIComponent(escape)))
+
 export const make = (options: Options): Pages => {
   const [files, settings] = [new Set(Object.keys(options.types)), SiteIndex.parseSettings(options)]
   const isFaithful = (options.emulation ?? 1) >= 2
   const shared = SiteHeaders.parse(options.sharedHeaders).headers
   const site = { files, settings: SiteIndex.parseSettings({ redirects: "", headers: "" }) }
-  return async ({ base, find, request, url }) => {
+  return async ({ base, find, isForwarded = false, request, url }) => {
     const path = SitePattern.decodePath(url.pathname)
     if (path === undefined) return undefined
     const isRead = request.method === "GET" || request.method === "HEAD"
@@ -117,6 +123,14 @@ export const make = (options: Options): Pages => {
     if (isPreflight && route?.leavesPreflight === true) {
       const response = withHeaders(new Response(null, { status: 204 }), shared, path, false)
       if (response instanceof Response && response.headers.has(allowOrigin)) return chooseOrigin(response, request)
+    }
+    // Files match the decoded path, so `/admin%2Fa` would get past a check of `/admin/*`.
+    if (isRead && path !== url.pathname && SiteIndex.find(files, path) !== undefined) {
+      const canonical = SiteIndex.encodePath(path)
+      const skipsCheck = isForwarded
+        ? hasNeedlessEscape(url.pathname)
+        : route?.overridesFiles !== true && find(canonical)?.overridesFiles === true
+      if (skipsCheck) return redirect(canonical, 307)
     }
     const isExact = files.has(path.endsWith("/") ? `${path}index.html` : path)
     const isFile = isExact || (/[*+]$/.test(route?.path ?? "*") && SiteIndex.find(files, path) !== undefined)

@@ -127,7 +127,9 @@ export const make = async (routes: ReadonlyArray<Route>, options: Options) => {
     const [cron, time] = [ScheduledCall.cronHeader, ScheduledCall.timeHeader].map((name) => request.headers.get(name))
     const run = typeof cron === "string" && typeof time === "string" ? { cron, time } : undefined
     const serveFile = async (request: Request): Promise<Response> => {
-      const response = await pages?.({ request, url: new URL(request.url), base, find: () => undefined })
+      const target = new URL(request.url)
+      const isForwarded = target.pathname === url.pathname
+      const response = await pages?.({ request, url: target, base, find: () => undefined, isForwarded })
       return response instanceof Response ? response : text(404, "Not Found")
     }
     const call = async ({ handler, label }: Loaded, rawParams: Adapter.Call["rawParams"], addedQuery: string) => {
