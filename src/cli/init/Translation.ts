@@ -65,6 +65,10 @@ const keepServer = (draft: Draft): void => {
     }
   } else if (hasServer) {
     draft.isServer = true
+    for (const [at, note] of draft.notes.entries()) {
+      if (!note.message.endsWith(Notes.asServer)) continue
+      draft.notes[at] = { ...note, message: "has no route, so it runs only if the server in the Procfile uses it" }
+    }
     draft.note("changed", "Procfile", "its server runs, and all of its source files are deployed")
     if (draft.fields.static === "." && draft.fields.public === undefined) draft.fields.static = undefined
   } else if (draft.fields.static === undefined && !draft.hasFile("package.json")) {

@@ -77,11 +77,20 @@ export const notices = (project: string, { command }: Bundled, { excluded = [] }
   })
 }
 
+const hasScripts = (cwd: string): boolean =>
+  Fs.globSync("{,*/,*/*/,*/*/*/}*.{js,cjs,mjs,ts}", { cwd, exclude: (path) => Path.basename(path) === "node_modules" })
+    .length > 0
+
 /** Names the files of other function platforms, unless the deploy excludes them. `bundled` is absent if it failed. */
 export const ofPlatforms = (project: string, { directory, excluded = [] }: Options, bundled?: Bundled) =>
   Platforms.find(project, { isApp: bundled !== undefined }).flatMap(({ id, marker, name }): ReadonlyArray<Problem> => {
     const file = Path.join(project, marker)
     if (excluded.includes(file) || (id === "google" && bundled?.runtime === "process")) return []
+    if (id === "openfaas" && bundled === undefined && !hasScripts(project)) {
+      const remedy =
+        `Run each function as a server that listens on $PORT, with a Procfile or "command" in function.json`
+      return fileError(file, `is not applied: it has no JavaScript handler. ${remedy}`).problems
+    }
     const remedy = `run \`shoal init ${Scripts.quote(displayPath(project))}\`${
       directory === undefined ? "" : " without function.json"
     }`

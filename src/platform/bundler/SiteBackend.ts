@@ -66,6 +66,8 @@ const classify = ({ paths, read }: SiteReferences.Files, path: string, isBuilt: 
 const accompanies = ({ read }: SiteReferences.Files, server: string, path: string): boolean => {
   const home = functionDirectory.exec(server)?.[0] ?? server.replace(/(?:\bsrc\/)?[^/]*$/, "")
   if (path.startsWith("wrangler.") && settings.test(path)) return true
+  // Supabase keeps its settings, migrations and seed data beside its functions.
+  if (server.startsWith("supabase/functions/") && path.startsWith("supabase/")) return true
   if (!path.startsWith(home)) return false
   if (settings.test(path)) return /^(?:(?:config|instance|src|data|db)\/)?[^/]*$/.test(path.slice(home.length))
   const isRouted = functionDirectory.test(server)

@@ -74,6 +74,20 @@ it("does not send a Go project back to init", async () => {
   expect(await Projects.failure(projects.bundle(directory))).toMatch(/^(?!.*shoal init).*Go project/s)
 })
 
+it("does not suggest init for a stack that it cannot translate", async () => {
+  const directory = projects.write({
+    "a/handler.go": "package function",
+    "stack.yml": "provider: { name: openfaas }\nfunctions: { a: { lang: go, handler: a } }"
+  })
+  expect(await Projects.failure(projects.bundle(directory))).toMatch(/^(?!.*shoal init).*no JavaScript handler/s)
+})
+
+it("withholds the data beside Supabase's functions", async () => {
+  const files = { "index.html": "", "supabase/functions/a/index.ts": "", "supabase/seed.sql": "" }
+  const { assets } = await projects.bundle(projects.write(files))
+  expect(assets?.listing.map(({ path }) => path).filter((path) => path in files)).toEqual(["index.html"])
+})
+
 it("merges the advice for a file of variables, and asks for no empty secret", async () => {
   const { printed, settings } = await translate({
     ...serverless({ provider: { environment: "${file(env.json)}" } }),
