@@ -114,8 +114,8 @@ export const move = Effect.fn("KvEngine.move")(function*(flags: MoveFlags) {
 })
 
 export const connect = Effect.fn("KvEngine.connect")(
-  function*(flags: Inspect.Flags & { readonly url: string | undefined }) {
-    const payload = { url: flags.url ?? (yield* urlFromEnv) }
+  function*(flags: Inspect.Flags & { readonly url: string | undefined; readonly acceptLoss: boolean }) {
+    const payload = { url: flags.url ?? (yield* urlFromEnv), acceptLoss: flags.acceptLoss }
     const connecting = AdminClient.call(yield* AdminClient.server(flags), "POST /system/kv/connect", {
       ...request,
       payload

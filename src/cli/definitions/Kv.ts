@@ -36,7 +36,11 @@ const move = Command.make("move", {
 
 const connect = Command.make(
   "connect",
-  { url: optionalArgument("url", "The database's URL, instead of SHOAL_KV_DATABASE"), ...client },
+  {
+    url: optionalArgument("url", "The database's URL, instead of SHOAL_KV_DATABASE"),
+    acceptLoss: toggle("accept-loss", "Accept a copy of the tables, which may lack writes"),
+    ...client
+  },
   (flags) => runClient(flags, loadEngine, (_) => _.connect(flags))
 ).pipe(Command.withDescription("Use a database that already has the data, as after a change of its password"))
 

@@ -61,7 +61,7 @@ const preparePostgres = Effect.fnUntraced(function*(engines: Engines.Engines, { 
       `${database.label} already has a key-value store; ${remedy}choose another database, or drop its shoal_kv* tables`
     )
   }
-  return database
+  return { ...database, identity: yield* orUnavailable(postgres.identify) }
 }, Effect.scoped)
 
 /** A missing holder could have writes that the move would leave behind. */
@@ -145,7 +145,8 @@ const retireEmpty = Effect.fnUntraced(function*({ embedded, site }: Engines.Engi
   return false
 })
 
-/** Whether the current database still serves the store, but does not see a change to the gate. A standby may lag. */
+/** Whether the current database still serves the store, but does not see a change to the gate, as after a disk
+ * was cloned. A standby may lag. */
 const isRival = (engines: Engines.Engines, { database, pass }: EngineRecord, { mover }: Gate.Gate) =>
   database === undefined ?
     Effect.succeed(false) :
@@ -157,10 +158,17 @@ const isRival = (engines: Engines.Engines, { database, pass }: EngineRecord, { m
       Effect.repeat({ while: (yes) => yes, times: 4, schedule: Schedule.spaced(250) })
     )
 
-export const connect = Effect.fnUntraced(function*(url: string) {
+export const connect = Effect.fnUntraced(function*(url: string, acceptLoss = false) {
   const { engines, record } = yield* load
-  const { database, gate, postgres } = yield* visit(engines, url)
+  const { gate, postgres, ...visited } = yield* visit(engines, url)
+  const database = { ...visited.database, identity: gate && (yield* orUnavailable(postgres.identify)) }
   const isOwn = gate?.store === record.store
+  const separate = refuse(
+    `${database.label} is a separate copy, and may lack writes; go through \`shoal kv move embedded\`, or add --accept-loss`
+  )
+  if (isOwn && !acceptLoss && record.database !== undefined && record.database.identity !== database.identity) {
+    return yield* separate
+  }
   if (isOwn && record.move !== undefined) return yield* orUnavailable(engines.update(record, { database }))
   yield* requireIdle(record)
   if (gate === undefined || !Gate.isServing(gate)) {
@@ -171,10 +179,8 @@ export const connect = Effect.fnUntraced(function*(url: string) {
   const side = yield* orUnavailable(Side.open(engines.site, postgres))
   if (!side.isInUse) return yield* refuse(`the store has just been moved out of ${database.label}`)
   yield* orUnavailable(side.set({ state: "open" }))
-  if (record.engine === "postgres" && (yield* isRival(engines, record, side.gate))) {
-    return yield* refuse(
-      `${database.label} is a separate copy, and may lack writes; move the store to \`embedded\` and on from there`
-    )
+  if (record.engine === "postgres" && !acceptLoss && (yield* isRival(engines, record, side.gate))) {
+    return yield* separate
   }
   if (record.engine === "embedded" && !(yield* orUnavailable(retireEmpty(engines)))) {
     return yield* refuse("the embedded store has keys, which this would hide; export and delete its namespaces first")
@@ -182,7 +188,7 @@ export const connect = Effect.fnUntraced(function*(url: string) {
   const { pass, store } = gate
   const generation = Math.max(record.generation, gate.generation) + 1
   return yield* orUnavailable(
-    engines.update(record, { engine: "postgres", database, store, pass, generation, failure: undefined })
+    engines.update(record, { engine: "postgres", database, store, pass, generation })
   )
 }, Effect.scoped)
 

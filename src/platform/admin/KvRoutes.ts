@@ -88,7 +88,8 @@ export const make = (kv: Store): Handlers<Catalog | ClusterManager | Kv | Sealin
   "kv.engine": () => Effect.flatMap(kv.exists, (yes) => yes ? withEngine((_) => _.describe) : Effect.succeed(unmoved)),
   "kv.move": ({ payload }) => withEngine((_) => Effect.andThen(_.move(payload), _.describe)),
   "kv.cancelMove": () => withEngine((_) => Effect.andThen(_.cancel, _.describe)),
-  "kv.connect": ({ payload }) => withEngine((_) => Effect.andThen(_.connect(payload.url), _.describe)),
+  "kv.connect": ({ payload }) =>
+    withEngine((_) => Effect.andThen(_.connect(payload.url, payload.acceptLoss), _.describe)),
   "kv.prune": () => withEngine((_) => _.prune),
   "kv.status": () => review(kv),
   "kv.recover": () =>

@@ -25,7 +25,11 @@ export const MoveRequest = Schema.Struct({
 })
 export type MoveRequest = typeof MoveRequest.Type
 
-export const ConnectRequest = Schema.Struct({ url: Schema.String })
+export const ConnectRequest = Schema.Struct({
+  url: Schema.String,
+  /** Accepts a copy of the tables, which may lack writes. */
+  acceptLoss: Schema.optionalKey(Schema.Boolean)
+})
 
 /** Repeat the request until `isDone`. */
 export const Pruned = Schema.Struct({ deleted: Schema.Finite, isDone: Schema.Boolean })

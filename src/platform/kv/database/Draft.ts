@@ -165,7 +165,8 @@ export class Draft {
     if (fullNode !== undefined && (grows || row.blob !== null)) {
       return failure("full", `the disk of ${fullNode} is nearly full; free some space there`)
     }
-    if (grows && this.#bytes + growth > maxBytes) {
+    // A move has checked the size of its keys, and their receipts must fit too.
+    if (grows && this.#bytes + growth > maxBytes && this.#gate.state !== "loading") {
       return failure("full", `the store is full (${maxBytes} bytes); delete keys, or raise --kv-size on every node`)
     }
     if (row.blob !== null && !blobs.includes(row.blob)) return { _tag: "Missing" }

@@ -5,8 +5,12 @@ import * as Kind from "../../catalog/Kind.ts"
 export const Name = Schema.Literals(["embedded", "postgres"])
 export type Name = typeof Name.Type
 
-/** `url` is sealed with the cluster key. */
-export const Database = Schema.Struct({ label: Schema.String, url: Schema.String })
+/** `url` is sealed with the cluster key. `identity` tells the tables from a dump of them. */
+export const Database = Schema.Struct({
+  label: Schema.String,
+  url: Schema.String,
+  identity: Schema.optional(Schema.String)
+})
 export type Database = typeof Database.Type
 
 export const Progress = Schema.Struct({

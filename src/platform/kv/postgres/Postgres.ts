@@ -17,6 +17,7 @@ import * as Writes from "./Writes.ts"
 export interface Postgres extends Engine {
   /** Reads the gate without retrying. Returns undefined if the database has no store. */
   readonly probe: Effect.Effect<Gate.Gate | undefined, Connections.DatabaseError>
+  readonly identify: Effect.Effect<string | undefined, Connections.DatabaseError>
   readonly create: Effect.Effect<void, Connections.DatabaseError>
   readonly sweep: (graceMs: number) => Effect.Effect<void, Connections.DatabaseError>
   readonly close: Effect.Effect<void>
@@ -108,6 +109,7 @@ export const make = ({ label, now, url }: Options): Postgres => {
       Effect.map(({ gate, rows }) => rows.has(Gate.path) ? gate : undefined),
       Effect.catchIf(({ code }) => code === Connections.codes.noTable, () => Effect.undefined)
     ),
+    identify: Effect.map(use((query) => query<{ identity: string }>(Tables.selectIdentity)), ([row]) => row?.identity),
     create: Effect.asVoid(use((query) => query(Tables.schema))),
     sweep: (graceMs) =>
       Effect.asVoid(Effect.repeat(use((query) => Writes.sweep(query, graceMs)), { while: (hasMore) => hasMore })),

@@ -22,6 +22,10 @@ export const schema = `
   CREATE TABLE IF NOT EXISTS shoal_kv_state (format integer PRIMARY KEY, sequence bigint NOT NULL);
   INSERT INTO shoal_kv_state SELECT ${format}, 0 WHERE NOT EXISTS (SELECT FROM shoal_kv_state)`
 
+/** A standby has the same IDs, but a restored dump does not. */
+export const selectIdentity = `SELECT concat_ws('.', d.oid, t.oid, t.xmin) AS identity FROM pg_database d, pg_type t
+  WHERE datname = current_database() AND typrelid = 'shoal_kv'::regclass`
+
 export const header = "path, sequence, expires_at, size, blob, metadata"
 
 export interface Stored {

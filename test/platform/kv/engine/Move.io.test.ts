@@ -89,6 +89,11 @@ describe("a move", () => {
     expect(await refusal(first, Routes.connect(`${postgres.url}?options=-csearch_path%3Dcopy`))).toContain(
       "separate copy"
     )
+    await sql("ALTER SCHEMA public RENAME TO hidden")
+    expect(await refusal(first, Routes.connect(`${postgres.url}?options=-csearch_path%3Dcopy`))).toContain(
+      "--accept-loss"
+    )
+    await sql("ALTER SCHEMA hidden RENAME TO public")
     await first.run(Routes.connect(`${postgres.url}?sslmode=disable`))
     await sql("UPDATE shoal_kv SET value = replace(encode(value, 'escape'), 'open', 'frozen')::bytea")
     await using node = await KvNode.start()
