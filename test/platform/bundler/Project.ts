@@ -10,6 +10,10 @@ import type * as Bundler from "../../../src/platform/bundler/Bundler.ts"
 import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
 import * as Launch from "../../../src/platform/functions/Launch.ts"
 
+interface Packed {
+  readonly assets?: Bundler.Bundled["assets"] | undefined
+}
+
 const make = (prefix: string): string => Fs.realpathSync(Fs.mkdtempSync(Path.join(Os.tmpdir(), prefix)))
 
 export const write = (folder: string, files: Record<string, string | Uint8Array>): void => {
@@ -30,17 +34,17 @@ export const of = (files: Record<string, string | Uint8Array>) =>
     (folder) => Effect.sync(() => Fs.rmSync(folder, { recursive: true, force: true }))
   )
 
-export const indexOf = ({ assets }: Pick<Bundler.Bundled, "assets">): AssetIndex.Index => {
+export const indexOf = ({ assets }: Packed): AssetIndex.Index => {
   const index = Result.getOrThrow(AssetIndex.decode(assets?.index ?? new Uint8Array(0)))
   if (index === undefined) throw new Error("there are no files")
   return index
 }
 
-export const pathsOf = (bundled: Pick<Bundler.Bundled, "assets">): ReadonlyArray<string> =>
+export const pathsOf = (bundled: Packed): ReadonlyArray<string> =>
   indexOf(bundled).files.map(({ path }) => path).filter((path) => !path.startsWith(".shoal-"))
 
 /** Returns the content of each packed file. */
-export const filesOf = (bundled: Pick<Bundler.Bundled, "assets">): Record<string, Buffer> => {
+export const filesOf = (bundled: Packed): Record<string, Buffer> => {
   const { files, parts } = indexOf(bundled)
   const partOf = (at: number) => bundled.assets?.parts.get(parts[at]?.digest ?? "") ?? new Uint8Array(0)
   return Object.fromEntries(files.map(({ path, slices }) => [
