@@ -65,6 +65,11 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
   it("is named once the native code that stalled the process returns", async () => {
     const { causes, start } = await open(mode)
     const member = await start()
+    // The watchdog begins with a memory audit, and a stall during one passes for a garbage collection.
+    await waitUntil("the watchdog has sampled it", async () => {
+      await send(member, "spin(10), sleep(60)")
+      return Reflect.get(member, "share") > 0
+    })
     await send(member, `require("child_process").execSync("sleep 8"), spin(20)`, "POST")
     await waitUntil("the verdict", () => causes().length > 0)
     assert.deepStrictEqual(causes(), [[member.version, "blocking"]])
