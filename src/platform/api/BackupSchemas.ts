@@ -47,7 +47,7 @@ export const warningsOf = (volumes: ReadonlyArray<SavedVolume>): ReadonlyArray<s
   volumes.filter(({ snapshot }) => snapshot?.isAtomic === false)
     .map(({ name }) => `the snapshot of the volume of ${name} is not atomic; see \`shoal doctor\``)
 
-/** Stands for every namespace in the backup of a store that could not list them. */
+/** The wildcard that a backup records when it cannot list the namespaces. */
 export const allNamespaces = "*"
 
 /** A key-value namespace as stored in a backup. */

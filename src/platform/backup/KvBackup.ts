@@ -68,7 +68,7 @@ export const hasData = Kv.use(({ namespaces }) =>
   Effect.match(namespaces, { onSuccess: ({ length }) => length > 0, onFailure: () => true })
 )
 
-/** Whether a backup would no longer lack one of these namespaces. */
+/** Whether any of these namespaces can be backed up again. */
 export const hasRecovered = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
   const kv = yield* Kv
   if (names.length === 0 || !(yield* Effect.isSuccess(kv.namespaces))) return false
