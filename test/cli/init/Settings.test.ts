@@ -119,7 +119,8 @@ it("merges repeated notes", async () => {
   const python = { handler: "a.get", runtime: "python3.12" }
   const { settings } = await serverless({ a: { handler: "a.get", url: true }, b: python, c: python })
   expect(settings.warnings).toEqual([
-    expect.stringContaining("serverless.json: functions.b, functions.c: is left out, because it runs on python3.12")
+    "serverless.json: functions.b, functions.c: is left out, because it runs on python3.12. " +
+    `Run it as a server that listens on $PORT, with a Procfile or "command" in function.json`
   ])
 })
 
@@ -266,4 +267,14 @@ it("takes the safe side of a Serverless condition, a computed input and an overr
     b: { handler: "a.get", condition: "IsProd", events: [{ httpApi: "GET /debug" }] }
   }, { resources: { extensions: { ApiGatewayMethodAGet: { Properties: { AuthorizationType: "AWS_IAM" } } } } })
   expect(settings).toMatchObject({ routes: [{ path: "/*" }], blocked: expect.stringContaining("access check") })
+})
+
+it("gives no route to a handler that .vercelignore lists", async () => {
+  const { settings } = await translate({
+    ".vercelignore": "admin.*\r\n",
+    "vercel.json": {},
+    "api/a.js": "export default () => {}",
+    "api/admin.js": "export default () => {}"
+  })
+  expect(settings).toMatchObject({ routes: [{ path: "/api/a" }] })
 })
