@@ -9,7 +9,7 @@ export type Activity = typeof Activity.Type
 
 export const History = Schema.Struct({
   ...Activity.fields,
-  ...pick(ActivitySchemas.History, "problems", "minutes", "versions", "lastCalls").fields
+  ...pick(ActivitySchemas.History, "problems", "minutes", "versions", "lastCalls", "statuses", "work").fields
 })
 export type History = typeof History.Type
 
@@ -67,13 +67,30 @@ const plotHour = ({ minutes }: History, style: Table.Style): string =>
     ["median", plot(minutes.map(({ p50Ms }) => p50Ms), duration)]
   ], style)
 
-/** Returns an empty string if no call is on record. */
+const formatTime = (iso: string): string => `${iso.slice(0, 19).replace("T", " ")}Z`
+
+const listStatuses = ({ statuses }: History): ReadonlyArray<string> => {
+  const parts = Object.entries(statuses ?? {}).flatMap(([name, count]) => count > 0 ? `${name}: ${count}` : [])
+  return parts.length === 0 ? [] : [`Recent calls by status: ${parts.join(", ")}`]
+}
+
+const listWork = ({ work = [] }: History, style: Table.Style): ReadonlyArray<string> => {
+  const rows = work.map(({ failed, kind, lastSuccessAt, succeeded }): ReadonlyArray<Table.Cell> => [
+    kind,
+    String(succeeded),
+    { text: String(failed), color: failed > 0 ? "red" : undefined },
+    lastSuccessAt === null ? "-" : formatTime(lastSuccessAt)
+  ])
+  return rows.length === 0 ? [] : [Table.render(["OTHER WORK", "SUCCEEDED", "FAILED", "LAST SUCCESS"], rows, style)]
+}
+
+/** Returns an empty string if nothing is on record. */
 export const history = (value: History, style: Table.Style): string => {
   const { lastCalls, minutes, problems, versions } = value
-  if (lastCalls.length === 0) return ""
+  if (lastCalls.length + problems.length + (value.work?.length ?? 0) === 0) return ""
   const rows = versions.map((each) => [each.version.slice(0, 12), ...toCells(each)])
   const calls = lastCalls.map(({ at, ms, result, version }): ReadonlyArray<Table.Cell> => [
-    `${at.slice(0, 19).replace("T", " ")}Z`,
+    formatTime(at),
     version.slice(0, 12),
     duration(ms),
     { text: result, color: result === "ok" ? undefined : "red" }
@@ -83,7 +100,9 @@ export const history = (value: History, style: Table.Style): string => {
       `${Table.paint(Table.clean(text), isWarning ? "yellow" : "red", style)}\n${Table.clean(remedy)}`
     ),
     ...rows.length === 0 ? [] : [`${Table.render(["VERSION", ...head], rows, style, dispensable)}\n${caption(value)}`],
+    ...listStatuses(value),
+    ...listWork(value, style),
     ...minutes.some(({ calls }) => calls > 0) ? [plotHour(value, style)] : [],
-    Table.render(["LAST CALLS", "VERSION", "TIME", "RESULT"], calls, style)
+    ...calls.length === 0 ? [] : [Table.render(["LAST CALLS", "VERSION", "TIME", "RESULT"], calls, style)]
   ].join("\n\n")
 }

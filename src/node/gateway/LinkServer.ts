@@ -31,7 +31,6 @@ import * as VersionsInUse from "../../platform/health/doctor/VersionsInUse.ts"
 import * as MemoryShortages from "../../platform/health/MemoryShortages.ts"
 import { LocalGateway } from "../../platform/placement/LocalGateway.ts"
 import { Placer } from "../../platform/placement/Placer.ts"
-import { StatsStore } from "../../platform/telemetry/stats/StatsRpc.ts"
 import * as Volumes from "../../platform/volumes/Volumes.ts"
 import * as ResponseStreams from "./ResponseStreams.ts"
 
@@ -69,7 +68,6 @@ interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly catalog: Catalog["Service"]
   readonly administration: AdminHandler["Service"]
-  readonly stats: StatsStore["Service"]
   readonly gateway: LocalGateway["Service"]
   readonly runner: Placer["Service"]["runner"]
   readonly volumes: Volumes.Loader["Service"]["get"]
@@ -109,7 +107,7 @@ const makeRunner = Effect.gen(function*() {
 })
 
 const makeHandlers = (
-  { administration, catalog, cluster, gateway, leaving, runner, stats, volumes }: Services,
+  { administration, catalog, cluster, gateway, leaving, runner, volumes }: Services,
   { enqueue, fork }: Runner,
   checks: StartupChecks,
   record: {
@@ -161,7 +159,6 @@ const makeHandlers = (
   thrashing: (thrashing) =>
     enqueue("thrashing", Effect.flatMap(catalog.list, (all) => record.memory.thrashing(thrashing, all))),
   discarded: (discarded) => enqueue("discarded", record.discarded(discarded)),
-  counted: (histograms) => enqueue("counted", Effect.sync(() => histograms.forEach((each) => stats.add(each)))),
   drained: () => enqueue("drained", Effect.logInfo("all in-flight calls have finished"))
 })
 
@@ -216,7 +213,6 @@ const make = Effect.gen(function*() {
     cluster: yield* ClusterManager,
     catalog: yield* Catalog,
     administration: yield* AdminHandler,
-    stats: yield* StatsStore,
     gateway: yield* LocalGateway,
     runner: (yield* Placer).runner,
     volumes: (yield* Volumes.Loader).get,
@@ -241,5 +237,5 @@ const make = Effect.gen(function*() {
 export const layer: Layer.Layer<
   LinkServer,
   never,
-  AdminHandler | Catalog | ClusterManager | LocalGateway | Placer | StatsStore | Volumes.Loader
+  AdminHandler | Catalog | ClusterManager | LocalGateway | Placer | Volumes.Loader
 > = Layer.effect(LinkServer, make)

@@ -39,6 +39,21 @@ export type Activity = typeof Activity.Type
 export const History = Schema.Struct({
   ...Activity.fields,
   problems: Schema.Array(Schema.Struct({ isWarning: Schema.Boolean, text: Schema.String, remedy: Schema.String })),
+  /** The recent calls by status class. An abandoned call has none. Since 0.8.0, as is `work`. */
+  statuses: Schema.optionalKey(Schema.Struct({
+    "1xx": Schema.Finite,
+    "2xx": Schema.Finite,
+    "3xx": Schema.Finite,
+    "4xx": Schema.Finite,
+    "5xx": Schema.Finite
+  })),
+  /** How other work has recently ended. `kind` is `abandoned`, `body`, `job`, `task`, or `schedule` and its ID. */
+  work: Schema.optionalKey(Schema.Array(Schema.Struct({
+    kind: Schema.String,
+    succeeded: Schema.Finite,
+    failed: Schema.Finite,
+    lastSuccessAt: Schema.NullOr(Schema.String)
+  }))),
   /** One entry for each minute on record, oldest first. The last one is still in progress. */
   minutes: Schema.Array(Schema.Struct({ at: Schema.String, ...Figures.fields, isPartial: Schema.Boolean })),
   /** The recent figures of each version that has any. */

@@ -51,6 +51,8 @@ export interface ControlApi {
       readonly version: string
       readonly reason: Executor.StartReason
       readonly hadStarted: boolean
+      /** One line, with its secrets masked. */
+      readonly error?: string
     }
   >
   /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
@@ -61,8 +63,6 @@ export interface ControlApi {
   readonly leaseRenew: Notification<string>
   /** Releases a version's start lease if no instance was started. */
   readonly leaseEnd: Notification<string>
-  /** Statistics for client calls completed since the previous report. */
-  readonly counted: Notification<ReadonlyArray<CallHistogram>>
   /** The gateway has stopped accepting calls and finished those in flight. */
   readonly drained: Notification
 }
@@ -81,6 +81,8 @@ export interface GatewayApi {
   readonly measure: Request<void, Link.NodeLoad>
   /** Returns the calls since the previous request, with times relative to the response. */
   readonly samples: Request<void, ReadonlyArray<CallSample>>
+  /** Returns the statistics with these names, for the client calls since the node started. */
+  readonly totals: Request<ReadonlyArray<string>, ReadonlyArray<CallHistogram>>
   /** Sets how many instances of each function this node must keep running. */
   readonly reserve: Notification<Link.NodeLoad["reserved"]>
   /** Starts a version somewhere in the cluster, because it is about to be called. */

@@ -6,6 +6,7 @@ import * as CallSample from "../functions/protocol/CallSample.ts"
 import type { Reading } from "./activity/Ledger.ts"
 import * as Minutes from "./activity/Minutes.ts"
 import * as VersionRecord from "./activity/VersionRecord.ts"
+import * as WorkRecord from "./activity/WorkRecord.ts"
 import * as CallCheck from "./doctor/CallCheck.ts"
 import * as Check from "./doctor/Check.ts"
 
@@ -46,7 +47,7 @@ const toFigures = (
 }
 
 const sumRecent = ({ now, warm }: Source, records: Records): ActivitySchemas.Figures => {
-  const first = Minutes.numberOf(now) - VersionRecord.recentMinutes
+  const first = Minutes.numberOf(now) - Minutes.recent
   const recent = records.flatMap(({ latencies }) => latencies.filter(({ minute }) => minute >= first))
   const buckets = recent.length === 0 ? CallHistogram.noBuckets : CallHistogram.addBuckets(...recent)
   const memoryMb = Math.max(0, ...records.filter(({ version }) => warm.has(version)).map((_) => _.memoryMb))
@@ -76,13 +77,13 @@ const toIso = ({ now, unixMs }: Source, time: number): string => iso(Math.round(
 
 /** Says why the recent figures may lack calls. */
 export const explainPartial = ({ ledger, now, shortfall }: Source): string | null => {
-  const first = Minutes.numberOf(now) - VersionRecord.recentMinutes
+  const first = Minutes.numberOf(now) - Minutes.recent
   if (shortfall !== undefined) return shortfall
   if (ledger.gaps.some((minute) => minute >= first)) {
     return "a node stopped or was cut off before it reported all its calls"
   }
   const minutes = Math.ceil(now / Minutes.minuteMs)
-  return minutes > VersionRecord.recentMinutes ? null : `the record began less than ${Math.max(1, minutes)} min ago`
+  return minutes > Minutes.recent ? null : `the record began less than ${Math.max(1, minutes)} min ago`
 }
 
 export const summarize = (source: Source, name: string): ActivitySchemas.Activity => {
@@ -110,6 +111,22 @@ const countCalls = (rows: ReadonlyArray<CallSample.Figures>): number => rows.red
 export const trend = (source: Source, name: string): ReadonlyArray<number> =>
   byMinute(source, name, trendMinutes + 1).slice(0, -1).map(({ rows }) => countCalls(rows))
 
+const sumStatuses = ({ now }: Source, records: Records): NonNullable<ActivitySchemas.History["statuses"]> => {
+  const rows = records.flatMap((_) => _.latencies).filter((_) => _.minute >= Minutes.numberOf(now) - Minutes.recent)
+  const count = (digit: number): number => rows.reduce((sum, { statuses }) => sum + (statuses?.[digit - 1] ?? 0), 0)
+  return { "1xx": count(1), "2xx": count(2), "3xx": count(3), "4xx": count(4), "5xx": count(5) }
+}
+
+const sumWork = (source: Source, records: Records): NonNullable<ActivitySchemas.History["work"]> =>
+  Array.from(Map.groupBy(records.flatMap(({ work = [] }) => work), ({ kind }) => kind), ([kind, all]) => {
+    const successes = all.flatMap(({ succeededAt }) => succeededAt ?? [])
+    return {
+      kind,
+      ...WorkRecord.sum(all.flatMap((each) => WorkRecord.recent(each, source.now))),
+      lastSuccessAt: successes.length === 0 ? null : toIso(source, Math.max(...successes))
+    }
+  })
+
 export const history = (source: Source, name: string): ActivitySchemas.History => {
   const records = source.ledger.versionsOf(name)
   const lastCalls = records.flatMap(({ lastCalls, version }) => lastCalls.map((call) => ({ call, version })))
@@ -117,6 +134,8 @@ export const history = (source: Source, name: string): ActivitySchemas.History =
     ...summarize(source, name),
     problems: problemsOf(source, name)
       .map(({ isWarning = false, message, remedy }) => ({ isWarning, text: message, remedy })),
+    statuses: sumStatuses(source, records),
+    work: sumWork(source, records),
     minutes: byMinute(source, name, Minutes.kept).map(({ minute, rows }) => {
       // Percentiles do not add up, so the busiest version's median stands for the minute.
       const p50Ms = rows.toSorted((a, b) => b.calls - a.calls)[0]?.p50Ms ?? null

@@ -6,6 +6,7 @@ import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import type * as Channel from "../../os/Channel.ts"
 import type { GatewayApi, GatewayLink } from "../functions/LinkApi.ts"
+import type { CallHistogram } from "../functions/protocol/CallHistogram.ts"
 import type { CallSample } from "../functions/protocol/CallSample.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import type * as Warm from "../functions/protocol/Warm.ts"
@@ -79,6 +80,11 @@ export class Connection {
 
   leave(): void {
     this.#state = "leaving"
+  }
+
+  /** Reads the statistics of the calls that entered the cluster through this node. Callers must apply a timeout. */
+  totals(names: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<CallHistogram>> {
+    return this.#request("totals", names, [])
   }
 
   /** The gateway limits how long a move takes. */

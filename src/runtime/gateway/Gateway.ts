@@ -320,7 +320,8 @@ const makeHandlers = ({ dispatcher, known, masks, metrics, peers, router }: Part
   return {
     sync: (_, reply) => reply.end(true),
     measure: (_, reply) => reply.end(capacity.measure()),
-    samples: (_, reply) => reply.end(metrics.sampler.take(dispatcher.pools.values(), dispatcher.now())),
+    samples: (_, reply) => reply.end(dispatcher.local.work.takeSamples(dispatcher.pools.values())),
+    totals: (names, reply) => reply.end(metrics.functions.read(names)),
     reserve: (reserved) => capacity.reserve(reserved),
     prewarm: (manifest) => dispatcher.prewarm(manifest),
     warmSet: ({ isLeaving }, { end }) => void moves.list(isLeaving).then(end),
@@ -376,21 +377,10 @@ const explainNotReady = (
     : `no function process has started yet${cause}`
 }
 
-/** How often call statistics are sent to the control plane. */
-const reportMs = 1000
-
 const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
-  const { connectionLimit, dispatcher, link, metrics, now, peers, setTimer } = parts
-  let reportedAt = now()
-  const report = (at: number): void => {
-    reportedAt = at
-    if (metrics.functions.size === 0) return
-    link.notify("counted", metrics.functions.read())
-    metrics.functions.clear()
-  }
+  const { connectionLimit, dispatcher, now, peers, setTimer } = parts
   const sweep = (): boolean => {
     const at = now()
-    if (at - reportedAt >= reportMs) report(at)
     dispatcher.sweep()
     connectionLimit.sweep(at)
     return peers.sweep(at) || dispatcher.isBusy

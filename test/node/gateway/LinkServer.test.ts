@@ -13,10 +13,8 @@ import * as Catalog from "../../../src/platform/catalog/Catalog.ts"
 import { NoCopy, NotFound } from "../../../src/platform/catalog/CatalogRpc.ts"
 import type { ControlApi, GatewayApi } from "../../../src/platform/functions/LinkApi.ts"
 import * as Manifest from "../../../src/platform/functions/Manifest.ts"
-import { Histograms } from "../../../src/platform/functions/protocol/CallHistogram.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import * as LocalGateway from "../../../src/platform/placement/LocalGateway.ts"
-import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
 import * as Volumes from "../../../src/platform/volumes/Volumes.ts"
 import * as IdlePlacer from "../../platform/placement/IdlePlacer.ts"
 
@@ -48,10 +46,8 @@ const setup = Effect.gen(function*() {
   const tell = (what: string) => (version: string) => Effect.sync(() => void told.push(`${what} ${version}`))
   const views = yield* SubscriptionRef.make<ClusterView>(view)
   const functions = yield* SubscriptionRef.make<Link.Functions>({ functions: [listed], removed: [], whole: true })
-  const tallies = new Histograms()
   const slow = yield* Deferred.make<void>()
   const layer = LinkServer.layer.pipe(Layer.provide([
-    Layer.succeed(StatsStore, tallies),
     LocalGateway.layer,
     IdlePlacer.layer(),
     Layer.mock(Volumes.Loader, {}),

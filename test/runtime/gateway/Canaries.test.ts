@@ -38,17 +38,11 @@ const start = async (options: Partial<Parameters<typeof Nodes.simulate>[0]> = {}
   }
   /** Waits for the call and error counts of the baseline and the canary. */
   const counted = async (calls: number) => {
-    const all = new CallHistogram.Histograms()
-    let read = 0
-    const sums = () => {
-      const seen = nodes.first.control.seen("counted")
-      for (const [histograms] of seen.slice(read)) histograms.forEach((one) => all.add(one))
-      read = seen.length
-      return all.read(["s/former", "s/next"]).map((tally) => ({ name: tally.name, ...CallHistogram.sum(tally) }))
-    }
-    let found = sums()
+    let found: ReadonlyArray<CallHistogram.Sum & { readonly name: string }> = []
     await nodes.clock.until(() => {
-      found = sums()
+      nodes.first.control.link.request("totals", ["s/former", "s/next"], {}, (tallies = []) => {
+        found = tallies.map((tally) => ({ name: tally.name, ...CallHistogram.sum(tally) }))
+      })
       return found.reduce((sum, { total }) => sum + total, 0) >= calls
     })
     return Object.fromEntries(found.map(({ errors, name, total }) => [name, [total, errors]]))

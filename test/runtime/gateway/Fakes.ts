@@ -337,7 +337,6 @@ export class FakeControl {
       shortage: ignore,
       thrashing: ignore,
       leaseRenew: ignore,
-      counted: ignore,
       drained: ignore
     }
   }

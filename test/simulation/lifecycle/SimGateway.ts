@@ -16,13 +16,13 @@ import { AdminHandler } from "../../../src/platform/api/AdminHandler.ts"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import type { Route } from "../../../src/platform/domains/DomainRecord.ts"
 import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../../src/platform/functions/LinkApi.ts"
+import { Histograms } from "../../../src/platform/functions/protocol/CallHistogram.ts"
 import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 import { LocalGateway } from "../../../src/platform/placement/LocalGateway.ts"
 import * as RolloutRecord from "../../../src/platform/rollout/RolloutRecord.ts"
 import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
-import { StatsStore } from "../../../src/platform/telemetry/stats/StatsRpc.ts"
 import type { Credential } from "../../../src/platform/tokens/TokenRecord.ts"
 import * as TokenText from "../../../src/platform/tokens/TokenText.ts"
 import { CallSampler } from "../../../src/runtime/gateway/metrics/CallSampler.ts"
@@ -45,6 +45,7 @@ const enqueue = Effect.fnUntraced(function*(name: string, { body = "", delay = "
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
   readonly #sampler = new CallSampler()
+  readonly #totals = new Histograms()
   readonly #values = new ValueFeed()
   readonly #app: ReturnType<typeof SimVolumes.makeApp>
   readonly #link: ControlLink
@@ -82,7 +83,9 @@ export class SimGateway {
           end("warm")
         }
       },
-      samples: (_, { end }) => fork(Effect.map(monotonicTime, (now) => end(this.#sampler.take([], now)))),
+      samples: (_, { end }) =>
+        fork(Effect.map(monotonicTime, (now) => end(this.#sampler.take([], now, (_, text) => text)))),
+      totals: (names, { end }) => end(this.#totals.read(names)),
       warmSet: (_, { end }) =>
         end(placement ? Array.from(this.#warm, ([version, name]) => warmOf({ name, version })) : []),
       view: () => this.#hasView = true,
@@ -131,7 +134,7 @@ export class SimGateway {
   ): Effect.Effect<
     Response,
     never,
-    AdminHandler | Catalog | LocalGateway | StatsStore | JobStore | Keyring | Sealing | Store
+    AdminHandler | Catalog | LocalGateway | JobStore | Keyring | Sealing | Store
   > {
     const { host, path } = request
     if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), request)
@@ -233,11 +236,12 @@ export class SimGateway {
     }).pipe(Effect.catch((error) => Effect.succeed({ status: 502, body: error._tag })))
   }
 
-  #call(name: string, reference: string): Effect.Effect<Response, never, Catalog | StatsStore | Store> {
+  #call(name: string, reference: string): Effect.Effect<Response, never, Catalog | Store> {
     const split = reference === "" ? this.#splits.get(name) : undefined
+    const stats = this.#totals
     const isCanary = split !== undefined && this.#calls++ % 2 === 0
     return Effect.gen(function*() {
-      const [catalog, store, stats] = [yield* Catalog, yield* Store, yield* StatsStore]
+      const [catalog, store] = [yield* Catalog, yield* Store]
       const { bundle } = yield* catalog.resolve(name, isCanary ? `@${split.to}` : reference)
       const location = yield* catalog.bundlePath(bundle)
       const code = Option.getOrUndefined(yield* store.read(location.slice(store.location("").length)))

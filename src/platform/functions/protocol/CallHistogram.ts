@@ -1,12 +1,12 @@
 /** Mergeable histograms of call latency per function. The buckets range from 0.1 ms to over an hour, and each bound is
  * 25% higher than the previous one. PURE.
  *
- * Invariants: M5 (at most `maxFunctions` are tracked, and the least recently called is evicted). */
+ * Invariants: M5 (at most `maxFunctions` are tracked, and one that has not been called lately is evicted). */
 import * as Bounded from "../../../os/Bounded.ts"
 const minMs = 0.1
 const log2Growth = Math.log2(1.25)
 const bucketCount = 80
-/** The gateway starts a histogram for each called function every second, and copying is the fastest way to do so. */
+/** The gateway starts a histogram for each called version in every sample, and copying is the fastest way to do so. */
 const noCounts: ReadonlyArray<number> = Array.from({ length: bucketCount }, () => 0)
 
 export const maxFunctions = 10_000
@@ -34,6 +34,8 @@ export interface Sum extends Pick<CallHistogram, InstanceEvent> {
 }
 
 interface Counted extends Record<InstanceEvent, number> {
+  /** Whether it was used since an eviction last passed it over. */
+  isUsed: boolean
   errors: number
   readonly counts: Array<number>
 }
@@ -78,6 +80,7 @@ export class Histograms {
     const counted = this.#all.get(name) ?? this.#begin(name)
     const at = bucketOf(ms)
     counted.counts[at] = (counted.counts[at] ?? 0) + 1
+    counted.isUsed = true
     if (isError) counted.errors++
   }
 
@@ -109,13 +112,15 @@ export class Histograms {
     return tallies
   }
 
-  clear(): void {
-    this.#all.clear()
-  }
-
   #begin(name: string): Counted {
+    for (const [oldest, counted] of this.#all.size < maxFunctions ? [] : this.#all) {
+      if (!counted.isUsed) break
+      counted.isUsed = false
+      Bounded.set(this.#all, oldest, counted, maxFunctions)
+    }
     Bounded.trim(this.#all, maxFunctions - 1)
     const counted: Counted = {
+      isUsed: false,
       errors: 0,
       coldStarts: 0,
       evictions: 0,

@@ -1,6 +1,8 @@
 /** A summary of one version's calls over a few seconds. Gateways produce samples, and the tiers add them up on their way
  * to the master. PURE. */
 import * as CallHistogram from "./CallHistogram.ts"
+import * as Causes from "./Causes.ts"
+import * as Work from "./Work.ts"
 
 /** `ok`, `abandoned`, a 5xx status, or the reason for a platform error. */
 export type Result = string
@@ -30,6 +32,10 @@ export interface CallSample extends Figures {
   readonly latencies: CallHistogram.Buckets
   /** Oldest first. */
   readonly lastCalls: ReadonlyArray<LastCall>
+  /** The calls in each status class, from 1xx to 5xx. Nodes older than 0.8.0 omit this field and the next two. */
+  readonly statuses?: ReadonlyArray<number>
+  readonly work?: ReadonlyArray<Work.Tally>
+  readonly causes?: ReadonlyArray<Causes.Cause>
 }
 
 export const noFigures: Figures = {
@@ -55,18 +61,28 @@ export const addFigures = (a: Figures, b: Figures): Figures => {
 export const mergeLastCalls = (a: ReadonlyArray<LastCall>, b: ReadonlyArray<LastCall>): ReadonlyArray<LastCall> =>
   [...a, ...b].sort(([x], [y]) => x - y).slice(-maxLastCalls)
 
+export const noStatuses: ReadonlyArray<number> = [0, 0, 0, 0, 0]
+
+export const addStatuses = (a = noStatuses, b = noStatuses): ReadonlyArray<number> =>
+  noStatuses.map((_, at) => (a[at] ?? 0) + (b[at] ?? 0))
+
 /** Adds two samples of the same version. */
 export const add = (a: CallSample, b: CallSample): CallSample => ({
   name: a.name,
   version: a.version,
   ...addFigures(a, b),
   latencies: CallHistogram.addBuckets(a.latencies, b.latencies),
-  lastCalls: mergeLastCalls(a.lastCalls, b.lastCalls)
+  lastCalls: mergeLastCalls(a.lastCalls, b.lastCalls),
+  statuses: addStatuses(a.statuses, b.statuses),
+  ...(a.work ?? b.work) && { work: Work.merge(a.work, b.work) },
+  ...(a.causes ?? b.causes) && { causes: Causes.merge(a.causes, b.causes) }
 })
 
 /** Converts a sample's times to another clock. Between threads and nodes, they are relative to the moment of sending,
  * so that a wrong clock has no effect. */
 export const shift = (self: CallSample, byMs: number): CallSample => ({
   ...self,
-  lastCalls: self.lastCalls.map(([at, ms, result]) => [Math.round(at + byMs), ms, result])
+  lastCalls: self.lastCalls.map(([at, ms, result]) => [Math.round(at + byMs), ms, result]),
+  ...self.work && { work: self.work.map((each) => Work.shift(each, byMs)) },
+  ...self.causes && { causes: self.causes.map((each) => ({ ...each, at: Math.round(each.at + byMs) })) }
 })

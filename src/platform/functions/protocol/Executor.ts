@@ -243,6 +243,17 @@ export interface Task {
   stop(reason: string): Promise<void>
 }
 
+/** The work that has ended in an instance since its previous report, and that no caller was waiting for. */
+export interface WorkReport {
+  /** The numbers of `waitUntil` tasks. */
+  readonly succeeded: number
+  readonly failed: number
+  /** The error of the first task that failed. */
+  readonly error: string
+  /** The IDs of the aborted calls that still produced a response. */
+  readonly finished: ReadonlyArray<string>
+}
+
 export interface Executor {
   /** Rejects with `StartError`. */
   start(spec: StartSpec): Promise<Instance>
@@ -267,6 +278,7 @@ export interface Executor {
   readonly separations?: ReadonlyArray<Group.Separation>
   /** The number of instances that share a group's process. They do not count toward `limit`. */
   readonly members?: number
+  onWork?: ((from: Pick<StartSpec, "name" | "version">, report: WorkReport) => void) | undefined
   groupListener?: Group.Listener | undefined
   /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>

@@ -4,11 +4,38 @@ import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import { maxFunctions } from "../../functions/protocol/CallHistogram.ts"
 import { maxLastCalls } from "../../functions/protocol/CallSample.ts"
+import { maxCauses } from "../../functions/protocol/Causes.ts"
+import { maxKinds } from "../../functions/protocol/Work.ts"
 
 const Buckets = Schema.Struct({ first: Schema.Int, counts: Schema.Array(Schema.Finite) })
 const LastCalls = Schema.Array(Schema.Tuple([Schema.Finite, Schema.Finite, Schema.String])).check(
   Schema.isMaxLength(maxLastCalls)
 )
+
+const Statuses = Schema.optionalKey(Schema.Array(Schema.Finite))
+const counts = { succeeded: Schema.Finite, failed: Schema.Finite }
+
+const Tally = Schema.Struct({
+  kind: Schema.String,
+  ...counts,
+  succeededAt: Schema.optional(Schema.Finite),
+  streak: Schema.optional(Schema.Struct({ count: Schema.Finite, since: Schema.Finite, until: Schema.Finite })),
+  runningAt: Schema.optional(Schema.Finite)
+})
+
+const WorkRecord = Schema.Struct({
+  ...Tally.fields,
+  minutes: Schema.Array(Schema.Struct({ minute: Schema.Int, ...counts }))
+})
+
+const Cause = Schema.Struct({
+  kind: Schema.String,
+  field: Schema.String,
+  text: Schema.String,
+  weight: Schema.Finite,
+  at: Schema.Finite
+})
+const Causes = Schema.optionalKey(Schema.Array(Cause).check(Schema.isMaxLength(maxCauses)))
 
 const Sample = Schema.Struct({
   name: Schema.String,
@@ -24,7 +51,10 @@ const Sample = Schema.Struct({
   longestMs: Schema.Finite,
   memoryMb: Schema.Finite,
   latencies: Buckets,
-  lastCalls: LastCalls
+  lastCalls: LastCalls,
+  statuses: Statuses,
+  work: Schema.optionalKey(Schema.Array(Tally).check(Schema.isMaxLength(maxKinds))),
+  causes: Causes
 })
 
 export const Batch = Schema.Struct({
@@ -38,10 +68,13 @@ const VersionRecord = Schema.Struct({
   name: Schema.String,
   version: Schema.String,
   minutes: Schema.Uint8Array,
-  latencies: Schema.Array(Schema.Struct({ minute: Schema.Int, ...Buckets.fields })),
+  latencies: Schema.Array(Schema.Struct({ minute: Schema.Int, ...Buckets.fields, statuses: Statuses })),
   lastCalls: LastCalls,
   memoryMb: Schema.Finite,
   failingSince: Schema.NullOr(Schema.Finite),
+  failedUntil: Schema.optionalKey(Schema.Finite),
+  work: Schema.optionalKey(Schema.Array(WorkRecord)),
+  causes: Causes,
   speed: Schema.Struct({
     usualMs: Schema.Finite,
     weight: Schema.Finite,

@@ -112,8 +112,9 @@ export class Ledger {
   /** Forgets the failures of the versions that are out of use, so that they do not return with a rollback. */
   clearUnused(find: (record: VersionRecord.VersionRecord) => unknown): void {
     for (const record of [...this.names()].flatMap((name) => this.versionsOf(name))) {
-      if (record.failingSince !== null && find(record) === undefined) {
-        this.#put({ ...record, failingSince: null, lastCalls: [] })
+      const hasFailures = record.failingSince !== null || record.work?.some(({ failed }) => failed > 0) === true
+      if (hasFailures && find(record) === undefined) {
+        this.#put({ ...record, failingSince: null, lastCalls: [], work: [], causes: [] })
       }
     }
   }

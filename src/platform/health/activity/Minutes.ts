@@ -4,6 +4,8 @@ import * as CallSample from "../../functions/protocol/CallSample.ts"
 
 export const minuteMs = 60_000
 export const kept = 60
+/** The recent figures cover the current minute and this many before it. */
+export const recent = 5
 
 export interface Minute extends CallSample.Figures {
   /** The minute's number on the ledger's clock. */

@@ -2,11 +2,17 @@
  * ledger's clock. PURE. */
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
 import * as CallSample from "../../functions/protocol/CallSample.ts"
+import * as Causes from "../../functions/protocol/Causes.ts"
+import type * as Work from "../../functions/protocol/Work.ts"
 import * as Minutes from "./Minutes.ts"
 import * as Slowdown from "./Slowdown.ts"
+import * as WorkRecord from "./WorkRecord.ts"
 
-/** The recent figures cover the current minute and this many before it. */
-export const recentMinutes = 5
+/** This many failures in a row count however rare the work is, once they span `lastingMs`. */
+export const minStreak = 3
+export const lastingMs = 60_000
+/** The reports of two nodes about one call arrive within this time. */
+const reportLagMs = 45_000
 
 /** A majority is taken over at least two minutes, and over more until they hold this many calls. */
 const quorum = 20
@@ -17,13 +23,19 @@ export interface VersionRecord {
   readonly name: string
   readonly version: string
   readonly minutes: Minutes.Minutes
-  /** The latencies of each recent minute. */
-  readonly latencies: ReadonlyArray<CallHistogram.Buckets & { readonly minute: number }>
+  /** The latencies and status classes of each recent minute. */
+  readonly latencies: ReadonlyArray<
+    CallHistogram.Buckets & Pick<CallSample.CallSample, "statuses"> & { readonly minute: number }
+  >
   readonly lastCalls: ReadonlyArray<CallSample.LastCall>
   /** The latest size of its largest instance. */
   readonly memoryMb: number
   /** When the present run of failed calls began. Calls that succeed end the run, unless they are a minority. */
   readonly failingSince: number | null
+  /** The last failed call of the latest lasting failure, which accounts for all failed calls up to then. */
+  readonly failedUntil?: number
+  readonly work?: ReadonlyArray<WorkRecord.WorkRecord>
+  readonly causes?: ReadonlyArray<Causes.Cause>
   readonly speed: Slowdown.State
 }
 
@@ -39,7 +51,29 @@ export const make = (name: string, version: string, speed: Slowdown.State): Vers
 })
 
 export const recent = (self: VersionRecord, now: number): ReadonlyArray<Minutes.Minute> =>
-  Minutes.since(self.minutes, Minutes.numberOf(now) - recentMinutes)
+  Minutes.since(self.minutes, Minutes.numberOf(now) - Minutes.recent)
+
+export const workOf = (self: VersionRecord | undefined, kind: Work.Kind): WorkRecord.WorkRecord | undefined =>
+  self?.work?.find((each) => each.kind === kind)
+
+/** Returns the time up to which the version's abandoned calls are known to finish, or still have the time to. */
+const finishesUntil = (self: VersionRecord, now: number): number => {
+  const work = workOf(self, "abandoned")
+  if (work === undefined || (work.streak?.count ?? 0) >= minStreak) return -Infinity
+  const { failed, succeeded } = WorkRecord.sum(WorkRecord.recent(work, now).slice(-2))
+  return failed > succeeded
+    ? -Infinity
+    : Math.max(work.succeededAt ?? -Infinity, work.runningAt ?? -Infinity) + reportLagMs
+}
+
+/** Lists the last calls, counting those that finish without their callers as successes. */
+export const outcomesOf = (self: VersionRecord, now: number): ReadonlyArray<CallSample.LastCall> => {
+  const until = finishesUntil(self, now)
+  return self.lastCalls.map((call) => {
+    const [at, ms, result] = call
+    return result === "abandoned" && ms >= CallSample.stallMs && at <= until ? [at, ms, "ok"] : call
+  })
+}
 
 /** The calls that say whether a version works. They leave out the callers that left sooner than `patienceOf`. */
 export interface Evidence {
@@ -73,19 +107,26 @@ export const patienceOf = (self: VersionRecord, now: number): number => {
   return Math.max(CallSample.stallMs, hasTimeout ? Math.min(longestMs, timeoutMs) : longestMs)
 }
 
-/** Counts a minute's calls whose callers left after waiting for `patienceMs`. */
-export const countUnanswered = ({ stalled, stalledMs }: Minutes.Minute, patienceMs: number): number =>
-  stalledMs >= stalled * patienceMs ? stalled : 0
+/** Counts a minute's calls whose callers left after waiting for `patienceMs`, and that did not finish. */
+export const countUnanswered = (
+  self: VersionRecord,
+  { minute, stalled, stalledMs }: Minutes.Minute,
+  { now, patienceMs }: { readonly now: number; readonly patienceMs: number }
+): number => {
+  if (stalled === 0 || stalledMs < stalled * patienceMs) return 0
+  if (minute > Minutes.numberOf(finishesUntil(self, now))) return stalled
+  return Math.min(stalled, workOf(self, "abandoned")?.minutes.find((row) => row.minute === minute)?.failed ?? 0)
+}
 
 export const evidenceOf = (self: VersionRecord, now: number): Evidence => {
   const rows = recent(self, now)
   const patienceMs = patienceOf(self, now)
-  const calls = self.lastCalls.filter(([, ms, result]) => result !== "abandoned" || ms >= patienceMs)
+  const calls = outcomesOf(self, now).filter(([, ms, result]) => result !== "abandoned" || ms >= patienceMs)
   const streak = calls.slice(calls.findLastIndex((call) => !isFailure(call)) + 1)
   const counts = { total: 0, errors: 0, unanswered: 0 }
   for (const row of rows.toReversed()) {
     if (counts.total >= quorum && row.minute < Minutes.numberOf(now) - 1) break
-    const unanswered = countUnanswered(row, patienceMs)
+    const unanswered = countUnanswered(self, row, { now, patienceMs })
     counts.total += row.calls - row.abandoned + unanswered
     counts.errors += row.errors
     counts.unanswered += unanswered
@@ -103,28 +144,43 @@ const findFailingSince = (self: VersionRecord, hasWorked: boolean, now: number):
   return (isUnbroken ? self.failingSince : null) ?? streak[0]?.[0] ?? null
 }
 
+/** Returns the time of the last failed call, if the calls have been failing for `lastingMs`. */
+export const findLastingFailure = (self: VersionRecord, now: number): number | undefined => {
+  if (self.failingSince === null) return undefined
+  const { calls, errors, isMostlyFailing, streak, unanswered } = evidenceOf(self, now)
+  const [failedAt = self.failingSince] = calls.findLast(isFailure) ?? []
+  const isMost = isMostlyFailing && errors + unanswered >= quorum / 2
+  return failedAt - self.failingSince >= lastingMs && (streak.length >= minStreak || isMost) ? failedAt : undefined
+}
+
 /** Counts a sample toward the minute in which it arrives. */
 export const add = (self: VersionRecord, sample: CallSample.CallSample, now: number): VersionRecord => {
   const minute = Minutes.numberOf(now)
   const last = Minutes.last(self.minutes)
   const isNewMinute = last?.minute !== minute
-  const buckets = CallHistogram.addBuckets(sample.latencies, ...self.latencies.filter((_) => _.minute === minute))
+  const current = self.latencies.filter((_) => _.minute === minute)
+  const buckets = CallHistogram.addBuckets(sample.latencies, ...current)
+  const statuses = CallSample.addStatuses(current[0]?.statuses, sample.statuses)
   const row: Minutes.Minute = {
     minute,
     p50Ms: CallHistogram.estimate(buckets, 0.5) ?? 0,
     p99Ms: CallHistogram.estimate(buckets, 0.99) ?? 0,
     ...CallSample.addFigures(isNewMinute ? CallSample.noFigures : last, sample)
   }
-  const earlier = self.latencies.filter((_) => _.minute < minute && _.minute >= minute - recentMinutes)
+  const earlier = self.latencies.filter((_) => _.minute < minute && _.minute >= minute - Minutes.recent)
   const next: VersionRecord = {
     ...self,
     minutes: Minutes.put(self.minutes, row),
-    latencies: [...earlier, { minute, ...buckets }],
+    latencies: [...earlier, { minute, ...buckets, statuses }],
+    ...sample.work && { work: WorkRecord.addAll(self.work ?? [], sample.work, now) },
+    ...sample.causes && { causes: Causes.merge(self.causes, sample.causes) },
     lastCalls: CallSample.mergeLastCalls(self.lastCalls, sample.lastCalls),
     memoryMb: sample.memoryMb === 0 ? self.memoryMb : row.memoryMb,
     speed: isNewMinute && last !== undefined ? Slowdown.observe(self.speed, last) : self.speed
   }
-  return { ...next, failingSince: findFailingSince(next, sample.calls > sample.errors + sample.abandoned, now) }
+  const judged = { ...next, failingSince: findFailingSince(next, sample.calls > sample.errors + sample.abandoned, now) }
+  const failedUntil = findLastingFailure(judged, now)
+  return failedUntil === undefined ? judged : { ...judged, failedUntil }
 }
 
 /** Drops the figures that are too old, except for the last minute, which `Slowdown` has yet to observe. */
@@ -132,6 +188,6 @@ export const expire = (self: VersionRecord, now: number): VersionRecord => {
   const minute = Minutes.numberOf(now)
   const lastMinute = Minutes.last(self.minutes)?.minute ?? 0
   const minutes = Minutes.update(self.minutes, Minutes.empty, Math.min(minute, lastMinute + Minutes.kept - 1))
-  const latencies = self.latencies.filter((_) => _.minute >= minute - recentMinutes)
+  const latencies = self.latencies.filter((_) => _.minute >= minute - Minutes.recent)
   return minutes === self.minutes && latencies.length === self.latencies.length ? self : { ...self, minutes, latencies }
 }

@@ -88,7 +88,8 @@ const findPartialFailure = (
     2 * errors >= failed
       ? Check.warning(check, name, `${failed} of ${total} recent calls to ${name} failed`, inLogs(name))
       : Check.warning(check, name, `${failed} of ${total} recent calls to ${name} got no response`, onHangs(name))
-  const countFailed = (row: Minutes.Minute): number => row.errors + VersionRecord.countUnanswered(row, patienceMs)
+  const countFailed = (row: Minutes.Minute): number =>
+    row.errors + VersionRecord.countUnanswered(record, row, { now, patienceMs })
   // A minute in which everything failed was an outage.
   const affected = VersionRecord.recent(record, now)
     .filter((row) => countFailed(row) >= Math.max(1, partial.share * row.calls) && countFailed(row) < row.calls)

@@ -13,7 +13,8 @@ import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import type * as Peers from "../../../library/peers/Peers.ts"
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
-import { maxNames, StatsRpc, StatsStore } from "./StatsRpc.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
+import { maxNames, StatsRpc } from "./StatsRpc.ts"
 
 export class Stats extends Context.Service<Stats, {
   /** Returns statistics for the named functions, omitting those that were never called. */
@@ -21,6 +22,8 @@ export class Stats extends Context.Service<Stats, {
 }>()("shoal/telemetry/stats/Stats") {}
 
 const requestTimeout = "1 second"
+/** A gateway that has stalled for this long is left out, so that the admin API still responds. */
+const gatewayTimeout = "3 seconds"
 /** How long to wait for peers before using cached values. */
 const maxWait = "300 millis"
 
@@ -32,7 +35,7 @@ interface PeerStats {
 
 const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
-  const local = yield* StatsStore
+  const gateway = yield* LocalGateway
   const { call } = yield* PeerClient.make(StatsRpc)
   const scope = yield* Effect.scope
   const cache = new Map<string, PeerStats>()
@@ -73,7 +76,11 @@ const make = Effect.gen(function*() {
       yield* Effect.timeoutOption(Fiber.await(refreshing), maxWait)
     }
     const all = new CallHistogram.Histograms()
-    for (const tally of local.read(names)) all.add(tally)
+    const local = yield* Effect.timeoutOrElse(gateway.totals(names), {
+      duration: gatewayTimeout,
+      orElse: () => Effect.succeed([])
+    })
+    for (const tally of local) all.add(tally)
     for (const { tallies } of cache.values()) {
       for (const name of names) {
         const tally = tallies.get(name)
@@ -85,4 +92,4 @@ const make = Effect.gen(function*() {
   return Stats.of({ of })
 })
 
-export const layer: Layer.Layer<Stats, never, ClusterManager | StatsStore | Peers.Peers> = Layer.effect(Stats, make)
+export const layer: Layer.Layer<Stats, never, ClusterManager | LocalGateway | Peers.Peers> = Layer.effect(Stats, make)

@@ -1,18 +1,14 @@
 /** The RPC for fetching a peer's call statistics. It must stay compatible across releases. Release 0.1.0 does not
  * support it. */
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
-import type { Histograms } from "../../functions/protocol/CallHistogram.ts"
+import { LocalGateway } from "../../placement/LocalGateway.ts"
 
 /** The maximum number of functions per request. */
 export const maxNames = 1000
-
-/** Statistics for the calls that entered the cluster through this node. */
-export class StatsStore extends Context.Service<StatsStore, Histograms>()("shoal/telemetry/stats/StatsStore") {}
 
 const Tally = Schema.Struct({
   name: Schema.String,
@@ -30,9 +26,9 @@ export class StatsRpc extends RpcGroup.make(
   })
 ) {}
 
-export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof StatsRpc>>, never, StatsStore> = StatsRpc.toLayer(
+export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof StatsRpc>>, never, LocalGateway> = StatsRpc.toLayer(
   Effect.gen(function*() {
-    const store = yield* StatsStore
-    return StatsRpc.of({ CallFigures: ({ names }) => Effect.sync(() => store.read(names)) })
+    const gateway = yield* LocalGateway
+    return StatsRpc.of({ CallFigures: ({ names }) => gateway.totals(names) })
   })
 )

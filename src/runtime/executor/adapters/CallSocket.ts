@@ -3,6 +3,7 @@
  *
  * Invariants: F1 (`answered` settles when the response completes or fails). */
 import { AsyncResource } from "node:async_hooks"
+import type { ServerResponse } from "node:http"
 import { Duplex } from "node:stream"
 import { isMainThread } from "node:worker_threads"
 import { young } from "../../../os/Closures.ts"
@@ -32,6 +33,8 @@ export class CallSocket extends Duplex {
   localPort: number | undefined
   /** The port that Shoal assigned to the app's server. No client can reach it. */
   assignedPort: number | undefined
+  /** Set once the server has read the request. */
+  response: ServerResponse | undefined
   readonly #call: Call
   readonly #parser: ResponseParser
   readonly #settle: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
@@ -70,7 +73,10 @@ export class CallSocket extends Duplex {
       this.#hasCredit = true
       this.#continue()
     })
-    call.onAbort(() => this.destroy())
+    call.onAbort(() => {
+      this.#watchLateResponse()
+      this.destroy()
+    })
     // Socket errors are already reported as call failures. This listener keeps them from being thrown when the server
     // has no error listener attached.
     this.on("error", () => {})
@@ -89,8 +95,20 @@ export class CallSocket extends Duplex {
 
   /** Sends a response that the app returned as a value instead of writing it to the socket. */
   async reply(returned: unknown): Promise<void> {
+    this.#call.respondLate(returned)
     await ResponseWriter.send(this.#call, returned)
     this.#settle.resolve()
+  }
+
+  /** A response whose socket has closed writes nothing and emits no event, so only its `end` shows that the app finished. */
+  #watchLateResponse(): void {
+    const { response } = this
+    if (response === undefined || this.hasBegun) return
+    const end: ServerResponse["end"] = Reflect.get(response, "end")
+    Reflect.set(response, "end", (...values: ReadonlyArray<unknown>): unknown => {
+      this.#call.respondLate({ status: response.statusCode })
+      return Reflect.apply(end, response, values)
+    })
   }
 
   /** Feeds the request to the server. */

@@ -79,5 +79,6 @@ export const make = (handler: Method, about: Control.StartHead): Handler => asyn
   const event = LambdaPayload.eventOf(request, await readBody(call))
   const response = LambdaPayload.responseOf(await resultOf(handler, call, { event, about }))
   if (typeof response === "string") throw new StackTraces.UsageError(response)
+  call.respondLate(response)
   await ResponseWriter.send(call, response)
 }

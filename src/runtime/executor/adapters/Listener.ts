@@ -74,6 +74,7 @@ const listenTo = (server: Http.Server): void => {
       return emit(event, ...values) === true
     }
     const { socket } = response.req
+    socket.response = response
     const listeners = server.listeners("request")
     for (const listener of listeners) void run(socket, response, () => listener.call(server, response.req, response))
     return listeners.length > 0

@@ -19,6 +19,8 @@ export const MaxMessage = 4096
 export const MaxStreams = 65_536
 /** The maximum size of an entry in the `CompileCache`. */
 export const MaxCompiledBytes = 32 * 1024 * 1024
+/** The maximum number of call IDs in a `WorkReport`. */
+export const MaxFinished = 32
 const MaxChildren = 1000
 
 /** Service managers signal every process in a service. Hosts ignore these signals so that the node can drain their
@@ -109,6 +111,8 @@ export interface Line {
   readonly dropped: number
   /** In a group, the member that wrote it. */
   readonly member?: number | undefined
+  /** A report travels as a line without text, because every runtime attributes and rate-limits those. */
+  readonly work?: Executor.WorkReport | undefined
 }
 
 /** A line that Shoal adds to a function's log. */
@@ -189,17 +193,30 @@ export const commands = { measure: "m", terminate: "t" } as const
 
 const levels = ["debug", "info", "warn", "error"] as const
 
+const isCount = (value: unknown): value is number => typeof value === "number" && value === value >>> 0
+
+const parseWork = (value: object): Executor.WorkReport | undefined => {
+  const { error, failed, finished, succeeded }: Readonly<Record<string, unknown>> = { ...value }
+  if (!isCount(succeeded) || !isCount(failed) || typeof error !== "string" || !Array.isArray(finished)) return undefined
+  const callIds = finished.slice(0, MaxFinished).filter((id) => typeof id === "string").map((id) => id.slice(0, 255))
+  return { succeeded, failed, error: error.slice(0, MaxMessage), finished: callIds }
+}
+
 const parseLine = (value: object): Line | undefined => {
-  const { at, callId, dropped, level: given, member, text }: Readonly<Record<string, unknown>> = { ...value }
+  const { at, callId, dropped, level: given, member, text, work }: Readonly<Record<string, unknown>> = { ...value }
   const level = levels.find((known) => known === given)
   if (level === undefined || typeof text !== "string" || typeof at !== "number" || !Number.isFinite(at)) {
     return undefined
   }
-  if (typeof dropped !== "number" || dropped !== dropped >>> 0) return undefined
+  if (!isCount(dropped)) return undefined
   // A truncated line is one character longer, because it ends in an ellipsis.
   const cut = text.slice(0, MaxLine + 1)
   const line = { at, callId: typeof callId === "string" ? callId.slice(0, 128) : undefined, dropped, level, text: cut }
-  return typeof member === "number" ? { ...line, member } : line
+  return {
+    ...line,
+    ...typeof member === "number" && { member },
+    ...typeof work === "object" && work !== null && { work: parseWork(work) }
+  }
 }
 
 /** Validates a worker's message and drops unknown fields. */

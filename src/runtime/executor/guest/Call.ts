@@ -9,6 +9,7 @@ import { type Enqueue, enqueue } from "./Enqueue.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
+import * as WorkReporter from "./WorkReporter.ts"
 
 /** The third argument of a fetch handler. */
 export interface Context {
@@ -30,6 +31,9 @@ export interface Context {
  * timeout. */
 const timeoutSlackMs = 50
 
+/** A handler that responds this soon after an abort has given up its work. */
+const reactionMs = 50
+
 const unknownOrigin = "http://function"
 
 export class Call {
@@ -47,6 +51,7 @@ export class Call {
   readonly #listeners: Array<(error: DOMException) => void> = []
   #controller: AbortController | undefined
   #abortReason: DOMException | undefined
+  #abortedAt: number | undefined
 
   constructor(stream: Mux.MuxStream, head: Executor.CallHead) {
     this.stream = stream
@@ -93,6 +98,15 @@ export class Call {
     if (!this.stream.finished) this.stream.end(Buffer.from(this.#trailer()))
   }
 
+  /** Records the response to an aborted call, which shows that the function was not hanging. */
+  respondLate(response: unknown): void {
+    if (this.#abortedAt === undefined || performance.now() - this.#abortedAt < reactionMs) return
+    const status = typeof response === "object" && response !== null && "status" in response
+      ? response.status
+      : undefined
+    if (typeof status === "number" && status < 500) WorkReporter.current().onLateResponse(this.head.callId)
+  }
+
   /** Sends a complete response in one write. */
   answer(head: string, data: string): void {
     this.stream.answer({ head, data, trailer: this.#trailer() })
@@ -110,6 +124,7 @@ export class Call {
   #abort(reason: string): void {
     if (this.#abortReason !== undefined) return
     backgroundWork().set(this, this.#started + this.head.timeoutMs)
+    this.#abortedAt = performance.now()
     this.#abortReason = new DOMException(reason, "AbortError")
     this.body?.fail(this.#abortReason)
     // Once the response has started, only the gateway knows whether the deadline still applies.
@@ -168,9 +183,18 @@ class CallContext implements Context {
     const { timeoutMs } = this.#call.head
     const key = {}
     backgroundWork().set(key, performance.now() + timeoutMs)
-    const timer = setTimeout(warnUnfinished, timeoutMs, timeoutMs).unref()
+    const reporter = WorkReporter.current()
+    let isOverdue = false
+    const timer = setTimeout(() => {
+      isOverdue = true
+      warnUnfinished(timeoutMs)
+      reporter.onTaskFailed(new StackTraces.UsageError(`the task was still running after ${timeoutMs} ms`))
+    }, timeoutMs).unref()
     Promise.resolve(work)
-      .catch((error: unknown) => console.error("waitUntil:", error))
+      .then(() => isOverdue || reporter.onTaskSucceeded(), (error: unknown) => {
+        console.error("waitUntil:", error)
+        if (!isOverdue) reporter.onTaskFailed(error)
+      })
       .finally(() => {
         clearTimeout(timer)
         backgroundWork().delete(key)

@@ -29,7 +29,8 @@ const run = async (handler: Handler, call: Call): Promise<void> => {
 
 export const fetchStyle = (fetch: Fetch): Handler => async (call) => {
   const response = await fetch(LazyRequest.make(call), call.context)
-  if (!call.stream.finished) await ResponseWriter.send(call, response)
+  if (call.stream.finished) call.respondLate(response)
+  else await ResponseWriter.send(call, response)
 }
 
 /** Runs a dummy call, so that the first real call finds the code loaded and compiled. */

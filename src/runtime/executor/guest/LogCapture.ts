@@ -122,6 +122,9 @@ const loss: typeof Executor.loss = { level: "warn", text: "" }
 let sink: Sink = () => {}
 const writer = FunctionScope.local(() => new Writer((line) => sink(line)))
 
+export const sendReport = (work: Executor.WorkReport): void =>
+  sink({ ...loss, callId: undefined, at: Date.now(), dropped: 0, work })
+
 /** Flushes the current call's partial lines. */
 export const end = (): void => {
   if (currentCall.getStore()?.printing !== undefined) writer().end()

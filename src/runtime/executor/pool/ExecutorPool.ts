@@ -92,6 +92,7 @@ const maxWarmedInstances = 8
 
 export class ExecutorPool implements Executor.Executor {
   readonly memory: MemoryBudget
+  onWork: Executor.Executor["onWork"]
   groupListener: Group.Listener | undefined
   readonly #settings: Settings
   readonly #clock: Clock.Clock
@@ -233,6 +234,7 @@ export class ExecutorPool implements Executor.Executor {
       hasGrant: (name) => this.#sandboxes?.hasGrant(name) === true,
       timesOf: (spec) => this.#timesOf(spec),
       admit: (spec, member, withinMs) => this.#admit(spec, member, withinMs, (reason) => void member.retire(reason)),
+      onWork: (from, report) => this.onWork?.(from, report),
       listener: () => this.groupListener
     })
     this.memory.sizeOfMember = (spec) => groups.sizeOf(spec)
@@ -443,7 +445,10 @@ export class ExecutorPool implements Executor.Executor {
     const instance = this.#instances.get(worker)
     if (instance === undefined) return this.#groups?.log(worker, line)
     const { id, name, version } = instance
-    const log = { ...line, instance: id, name, version }
+    const { work, ...output } = line
+    if (work !== undefined) this.onWork?.(instance, work)
+    if (work !== undefined && line.dropped === 0) return
+    const log = { ...output, instance: id, name, version }
     instance.log(log)
     this.#settings.onLog(log)
   }

@@ -1,32 +1,83 @@
-/** Describes a finished call for `CallSampler`: how it ended for its caller, and where its time went. */
-import type * as CallSample from "../../../platform/functions/protocol/CallSample.ts"
-import type { Timing } from "../metrics/CallSampler.ts"
+/** Describes a finished call for `GatewayMetrics.record`. To avoid an allocation for each call, all reports are one
+ * object, so a report is valid only until the next. */
+import type { Version } from "../metrics/CallSampler.ts"
+import type { Finished } from "../metrics/GatewayMetrics.ts"
+import type { Outcome } from "../metrics/Outcomes.ts"
 import type { Call } from "./Call.ts"
 import * as CallError from "./CallError.ts"
 
-/** Returns undefined for a request that Shoal rejected as invalid, which says nothing about the function. */
-export const resultOf = (outcome: string, status: number | undefined): CallSample.Result | undefined => {
-  if (status !== undefined && status >= 500) return String(status)
-  if (CallError.isReason(outcome) && (outcome === "concurrency" || CallError.status(outcome) >= 500)) return outcome
-  return status !== undefined || outcome === "ok" ? "ok" : outcome === "aborted" ? "abandoned" : undefined
+const report: Finished = {
+  manifest: { name: "", version: "" },
+  outcome: "ok",
+  status: 0,
+  sentStatus: 0,
+  url: "",
+  start: "warm",
+  ms: 0,
+  endedAt: 0,
+  totalMs: 0,
+  startMs: 0,
+  execMs: 0,
+  isEntry: true,
+  hasAwaitedStart: false,
+  rolloutSide: undefined,
+  upgradeSide: undefined
 }
 
-/** For a static file, whose response begins at once. */
-export const untimed: Readonly<Timing> = { totalMs: 0, startMs: 0, execMs: 0 }
-
-const timing: Timing = { ...untimed }
-
-/** A stream's duration is up to its client, so only the time until the response began is counted. The result is valid
- * until the next call of this function. */
-export const timingOf = (call: Call, now: number): Timing => {
+/** A stream's duration is up to its client, so the phases cover only the time until the response began. */
+const setPhases = (call: Call): void => {
   const { arrivedAt, lifetime, pool, respondedAt, startedAt } = call
+  const { endedAt } = report
   const hasResponse = respondedAt > 0
   // The time that a client took to read a response comes after `respondedAt`.
   const clientMs = hasResponse ? call.uploadMs : lifetime.clientMs
-  const totalMs = timing.totalMs = Math.max(0, (hasResponse ? respondedAt : now) - arrivedAt - clientMs)
+  const totalMs = report.totalMs = Math.max(0, (hasResponse ? respondedAt : endedAt) - arrivedAt - clientMs)
   const isUnstarted = startedAt === 0 && pool.slots.length === 0
-  timing.startMs = isUnstarted ? totalMs : Math.min(totalMs, call.startWaitMs)
-  const execMs = hasResponse ? call.execMs : startedAt === 0 ? 0 : now - startedAt
-  timing.execMs = Math.min(totalMs - timing.startMs, execMs)
-  return timing
+  report.startMs = isUnstarted ? totalMs : Math.min(totalMs, call.startWaitMs)
+  const execMs = hasResponse ? call.execMs : startedAt === 0 ? 0 : endedAt - startedAt
+  report.execMs = Math.min(totalMs - report.startMs, execMs)
+}
+
+export const ofCall = (call: Call, outcome: Outcome, now: number, upgradeSide: string | undefined): Finished => {
+  const { info, status } = call
+  report.manifest = call.pool.manifest
+  report.outcome = outcome
+  report.status = status ?? 0
+  report.sentStatus = status ?? (CallError.isReason(outcome) ? CallError.status(outcome) : 0)
+  report.url = info.url
+  report.start = call.start
+  report.ms = now - call.arrivedAt - call.lifetime.clientMs
+  report.endedAt = now
+  report.isEntry = info.entry
+  report.hasAwaitedStart = call.startWaitMs > 0
+  report.rolloutSide = info.counted
+  report.upgradeSide = upgradeSide
+  setPhases(call)
+  return report
+}
+
+interface FileRequest {
+  readonly manifest: Version
+  readonly url: string
+  readonly counted: string | undefined
+  readonly arrivedAt: number
+  readonly exchange: { readonly response: { readonly statusCode?: number | undefined } }
+}
+
+/** A static file's response begins at once, and only a platform error is a failure. */
+export const ofFile = (request: FileRequest, outcome: Outcome, now: number): Finished => {
+  report.manifest = request.manifest
+  report.outcome = outcome
+  report.status = 200
+  report.sentStatus = request.exchange.response.statusCode ?? 0
+  report.url = request.url
+  report.start = "warm"
+  report.ms = now - request.arrivedAt
+  report.endedAt = now
+  report.isEntry = true
+  report.hasAwaitedStart = false
+  report.rolloutSide = request.counted
+  report.upgradeSide = undefined
+  report.totalMs = report.startMs = report.execMs = 0
+  return report
 }

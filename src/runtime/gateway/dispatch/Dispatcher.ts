@@ -9,6 +9,7 @@ import { Admission } from "../http/Admission.ts"
 import type { Spool } from "../http/Spool.ts"
 import type { Options as UploadOptions } from "../http/Upload.ts"
 import { Uploads } from "../http/Uploads.ts"
+import type { Outcome } from "../metrics/Outcomes.ts"
 import { Moves } from "../moves/Moves.ts"
 import type { Call, Pool } from "./Call.ts"
 import * as CallError from "./CallError.ts"
@@ -182,12 +183,13 @@ export class Dispatcher implements CallLifecycle {
   }
 
   /** Finishes a call and records its metrics. */
-  settle(call: Call, outcome: string): void {
+  settle(call: Call, outcome: Outcome): void {
     if (call.done) return
     call.done = true
+    const now = this.now()
+    this.local.work.onCallEnded(call, outcome, now)
     call.close()
     this.onSettled?.(call, outcome)
-    const now = this.now()
     if (call.connection !== undefined) this.connections.remove(call)
     if (call.connection === "open") {
       this.#options.metrics.closeConnection(outcome)
@@ -199,27 +201,20 @@ export class Dispatcher implements CallLifecycle {
     this.#record(call, outcome, now)
   }
 
-  #record(call: Call, outcome: string, now: number): void {
+  #record(call: Call, outcome: Outcome, now: number): void {
     if (call.info.isProbe === true) return
-    const { metrics } = this.#options
-    const ms = now - call.arrivedAt - call.lifetime.clientMs
-    metrics.call(outcome, call.start, ms / 1000)
-    const { canaries, counted, entry } = call.info
     if (call.startWaitMs > 0) this.eviction.onStartWait(call.pool.manifest.name)
-    if (!entry) return
-    if (call.startWaitMs > 0) metrics.startWaits++
-    const isError = (call.status ?? 0) >= 500 ||
-      (outcome !== "ok" && outcome !== "aborted" && outcome !== "request-timeout")
-    metrics.functions.count(call.pool.manifest.name, ms, isError)
-    const result = CallReport.resultOf(outcome, call.status)
-    if (result !== undefined) metrics.sampler.record(call.pool.manifest, result, CallReport.timingOf(call, now), now)
-    if (counted !== undefined) metrics.functions.count(counted, ms, isError)
-    if (canaries === undefined) return
+    this.#options.metrics.record(CallReport.ofCall(call, outcome, now, this.#assignSide(call)))
+  }
+
+  /** Returns the side of an upgrade that a call counts toward, and notes if it missed the canaries. */
+  #assignSide(call: Call): string | undefined {
+    const { canaries, entry } = call.info
+    if (!entry || canaries === undefined) return undefined
     const { canaryCopies } = this.moves
     const { canaryAttempts, wantsCanary } = call.dispatchState
     if (wantsCanary && canaryAttempts === 0 && call.startedAt > 0) canaryCopies.onMissed(call)
-    const side = call.isOnCanary ? canaries.next : canaryCopies.isExcluded(call.pool) ? undefined : canaries.former
-    if (side !== undefined) metrics.functions.count(side, ms, isError)
+    return call.isOnCanary ? canaries.next : canaryCopies.isExcluded(call.pool) ? undefined : canaries.former
   }
 
   fail(call: Call, reason: CallError.Reason, detail: CallError.Detail = {}): void {

@@ -25,6 +25,12 @@ const restartPatienceMs = 60_000
 const drainPollMs = 100
 const cores = availableParallelism()
 
+export interface Crash {
+  readonly reason: Executor.StartReason
+  readonly message: string
+  readonly hadStarted: boolean
+}
+
 export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
@@ -42,6 +48,8 @@ export interface Owner extends InstanceStart.Resources {
   }
   /** Called when a start fails because the node is at capacity. `isFirst` means that no instance is running. */
   readonly onCapacityError: (error: Executor.StartError, isFirst: boolean) => void
+  /** Called when an instance of a deployed version crashes or fails to start. */
+  readonly onCrash: (manifest: Link.Version, crash: Crash) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
 
@@ -462,7 +470,9 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
       // Some apps deliberately exit after serving a request.
       const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
       const isStarved = reason.isSilent === true && this.#owner.executor.cpuShortage !== undefined
-      if (!isDeliberate && !isStarved && reason.lacksRoom !== true) this.#noteCrash(reason.kind, true)
+      if (!isDeliberate && !isStarved && reason.lacksRoom !== true) {
+        this.#noteCrash({ reason: reason.kind, message: cause, hadStarted: true })
+      }
     }
     this.refill()
   }
@@ -472,11 +482,10 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [], isLost })
   }
 
-  #noteCrash(reason: Executor.StartReason, hadStarted: boolean): void {
+  #noteCrash(crash: Crash): void {
     // A deploy reports its own failures.
-    if (this.isBeingChecked || this.stage !== "current" || InstanceStart.isInterrupted(reason)) return
-    const { name, version } = this.manifest
-    this.#owner.link.notify("crashed", { name, version, reason, hadStarted })
+    if (this.isBeingChecked || this.stage !== "current" || InstanceStart.isInterrupted(crash.reason)) return
+    this.#owner.onCrash(this.manifest, crash)
   }
 
   /** A start that was canceled or gave way says nothing about the version, so the calls behind it get another. */
@@ -508,7 +517,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     // A deploy reports the failure to its client, and an interrupted start is not a fault.
     const level = this.isBeingChecked || InstanceStart.isInterrupted(reason) ? "info" : "error"
     this.#failures++
-    this.#noteCrash(reason, false)
+    this.#noteCrash({ reason, message: error.message, hadStarted: false })
     this.failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
     this.#logFailure(level, error)
   }

@@ -18,10 +18,12 @@ import * as DispatchState from "./DispatchState.ts"
 import type { Eviction } from "./Eviction.ts"
 import * as GroupLog from "./GroupLog.ts"
 import type { Owner } from "./InstancePool.ts"
+import type { Crash } from "./InstanceSet.ts"
 import { LeaseRenewal } from "./LeaseRenewal.ts"
 import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 import { VolumeGate } from "./VolumeGate.ts"
+import { WorkRecorder } from "./WorkRecorder.ts"
 
 export interface Options extends Clock.Clock, Pick<SecretOptions, "kv" | "masks" | "unsealer" | "values"> {
   readonly self: string
@@ -49,6 +51,7 @@ export class LocalDispatch implements Owner<Call> {
   readonly volumes: VolumeGate
   readonly eviction: Eviction
   readonly leases: LeaseRenewal
+  readonly work: WorkRecorder
   catchUpUntil = 0
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
@@ -69,6 +72,16 @@ export class LocalDispatch implements Owner<Call> {
       clock: options,
       onChange: (change, isUser) => lifecycle.moves.rotations.onChange(change, isUser)
     })
+    this.work = new WorkRecorder({
+      sampler: options.metrics.sampler,
+      now: options.now,
+      maskOutput: ({ name }, text) => options.masks?.text(name, text) ?? text,
+      maskRequest: ({ version }, text) => {
+        const manifest = lifecycle.directory.versions.get(version) ?? lifecycle.pools.get(version)?.manifest
+        return manifest === undefined ? "unknown" : this.secrets.mask(manifest, text)
+      }
+    })
+    this.executor.onWork = (version, report) => this.work.onReport(version, report)
     this.routes = options.values.view("domain")
     this.stopped = options.values.view("stopped")
     this.volumes = new VolumeGate(options, lifecycle)
@@ -184,6 +197,7 @@ export class LocalDispatch implements Owner<Call> {
       const { name, version } = call.pool.manifest
       const { callId } = call.info
       this.log("error", Executor.logged.failure, { function: name, version, callId, cause: error.message })
+      this.work.onHandlerError(call, error.message)
       return this.#lifecycle.fail(call, "handler-error")
     }
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
@@ -230,6 +244,11 @@ export class LocalDispatch implements Owner<Call> {
       `the function failed to start (${error.reason}); see the logs on ${this.#options.self} for details`
     this.#lifecycle.release(call)
     this.#lifecycle.step(call, { _tag: "StartFailed" })
+  }
+
+  onCrash({ name, version }: Link.Version, { hadStarted, message, reason }: Crash): void {
+    const error = this.work.onError({ name, version }, "call", message)
+    this.link.notify("crashed", { name, version, reason, hadStarted, error })
   }
 
   onColdStart({ name }: Link.Version): void {

@@ -3,6 +3,7 @@
 import type { Release } from "../../../os/BufferLease.ts"
 import { Call } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
+import type { Outcome } from "../metrics/Outcomes.ts"
 import { type Head, headerOf } from "./ResponseHeadCache.ts"
 import { maxBodyBytes, maxStreamBytes, type Spool } from "./Spool.ts"
 import { SpoolPipe } from "./SpoolPipe.ts"
@@ -11,7 +12,7 @@ export interface Driver {
   readonly spool: Spool
   readonly abandon: (call: Call) => void
   readonly fail: (call: Call, reason: CallError.Reason) => void
-  readonly settle: (call: Call, outcome: string) => void
+  readonly settle: (call: Call, outcome: Outcome) => void
 }
 
 /** Whether a response is only useful if it is current. Its function should notice a client that falls behind. */

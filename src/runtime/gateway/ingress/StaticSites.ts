@@ -86,13 +86,7 @@ export class StaticSites {
     const outcome = await this.#attempt(request, () => isSite ? this.#serveSite(request) : this.#serveApp(request))
     if (outcome === "called") return
     const { dispatcher, metrics } = this.#options
-    const now = dispatcher.now()
-    const ms = now - request.arrivedAt
-    const isError = outcome !== "ok" && outcome !== "aborted"
-    metrics.call(outcome, "warm", ms / 1000)
-    metrics.functions.count(request.manifest.name, ms, isError)
-    metrics.sampler.record(request.manifest, CallReport.resultOf(outcome, 200) ?? "ok", CallReport.untimed, now)
-    if (request.counted !== undefined) metrics.functions.count(request.counted, ms, isError)
+    metrics.record(CallReport.ofFile(request, outcome, dispatcher.now()))
   }
 
   /** Runs `respond` again after repairing the files if it fails. `respond` must not reject once it has responded. */

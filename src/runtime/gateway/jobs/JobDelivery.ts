@@ -9,7 +9,9 @@
 import type { ControlLink, GatewayApi } from "../../../platform/functions/LinkApi.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
+import * as ScheduledCall from "../../../platform/functions/protocol/ScheduledCall.ts"
 import * as Target from "../../../platform/functions/protocol/Target.ts"
+import * as Work from "../../../platform/functions/protocol/Work.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
@@ -124,14 +126,27 @@ export class JobDelivery {
     this.#timer ??= setInterval(this.#resume, recheckMs).unref()
   }
 
-  #runCommand({ delivery: { attempt, report }, manifest, request: { command } }: Resolved): void {
+  #runCommand(resolved: Resolved): void {
+    const { delivery: { attempt, report }, manifest, request: { command } } = resolved
     if (this.#options.dispatcher.draining) return report(shed)
     const run = { command, label: "schedule", timeoutMs: manifest.limits.timeoutMs, isStreamed: false }
     this.#options.link.request("command", { _tag: "Run", manifest, ...run }, {}, (exit) => {
-      if (exit?.code === 0) return report({ _tag: "Done" })
       const message = `the command ${exit?.message ?? "was interrupted"}`
-      report(JobPolicy.onFailure(manifest, { attempt, jitter: Math.random() }, message))
+      const outcome: JobLink.Outcome = exit?.code === 0
+        ? { _tag: "Done" }
+        : JobPolicy.onFailure(manifest, { attempt, jitter: Math.random() }, message)
+      this.#record(resolved, outcome)
+      report(outcome)
     })
+  }
+
+  #record({ delivery: { job }, manifest, request }: Resolved, outcome: JobLink.Outcome): void {
+    const isRun = request.headers.some(([name]) => name === ScheduledCall.cronHeader)
+    this.#options.dispatcher.local.work.onAttempt(
+      manifest,
+      (isRun ? Work.kindOfRun(job.id) : undefined) ?? "job",
+      outcome
+    )
   }
 
   /** A job that was retried under a higher limit than today's still gets its next attempt. */
@@ -225,6 +240,7 @@ export class JobDelivery {
       queueMicrotask(this.#resume)
     }
     const outcome = toOutcome(resolved, result)
+    this.#record(resolved, outcome)
     const { job } = delivery
     this.#suspects.end(job, outcome, result._tag === "Failed" ? result.reason : undefined)
     const url = resolved.request.callback

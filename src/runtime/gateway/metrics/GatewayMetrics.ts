@@ -4,7 +4,8 @@
 import * as CallHistogram from "../../../platform/functions/protocol/CallHistogram.ts"
 import type { PoolLoad } from "../../../platform/functions/protocol/Link.ts"
 import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
-import { CallSampler, maxLabeled, type MeasuredPool, type Totals } from "./CallSampler.ts"
+import { CallSampler, type Details, maxLabeled, type MeasuredPool, type Totals, type Version } from "./CallSampler.ts"
+import * as Outcomes from "./Outcomes.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
@@ -25,6 +26,24 @@ export interface Gauges {
   readonly instancePools?: Iterable<MeasuredPool>
 }
 
+/** A call that has ended, or has become an open connection. */
+export interface Finished extends Required<Details> {
+  manifest: Version
+  outcome: Outcomes.Outcome
+  /** The status of the function's response, or 0 if there was none. */
+  status: number
+  start: string
+  /** The call's duration, without the time spent waiting for its client. */
+  ms: number
+  endedAt: number
+  /** False if a peer forwarded the call, and therefore counts it toward its function. */
+  isEntry: boolean
+  hasAwaitedStart: boolean
+  /** The statistics keys of the call's side in a rollout and in an upgrade. */
+  rolloutSide: string | undefined
+  upgradeSide: string | undefined
+}
+
 export type PublicProtocol = "http" | "https" | "h2"
 
 export class GatewayMetrics {
@@ -38,7 +57,7 @@ export class GatewayMetrics {
     evictions: new Map()
   }
   readonly #buckets = new Float64Array(bounds.length + 1)
-  /** Per-function statistics for client calls since the last report. */
+  /** Per-function statistics for client calls since the node started. */
   readonly functions = new CallHistogram.Histograms()
   readonly sampler = new CallSampler()
   #seconds = 0
@@ -64,8 +83,22 @@ export class GatewayMetrics {
   tlsHandshakes = 0
   tlsHandshakesFailed = 0
 
-  /** Records a finished call. `outcome` is `ok`, `aborted` or an error reason. */
-  call(outcome: string, start: string, seconds: number): void {
+  /** Counts a call in every figure. It keeps no reference to `call`. */
+  record(call: Readonly<Finished>): void {
+    const { manifest, ms, outcome, rolloutSide, status, upgradeSide } = call
+    this.#countOnNode(call)
+    if (!call.isEntry) return
+    if (call.hasAwaitedStart) this.startWaits++
+    const isError = Outcomes.isError(outcome, status)
+    this.functions.count(manifest.name, ms, isError)
+    if (rolloutSide !== undefined) this.functions.count(rolloutSide, ms, isError)
+    if (upgradeSide !== undefined) this.functions.count(upgradeSide, ms, isError)
+    const result = Outcomes.resultOf(outcome, status)
+    if (result !== undefined) this.sampler.record(manifest, result, call, call.endedAt)
+  }
+
+  #countOnNode({ ms, outcome, start }: Readonly<Finished>): void {
+    const seconds = ms / 1000
     let starts = this.#calls.get(outcome)
     if (starts === undefined) this.#calls.set(outcome, starts = new Map())
     starts.set(start, (starts.get(start) ?? 0) + 1)
@@ -210,11 +243,11 @@ export class GatewayMetrics {
     ]
   }
 
+  /** Includes zeros, because `increase()` misses the first value of a series. */
   #functionFamilies(): ReadonlyArray<Family> {
     const each = (label: string, read: (totals: Totals) => Readonly<Record<string, number>>): ReadonlyArray<Value> =>
-      [...this.sampler.totals].flatMap(([name, totals]) =>
-        Object.entries(read(totals)).filter(([, value]) => value > 0)
-          .map(([key, value]) => ({ labels: { function: name, [label]: key }, value }))
+      [...this.sampler.totals].filter(([, { calls }]) => calls > 0).flatMap(([name, totals]) =>
+        Object.entries(read(totals)).map(([key, value]) => ({ labels: { function: name, [label]: key }, value }))
       )
     return [
       counter(

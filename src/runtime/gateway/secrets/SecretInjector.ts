@@ -2,6 +2,7 @@
 import * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Mask from "../../../platform/secrets/Mask.ts"
 import type { Unsealer } from "../Unsealer.ts"
 import type { ValueFeed } from "../ValueFeed.ts"
 import type { LogMasks } from "./LogMasks.ts"
@@ -101,6 +102,12 @@ export class SecretInjector {
         if (isCurrent()) throw error
       }
     }
+  }
+
+  /** Masks a version's secrets, whether or not it has an instance on this node. */
+  mask(manifest: Link.Version, text: string): string {
+    const values = referencesOf(manifest).flatMap(([, name]) => this.#read(name) ?? [])
+    return Mask.apply(this.#options.masks?.text(manifest.name, text) ?? text, values.flatMap(Mask.formsOf))
   }
 
   #read(name: string): string | undefined {

@@ -6,7 +6,7 @@ import { CallSampler } from "../../../../src/runtime/gateway/metrics/CallSampler
 const call = (ledger: Ledger, time: number, name: string, result = "ok", version = `${name}-1`) => {
   const sampler = new CallSampler()
   sampler.record({ name, version } as never, result, { totalMs: 100, startMs: 20, execMs: 70 }, time)
-  for (const sample of sampler.take([], 0)) ledger.add(sample, time)
+  for (const sample of sampler.take([], 0, (_, text) => text)) ledger.add(sample, time)
 }
 
 const sourceOf = (ledger: Ledger, time: number): ActivityView.Source => ({

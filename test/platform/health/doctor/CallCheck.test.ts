@@ -55,7 +55,7 @@ class Cluster {
   #report() {
     const outbox = new Outbox()
     for (const sampler of this.#samplers) {
-      outbox.add({ samples: sampler.take([], this.#time), hasGap: false }, this.#time)
+      outbox.add({ samples: sampler.take([], this.#time, (_, text) => text), hasGap: false }, this.#time)
     }
     for (const sample of outbox.take(0)?.samples ?? []) this.#ledger.add(sample, this.#time)
     this.#ledger.expire(this.#time, () => true)

@@ -142,7 +142,9 @@ export class GroupHost {
 
   log({ member: id = GroupControl.noMember, ...line }: Control.Line): void {
     const member = this.#members.get(id) ?? this.#unloaded.get(id)
-    if (member !== undefined || id === GroupControl.noMember) this.#options.onLine(member, line)
+    if (member !== undefined || (id === GroupControl.noMember && line.work === undefined)) {
+      this.#options.onLine(member, line)
+    }
   }
 
   /** Kills the process. Its calls fail only once it has exited, when it is known which of them had started. */

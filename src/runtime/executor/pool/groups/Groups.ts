@@ -46,6 +46,7 @@ export interface Options {
   readonly timesOf: (spec: Executor.StartSpec) => { readonly startupMs: number; readonly graceMs: number }
   /** Waits until a new member is healthy. */
   readonly admit: (spec: Executor.StartSpec, member: MemberInstance, withinMs: number) => Promise<void>
+  readonly onWork: NonNullable<Executor.Executor["onWork"]>
   readonly onLog: (log: Executor.Log) => void
   readonly listener: () => Group.Listener | undefined
 }
@@ -268,7 +269,9 @@ export class Groups {
     spec.onLog?.({ instance: name, name, version, level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
   }
 
-  #log({ id, spec: { name, onLog, version } }: MemberInstance, line: Control.Line): void {
+  #log({ id, spec: { name, onLog, version } }: MemberInstance, { work, ...line }: Control.Line): void {
+    if (work !== undefined) this.#options.onWork({ name, version }, work)
+    if (work !== undefined && line.dropped === 0) return
     const log = { ...line, instance: id, name, version }
     onLog?.(log)
     this.#options.onLog(log)
