@@ -11,10 +11,20 @@ let isInstalled = false
 /** Set once the Fetch API has loaded. */
 let nativePrototype: object | undefined
 
+/** Headers from before the Fetch API loaded have their own prototype. Members added to it are meant for all headers. */
+const adoptAdditions = (native: object): void => {
+  for (const key of Reflect.ownKeys(LazyHeaders.prototype)) {
+    const descriptor = Object.getOwnPropertyDescriptor(LazyHeaders.prototype, key)
+    if (descriptor !== undefined && !Object.hasOwn(native, key)) Reflect.defineProperty(native, key, descriptor)
+  }
+}
+
 /** Creates its subclass's instances with the native prototype, which is much faster than changing theirs afterward. */
 class NativeInstance {
   constructor() {
-    if (nativePrototype !== undefined) return Object.create(nativePrototype)
+    if (nativePrototype === undefined) return
+    adoptAdditions(nativePrototype)
+    return Object.create(nativePrototype)
   }
 }
 
@@ -173,7 +183,11 @@ export const install = (): void => {
       [Symbol.iterator]: entries
     }
   })
-  FetchClasses.onLoad(({ Headers }) => nativePrototype = Headers.prototype)
+  FetchClasses.onLoad(({ Headers }) => {
+    nativePrototype = Headers.prototype
+    // An assignment to the early prototype causes this load, and takes effect after it.
+    queueMicrotask(() => adoptAdditions(Headers.prototype))
+  })
   FetchClasses.replace("Headers", { construct: tryLazy, convert: ([init]) => [toNativeInit(init)] })
   FetchClasses.replace("WebSocket", {
     convert: (values) => values.map((value, index) => index === 1 ? convertOptions(value) : value)

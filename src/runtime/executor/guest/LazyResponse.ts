@@ -71,11 +71,17 @@ class LazyResponse {
   static take(this: void, self: LazyResponse): Plain | undefined {
     // `FetchedResponse` must check the value of this header.
     if (self.#real !== undefined || self.#list.has("content-length")) return undefined
+    if (self.#headers !== undefined && isAltered(self)) return undefined
     const text = self.#body?.take()
     if (self.#body !== undefined && text === undefined) return undefined
     return { status: self.#status, headers: self.#list.sorted, text }
   }
 }
+
+/** Whether a function has overridden the members that `take` bypasses. */
+const isAltered = (self: LazyResponse): boolean =>
+  Object.getPrototypeOf(self) !== LazyResponse.prototype || Object.hasOwn(self, "status") ||
+  Object.hasOwn(self, "headers") || Object.hasOwn(self, "body")
 
 /** Extracts the status and headers. Returns undefined if the options need validation by the native `Response` class. */
 const headOf = (init: unknown, hasBody: boolean, defaultType?: string): Head | undefined => {
