@@ -5,6 +5,7 @@ import process from "node:process"
 import * as KernelFiles from "../../../os/KernelFiles.ts"
 import * as ProcessStat from "../../../os/ProcessStat.ts"
 import * as Signal from "../../../os/Signal.ts"
+import * as MemoryFiles from "./MemoryFiles.ts"
 import * as ProcessTree from "./ProcessTree.ts"
 
 const hasProc = process.platform === "linux"
@@ -150,11 +151,26 @@ export interface Sharing {
   at: number
   resident: number
   sharedBytes: number
+  /** When the group was last found to hold no memory files. */
+  withoutFilesAt: number
 }
 
-export const makeSharing = (): Sharing => ({ at: -Infinity, resident: 0, sharedBytes: 0 })
+export const makeSharing = (): Sharing => ({ at: -Infinity, resident: 0, sharedBytes: 0, withoutFilesAt: -Infinity })
 
 const sharingMs = 30_000
+const filesMs = 3000
+
+const sumFields = (members: ReadonlyArray<number>, file: string, fields: RegExp): number =>
+  1024 * sum(members.flatMap((pid) => Array.from(read(pid, file).matchAll(fields), ([, kb]) => Number(kb))))
+
+/** Measures the part of the group's memory files that its mapped shared memory cannot account for. */
+const unmappedBytes = (members: ReadonlyArray<number>, sharing: Sharing): number => {
+  if (performance.now() - sharing.withoutFilesAt < filesMs) return 0
+  const held = MemoryFiles.bytesOf(members)
+  if (held > 0) return Math.max(0, held - sumFields(members, "status", /^RssShmem:\s*(\d+)/gm))
+  sharing.withoutFilesAt = performance.now()
+  return 0
+}
 
 /** Returns the group's memory use. On Linux, that is its private and shared memory, without the files that it has mapped
  * from a disk. The fast measurement counts a shared page once per mapping, so it is corrected by a slower one. That is
@@ -163,14 +179,13 @@ const sharingMs = 30_000
 export const memoryBytes = async (leader: number, limit: number, sharing = makeSharing()): Promise<number> => {
   if (!hasProc) return residentBytes(leader)
   const members = withLeader(leader)
-  const total = (file: string, fields: RegExp): number =>
-    1024 * sum(members.flatMap((pid) => Array.from(read(pid, file).matchAll(fields), ([, kb]) => Number(kb))))
-  const resident = total("status", /^Rss(?:Anon|Shmem):\s*(\d+)/gm)
-  if (members.length === 1 && resident <= limit) return resident
+  const unmapped = unmappedBytes(members, sharing)
+  const resident = sumFields(members, "status", /^Rss(?:Anon|Shmem):\s*(\d+)/gm)
+  if (members.length === 1 && resident + unmapped <= limit) return resident + unmapped
   const hasChanged = Math.abs(resident - sharing.resident) > sharing.resident / 8
-  if (resident > limit || hasChanged || performance.now() - sharing.at >= sharingMs) {
-    const exact = total("smaps_rollup", /^Pss_(?:Anon|Shmem):\s*(\d+)/gm) || resident
+  if (resident + unmapped > limit || hasChanged || performance.now() - sharing.at >= sharingMs) {
+    const exact = sumFields(members, "smaps_rollup", /^Pss_(?:Anon|Shmem):\s*(\d+)/gm) || resident
     Object.assign(sharing, { at: performance.now(), resident, sharedBytes: resident - exact })
   }
-  return Math.max(0, resident - sharing.sharedBytes)
+  return Math.max(0, resident - sharing.sharedBytes) + unmapped
 }

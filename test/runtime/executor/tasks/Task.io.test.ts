@@ -162,6 +162,22 @@ time.sleep(60)`
     await task.stop("")
   })
 
+  it.each([
+    ["is only written", "pass"],
+    ["is also mapped", "m = mmap.mmap(fd, 60_000_000); m[::4096]"],
+    ["is open twice and mostly a hole", "os.dup(fd); os.ftruncate(fd, 10**9)"]
+  ])("counts a memory file once if it %s", async (_, statement) => {
+    const program = `import mmap, os, time
+fd = os.memfd_create('data')
+for _ in range(60): os.write(fd, bytes(1_000_000))
+${statement}
+print(os.getpid(), flush=True)
+time.sleep(60)`
+    const { firstLine, task } = await start(`exec python3 -c "${program}"`)
+    assert.closeTo(await ProcessGroup.memoryBytes(Number(await firstLine()), Infinity), 75_000_000, 15_000_000)
+    await task.stop("")
+  })
+
   it("logs a last line that has no line break", async () => {
     await (await start("printf unfinished", { label: "release" })).task.exited
     assert.include(lines, "[release] unfinished")
