@@ -116,3 +116,19 @@ describe("the functions' record", () => {
     expect(fleet.take()).toEqual([expect.stringMatching(/^FAILED calls: .* to f0 failed/)])
   })
 })
+
+it.each([[1, 2, 3], [3, 2, 1], [2, 1, 3]])(
+  "keeps the record while nodes %d, %d and %d restart within seconds",
+  (...order) => {
+    using fleet = new Watched(3, ["shop"])
+    fleet.traffic(60, 60, "shop/500")
+    for (const machine of [...order, ...order]) {
+      fleet.restart(machine)
+      fleet.world.runFor(500)
+    }
+    fleet.world.runFor(30_000)
+    expect(JSON.parse(fleet.request(2, "/system/functions/shop/activity").body).lastCalls).toMatchObject([{
+      result: "500"
+    }])
+  }
+)

@@ -10,6 +10,8 @@ import * as FiberMap from "effect/FiberMap"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import * as Background from "../../../library/actor/Background.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
@@ -61,6 +63,16 @@ export const isUnsent = ({ reason }: PeerClient.Unreachable): boolean =>
 
 const nodesOf = ({ members }: ClusterView.ClusterView): ReadonlyArray<ClusterView.MemberView> =>
   members.filter(({ meta, status }) => meta !== undefined && isActive(status))
+
+const isFollower = ({ replicas, self }: ClusterView.ClusterView): boolean => replicas.slice(0, followers).includes(self)
+
+/** Emits whenever this node starts to follow a master. */
+const newMasters = (views: Stream.Stream<ClusterView.ClusterView>): Stream.Stream<unknown> =>
+  views.pipe(
+    Stream.map((view) => isFollower(view) ? view.reign?.epoch : undefined),
+    Stream.changes,
+    Stream.filter((epoch) => epoch !== undefined)
+  )
 
 const findShortfall = (view: ClusterView.ClusterView, isCopied: boolean): string | undefined => {
   const nodes = nodesOf(view)
@@ -192,6 +204,11 @@ const make = Effect.gen(function*() {
     return record !== undefined && Object.values(CatalogState.targets(record)).includes(version)
   }
 
+  // A rolling restart can replace every node that has the record before their first rounds.
+  const copyAtOnce = (): Effect.Effect<unknown> =>
+    CatalogState.records(recordStore.state).length === 0 ? Effect.void : refresh(false)
+  yield* Background.fork("function health copy", Stream.runForEach(newMasters(cluster.views), copyAtOnce))
+
   return Activity.of({
     sample,
     outbox,
@@ -200,7 +217,7 @@ const make = Effect.gen(function*() {
     maintain: Effect.gen(function*() {
       const view = yield* cluster.view
       const time = yield* monotonicTime
-      const isKeeper = view.role === "master" || view.replicas.slice(0, followers).includes(view.self)
+      const isKeeper = view.role === "master" || isFollower(view)
       if (isKeeper && gateway.index.hasFunctions) yield* share("round", refresh(false), collectMs)
       else if (!isKeeper && time - Math.max(readAt, held?.at ?? 0) > unreadMs) held = undefined
       held?.ledger.expire(time, isDeployed)
