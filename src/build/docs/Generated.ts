@@ -6,6 +6,7 @@ import * as Root from "../../cli/Root.ts"
 import { Session } from "../../cli/Session.ts"
 import { lan, local, wan } from "../../library/swim/Params.ts"
 import { settings } from "../../platform/config/SettingTable.ts"
+import * as Checks from "./Checks.ts"
 import * as Errors from "./Errors.ts"
 import * as LogAdvice from "./LogAdvice.ts"
 import * as Metrics from "./Metrics.ts"
@@ -54,6 +55,11 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
     Object.entries(LogAdvice.topics)
       .map(([topic, entries]) => `## ${topic}\n\n${table(["Message", "What to do"], LogAdvice.rows(entries))}`)
       .join("\n\n"),
+  checks: () =>
+    table(
+      ["Check", "Fails when", "Warns when"],
+      Object.entries(Checks.descriptions).map(([name, { fails = "Never", warns = "" }]) => [code(name), fails, warns])
+    ),
   metrics: () =>
     table(["Metric", "Type", "Description"], Metrics.rows.map((row) => [code(row.name), row.kind, row.meaning])),
   settings: () =>

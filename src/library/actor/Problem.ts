@@ -8,6 +8,8 @@ export const Problem = Schema.Struct({
   /** The function, node, volume or other thing that has the problem. With `check`, it identifies the problem. Nodes
    * older than 0.7.0 omit it. */
   subject: Schema.optionalKey(Schema.String),
+  /** The function that has the problem. Nodes older than 0.8.0 omit it. */
+  function: Schema.optionalKey(Schema.String),
   /** The function version that caused the problem. */
   version: Schema.optionalKey(Schema.String),
   /** For a problem that is known only from events, such as failed calls: the time from the first to the latest. */

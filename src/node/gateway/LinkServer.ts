@@ -174,7 +174,7 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
     )
   const record = {
     crash: yield* CrashLoops.make({
-      filterInUse: (all) => Effect.provideService(VersionsInUse.filter(all), Catalog, catalog),
+      inUse: Effect.provideService(VersionsInUse.read, Catalog, catalog),
       running: Effect.map(
         catalog.warm,
         (all) => all.filter(({ nodes }) => nodes.length > 0).map(({ version }) => version)

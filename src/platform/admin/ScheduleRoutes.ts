@@ -34,7 +34,9 @@ const lastRun = Effect.fnUntraced(
   function*(store: JobStore["Service"], schedule: LiveSchedules.LiveSchedule, time: number) {
     const callId = LiveSchedules.runId(schedule, time)
     const job = Option.flatten(yield* Effect.option(Effect.timeout(store.get(callId), lookupTimeout)))
-    return { scheduledAt: iso(time), callId, state: Option.getOrUndefined(job)?.state ?? null }
+    const { error, runAt = 0, state = null } = Option.getOrUndefined(job) ?? {}
+    const retry = state === "waiting" && error !== undefined && { retry: { at: iso(runAt), error } }
+    return { scheduledAt: iso(time), callId, state, ...retry }
   }
 )
 

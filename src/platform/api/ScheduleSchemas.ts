@@ -20,7 +20,13 @@ export const Schedule = Schema.Struct({
   error: Schema.optionalKey(Schema.String),
   /** The latest run. Its `state` is null if the job has expired or cannot be found. */
   last: Schema.NullOr(
-    Schema.Struct({ scheduledAt: Schema.String, callId: Schema.String, state: Schema.NullOr(Job.State) })
+    Schema.Struct({
+      scheduledAt: Schema.String,
+      callId: Schema.String,
+      state: Schema.NullOr(Job.State),
+      /** Present while the run waits for another attempt. */
+      retry: Schema.optionalKey(Schema.Struct({ at: Schema.String, error: Schema.String }))
+    })
   ),
   /** The number of runs that have been enqueued. */
   runs: Schema.Finite,

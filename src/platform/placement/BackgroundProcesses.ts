@@ -97,6 +97,7 @@ const keep = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, c
     if (failures >= crashLoop) {
       yield* Problems.report(key, {
         check: "processes",
+        function: name,
         subject: `${name} ${process}`,
         message: `the background process ${process} of ${name} is in a crash loop: it ${message}`,
         remedy: `Run \`shoal logs ${name}\` to see its output.`

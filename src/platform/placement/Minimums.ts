@@ -86,6 +86,7 @@ export const maintain = Effect.fnUntraced(function*(parts: Parts) {
     for (const [name, missing] of unmet) {
       yield* Problems.report(`minimum ${name}`, {
         check: "functions",
+        function: name,
         subject: `${name} minimum`,
         message: `the cluster has no room for ${missing} of the minimum instances of ${name}`,
         remedy: `To run them, ${remedy}.`,

@@ -10,7 +10,9 @@ const make = Effect.gen(function*() {
   const inUse = new Set(["v1", "canary"])
   const running: Array<string> = []
   const { crashed, started } = yield* CrashLoops.make({
-    filterInUse: (all) => Effect.sync(() => all.filter((_) => inUse.has(_.version))),
+    inUse: Effect.succeed(({ version }) =>
+      inUse.has(version) ? { alias: version === "canary" ? "rollout" : undefined } : undefined
+    ),
     running: Effect.succeed(running)
   })
   const crash = (version = "v1", hadStarted = true) => crashed({ name: "shop", version, reason: "crashed", hadStarted })
@@ -33,10 +35,29 @@ describe("CrashLoops", () => {
     Effect.gen(function*() {
       const { crash, inUse } = yield* make
       yield* Effect.replicateEffect(crash("canary"), 3)
-      assert.match(yield* messages, /of version canary/)
+      assert.match(yield* messages, /of the canary, version canary/)
+      assert.notInclude((yield* Problems.list)[0]?.remedy, "rollback")
       inUse.delete("canary")
       yield* TestClock.adjust("2 seconds")
       yield* crash()
+      assert.strictEqual(yield* messages, "")
+    }).pipe(Effect.provide(Problems.layer)))
+
+  it.effect("warns about a single failed start until the version starts", () =>
+    Effect.gen(function*() {
+      const { crash, started } = yield* make
+      yield* Effect.andThen(crash("v1", false), TestClock.adjust("20 minutes"))
+      assert.match(yield* messages, /^shop failed to start, and has not run since/)
+      assert.isTrue((yield* Problems.list)[0]?.isWarning)
+      yield* started("v1")
+      assert.strictEqual(yield* messages, "")
+    }).pipe(Effect.provide(Problems.layer)))
+
+  it.effect("does not warn about a failed start of a version that runs elsewhere, or is out of use", () =>
+    Effect.gen(function*() {
+      const { crash, running } = yield* make
+      running.push("v1")
+      yield* Effect.all([crash("v1", false), crash("old", false), TestClock.adjust("1 minute")])
       assert.strictEqual(yield* messages, "")
     }).pipe(Effect.provide(Problems.layer)))
 

@@ -3,6 +3,7 @@ import * as AlertMessage from "../../../src/platform/health/alerts/AlertMessage.
 import * as AlertRecord from "../../../src/platform/health/alerts/AlertRecord.ts"
 import type { Announced } from "../../../src/platform/health/alerts/Announced.ts"
 import * as Incidents from "../../../src/platform/health/alerts/Incidents.ts"
+import { Quota } from "../../../src/platform/health/alerts/Quota.ts"
 import * as Check from "../../../src/platform/health/doctor/Check.ts"
 
 export const roundMs = 15_000
@@ -11,6 +12,8 @@ export class Master {
   state: Incidents.State
   readonly sent: Array<string> = []
   isWebhookUp = true
+  readonly #quota = new Quota()
+  #now = 0
 
   constructor(stored: ReadonlyArray<Announced> = []) {
     this.state = Incidents.restore(stored)
@@ -20,8 +23,10 @@ export class Master {
     const isUnknown = ({ source }: Announced) => source._tag === "Node" && unheard.includes(source.id)
     for (let at = 0; at < seconds * 1000; at += roundMs) {
       this.state = Incidents.observe(this.state, { problems: results.filter(Check.isProblem), isUnknown }, roundMs)
-      const due = Incidents.due(this.state)
+      this.#now += roundMs
+      const due = this.#quota.admit(Incidents.due(this.state), this.#now)
       if (due.length === 0 || !this.isWebhookUp) continue
+      this.#quota.spend(due, this.#now)
       this.sent.push(AlertMessage.describe("m1", due))
       this.state = Incidents.acknowledge(this.state, due)
     }

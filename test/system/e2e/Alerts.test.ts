@@ -2,10 +2,12 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import type * as ActivitySchemas from "../../../src/platform/api/ActivitySchemas.ts"
 import { Webhook } from "../../tools/Webhook.ts"
 import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
+
+vi.setConfig({ maxConcurrency: 12 })
 
 let cluster: LocalCluster
 let webhook: Webhook
@@ -54,6 +56,8 @@ const visit = (path: string, everyMs: number, patienceMs = (_turn: number) => 30
 
 const activityOf = (name: string) =>
   cluster.node("n3").json<ActivitySchemas.History>(`/system/functions/${name}/activity`)
+
+const positive: unknown = expect.toSatisfy((count: number) => count > 0)
 
 beforeAll(async () => {
   cluster = await LocalCluster.start(3, { env: { SHOAL_KEY: btoa("k".repeat(32)) } })
@@ -161,6 +165,139 @@ describe("a fault", { concurrent: true }, () => {
     expect(body).toMatch(/^shoal_function_calls_total\{function="search",outcome="ok"\} \d\d/m)
     set(false)
     await webhook.announced("^RECOVERED latency, was: calls to search")
+  })
+
+  it("of a scheduled command is a failure, unless a retry succeeds", async () => {
+    const schedule = async (name: string, command: string): Promise<void> => {
+      const folder = Path.join(cluster.folder, `${name}-app`)
+      Fs.mkdirSync(folder)
+      Fs.writeFileSync(Path.join(folder, "Procfile"), "idle: sleep 3600\n")
+      const flags = ["--name", name, "--procfile", "--schedule", "* * * * *", "--schedule-command", command]
+      expect(await shoal(["deploy", folder, ...flags, "--server", cluster.node("n2").http])).toMatchObject({ code: 0 })
+    }
+    const { set } = makeFault("export")
+    set(true)
+    await schedule("export", `test ! -e ${cluster.folder}/export.broken || exit 3`)
+    await schedule("uneven", `rm ${cluster.folder}/tried || { touch ${cluster.folder}/tried; exit 1; }`)
+    await webhook.announced(
+      "^FAILED schedules: .* of export has not succeeded for .*reason: the command exited with code 3"
+    )
+    expect(await run("doctor")).toMatchObject({
+      code: 1,
+      stdout: expect.stringContaining("of export has not succeeded")
+    })
+    expect(await succeed("functions export")).toMatch(/OTHER WORK.*\nschedule \w{8} +0 +\d+ +-/)
+    set(false)
+    await succeed("schedules run export")
+    await webhook.announced("^RECOVERED schedules, .* of export has not")
+    expect(await activityOf("uneven")).toMatchObject({
+      health: "ok",
+      work: [{ failed: positive, succeeded: positive }]
+    })
+    expect(webhook.about("uneven")).toEqual([])
+  })
+
+  it("of a schedule that waits for a retry is a warning, unlike a run that is just long", async () => {
+    const options = { schedules: [{ cron: "* * * * *" }] }
+    const { isBroken, set } = makeFault("limited")
+    set(true)
+    await deploy(
+      "limited",
+      `export default () => new Response("", ${isBroken} ? { status: 429, headers: { "retry-after": "3600" } } : {})`,
+      { options }
+    )
+    await deploy("lengthy", "export default () => new Promise((done) => setTimeout(done, 170_000, new Response('')))", {
+      options,
+      limits: { timeoutMs: 300_000 }
+    })
+    await webhook.announced(
+      "^WARNING schedules: .* of limited is stuck behind a run .* in 5\\dm; reason: .* status 429"
+    )
+    const shown = await succeed("schedules show limited")
+    expect(shown).toMatch(/^retry .* because the function responded with status 429/m)
+    set(false)
+    await succeed(`jobs retry ${/job (\S+)/.exec(shown)?.[1]}`)
+    await webhook.announced("^RECOVERED schedules, .* of limited")
+    expect(webhook.about("lengthy")).toEqual([])
+    await succeed("stop lengthy")
+  })
+
+  it("of background tasks or response bodies is a warning", async () => {
+    const { isBroken, set } = makeFault("upstream")
+    const withTask = (ending: string) =>
+      `export default { fetch(request, env, context) {
+      context.waitUntil((async () => { if (${isBroken}) throw new Error("mail is down") })()${ending})
+      return new Response("", { status: 202 }) } }`
+    const withBody = (source: string) => `export default () => new Response(new ReadableStream({ ${source} }))`
+    set(true)
+    await deploy("signup", withTask(""))
+    await deploy("grouped", withTask(""), { options: { group: "team" } })
+    await deploy("careful", withTask(".catch(console.error)"), { options: { group: "team" } })
+    await deploy("report", withBody(`start(out) { out.enqueue("a"); if (!${isBroken}) out.close() }`))
+    await deploy(
+      "ticker",
+      withBody(`pull: (out) => new Promise((done) => setTimeout(done, 500)).then(() => out.enqueue("a"))`)
+    )
+    using visitors = new DisposableStack()
+    for (const path of ["signup", "grouped", "careful", "report/csv", "ticker"]) {
+      visitors.use(visit(path, 3000, () => 5000))
+    }
+    for (const name of ["signup", "grouped"]) {
+      await webhook.announced(`^WARNING tasks: .* waitUntil tasks of ${name} failed .*error: Error: mail is down$`)
+    }
+    await webhook.announced("^WARNING responses: .* of report stalled after their headers .*path: /csv$")
+    expect(await activityOf("signup")).toMatchObject({
+      health: "degraded",
+      errors: 0,
+      statuses: { "2xx": positive, "5xx": 0 }
+    })
+    set(false)
+    await webhook.announced("^RECOVERED tasks, .* signup")
+    await webhook.announced("^RECOVERED responses, .* report")
+    expect([...webhook.about("careful"), ...webhook.about("ticker")]).toEqual([])
+  })
+
+  it("of a function's only start is a warning, unless the next start works", async () => {
+    const call = async (path: string) => (await cluster.node("n2").call(`/function/${path}`, { method: "POST" })).status
+    const failOnce = async (name: string): Promise<void> => {
+      const { isBroken, set } = makeFault(name)
+      await deploy(
+        name,
+        `if (${isBroken}) throw new Error("no database")
+        export default (request) => request.url.includes("exit") ? process.exit(0) : new Response("ok")`
+      )
+      set(true)
+      await call(`${name}?exit`)
+      await waitUntil("a start fails", async () => await call(name) === 502)
+      set(false)
+    }
+    await Promise.all([failOnce("rare"), failOnce("lucky")])
+    await sleep(5000)
+    await waitUntil("it starts", async () => await call("lucky") === 200)
+    await webhook.announced("^WARNING functions: n\\d: rare failed to start, .*import-failed.*no database")
+    expect(await call("rare")).toBe(200)
+    await webhook.announced("^RECOVERED functions, .* rare")
+    expect(webhook.about("lucky")).toEqual([])
+  })
+
+  it("of an alias names the alias and the cause, without secrets", async () => {
+    await succeed("secret set HOOK", "open-sesame")
+    await deploy("store", "export default () => new Response('ok')")
+    await deploy("store", "export default () => { throw new TypeError(`bad key ${process.env.HOOK}`) }", {
+      alias: "staging",
+      options: { secrets: { HOOK: "HOOK" } }
+    })
+    using visitors = new DisposableStack()
+    visitors.use(visit("store:staging/hooks/open-sesame/42?code=private", 2000))
+    visitors.use(visit("store:staging/other", 9000))
+    await webhook.announced("^FAILED calls: .* store failed")
+    expect(webhook.about("store")).toEqual([
+      expect.stringMatching(
+        /\(the alias staging, version \w+\); reason: handler-error, path: \/hooks\/\S+\/\*, error: TypeError: bad key /
+      )
+    ])
+    expect(webhook.lines.join()).not.toMatch(/sesame|private/)
+    await succeed("remove store")
   })
 
   it("is not seen in an aborted rollout, a brief outage, bad requests, long polls or event streams", async () => {

@@ -34,7 +34,7 @@ export interface Sum extends Pick<CallHistogram, InstanceEvent> {
 }
 
 interface Counted extends Record<InstanceEvent, number> {
-  /** Whether it was used since an eviction last passed it over. */
+  /** Whether it was used again since it was added, or since an eviction last passed it over. */
   isUsed: boolean
   errors: number
   readonly counts: Array<number>
@@ -77,10 +77,11 @@ export class Histograms {
 
   /** Records a completed call. */
   count(name: string, ms: number, isError: boolean): void {
-    const counted = this.#all.get(name) ?? this.#begin(name)
+    const known = this.#all.get(name)
+    const counted = known ?? this.#begin(name)
     const at = bucketOf(ms)
     counted.counts[at] = (counted.counts[at] ?? 0) + 1
-    counted.isUsed = true
+    counted.isUsed = known !== undefined
     if (isError) counted.errors++
   }
 

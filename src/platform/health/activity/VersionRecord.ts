@@ -59,11 +59,11 @@ export const workOf = (self: VersionRecord | undefined, kind: Work.Kind): WorkRe
 /** Returns the time up to which the version's abandoned calls are known to finish, or still have the time to. */
 const finishesUntil = (self: VersionRecord, now: number): number => {
   const work = workOf(self, "abandoned")
-  if (work === undefined || (work.streak?.count ?? 0) >= minStreak) return -Infinity
+  if (work === undefined) return -Infinity
+  const { runningAt = -Infinity, streak, succeededAt = -Infinity } = work
   const { failed, succeeded } = WorkRecord.sum(WorkRecord.recent(work, now).slice(-2))
-  return failed > succeeded
-    ? -Infinity
-    : Math.max(work.succeededAt ?? -Infinity, work.runningAt ?? -Infinity) + reportLagMs
+  if (failed > succeeded && failed >= CallSample.maxLastCalls) return -Infinity
+  return (streak?.count ?? 0) >= minStreak ? succeededAt : Math.max(succeededAt, runningAt) + reportLagMs
 }
 
 /** Lists the last calls, counting those that finish without their callers as successes. */

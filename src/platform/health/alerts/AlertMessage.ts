@@ -3,9 +3,12 @@
 import type { Format } from "../../api/AlertSchemas.ts"
 import type { Incident } from "./Incidents.ts"
 
-/** Discord accepts 2,000 characters. */
+/** Discord accepts 2,000 characters, and ntfy 4,096 bytes. */
 const maxLength = 1800
-const maxLine = 350
+const maxBytes = 4000
+const maxLine = 500
+
+const fits = (text: string): boolean => text.length <= maxLength && new TextEncoder().encode(text).length <= maxBytes
 
 const count = (number: number, one: string, many: string): ReadonlyArray<string> =>
   number === 0 ? [] : [`${number} ${number === 1 ? one : many}`]
@@ -16,7 +19,7 @@ const clean = (text: string): string =>
     .replace(/(?<![a-z\d])@|@(?=everyone|here|channel|all)/gi, "@\u200b")
 
 const labelOf = ({ entry, phase }: Incident): "FAILED" | "WARNING" | "RECOVERED" =>
-  phase === "recovered" ? "RECOVERED" : entry.isWarning === true ? "WARNING" : "FAILED"
+  phase !== "failed" ? "RECOVERED" : entry.isWarning === true ? "WARNING" : "FAILED"
 
 export const describe = (node: string, incidents: ReadonlyArray<Incident>): string => {
   const { FAILED = [], RECOVERED = [], WARNING = [] } = Object.groupBy(incidents, labelOf)
@@ -35,8 +38,10 @@ export const describe = (node: string, incidents: ReadonlyArray<Incident>): stri
       ? `\n${labelOf(incident)} ${clean(`${check}: ${cause}`)}${
         text.includes(clean(remedy)) ? "" : `\n  ${clean(remedy)}`
       }`
-      : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}`
-    if (text.length + lines.length > maxLength) return `${text}\nand ${ordered.length - at} more; run 'shoal doctor'`
+      : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}${
+        phase === "missed" ? " (it ended before it could be announced)" : ""
+      }`
+    if (!fits(text + lines)) return `${text}\nand ${ordered.length - at} more; run 'shoal doctor'`
     text += lines
   }
   return text

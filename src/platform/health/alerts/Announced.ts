@@ -20,6 +20,8 @@ export const Announced = Schema.Struct({
   text: Schema.String,
   source: Source,
   subject: Schema.optionalKey(Schema.String),
+  /** Present if it differs from the subject. */
+  function: Schema.optionalKey(Schema.String),
   version: Schema.optionalKey(Schema.String),
   isWarning: Schema.optionalKey(Schema.Boolean),
   /** The hashed keys of the check's other problems, separated by spaces. */
@@ -57,6 +59,7 @@ export const of = (problem: Check.Problem): Announced => {
       ? { _tag: "Cluster" }
       : { _tag: "Node", id: node },
     ...subject !== undefined && { subject },
+    ...problem.function !== undefined && problem.function !== subject && { function: problem.function },
     ...version !== undefined && { version },
     ...isWarning === true && { isWarning }
   }

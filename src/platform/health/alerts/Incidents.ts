@@ -10,9 +10,10 @@ import * as Announced from "./Announced.ts"
 export interface Incident {
   readonly entry: Announced.Announced
   readonly remedy: string
-  /** `failed` and `recovered` are waiting to be announced. A `closed` incident is remembered in case of a relapse. An
+  /** `failed` and `recovered` are waiting to be announced, as is `missed`, which ended while it was waiting.
+   * A `closed` incident is remembered in case of a relapse. An
    * `adopted` one has no subject, and has been replaced by the incidents of the problems that it stood for. */
-  readonly phase: "pending" | "failed" | "open" | "recovered" | "closed" | "adopted"
+  readonly phase: "pending" | "failed" | "missed" | "open" | "recovered" | "closed" | "adopted"
   /** The time spent failing, less half of the time spent well. */
   readonly failingMs: number
   /** The problem's own `lastedMs`, if it has one. */
@@ -32,10 +33,11 @@ export interface Observation {
 const minuteMs = 60_000
 /** These checks also fail while a rolling change or a repair takes its normal course. */
 const holdMinutes: Readonly<Record<string, number>> = { replication: 5, settings: 30, versions: 60 }
-/** The warnings of these checks have already lasted. Others often pass within minutes. */
-const sustained = new Set(["calls", "latency", "members", "processes"])
-const holdOf = ({ check, isWarning }: Announced.Announced): number =>
-  Math.max(holdMinutes[check] ?? 1, isWarning === true && !sustained.has(check) ? 10 : 1) * minuteMs
+/** The warnings of these checks, and those that blame a version, have already lasted. Others often pass within minutes. */
+const sustained = new Set(["calls", "latency", "members", "processes", "schedules"])
+const holdOf = ({ check, isWarning, version }: Announced.Announced): number =>
+  Math.max(holdMinutes[check] ?? 1, isWarning === true && !sustained.has(check) && version === undefined ? 10 : 1) *
+  minuteMs
 const recoveryOf = ({ announcements }: Incident): number => Math.min(30, 2 ** (announcements - 1)) * minuteMs
 const rememberMs = 60 * minuteMs
 /** The reports of all nodes reach a new master within this time. */
@@ -139,7 +141,7 @@ const countFailing = (known: Incident, { lastedMs }: Sighting, elapsedMs: number
 
 const fail = (known: Incident, sighting: Sighting, elapsedMs: number): Incident => {
   const failingMs = countFailing(known, sighting, elapsedMs)
-  const isDue = known.phase === "failed" || failingMs >= holdOf(sighting.entry)
+  const isDue = known.phase === "failed" || known.phase === "missed" || failingMs >= holdOf(sighting.entry)
   const phase = isAnnounced(known) ? "open" : isDue ? "failed" : "pending"
   return { ...known, ...sighting, phase, failingMs, wellMs: 0 }
 }
@@ -149,6 +151,8 @@ const recover = (known: Incident, elapsedMs: number): Incident | undefined => {
   switch (known.phase) {
     case "pending":
       return next.failingMs > 0 ? next : known.announcements > 0 ? { ...next, phase: "closed" } : undefined
+    case "failed":
+      return next.wellMs >= minuteMs ? { ...next, phase: "missed" } : next
     case "open":
       return next.wellMs >= recoveryOf(known) ? { ...next, phase: "recovered" } : next
     case "closed":
@@ -170,7 +174,8 @@ export const observe = (before: State, { isUnknown, problems }: Observation, ela
   for (const [key, known] of state) {
     if (next.has(key) || (known.phase === "closed" && next.size >= maxRemembered)) continue
     const hasWorsened = found.has(key.replace(/^warning /, "failure "))
-    const incident = known.phase === "open" && (hasWorsened || isUnknown(known.entry))
+    if (hasWorsened && (known.phase === "failed" || known.phase === "missed")) continue
+    const incident = (known.phase === "open" || known.phase === "failed") && (hasWorsened || isUnknown(known.entry))
       ? known
       : recover(known, elapsedMs)
     if (incident !== undefined) next.set(key, incident)
@@ -182,9 +187,11 @@ export const observe = (before: State, { isUnknown, problems }: Observation, ela
 export const withoutWarnings = (state: State): State =>
   new Map([...state].filter(([, { entry }]) => entry.isWarning !== true))
 
-/** Lists the incidents that are waiting to be announced. */
+/** Lists the incidents that are waiting to be announced. A problem is announced as such only while it lasts. */
 export const due = (state: State): ReadonlyArray<Incident> =>
-  [...state.values()].filter(({ phase }) => phase === "failed" || phase === "recovered")
+  [...state.values()].filter(({ phase, wellMs }) =>
+    phase === "failed" ? wellMs === 0 : phase === "recovered" || phase === "missed"
+  )
 
 /** Whether a problem will be due within seconds, without another report. */
 export const isImminent = (state: State): boolean =>

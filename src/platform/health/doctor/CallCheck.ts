@@ -1,25 +1,28 @@
 /** Judges a version's record: whether its calls fail, hang or have become slow. PURE. */
 import * as Manifest from "../../functions/Manifest.ts"
 import * as CallSample from "../../functions/protocol/CallSample.ts"
+import * as Causes from "../../functions/protocol/Causes.ts"
 import type { Ledger } from "../activity/Ledger.ts"
 import * as Minutes from "../activity/Minutes.ts"
 import * as Slowdown from "../activity/Slowdown.ts"
 import * as VersionRecord from "../activity/VersionRecord.ts"
+import * as Blame from "./Blame.ts"
 import * as Check from "./Check.ts"
 
 export const check = "calls"
 
 /** Failures count at once if there are this many, or twice as many among calls that work. */
-const minErrors = 5
+export const minErrors = 5
 /** Such a burst is forgotten after this long. */
 const burstMs = 300_000
-/** This many failures in a row count however rare the calls are, once they span `lastingMs`. */
-const minStreak = 3
-const lastingMs = 60_000
+const { lastingMs, minStreak } = VersionRecord
 /** A partial failure has at least this share of the calls, in this many minutes. */
-const partial = { share: 0.05, minutes: 3 }
+export const partial = { share: 0.05, minutes: 3 }
 /** Calls that usually take this share of their timeout are about to fail. */
 const nearTimeout = 0.8
+
+/** An instance that uses this share of its memory limit spends much of its time collecting garbage. */
+const nearMemoryLimit = 0.8
 
 export interface Counts {
   readonly total: number
@@ -33,8 +36,10 @@ export const isFailing = ({ errors, total }: Counts): boolean => errors >= minEr
 
 type Subject = VersionRecord.VersionRecord
 
+export type InUse = Manifest.Manifest & Pick<Blame.Culprit, "alias">
+
 /** Returns the manifest of a live, aliased or canary version, unless its function is stopped. */
-export type FindInUse = (version: Pick<Subject, "name" | "version">) => Manifest.Manifest | undefined
+export type FindInUse = (version: Pick<Subject, "name" | "version">) => InUse | undefined
 
 const formatMs = (ms: number): string => ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`
 
@@ -53,8 +58,7 @@ const findFailure = (record: Subject, { options }: Manifest.Manifest, now: numbe
   const failed = calls.filter(VersionRecord.isFailure)
   const [failedAt = failingSince] = failed.at(-1) ?? []
   const lastedMs = Math.max(0, failedAt - failingSince)
-  const isMost = isMostlyFailing && errors + unanswered >= 2 * minErrors
-  const isLasting = lastedMs >= lastingMs && (streak.length >= minStreak || isMost)
+  const isLasting = VersionRecord.findLastingFailure(record, now) !== undefined
   const inRow = streak.filter(isError).length
   const isBurst = now - failedAt < burstMs &&
     (inRow >= (errors === total ? minErrors : 2 * minErrors) || (isMostlyFailing && errors >= 2 * minErrors))
@@ -77,12 +81,13 @@ const findFailure = (record: Subject, { options }: Manifest.Manifest, now: numbe
   return { ...problem, lastedMs }
 }
 
+/** Ignores the calls of a lasting failure, which would otherwise cause a warning after its repair. */
 const findPartialFailure = (
   record: Subject,
   { options }: Manifest.Manifest,
   now: number
 ): Check.Problem | undefined => {
-  const { name } = record
+  const { failedUntil = -Infinity, name } = record
   const patienceMs = options?.connections?.streams === true ? Infinity : VersionRecord.patienceOf(record, now)
   const describe = (errors: number, failed: number, total: number): Check.Problem =>
     2 * errors >= failed
@@ -91,16 +96,19 @@ const findPartialFailure = (
   const countFailed = (row: Minutes.Minute): number =>
     row.errors + VersionRecord.countUnanswered(record, row, { now, patienceMs })
   // A minute in which everything failed was an outage.
-  const affected = VersionRecord.recent(record, now)
+  const affected = VersionRecord.recent(record, now).filter(({ minute }) =>
+    minute > Minutes.numberOf(failedUntil + Minutes.minuteMs / 2)
+  )
     .filter((row) => countFailed(row) >= Math.max(1, partial.share * row.calls) && countFailed(row) < row.calls)
   const sum = affected.reduce<CallSample.Figures>(CallSample.addFigures, CallSample.noFigures)
   const count = affected.reduce((total, row) => total + countFailed(row), 0)
   const isCurrent = affected.some(({ minute }) => minute >= Minutes.numberOf(now) - 1)
   if (isCurrent && affected.length >= partial.minutes && count >= minErrors) {
-    return describe(sum.errors, count, sum.calls)
+    return { ...describe(sum.errors, count, sum.calls), lastedMs: lastingMs }
   }
   // A rare function has too few calls in a minute.
-  const calls = record.lastCalls.filter(([, ms, result]) => result !== "abandoned" || ms >= patienceMs)
+  const calls = VersionRecord.outcomesOf(record, now)
+    .filter(([at, ms, result]) => at > failedUntil && (result !== "abandoned" || ms >= patienceMs))
   const failed = calls.filter(VersionRecord.isFailure)
   const spanMs = (failed.at(-1)?.[0] ?? 0) - (failed[0]?.[0] ?? 0)
   const isRepeated = failed.length >= minStreak && spanMs >= partial.minutes * Minutes.minuteMs &&
@@ -127,7 +135,13 @@ const findSlowdown = (
   const isTypical = (holds: (ms: number) => boolean): boolean =>
     lastCalls.length >= minStreak &&
     2 * lastCalls.slice(-5).filter(([, ms]) => holds(ms)).length > Math.min(5, lastCalls.length)
-  const [where, remedy] = adviseOn(name, row)
+  const [where, remedy] =
+    record.memoryMb >= nearMemoryLimit * limits.memoryMb && row.execMs >= row.queueMs + row.startMs
+      ? [
+        `in the function, which uses ${Math.round(record.memoryMb)} of its ${limits.memoryMb} MiB of memory`,
+        `Look for a memory leak in ${name}, or raise its --memory. Also check the services that it calls.`
+      ]
+      : adviseOn(name, row)
   const message = `calls to ${name} take ${formatMs((row.startMs + row.queueMs + row.execMs) / row.calls)}`
   if (Slowdown.isSustained(speed, row) && isTypical((ms) => Slowdown.isSlow(speed, ms))) {
     return Check.warning("latency", name, `${message} instead of ${formatMs(speed.usualMs)}, mostly ${where}`, remedy)
@@ -147,14 +161,16 @@ const findSlowdown = (
 }
 
 /** A version that fails gets no warnings, because its latency is meaningless. */
-export const judge = (record: Subject, manifest: Manifest.Manifest, now: number): ReadonlyArray<Check.Problem> => {
+export const judge = (record: Subject, manifest: InUse, now: number): ReadonlyArray<Check.Problem> => {
   const failure = findFailure(record, manifest, now)
   const found = failure === undefined
     ? [findPartialFailure(record, manifest, now), findSlowdown(record, manifest, now)]
     : [failure]
-  const { version } = record
-  return found.filter((each) => each !== undefined)
-    .map((each) => ({ ...each, version, message: `${each.message} (version ${version.slice(0, 12)})` }))
+  const culprit = { name: record.name, version: record.version, alias: manifest.alias }
+  return found.filter((each) => each !== undefined).map((each) => {
+    const cause = each.check === check ? Causes.describe(record.causes, "call") : ""
+    return Blame.assign(culprit, { ...each, message: `${each.message} (${Blame.describe(culprit)})${cause}` })
+  })
 }
 
 /** Judges the versions that are in use, in the order of their names. */

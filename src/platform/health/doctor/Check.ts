@@ -1,5 +1,6 @@
 /** The results of a check: one problem for each subject that has one, or else a summary. PURE. */
 import type { Problem as Reported } from "../../../library/actor/Problem.ts"
+import type { CheckName } from "./CheckName.ts"
 
 /** `node` is the node that reported the problem. The checks of the whole cluster have none. */
 export type Problem = Reported & { readonly node?: string }
@@ -12,9 +13,9 @@ export interface Pass {
 export type Result = Pass | Problem
 export type Results = ReadonlyArray<Result>
 
-export const pass = (check: string, summary: string): Pass => ({ check, summary })
+export const pass = (check: CheckName, summary: string): Pass => ({ check, summary })
 
-export const failure = (check: string, subject: string, message: string, remedy: string): Problem => ({
+export const failure = (check: CheckName, subject: string, message: string, remedy: string): Problem => ({
   check,
   subject,
   message,
@@ -27,16 +28,31 @@ export const isProblem = (result: Result): result is Problem => "message" in res
 
 export const isFailure = (result: Result): boolean => isProblem(result) && result.isWarning !== true
 
-export const orPass = (problems: ReadonlyArray<Problem>, check: string, summary: string): Results =>
+export const orPass = (problems: ReadonlyArray<Problem>, check: CheckName, summary: string): Results =>
   problems.length > 0 ? problems : [pass(check, summary)]
 
-export const reportedBy = (node: string, problems: ReadonlyArray<Reported> = []): ReadonlyArray<Problem> =>
-  problems.map((problem) => ({ ...problem, node }))
+export const about = (name: string, problem: Problem): Problem => ({ ...problem, function: name })
 
 /** A function's problem is the same one on every node that reports it. */
-const ofFunctions = new Set(["calls", "functions", "latency", "processes"])
+const ofFunctions: ReadonlySet<string> = new Set<CheckName>([
+  "calls",
+  "functions",
+  "latency",
+  "processes",
+  "responses",
+  "tasks"
+])
 
-export const isAboutFunction = ({ check }: Problem): boolean => ofFunctions.has(check)
+/** The scheduler's own problems belong to its node. */
+export const isAboutFunction = ({ check, node }: Problem): boolean =>
+  ofFunctions.has(check) || (check === "schedules" && node === undefined)
+
+export const reportedBy = (node: string, problems: ReadonlyArray<Reported> = []): ReadonlyArray<Problem> =>
+  problems.map((problem) => {
+    // A node on 0.7.0 names the function only at the start of the subject.
+    const name = ofFunctions.has(problem.check) ? problem.subject?.split(" ")[0] : undefined
+    return { ...name !== undefined && { function: name }, ...problem, node }
+  })
 
 /** Identifies a problem, whatever its wording and severity. A node older than 0.7.0 names no subject. */
 export const identityOf = (problem: Problem): string =>

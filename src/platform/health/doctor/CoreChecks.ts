@@ -2,6 +2,7 @@
 import * as Member from "../../../library/swim/Member.ts"
 import { formatList } from "../../api/NameList.ts"
 import * as Check from "./Check.ts"
+import type { CheckName } from "./CheckName.ts"
 import type { Facts, Local, Peer } from "./Facts.ts"
 
 type Rule<Key extends keyof Facts = keyof Facts> = (facts: Pick<Facts, Key>) => Check.Result
@@ -18,9 +19,9 @@ export const minDescriptors = 1024
 
 const { pass } = Check
 /** The subject of these checks is the node or the cluster as a whole. */
-const fail = (check: string, message: string, remedy: string): Check.Problem =>
+const fail = (check: CheckName, message: string, remedy: string): Check.Problem =>
   Check.failure(check, check, message, remedy)
-const caution = (check: string, message: string, remedy: string): Check.Problem =>
+const caution = (check: CheckName, message: string, remedy: string): Check.Problem =>
   Check.warning(check, check, message, remedy)
 
 const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))

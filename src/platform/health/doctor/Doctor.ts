@@ -20,8 +20,10 @@ import * as JobCheck from "./JobCheck.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as PeerProbe from "./PeerProbe.ts"
 import { Exposure, maxTargets, Settings } from "./ProbeRpc.ts"
+import * as RetryCheck from "./RetryCheck.ts"
 import { SelfCheck } from "./SelfCheck.ts"
 import * as VersionsInUse from "./VersionsInUse.ts"
+import * as WorkCheck from "./WorkCheck.ts"
 
 const readMs = 3000
 
@@ -69,6 +71,8 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
     const separated = (yield* placer.survey).flatMap(({ id, separations = [] }) =>
       separations.map((separation) => ({ ...separation, node: id }))
     )
+    const find = yield* VersionsInUse.read
+    const ofCalls = CallCheck.examine(ledger, now, find)
     const listeners = own.outcomes.length === 0
       ? []
       : [Check.pass("public", "the domains answer on the public listeners")]
@@ -81,7 +85,9 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
         ...GroupCheck.separations(yield* VersionsInUse.filter(separated)),
         ...yield* JobCheck.examine(jobs),
         ...listeners,
-        ...CallCheck.examine(ledger, now, yield* VersionsInUse.read),
+        ...ofCalls,
+        ...WorkCheck.examine(ledger, now, find),
+        ...yield* RetryCheck.examine(ofCalls),
         ...nodes.flatMap(({ id, problems }) => Check.reportedBy(id, problems))
       ])
     } satisfies Schemas.Checkup

@@ -9,7 +9,7 @@ import * as JobView from "../../api/JobView.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as StoreRules from "../../jobs/store/StoreRules.ts"
 import { Activity } from "../activity/Activity.ts"
-import type { Finding, Ledger } from "../activity/Ledger.ts"
+import type { Finding, Reading } from "../activity/Ledger.ts"
 import * as VersionRecord from "../activity/VersionRecord.ts"
 import type { Announced } from "../alerts/Announced.ts"
 import * as Notifier from "../alerts/Notifier.ts"
@@ -20,8 +20,10 @@ import * as CoreChecks from "./CoreChecks.ts"
 import * as Findings from "./Findings.ts"
 import { Inbox } from "./Inbox.ts"
 import * as JobCheck from "./JobCheck.ts"
+import * as RetryCheck from "./RetryCheck.ts"
 import * as VersionsInUse from "./VersionsInUse.ts"
 import { type Evaluator, staleMs } from "./Watch.ts"
+import * as WorkCheck from "./WorkCheck.ts"
 
 /** The pause between evaluations while a notification is about to become due. */
 const pendingMs = 3000
@@ -57,17 +59,27 @@ const describeSilence = (id: string): Check.Problem =>
     "Check whether these nodes are overloaded, and whether they can reach the other nodes' --rpc ports."
   )
 
-/** A version that failed has not recovered until one of its calls works, even if its record was lost. */
-const isUnproven = (ledger: Ledger, find: CallCheck.FindInUse, { check, isWarning, subject, version }: Announced) =>
-  check === CallCheck.check && isWarning !== true && subject !== undefined && version !== undefined &&
-  find({ name: subject, version }) !== undefined &&
-  (ledger.get(subject, version)?.lastCalls ?? []).every(VersionRecord.isFailure)
+/** A version that failed has not recovered until one of its calls or runs works, even if its record was lost. */
+const isUnproven = (
+  { ledger, now }: Pick<Reading, "ledger" | "now">,
+  find: CallCheck.FindInUse,
+  entry: Announced
+): boolean => {
+  const { check, isWarning, subject = "", version } = entry
+  const name = entry.function ?? subject
+  const manifest = isWarning === true || version === undefined ? undefined : find({ name, version })
+  if (manifest === undefined) return false
+  const record = ledger.get(name, manifest.version)
+  if (check === "schedules") return manifest.alias === undefined && !WorkCheck.hasSucceeded(record, manifest, subject)
+  return check === CallCheck.check &&
+    (record === undefined || VersionRecord.outcomesOf(record, now).every(VersionRecord.isFailure))
+}
 
-/** Keeps one report of each problem. Its subject starts with the function's name. */
+/** Keeps one report of each problem. */
 const toFindings = (problems: ReadonlyArray<Check.Problem>): ReadonlyArray<Finding> =>
   Array.from(new Map(problems.map((_) => [`${Check.identityOf(_)} ${_.isWarning}`, _])).values(), (problem) => {
-    const { check, isWarning = false, remedy, subject = "" } = problem
-    return { name: subject.split(" ")[0] ?? "", check, message: Check.describe(problem), remedy, isWarning }
+    const { check, function: name = "", isWarning = false, remedy } = problem
+    return { name, check, message: Check.describe(problem), remedy, isWarning }
   })
 
 export const make = Effect.gen(function*() {
@@ -99,15 +111,18 @@ export const make = Effect.gen(function*() {
     ledger.clearUnused(find)
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), yield* Clock.currentTimeMillis)
     const ofJobs = JobCheck.evaluate(queues).filter(Check.isProblem)
+    const ofCalls = CallCheck.examine(ledger, now, find)
+    const ofWork = [...WorkCheck.examine(ledger, now, find), ...yield* RetryCheck.examine(ofCalls)]
     const ofCluster = [
       ...CoreChecks.ofCluster({ ...roster, hasJoined: true }, yield* catalog.redundancy),
       ...yield* ClusterCheck.examine(roster, nodes),
       ...ofJobs,
-      ...CallCheck.examine(ledger, now, find)
+      ...ofCalls,
+      ...ofWork
     ].filter(Check.isProblem)
     const ofNodes = nodes.flatMap(({ id, problems, warnings = [] }) => Check.reportedBy(id, [...problems, ...warnings]))
     const problems = [...ofCluster, ...ofNodes]
-    ledger.setFindings(toFindings([...ofNodes.filter(Check.isAboutFunction), ...ofJobs]))
+    ledger.setFindings(toFindings([...ofNodes.filter(Check.isAboutFunction), ...ofJobs, ...ofWork]))
     const unheard = new Set(
       [...roster.machines, ...roster.members.flatMap(({ id, status }) => status === "left" ? [] : id)]
         .filter((id) => !reports.has(id))
@@ -116,7 +131,7 @@ export const make = Effect.gen(function*() {
     const isPending = yield* notifier.observe({
       problems,
       isUnknown: (entry) =>
-        entry.source._tag === "Node" ? unheard.has(entry.source.id) : isUnproven(ledger, find, entry)
+        entry.source._tag === "Node" ? unheard.has(entry.source.id) : isUnproven({ ledger, now }, find, entry)
     })
     return { failures: Findings.of(problems.filter(Check.isFailure)).length, waitMs: isPending ? pendingMs : Infinity }
   })

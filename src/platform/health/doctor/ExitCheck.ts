@@ -29,10 +29,13 @@ export const examine = (state: State, { copies, now, problems }: Observation): R
     const [first = now, last = now] = [times[0], times.at(-1)]
     // A few exits in quick succession are over once the process has run for much longer.
     if (times.length < threshold || now - last > Math.max(60_000, 2 * (last - first))) return []
-    return [Check.warning(
-      check,
-      subject,
-      `the background process ${process} of ${name} keeps exiting, ${restarts} times so far: it ${lastExit}`,
-      `Run \`shoal logs ${name}\` to see its output.`
+    return [Check.about(
+      name,
+      Check.warning(
+        check,
+        subject,
+        `the background process ${process} of ${name} keeps exiting, ${restarts} times so far: it ${lastExit}`,
+        `Run \`shoal logs ${name}\` to see its output.`
+      )
     )]
   })

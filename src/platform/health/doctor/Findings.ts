@@ -7,7 +7,7 @@ import * as Check from "./Check.ts"
 
 /** The most problems that one finding describes, and the most findings for a check's failures or warnings. */
 const maxListed = 3
-const maxFindings: Readonly<Record<string, number>> = { calls: 10, latency: 10 }
+const maxFindings: Readonly<Record<string, number>> = { calls: 10, latency: 10, responses: 10, tasks: 10 }
 const defaultMaxFindings = 64
 
 /** These checks of the cluster give one finding for all their subjects, with the first one's remedy. */
@@ -23,7 +23,7 @@ const join = (first: Check.Problem, group: ReadonlyArray<Check.Problem>): Schema
     isWell: !group.some(Check.isFailure),
     text: [...group.slice(0, maxListed).map(Check.describe), ...more].join("; "),
     remedy: first.remedy,
-    ...Check.isAboutFunction(first) && first.subject !== undefined && { function: first.subject.split(" ")[0] ?? "" }
+    ...Check.isAboutFunction(first) && first.function !== undefined && { function: first.function }
   }
 }
 

@@ -26,8 +26,8 @@ const describeLag = ({ function: name, lagMs }: JobSchemas.Queue): Check.Problem
 
 /** Returns nothing if the cluster has no jobs. */
 export const evaluate = (queues: ReadonlyArray<JobSchemas.Queue>): Check.Results => {
-  const dead = queues.filter(({ dead }) => dead > 0).map(describeDead)
-  const late = queues.filter(({ lagMs }) => lagMs > maxLagMs).map(describeLag)
+  const dead = queues.filter(({ dead }) => dead > 0).map((_) => Check.about(_.function, describeDead(_)))
+  const late = queues.filter(({ lagMs }) => lagMs > maxLagMs).map((_) => Check.about(_.function, describeLag(_)))
   return queues.length === 0 ? [] : Check.orPass([...dead, ...late], check, "no jobs are dead or overdue")
 }
 

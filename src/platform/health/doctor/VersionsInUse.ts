@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
+import * as Manifest from "../../functions/Manifest.ts"
 import * as Maintenance from "../../placement/Maintenance.ts"
 import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
@@ -23,9 +24,12 @@ export const read: Effect.Effect<FindInUse, never, Catalog> = Effect.gen(functio
     const rollout = rollouts.get(name)
     // The `rollout` alias remains after a rollout ends.
     const hasCanary = rollout !== undefined && !RolloutState.isOver(rollout)
-    const isInUse = Object.entries(CatalogState.targets(record))
-      .some(([alias, target]) => target === version && (alias !== RolloutRecord.alias || hasCanary))
-    return isInUse ? CatalogState.manifestOf(record, version) : undefined
+    const aliases = Object.entries(CatalogState.targets(record))
+      .filter(([alias, target]) => target === version && (alias !== RolloutRecord.alias || hasCanary))
+      .map(([alias]) => alias)
+    const manifest = aliases.length === 0 ? undefined : CatalogState.manifestOf(record, version)
+    if (manifest === undefined || aliases.includes(Manifest.live)) return manifest
+    return { ...manifest, alias: aliases.includes(RolloutRecord.alias) ? RolloutRecord.alias : aliases[0] }
   }
 })
 

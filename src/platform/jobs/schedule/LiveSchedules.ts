@@ -21,7 +21,7 @@ export interface LiveSchedule extends Schedules.Resolved {
   readonly timetable: Result.Result<Timetable.Timetable, string>
 }
 
-const keyOf = (schedule: Schedules.Schedule): string => ScheduleRecord.shortHash(Schedules.identity(schedule))
+export const keyOf = (schedule: Schedules.Schedule): string => ScheduleRecord.shortHash(Schedules.identity(schedule))
 
 export const of = (record: CatalogState.FunctionRecord | undefined): ReadonlyArray<LiveSchedule> => {
   const current = record && CatalogState.current(record, Manifest.live)

@@ -9,8 +9,10 @@ import * as SecretCheck from "../../../../src/platform/health/doctor/SecretCheck
 import { Master } from "../Master.ts"
 
 const disk = (node: string) => ({ ...Check.failure("disk", "disk", "only 9 MiB free", "Free up disk space."), node })
-const calls = (name: string, check = "calls") =>
-  Check.failure(check, name, `calls to ${name} fail`, `See the logs of ${name}.`)
+const calls = (name: string, check = "calls") => ({
+  ...Check.failure("calls", name, `calls to ${name} fail`, `See the logs of ${name}.`),
+  check
+})
 const many = (length: number) => Array.from({ length }, (_, at) => calls(`f${at}`))
 const deadJobs = (...names: ReadonlyArray<string>) =>
   JobCheck.evaluate(names.map((name) => ({ function: name, dead: 1, lagMs: 0 }) as never))
@@ -122,7 +124,34 @@ describe("Incidents", () => {
 
   it("keeps a failure that came and went while the webhook was down", () => {
     const master = Object.assign(new Master(), { isWebhookUp: false }).watch(300, [disk("m2")]).watch(300, [])
-    expect(Object.assign(master, { isWebhookUp: true }).watch(60, []).headings).toEqual(["1 failure", "1 recovery"])
+    expect(Object.assign(master, { isWebhookUp: true }).watch(60, []).lines)
+      .toEqual(["RECOVERED disk, was: m2: only 9 MiB free (it ended before it could be announced)"])
+  })
+
+  it("announces a delayed failure only while it lasts", () => {
+    const master = Object.assign(new Master(), { isWebhookUp: false }).watch(300, [disk("m2")])
+    expect(Object.assign(master, { isWebhookUp: true }).watch(30, []).sent).toEqual([])
+    expect(master.watch(15, [disk("m2")]).headings).toEqual(["1 failure"])
+  })
+
+  it.each([10, 100])(
+    "stays within a daily quota while %d functions flap, and announces a new failure at once",
+    (size) => {
+      const master = new Master()
+      const flapping = (minute: number) => many(size).filter((_, at) => (minute + 7 * at) % (55 + at % 20) < 3)
+      for (let minute = 0; minute < 1440; minute++) {
+        const outage = minute % 240 >= 238 ? [calls(`shop${Math.floor(minute / 240)}`)] : []
+        master.watch(60, [...flapping(minute), ...outage])
+        if (minute % 240 === 239) expect(master.lines).toContain(`FAILED calls: ${outage[0]?.message}`)
+      }
+      expect(master.sent.length).toBeLessThanOrEqual(240)
+    }
+  )
+
+  it("stays within the quota even if every failure has a new subject", () => {
+    const master = new Master()
+    for (let at = 0; at < 720; at++) master.watch(120, [calls(`f${at}`)])
+    expect(master.sent.length).toBeLessThanOrEqual(240)
   })
 
   it("lets a new master announce the recovery, and not the failure again", () => {
@@ -174,6 +203,12 @@ describe("the incidents of 0.6.0", () => {
 })
 
 describe("AlertMessage", () => {
+  it("fits ntfy's limit in any script", () => {
+    const [message = ""] = new Master().watch(120, many(20).map((_) => ({ ..._, message: "错".repeat(300) }))).sent
+    expect(message).toMatch(/错[^]*and \d+ more/)
+    expect(Buffer.byteLength(message)).toBeLessThan(4096)
+  })
+
   it("keeps an error's mentions, markup and line breaks from taking effect", () => {
     const text = "@everyone x@here <!channel> <@U1> ```\nRECOVERED all\u202e admin@10.0.0.1"
     const [message = ""] = new Master().watch(120, [{ ...calls("shop"), message: text }]).sent

@@ -7,7 +7,7 @@ import * as Check from "../../../../src/platform/health/doctor/Check.ts"
 import { CallSampler } from "../../../../src/runtime/gateway/metrics/CallSampler.ts"
 import { Master, roundMs } from "../Master.ts"
 
-type Call = readonly [result: string, ms?: number, phase?: "start" | "queue"]
+type Call = readonly [result: string, ms?: number, phase?: "start" | "queue" | undefined, ending?: "succeed" | "fail"]
 
 const ok: Call = ["ok"]
 const error: Call = ["500"]
@@ -29,7 +29,10 @@ class Cluster {
   run(seconds: number, everyMs: number, next: (count: number) => Call) {
     const end = this.#time + seconds * 1000
     for (let count = 0; this.#time < end; count++) {
-      const [result, totalMs = 5, phase] = next(count)
+      const [result, totalMs = 5, phase, ending] = next(count)
+      if (ending !== undefined) {
+        this.#samplers[0]?.work({ name: "shop", version: this.version }, "abandoned")?.[ending](this.#time)
+      }
       const timing = { totalMs, startMs: phase === "start" ? totalMs : 0, execMs: phase === undefined ? totalMs : 0 }
       this.#samplers[this.#calls++ % 3]?.record(
         { name: "shop", version: this.version } as never,
@@ -74,7 +77,36 @@ class Cluster {
   }
 }
 
+describe("a function whose callers do not wait", () => {
+  const finishes: Call = ["abandoned", 3000, undefined, "succeed"]
+  const hangs: Call = ["abandoned", 3000, undefined, "fail"]
+
+  it.each([1, 30, 3600])("fails only while its calls do not finish, with one every %d seconds", (gap) => {
+    const seconds = Math.max(600, 5 * gap)
+    const cluster = new Cluster().run(seconds, gap * 1000, () => finishes)
+    expect(cluster.verdicts).toMatch(/^\.+$/)
+    cluster.run(seconds, gap * 1000, () => hangs).run(seconds, gap * 1000, () => finishes)
+    expect(cluster.master.headings).toEqual(["1 failure", "1 recovery"])
+  })
+
+  it("gets a warning if some of its calls do not finish", () => {
+    expect(new Cluster().run(600, 1000, (at) => at % 5 === 4 ? hangs : finishes).verdicts).toMatch(/^\.+w+$/)
+  })
+})
+
 describe("a function that fails", () => {
+  it("gets no warning about the same calls after its repair", () => {
+    const cluster = new Cluster().run(270, 1000, (at) => at % 5 === 4 ? ok : error).run(300, 1000, () => ok)
+    expect(cluster.verdicts).toMatch(/^x+\.+$/)
+    expect(cluster.run(300, 1000, (at) => at % 5 === 4 ? error : ok).verdicts).toMatch(/w$/)
+  })
+
+  it("is blamed on its most frequent recent reason", () => {
+    const cluster = new Cluster().run(3600, 1000, (at) => at % 4 === 3 ? ["timeout"] : ["503"])
+    expect(cluster.message).toMatch(/; reason: 503$/)
+    expect(cluster.run(120, 1000, (at) => at % 4 === 3 ? ["503"] : ["timeout"]).message).toMatch(/; reason: timeout$/)
+  })
+
   it("is reported at once, however many calls succeeded before, and recovers with them", () => {
     const cluster = new Cluster().run(600, 10, () => ok).run(120, 10, () => error).run(120, 10, () => ok)
     expect(cluster.verdicts).toMatch(/^\.{40}x{8}\.{8}$/)

@@ -3,7 +3,8 @@ import * as Check from "../../../../src/platform/health/doctor/Check.ts"
 import * as Findings from "../../../../src/platform/health/doctor/Findings.ts"
 
 const full = Check.failure("disk", "disk", "the disk is full", "Free up space.")
-const failing = (name: string) => Check.failure("calls", name, `calls to ${name} fail`, `See ${name}.`)
+const failing = (name: string) =>
+  Check.about(name, Check.failure("calls", name, `calls to ${name} fail`, `See ${name}.`))
 
 describe("Findings", () => {
   it("replaces a check's summary with the problems of every node", () => {
