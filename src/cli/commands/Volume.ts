@@ -98,11 +98,12 @@ export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { 
       params: { name: listed.name },
       reads: VolumeSchemas.Volume
     })
-  const rows = volume.snapshots.map(({ bytes, copies, id, isAtomic, omitted, reason, takenAt }) => [
+  const rows = volume.snapshots.map(({ bytes, copies, damaged = 0, id, isAtomic, omitted = 0, reason, takenAt }) => [
     id,
     formatAge(takenAt, now),
     DeployReport.size(bytes),
-    reason + (isAtomic === false ? " (not atomic)" : "") + (omitted === undefined ? "" : ` (${omitted} unreadable)`),
+    reason + (isAtomic === false ? " (not atomic)" : "") + (damaged > 0 ? ` (${damaged} damaged)` : "") +
+    (omitted > damaged ? ` (${omitted - damaged} unreadable)` : ""),
     copies?.join(", ") || "-"
   ])
   const table = Table.render(["SNAPSHOT", "TAKEN", "SIZE", "REASON", "COPIES"], rows, style)

@@ -44,7 +44,11 @@ async function* decode(child: ChildProcess): AsyncGenerator<ReadonlyArray<Volume
 }
 
 export class VolumeReader {
-  outcome: Volume.Outcome = { isAtomic: false, omitted: { count: 0, examples: [] } }
+  outcome: Volume.Outcome = {
+    isAtomic: false,
+    omitted: { count: 0, examples: [] },
+    damaged: { count: 0, examples: [] }
+  }
   /** Whether the app could notice the pause of the last pass. */
   wasPauseNoticeable = false
   readonly #root: string
@@ -106,7 +110,7 @@ export class VolumeReader {
       }
       if (output._tag === "Resume") wasPaused = (await this.#pause)?.resume() === true
       if (output._tag !== "Done") return []
-      this.outcome = { omitted: output.omitted, isAtomic: output.isAtomic && wasPaused }
+      this.outcome = { omitted: output.omitted, damaged: output.damaged, isAtomic: output.isAtomic && wasPaused }
       return undefined
     }
   }

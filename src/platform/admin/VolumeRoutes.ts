@@ -117,12 +117,13 @@ const replace = Effect.fnUntraced(function*(
     error.isFull
       ? new VolumeError({ reason: error.reason, message: `${error.message}; choose another node with --to NODE` })
       : error)
-  const { isAtomic, omitted } = from.snapshot
+  const { damaged = 0, isAtomic, omitted = 0 } = from.snapshot
   const flaws = [
     ...isAtomic === false ? ["the snapshot is not atomic, so check the app's data"] : [],
-    ...omitted === undefined
+    ...damaged > 0 ? ["the snapshot has a damaged SQLite database"] : [],
+    ...omitted === damaged
       ? []
-      : [`the snapshot lacks ${omitted} of the paths, which could not be read or were deleted`]
+      : [`the snapshot lacks ${omitted - damaged} of the paths, which could not be read or were deleted`]
   ]
   const absent = record === undefined || owner !== undefined ? [] : [
     `${record.node} is not running, so changes after the snapshot are missing. If it returns, its copy is set aside`
@@ -133,9 +134,12 @@ const replace = Effect.fnUntraced(function*(
 const restore = Effect.fnUntraced(function*(placer: Service, { params, payload }: RouteRequest<"volumes.restore">) {
   const { name, record } = yield* find(params.name)
   const picked = yield* pickSnapshot(name, record, payload.snapshot)
-  const snapshot = payload.snapshot === undefined ? (yield* VolumeCopies.newestAvailable(record)) ?? picked : picked
+  const snapshot = payload.snapshot === undefined ? (yield* VolumeCopies.newestIntact(record)) ?? picked : picked
   const restored = yield* replace(placer, name, { node: payload.node, snapshot, paths: [] })
-  const skipped = `no running node has the newest snapshot, from ${iso(picked.at)}, so an older one was restored`
+  const skipped = picked.damaged !== undefined
+    ? `the newest snapshot, from ${iso(picked.at)}, has a damaged database, so an older one was restored; ` +
+      `its other files are in \`shoal volume export ${name} FILE --snapshot ${toSnapshot(picked).id}\``
+    : `no running node has the newest snapshot, from ${iso(picked.at)}, so an older one was restored`
   return snapshot === picked ? restored : { ...restored, warnings: [skipped, ...restored.warnings] }
 })
 

@@ -48,6 +48,8 @@ const save = Effect.fnUntraced(
             snapshot,
             problem: snapshot.omitted === undefined
               ? null
+              : snapshot.damaged !== undefined
+              ? `it has a damaged SQLite database; see \`shoal volume snapshot ${name}\``
               : `${snapshot.omitted} of its paths cannot be read, or were deleted`
           }),
         onFailure: ({ message: problem }) =>

@@ -18,6 +18,9 @@ const maxPauses = 2
 /** Lets the app catch up, and lets the files that it was writing settle. */
 const betweenPauses = "2 seconds"
 
+/** A pass finds the damaged databases with a rollback journal, and the next one those with a write-ahead log. */
+const maxRepeats = 3
+
 const maxExamples = 5
 
 export interface Outcome extends Volume.Outcome {
@@ -31,14 +34,21 @@ export interface Captured extends SnapshotWriter.Written, Outcome {
   readonly emptied: ReadonlyArray<string>
 }
 
-export const toSnapshot = ({ at, bytes, emptied, index, isAtomic, omitted }: Captured, reason: Reason): Snapshot => ({
-  index,
-  at,
-  bytes,
-  reason,
-  isAtomic,
-  ...omitted.count + emptied.length > 0 && { omitted: omitted.count + emptied.length }
-})
+export const toSnapshot = (
+  { at, bytes, damaged, emptied, index, isAtomic, omitted }: Captured,
+  reason: Reason
+): Snapshot => {
+  const flawed = omitted.count + emptied.length + damaged.count
+  return {
+    index,
+    at,
+    bytes,
+    reason,
+    isAtomic,
+    ...flawed > 0 && { omitted: flawed },
+    ...damaged.count > 0 && { damaged: damaged.count }
+  }
+}
 
 export const describeOmitted = ({ count, examples }: Volume.Outcome["omitted"]): string =>
   examples.join(", ") + (count > examples.length ? ` and ${count - examples.length} more` : "")
@@ -55,12 +65,13 @@ export const outcomeOf = Effect.fnUntraced(function*(
   reader: Reader,
   { copy, record }: { readonly copy: Copies.Copy; readonly record: VolumeRecord }
 ): Effect.fn.Return<Outcome, VolumeError> {
-  const { isAtomic, omitted } = yield* reader.outcome
+  const { damaged, isAtomic, omitted } = yield* reader.outcome
   const files = (yield* disk.list(Copies.nameOf(copy))).filter(({ isFile }) => isFile).map(({ name }) => name)
   const replaced = record.paths.filter((path) => files.includes(Volume.directoryOf(path)))
   const strays = files.filter((name) => !replaced.some((path) => Volume.directoryOf(path) === name))
   return {
     isAtomic,
+    damaged,
     omitted: {
       count: omitted.count + replaced.length,
       examples: [...replaced.map((path) => `${path} (a file or link has replaced its directory)`), ...omitted.examples]
@@ -103,11 +114,23 @@ export const open = Effect.fnUntraced(function*(
     ? fromScratch()
     : Effect.catch(disk.read(Copies.nameOf(copy), knownOf(snapshots.readLocal, session.has, base.index)), fromScratch)
 
-  const pass = Effect.fnUntraced(function*(kind: Volume.Pass) {
+  const readOnce = Effect.fnUntraced(function*(kind: Volume.Pass) {
     const at = yield* Clock.currentTimeMillis
     const { bytes, index } = base = yield* SnapshotWriter.write(session, reader.pass(kind), { base, isCompact })
     const { emptied = [] } = copy
     return { at, bytes, index, emptied, ...yield* outcomeOf(disk, reader, { copy, record }) } satisfies Captured
+  })
+
+  /** Repeats a pass that has found a damaged database, in order to store its files as they are. */
+  const pass = Effect.fnUntraced(function*(kind: Volume.Pass) {
+    for (let repeats = 0; repeats <= maxRepeats; repeats++) {
+      const { damaged } = yield* reader.outcome
+      const captured = yield* readOnce(kind)
+      if (captured.damaged.count === damaged.count) return captured
+    }
+    return yield* failed(
+      `more databases in the volume of ${copy.name} are damaged each time it is read; check its disk`
+    )
   })
 
   /** Captures one moment of a volume that is in use, or else the best that is possible without a longer pause. */

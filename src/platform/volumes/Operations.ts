@@ -149,8 +149,10 @@ export const configure = Effect.fnUntraced(function*(parts: Parts, { name, setti
   return yield* Effect.as((yield* Catalog).follow(name), [])
 })
 
+export const damagedKey = (name: string): string => `damaged ${name}`
+
 /** Reports the ways in which a snapshot falls short, and returns them as warnings. */
-const reportFlaws = Effect.fnUntraced(function*(name: Name, { isAtomic, omitted, strays }: Capture.Outcome) {
+const reportFlaws = Effect.fnUntraced(function*(name: Name, { damaged, isAtomic, omitted, strays }: Capture.Outcome) {
   const flaws = [{
     key: `torn ${name}`,
     isPresent: !isAtomic,
@@ -164,20 +166,28 @@ const reportFlaws = Effect.fnUntraced(function*(name: Name, { isAtomic, omitted,
     message: `the snapshot of ${name} lacks ${Capture.describeOmitted(omitted)}`,
     remedy: "Make those files readable by their owner, or delete them."
   }, {
+    key: damagedKey(name),
+    isPresent: damaged.count > 0,
+    // Like a failed snapshot, this leaves the data without a usable copy.
+    isWarning: false,
+    message: `the volume of ${name} has a damaged SQLite database: ${Capture.describeOmitted(damaged)}`,
+    remedy: "The snapshot has it as it is, and all other files. Repair or delete it, or run " +
+      `\`shoal volume restore ${name}\` to return the whole volume to its newest intact snapshot.`
+  }, {
     key: `stray ${name}`,
     isPresent: strays.count > 0,
     message: `${name} wrote ${Capture.describeOmitted(strays)} outside its volume's paths, which no snapshot includes`,
     remedy: "Each path is a symbolic link, so `..` leads out of it. Move those files into a path, or delete them."
   }]
-  for (const { isPresent, key, ...problem } of flaws) {
-    yield* isPresent ? Problems.report(key, { check: "volumes", ...problem, isWarning: true }) : Problems.resolve(key)
+  for (const { isPresent, isWarning = true, key, ...problem } of flaws) {
+    yield* isPresent ? Problems.report(key, { check: "volumes", ...problem, isWarning }) : Problems.resolve(key)
   }
   return flaws.filter(({ isPresent }) => isPresent).map(({ message, remedy }) => `${message}. ${remedy}`)
 })
 
 /** Withdraws what this node has reported about a volume that it no longer has. */
 export const forget = Effect.fnUntraced(function*(name: Name) {
-  for (const key of ["snapshot", "torn", "omitted", "stray"]) yield* Problems.resolve(`${key} ${name}`)
+  for (const key of ["snapshot", "torn", "omitted", "damaged", "stray"]) yield* Problems.resolve(`${key} ${name}`)
   yield* Problems.resolve(Copies.emptiedKey(name))
   const registry = yield* Metric.MetricRegistry
   for (const [key, { attributes, id }] of registry) {

@@ -9,13 +9,14 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
+import * as Problems from "../../library/actor/Problems.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
 import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
-import { commit, type Input, locate, makeId, type Parts, readLatest } from "./Operations.ts"
+import { commit, damagedKey, type Input, locate, makeId, type Parts, readLatest } from "./Operations.ts"
 import * as Snapshots from "./Snapshots.ts"
 import * as SnapshotWriter from "./SnapshotWriter.ts"
 import * as VolumePeers from "./VolumePeers.ts"
@@ -210,6 +211,7 @@ export const restore = Effect.fnUntraced(function*(parts: Parts, { name, to }: T
   const settings = record?.settings ?? from.settings
   const choosing = next.choose({ snapshots, ...settings && { settings } }, copy && { copy, last: saved?.last })
   const warnings = yield* saved?.session.record(choosing) ?? choosing
+  if (content.damaged === undefined) yield* Problems.resolve(damagedKey(name))
   yield* Effect.annotateLogs(Effect.logInfo("restored a volume"), { function: name, node: to })
   return warnings
 }, Effect.scoped)

@@ -28,10 +28,16 @@ export const locate = Effect.fnUntraced(function*(snapshots: ReadonlyArray<Snaps
 })
 
 /** Returns the newest snapshot that a running node has, or undefined if there is none. */
-export const newestAvailable = Effect.fnUntraced(function*({ snapshots }: VolumeRecord) {
+export const newestAvailable = Effect.fnUntraced(function*({ snapshots }: Pick<VolumeRecord, "snapshots">) {
   for (const snapshot of snapshots) {
     const { copiesOf, isCertain } = yield* locate([snapshot])
     if (copiesOf(snapshot).length > 0 || (!isCertain && snapshot.isUncopied !== true)) return snapshot
   }
   return undefined
+})
+
+/** Returns the snapshot that a restore uses by default. One with a damaged database is the last resort. */
+export const newestIntact = Effect.fnUntraced(function*({ snapshots }: VolumeRecord) {
+  const intact = snapshots.filter(({ damaged }) => damaged === undefined)
+  return yield* newestAvailable({ snapshots: [...new Set([...intact, ...snapshots])] })
 })

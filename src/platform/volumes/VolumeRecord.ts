@@ -21,6 +21,8 @@ export const Snapshot = Schema.Struct({
   isAtomic: Schema.optionalKey(Schema.Boolean),
   /** The number of paths that could not be read. */
   omitted: Schema.optionalKey(Schema.Int),
+  /** How many of those are damaged SQLite databases, which the snapshot has as they were, with their journals. */
+  damaged: Schema.optionalKey(Schema.Int),
   /** Set if no other machine stored the snapshot when it was taken. */
   isUncopied: Schema.optionalKey(Schema.Literal(true))
 })
@@ -87,6 +89,7 @@ export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | und
     ...periods(all, 24 * hourMs, 7).map(([last]) => last),
     ...hourly.slice(0, 3),
     all.find(({ isUncopied }) => isUncopied !== true),
+    all.find(({ damaged }) => damaged === undefined),
     all.find(({ isAtomic, omitted }) => isAtomic !== false && omitted === undefined),
     all.find(({ isAtomic, isUncopied, omitted }) => isAtomic !== false && (omitted ?? isUncopied) === undefined),
     ...all.filter(({ reason }) => reason !== "hourly").slice(0, 10)

@@ -59,15 +59,29 @@ const copyBytes = (descriptor: number, target: string): void => {
   }
 }
 
-/** Applies or rolls back the copy's journal, so that the database is a single file. */
-export const recover = async (target: string): Promise<void> => {
+/** SQLite rejects the content of a database or of its journal. */
+export class Damaged extends Error {}
+
+/** The result codes that a private copy can owe only to its content: `ERROR`, `READONLY`, `CORRUPT` and `NOTADB`. */
+const damageCodes: ReadonlyArray<number> = [1, 8, 11, 26]
+
+const execute = async (target: string, sql: string): Promise<void> => {
   const database = new (await import("node:sqlite")).DatabaseSync(target)
   try {
-    database.exec("pragma schema_version")
+    database.exec(sql)
+  } catch (cause) {
+    const isDamage = cause instanceof Error && "errcode" in cause && damageCodes.includes(Number(cause.errcode) & 0xff)
+    throw isDamage ? new Damaged(cause.message, { cause }) : cause
   } finally {
     database.close()
   }
-  // Closing does not report a failed checkpoint.
+}
+
+/** Applies or rolls back the copy's journal, so that the database is a single file. */
+export const recover = async (target: string): Promise<void> => {
+  await execute(target, "pragma schema_version")
+  // Closing does not report a failed checkpoint, but an explicit one does.
+  if (Fs.existsSync(`${target}-wal`)) await execute(target, "pragma wal_checkpoint")
   if (Fs.existsSync(`${target}-wal`)) throw new Error("cannot apply its write-ahead log; check the free disk space")
 }
 

@@ -83,7 +83,9 @@ export function* chunksOf(descriptor: number): Generator<Buffer> {
 export const copyDatabase = async ({ file, path }: Found, descriptor: number, scratch: string): Promise<number> => {
   const copy = Path.join(scratch, "database")
   await DatabaseCopy.write({ file, descriptor }, copy).catch((cause: Error) => {
-    const error = new Error(`cannot copy the database ${path}: ${cause.message}`, { cause })
+    const message = `cannot copy the database ${path}: ${cause.message}`
+    if (cause instanceof DatabaseCopy.Damaged) throw new DatabaseCopy.Damaged(message, { cause })
+    const error = new Error(message, { cause })
     throw Object.assign(error, SystemError.codeOf(cause) === "ENOSPC" && { code: "ENOSPC" })
   })
   const opened = open(copy)

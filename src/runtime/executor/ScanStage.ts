@@ -89,7 +89,9 @@ export class Stage {
       }
       this.#copies.set(found.path, copy)
       // Recovery looks at the live super-journal of a transaction that spans databases.
-      if (!isOnline(found) && found.sidecars.includes("-journal")) await DatabaseCopy.recover(copy)
+      if (!isOnline(found) && found.sidecars.includes("-journal")) {
+        await DatabaseCopy.recover(copy).catch((cause) => onError(found.path, cause))
+      }
     }
   }
 
@@ -141,9 +143,12 @@ export class Stage {
   /** Makes a sparse file with the source's length and only some of its chunks. */
   #copyChunks(source: number, copy: string, chunks: ReadonlySet<number>): void {
     const [target, buffer] = [Fs.openSync(copy, "w", 0o600), Buffer.allocUnsafe(chunkBytes)]
-    Fs.ftruncateSync(target, Fs.fstatSync(source).size)
+    const { size } = Fs.fstatSync(source)
+    Fs.ftruncateSync(target, size)
     for (const index of chunks) {
       const position = index * chunkBytes
+      // A damaged log can name any position.
+      if (position >= size) continue
       this.#write(target, buffer.subarray(0, Fs.readSync(source, buffer, 0, chunkBytes, position)), position)
     }
     Fs.closeSync(target)

@@ -2,11 +2,13 @@
  *
  * A file is unchanged if it has the same stamp, which consists of its inode, size and change time. A pass shows one
  * moment if nothing changed after it began, or if it copied every changed file while the app was paused. A SQLite
- * database and its journals count as one file, except in the passes that read files as they are. */
+ * database and its journals count as one file, except in the passes that read files as they are. A pass that finds
+ * a damaged database leaves it unchanged, and later passes read it and its journals as they are. */
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
+import { Damaged } from "./DatabaseCopy.ts"
 import * as Scan from "./Scan.ts"
 import { toPath } from "./ScanNames.ts"
 import { Stage, TooSlow } from "./ScanStage.ts"
@@ -52,6 +54,8 @@ interface Step {
 
 const stampOf = ({ ctimeMs, ino, size }: Fs.Stats): string => `${ino}:${size}:${ctimeMs}`
 
+const labelOf = (path: string): string => (Volume.toProject(path) ?? path).slice(0, 200)
+
 const isUntouched = ({ file, stats }: Scan.Found): boolean => {
   const now = Fs.lstatSync(toPath(file), { throwIfNoEntry: false })
   return now !== undefined && stampOf(now) === stampOf(stats)
@@ -64,6 +68,7 @@ export class Scanner {
   #known: Array<Volume.Known>
   /** Whether the pass is of a kind that a move repeats, which reads the same changing files each time. */
   #isRepeated = false
+  readonly #damaged = new Set<string>()
   #outcome = { isAtomic: true, omitted: { count: 0, examples: new Array<string>() } }
 
   /** `known` must be in the order of a walk. */
@@ -95,7 +100,8 @@ export class Scanner {
       const stage = new Stage(this.#scratch, request.room)
       await this.#readPaused(stage, request, pauser).finally(() => stage.close())
     }
-    return this.#outcome
+    const examples = this.#damaged.values().take(maxExamples).map(labelOf).toArray()
+    return { ...this.#outcome, damaged: { count: this.#damaged.size, examples } }
   }
 
   /** A snapshot has only directories at its top. The node reports any other entry there. */
@@ -110,22 +116,30 @@ export class Scanner {
 
   readonly #onError: Scan.OnError = (path, cause) => {
     const code = SystemError.codeOf(cause) ?? ""
-    if (Scan.isGone(cause)) this.#outcome.isAtomic = false
+    if (cause instanceof Damaged) this.#noteDamage(path, cause)
+    else if (Scan.isGone(cause)) this.#outcome.isAtomic = false
     else if (/^(?:EACCES|EPERM|ENAMETOOLONG)$/.test(code)) {
       this.#omit(path, code === "ENAMETOOLONG" ? "its path is too long" : "permission denied")
     } else throw cause
   }
 
+  /** Throws any other error. */
+  #noteDamage(path: string, cause: unknown): void {
+    if (!(cause instanceof Damaged)) throw cause
+    this.#damaged.add(path)
+    this.#outcome.isAtomic = false
+  }
+
   #omit(path: string, why: string): void {
     const { omitted } = this.#outcome
     if (omitted.count++ < maxExamples) {
-      omitted.examples.push(`${(Volume.toProject(path) ?? path).slice(0, 200)} (${why})`)
+      omitted.examples.push(`${labelOf(path)} (${why})`)
     }
   }
 
   /** Returns the journals that belong to a file, which has none unless it is a SQLite database. */
   #journalsOf({ file, path, sidecars, stats }: Scan.Found, stage: Stage | undefined): ReadonlyArray<string> {
-    if (sidecars.length === 0 || !stats.isFile()) return []
+    if (sidecars.length === 0 || !stats.isFile() || this.#damaged.has(path)) return []
     if (stage?.isLocked(path) === true) return sidecars
     try {
       const descriptor = Scan.open(file)
@@ -198,7 +212,14 @@ export class Scanner {
   ): Promise<void> {
     const known: Array<Volume.Known> = []
     for (const { before, changed, isRemoved } of steps) {
-      const after = changed !== undefined ? await read(changed, before) : isRemoved ? undefined : before
+      let after = isRemoved ? undefined : before
+      if (changed !== undefined) {
+        try {
+          after = await read(changed, before)
+        } catch (cause) {
+          this.#noteDamage(changed.path, cause)
+        }
+      }
       if (after !== undefined) known.push(after)
       else if (before !== undefined) await this.#send({ path: before.path, kind: "removed" })
     }
@@ -225,7 +246,9 @@ export class Scanner {
           return undefined
         }
         const [original] = descriptors
-        if (mode === "running" && original !== undefined && Scan.isDatabase(original)) {
+        if (
+          mode === "running" && original !== undefined && !this.#damaged.has(changed.path) && Scan.isDatabase(original)
+        ) {
           if (changed.stats.size > request.room) throw Object.assign(new Error("no space"), { code: "ENOSPC" })
           descriptors.unshift(await Scan.copyDatabase(changed, original, this.#scratch))
         }

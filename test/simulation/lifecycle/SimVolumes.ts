@@ -43,7 +43,11 @@ const diskOf = (files: Files): Volumes.Disk => {
             Stream.fromIterableEffect(list(copy)),
             (_) => Stream.fromIterableEffect(attempt(read(copy, _)))
           ),
-        outcome: Effect.succeed({ isAtomic: true, omitted: { count: 0, examples: [] } })
+        outcome: Effect.succeed({
+          isAtomic: true,
+          omitted: { count: 0, examples: [] },
+          damaged: { count: 0, examples: [] }
+        })
       }),
     room: Effect.succeed(Infinity),
     dropBallast: Effect.succeed(false),

@@ -30,6 +30,8 @@ export interface Outcome {
   readonly isAtomic: boolean
   /** The number of paths that could not be read, and the first few with their causes. */
   readonly omitted: { readonly count: number; readonly examples: ReadonlyArray<string> }
+  /** The databases that SQLite has rejected in any pass so far. The pass that finds one does not read it. */
+  readonly damaged: Outcome["omitted"]
 }
 
 /** How a pass treats the files that an app is changing.

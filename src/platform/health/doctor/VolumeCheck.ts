@@ -18,7 +18,7 @@ export const examine = Effect.gen(function*() {
   const stranded = yield* Effect.forEach(
     down,
     ([name, record]) =>
-      Effect.map(VolumeCopies.newestAvailable(record), (last): Check.Problem => ({
+      Effect.map(VolumeCopies.newestIntact(record), (last): Check.Problem => ({
         check,
         subject: name,
         message: `the volume of ${name} is on ${record.node}, which is not running`,
