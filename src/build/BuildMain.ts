@@ -210,6 +210,7 @@ for (
     ["executor", Entries.executor],
     ["hooks", Entries.handlers],
     ["bundler/router", Entries.router],
+    ["backup/offsite", Entries.backups],
     ["node/jobs", Entries.jobs],
     ["node/kv", Entries.kvThread]
   ] as const

@@ -34,6 +34,7 @@ export const handlers = ["src/library/hooks/StarterMain.ts"]
 export const router = ["src/platform/bundler/router/RouterMain.ts"]
 export const jobs = ["src/platform/jobs/database/DatabaseMain.ts"]
 export const kvThread = ["src/platform/kv/database/KvMain.ts"]
+export const backups = ["src/platform/backup/offsite/FolderMain.ts"]
 
 /** The dashboard, built into a single file. */
 export const page = "src/platform/dashboard/DashboardMain.ts"
@@ -42,6 +43,7 @@ export const page = "src/platform/dashboard/DashboardMain.ts"
 const scripts = ["BuildMain", "PackMain", "VendorHook", "docs/GenerateMain"].map((name) => `src/build/${name}.ts`)
 
 export const isEntry = (file: string): boolean =>
-  [library, [command, page], executor, instances, gateway, handlers, router, jobs, kvThread, scripts].flat().includes(
-    file
-  )
+  [library, [command, page], executor, instances, gateway, handlers, router, jobs, kvThread, backups, scripts].flat()
+    .includes(
+      file
+    )

@@ -1,5 +1,6 @@
 /** Lists the kinds of value that the catalog replicates. A test checks that none is missing. */
 import * as Schema from "effect/Schema"
+import * as Lineage from "../platform/backup/Lineage.ts"
 import * as Kind from "../platform/catalog/Kind.ts"
 import * as AccountRecord from "../platform/certificates/AccountRecord.ts"
 import * as CertificateRecord from "../platform/certificates/CertificateRecord.ts"
@@ -35,6 +36,7 @@ export const all: ReadonlyArray<Kind.Known> = [
   DomainRecord.kind,
   KvEngine.kind,
   KvLayout.kind,
+  Lineage.kind,
   Maintenance.kind,
   OrderRecord.kind,
   RemovedKeys.kind,

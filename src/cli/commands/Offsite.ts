@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { applyChange, defaults, type Enable, Listed, Plan, Preview, Status } from "../../platform/api/OffsiteSchemas.ts"
+import type { Owner } from "../../platform/backup/offsite/BackupPlan.ts"
 import { backupsIn } from "../../platform/backup/offsite/Destination.ts"
 import * as Encryption from "../../platform/backup/offsite/Encryption.ts"
 import * as Marks from "../../platform/backup/offsite/Marks.ts"
@@ -106,6 +107,7 @@ interface DestinationFlags extends Inspect.Flags, BackupLocation.Flags {
 interface EnableFlags extends DestinationFlags {
   readonly keep?: string | undefined
   readonly schedule?: string | undefined
+  readonly adopt?: boolean
   readonly dryRun?: boolean
 }
 
@@ -113,10 +115,12 @@ export const enable = Effect.fn("Offsite.enable")(function*(flags: EnableFlags) 
   const { destination, keep, schedule } = flags
   const named: Enable = {
     ...destination !== undefined && { url: yield* BackupLocation.decodeUrl(destination) },
+    ...flags.adopt === true && { adopt: true },
     ...keep !== undefined && { keep: yield* decodeFlag("keep", Plan.fields.keep, Number(keep)) },
     ...schedule !== undefined && { schedule: yield* decodeFlag("schedule", Plan.fields.schedule, schedule) }
   }
   const server = yield* connect(flags)
+  if (flags.adopt === true) yield* OldNodes.reject(server, "--adopt", FeatureLevel.v6)
   const { plan: before } = yield* readStatus(server)
   const url = named.url ?? before?.url
   if (url === undefined) return yield* new UsageError({ message: "expected a bucket or a directory for the backups" })
@@ -163,36 +167,44 @@ export const enable = Effect.fn("Offsite.enable")(function*(flags: EnableFlags) 
   yield* follow(flags, server)
 })
 
-const describeGaps = ({ gaps, state }: Listed): string =>
+const describeGaps = ({ gaps, namespaceGaps = [], state }: Listed): string =>
   gaps === null
     ? state === "incomplete" ? "unknown" : "-"
     : BackupFile.list(
-      gaps.map(({ kind, name, state }) => `${name} (${state} ${kind === "function" ? "code" : kind})`)
+      [...gaps, ...namespaceGaps].map(({ kind, name, state }) =>
+        `${name} (${state} ${kind === "function" ? "code" : kind})`
+      )
     ) ||
       "-"
 
-const listDirectly = Effect.fnUntraced(function*(given: string, flags: DestinationFlags) {
-  const { destination } = yield* BackupLocation.open(given, flags)
-  const passphrase = yield* BackupSecrets.open(flags.passphraseFile)
-  return yield* Marks.list(destination, passphrase && BackupFile.keyFor(given, passphrase))
-}, Effect.catchTag("OffsiteError", BackupLocation.toCommandError))
+const listDirectly = Effect.fnUntraced(
+  function*(given: string, flags: DestinationFlags, owner: Owner | undefined) {
+    const { destination } = yield* BackupLocation.open(given, flags)
+    const passphrase = yield* BackupSecrets.open(flags.passphraseFile)
+    return yield* Marks.list(destination, passphrase && BackupFile.keyFor(given, passphrase), owner)
+  },
+  Effect.scoped,
+  Effect.catchTag("OffsiteError", BackupLocation.toCommandError)
+)
 
 export const list = Effect.fn("Offsite.list")(function*(flags: DestinationFlags) {
   const server = yield* AdminClient.server(flags)
   if (flags.destination === undefined) {
     yield* OldNodes.reject(server, "shoal offsite list without a destination", FeatureLevel.v5)
   }
+  // A destination can be listed when no cluster is left.
+  const { clusterId: own, lineage } = (yield* Effect.orElseSucceed(BackupLocation.ownBackups(server), () =>
+    undefined)) ?? {}
+  const owner = own === undefined || lineage === undefined ? undefined : { clusterId: own, lineage }
   const found = flags.destination === undefined
     ? yield* AdminClient.call(server, "GET /system/offsite/backups", {
       reads: Schema.Array(Listed),
       timeout: "1 minute"
     })
-    : yield* listDirectly(flags.destination, flags)
-  // A destination can be listed when no cluster is left.
-  const own = (yield* Effect.orElseSucceed(BackupLocation.ownBackups(server), () => undefined))?.clusterId
+    : yield* listDirectly(flags.destination, flags, owner)
   const rows = found.map((backup) => [
     BackupFile.formatTime(Date.parse(backup.takenAt)),
-    backup.clusterId === own ? `${own} (this one)` : backup.clusterId,
+    backup.clusterId === own ? `${own} (${backup.isForeign === true ? "a copy" : "this one"})` : backup.clusterId,
     backup.state,
     describeGaps(backup),
     backup.name

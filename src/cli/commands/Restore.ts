@@ -3,7 +3,7 @@
 import * as Effect from "effect/Effect"
 import { problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
-import { CommandError } from "../Failure.ts"
+import { CommandError, UsageError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
 import * as Progress from "../output/Progress.ts"
@@ -24,7 +24,7 @@ const actions = [
   ["functions", "restored", "add the functions"],
   ["functions", "overwritten", "switch to the backup's version of"],
   ["functions", "repaired", "upload the lost code of"],
-  ["functions", "conflict", "leave alone, because of a conflict,"],
+  ["functions", "conflict", "leave alone, because of a conflict, the code of"],
   ["volumes", "restored", "add the volumes of"],
   ["volumes", "overwritten", "replace the data in the volumes of"],
   ["namespaces", "restored", "add the missing keys of"],
@@ -135,14 +135,13 @@ const conclude = Effect.fnUntraced(function*(
     backups
   }
   const conflicts = functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
-  if (conflicts.length > 0 && !dryRun) {
+  if (conflicts.length > 0 && !dryRun && flags.keepCode !== true) {
     return yield* new CommandError({
       reason: "conflict",
       message: `did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`,
       remedy: "Pass --overwrite to switch to the version in the backup." +
         (volumes.some(({ outcome }) => outcome === "skipped for the conflict")
-          ? " To restore only the data, first note the live version in `shoal versions NAME`, and afterward run " +
-            "`shoal rollback NAME --to VERSION`."
+          ? " To restore only the data, pass --keep-code."
           : ""),
       answer: result
     })
@@ -157,6 +156,11 @@ const conclude = Effect.fnUntraced(function*(
 })
 
 export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
+  if (given.overwrite && given.keepCode === true) {
+    return yield* new UsageError({
+      message: "--overwrite replaces the code, so it cannot be combined with --keep-code"
+    })
+  }
   const targets = yield* RestoreKeys.parseTargets(given.namespaces ?? [], given.skipKv === true)
   const flags = { ...given, namespaces: [...targets.keys()] }
   const { dryRun, json } = flags

@@ -133,8 +133,6 @@ export interface Input {
   readonly bytes: Bytes
   /** Anyone who can write to a destination could put an unencrypted archive there, but not an encrypted one. */
   readonly mayBePlain: boolean
-  /** The backup to try if this one is damaged. */
-  readonly earlier?: string | undefined
 }
 
 export const keyFor = (path: string, passphrase: Passphrase | undefined) => (salt: string) =>
@@ -153,7 +151,7 @@ export interface Verified {
 
 /** Reads a whole backup, and decrypts it if necessary. */
 export const verify = Effect.fnUntraced(function*(
-  { earlier, mayBePlain, path, ...input }: Input,
+  { mayBePlain, path, ...input }: Input,
   { isQuiet, passphrase }: { readonly isQuiet: boolean; readonly passphrase: Passphrase | undefined }
 ) {
   const bytes = Stream.catchTag(
@@ -166,7 +164,7 @@ export const verify = Effect.fnUntraced(function*(
     Stream.mapError((error) => {
       if (error._tag === "OffsiteError") return new CommandError({ reason: "backup-locked", message: error.message })
       if (error._tag !== "ArchiveError") return error
-      const remedy = earlier === undefined ? remedies[error.reason] : `Restore the one before it: ${earlier}`
+      const remedy = remedies[error.reason]
       return new CommandError({ reason: error.reason, message: `${path} ${error.message}`, remedy })
     })
   )

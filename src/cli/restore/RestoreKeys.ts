@@ -52,7 +52,7 @@ const boundIn = ({ functions, inventory }: Source): ReadonlyArray<string> => {
 
 /** Extends a plan that already has its functions, and returns warnings about it. */
 export const preview = Effect.fnUntraced(function*({ flags, server, sources, targets }: Job, plan: Results) {
-  const conflicts = plan.functions.filter(({ outcome }) => outcome === "conflict")
+  const conflicts = flags.keepCode === true ? [] : plan.functions.filter(({ outcome }) => outcome === "conflict")
   const saved = sources.flatMap(({ inventory, namespaces }) =>
     inventory.namespaces.filter(({ copy, name }) => copy !== null && namespaces.has(name))
   )

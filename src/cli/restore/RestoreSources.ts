@@ -2,22 +2,21 @@
  * volume and namespace. */
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs/promises"
-import { describeNamespace } from "../../platform/api/BackupSchemas.ts"
-import { isSameUrl } from "../../platform/api/OffsiteSchemas.ts"
+import * as Path from "node:path"
+import { allNamespaces, describeNamespace } from "../../platform/api/BackupSchemas.ts"
 import * as BackupPlan from "../../platform/backup/offsite/BackupPlan.ts"
-import { backupsIn, lostIn } from "../../platform/backup/offsite/Destination.ts"
 import * as Marks from "../../platform/backup/offsite/Marks.ts"
 import type { Summary } from "../../platform/backup/offsite/Summary.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import * as BackupLocation from "../input/BackupLocation.ts"
 import type { Passphrase } from "../input/BackupSecrets.ts"
-import { Session } from "../Session.ts"
+import type { Session } from "../Session.ts"
+import * as RestoreHistory from "./RestoreHistory.ts"
+import { warn } from "./RestoreHistory.ts"
 
-export interface Flags extends BackupLocation.Flags, BackupPlan.Request {
-  readonly file: string
+export interface Flags extends BackupLocation.Flags, BackupPlan.Request, RestoreHistory.Flags {
   readonly json: boolean
-  readonly fromCluster?: string | undefined
 }
 
 /** A backup, and the names to take from it. */
@@ -33,94 +32,66 @@ interface Candidate {
   readonly verified: Effect.Effect<BackupFile.Verified, CommandError, Session>
 }
 
-const warn = (text: string) => Session.use(({ printError }) => printError(`shoal: warning: ${text}\n`))
-
 const scan = (input: BackupFile.Input, flags: Flags, passphrase: Passphrase | undefined) =>
   Effect.map(
     BackupFile.verify(input, { passphrase, isQuiet: flags.json }),
     (found): Candidate => ({ ...input, summary: found.inventory.contents.summary, verified: Effect.succeed(found) })
   )
 
-/** Returns the backups of the cluster to restore from, and names the other clusters. */
-const chooseCluster = Effect.fnUntraced(function*(
-  server: URL,
-  { all, url }: { readonly all: ReadonlyArray<BackupPlan.Stored>; readonly url: string },
-  flags: Flags
-) {
-  const { clusterId: own, storedIn } = yield* BackupLocation.ownBackups(server)
-  const chosen = flags.fromCluster ?? BackupPlan.clusterOf(all, own)
-  const clusters = Map.groupBy(all, ({ clusterId }) => clusterId)
-  const others = [...clusters].filter(([id]) => id !== chosen)
-    .map(([id, [newest]]) => `${id} (last at ${BackupFile.formatTime(newest?.at ?? 0)})`)
-  const backups = clusters.get(chosen ?? "")
-  if (backups === undefined) {
-    return yield* new CommandError({
-      reason: "not-a-backup",
-      message: `${flags.file} has no backups${chosen === undefined ? "" : ` of the cluster ${chosen}`}`,
-      ...others.length > 0 && { remedy: `It has those of ${BackupFile.list(others)}.` }
-    })
-  }
-  if (flags.fromCluster !== undefined) return backups
-  if (chosen !== own && storedIn !== undefined && isSameUrl(storedIn, url)) {
-    return yield* new CommandError({
-      reason: "not-a-backup",
-      message: `this cluster's own backups are gone from ${url}; nothing was restored`,
-      remedy: `To restore another cluster's, pass --from-cluster with one of ${BackupFile.list([...clusters.keys()])}.`
-    })
-  }
-  const source = chosen === own ? "this cluster's own backups" : `the backups of the cluster ${chosen}`
-  if (others.length > 0) {
-    const reason = chosen === own ? "" : ", which has the newest"
-    yield* warn(`using ${source}${reason}; to use those of ${BackupFile.list(others)}, pass --from-cluster ID`)
-  } else if (own !== undefined && chosen !== own) yield* warn(`using ${source}, because this cluster has none there`)
-  return backups
-})
-
 const isDamaged = ({ reason = "" }: CommandError): boolean => ["not-a-backup", "truncated", "corrupt"].includes(reason)
 
-/** Describes a destination's backups, newest first, until older ones cannot matter. */
+/** Returns the candidates that a restore reads. A full one takes the secrets and tokens from the newest backup. */
+const neededOf = (candidates: ReadonlyArray<Candidate>, flags: Flags): ReadonlyArray<Candidate> => {
+  const chosen = new Set(BackupPlan.restore(candidates, flags).choices.map(({ backup }) => backup))
+  return candidates.filter((candidate, index) => chosen.has(candidate) || (index === 0 && BackupPlan.isFull(flags)))
+}
+
+/** Describes a destination's intact backups, newest first, until older ones cannot matter. */
 const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase: Passphrase | undefined) {
   const { destination, url } = yield* BackupLocation.open(flags.file, flags)
-  const names = yield* destination.list
-  const all = backupsIn(names).filter(({ mark }) => mark !== undefined)
-  const backups = yield* chooseCluster(server, { all, url }, flags)
-  const lost = lostIn(names).find(({ clusterId, name }) =>
-    clusterId === backups[0]?.clusterId && name > backups[0].name
-  )
-  if (lost !== undefined) yield* warn(`the newest backup, ${lost.name}, is gone from ${url}, so an older one is used`)
+  const summaryOf = (backup: BackupPlan.Stored) =>
+    Marks.read(destination, backup, BackupFile.keyFor(`${url}/${backup.name}`, passphrase))
+  const lineageOf = (backup: BackupPlan.Stored) => Effect.map(summaryOf(backup), (summary) => summary?.lineage)
+  const backups = yield* RestoreHistory.choose(server, { url, names: yield* destination.list, lineageOf }, flags)
   const found: Array<Candidate> = []
-  const skipped: Array<{ readonly name: string; readonly error: CommandError }> = []
-  for (const [index, backup] of backups.entries()) {
-    const path = `${url}/${backup.name}`
-    const next = backups[index + 1]
-    const input = {
-      path,
-      bytes: destination.read(backup.name),
-      mayBePlain: false,
-      earlier: next && `${url}/${next.name}`
+  const skipped: Array<{ readonly path: string; readonly error: CommandError }> = []
+  /** Verifies the backups that the plan needs. Dropping a damaged one can make it need another. */
+  const dropDamaged: Effect.Effect<void, CommandError, Session> = Effect.gen(function*() {
+    for (const candidate of neededOf(found, flags)) {
+      const error = yield* Effect.catchIf(Effect.as(candidate.verified, undefined), isDamaged, Effect.succeed)
+      if (error === undefined) continue
+      skipped.push({ path: candidate.path, error })
+      found.splice(found.indexOf(candidate), 1)
+      return yield* dropDamaged
     }
-    const summary = yield* Marks.read(destination, backup, BackupFile.keyFor(path, passphrase))
+  })
+  for (const backup of backups) {
+    const path = `${url}/${backup.name}`
+    const input = { path, bytes: destination.read(backup.name), mayBePlain: false }
+    const summary = yield* summaryOf(backup)
     if (summary !== undefined) {
-      found.push({ path, summary, verified: BackupFile.verify(input, { passphrase, isQuiet: flags.json }) })
+      const verified = yield* Effect.cached(BackupFile.verify(input, { passphrase, isQuiet: flags.json }))
+      found.push({ path, summary, verified })
     } else {
-      yield* scan(input, flags, passphrase).pipe(
-        Effect.map((candidate) => found.push(candidate)),
+      const error = yield* scan(input, flags, passphrase).pipe(
+        Effect.map((candidate) => void found.push(candidate)),
+        // A former passphrase must not quietly select the former backups.
         Effect.catchIf(
-          // A former passphrase must not quietly select the former backups.
-          (error) =>
-            found.length > 0
-              ? isDamaged(error) || error.reason === "backup-locked"
-              : isDamaged(error) && backup.mark === "incomplete",
-          (error) => Effect.sync(() => skipped.push({ name: backup.name, error }))
+          (error) => isDamaged(error) || (found.length + skipped.length > 0 && error.reason === "backup-locked"),
+          Effect.succeed
         )
       )
+      if (error !== undefined) skipped.push({ path, error })
       // Each backup without a summary costs a download, so the search ends at a complete one.
-      if (backup.mark === "verified") break
+      if (backup.mark === "verified" && (error === undefined || !isDamaged(error))) break
     }
+    if (!BackupPlan.restore(found, flags).isFinal) continue
+    yield* dropDamaged
     if (BackupPlan.restore(found, flags).isFinal) break
   }
+  yield* dropDamaged
   if (found.length === 0 && skipped[0] !== undefined) return yield* skipped[0].error
-  for (const { error, name } of skipped) yield* warn(`skipping ${name}: ${error.message}`)
+  for (const { error, path } of skipped) yield* warn(`skipping ${Path.basename(path)}: ${error.message}`)
   return found
 }, Effect.catchTag("OffsiteError", BackupLocation.toCommandError))
 
@@ -148,12 +119,18 @@ const findCandidates = Effect.fnUntraced(function*(server: URL, flags: Flags, pa
 
 const nouns = { function: "code", volume: "volume", namespace: "keys" }
 
-const explainSkip = ({ at, kind, name, skipped }: BackupPlan.Choice<Candidate>): ReadonlyArray<string> =>
-  skipped?.gap === undefined ? [] : [
-    `using the ${nouns[kind]} of ${name} as of ${BackupFile.formatTime(at)}, because later backups lack ` +
-    `${skipped.gap.state === "partial" ? "part of it" : "it"}: ${skipped.gap.problem}` +
-    (skipped.gap.state === "partial" ? "; to use the newest anyway, pass --allow-missing" : "")
+/** A gap in the whole key-value store gives the same text for each namespace that comes from one backup. */
+const explainSkip = ({ at, kind, name, skipped }: BackupPlan.Choice<Candidate>): ReadonlyArray<string> => {
+  if (skipped?.gap === undefined) return []
+  const { problem, state } = skipped.gap
+  const subject = skipped.gap.name === allNamespaces
+    ? describeNamespace(allNamespaces)
+    : `the ${nouns[kind]} of ${name}`
+  return [
+    `using ${subject} as of ${BackupFile.formatTime(at)}, because later backups lack ` +
+    (state === "partial" ? `part of it: ${problem}; to use the newest anyway, pass --allow-missing` : `it: ${problem}`)
   ]
+}
 
 /** Returns the backups to restore from, newest first. Fails if they lack a requested name. Also fails if some code or
  * a whole volume or namespace is missing, unless --allow-missing is set. */
@@ -171,12 +148,10 @@ export const open = Effect.fnUntraced(function*(server: URL, flags: Flags, passp
       remedy: `It contains ${BackupFile.list([...new Set(newest.map(labelOf))]) || "no functions"}.`
     })
   }
-  for (const warning of choices.flatMap(explainSkip)) yield* warn(warning)
+  for (const warning of new Set(choices.flatMap(explainSkip))) yield* warn(warning)
   const sources: Array<Source> = []
-  for (const [index, candidate] of candidates.entries()) {
+  for (const candidate of neededOf(candidates, flags)) {
     const taken = choices.filter(({ backup }) => backup === candidate)
-    // A full restore takes the secrets and tokens from the newest backup.
-    if (taken.length === 0 && (index > 0 || !BackupPlan.isFull(flags))) continue
     const namesOf = (kind: BackupPlan.Subject["kind"]) =>
       new Set(taken.filter((each) => each.kind === kind).map(({ name }) => name))
     sources.push({

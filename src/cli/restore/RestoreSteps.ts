@@ -27,6 +27,7 @@ export interface Flags extends BackupPlan.Request {
   readonly overwrite: boolean
   readonly overwriteVolumes?: boolean
   readonly overwriteKeys?: boolean
+  readonly keepCode?: boolean
   readonly skipSecrets?: boolean
   readonly skipTokens?: boolean
 }
@@ -146,6 +147,20 @@ const missingRow = (name: string): FunctionRow => ({ name, outcome: "missing", l
 export const savedVolumes = ({ inventory, volumes }: Source): ReadonlyArray<SavedVolume> =>
   inventory.volumes.filter(({ name }) => volumes.has(name))
 
+const Deployed = Schema.Struct({
+  version: Schema.NullOr(Schema.String),
+  versions: Schema.Array(Schema.Struct({ version: Schema.String, bundle: Schema.String }))
+})
+
+/** Whether the live version differs from the backup's only in its settings. */
+const hasSameCode = Effect.fnUntraced(function*({ server, sources }: Job, { live, name }: FunctionRow) {
+  const saved = sources.find(({ functions }) => functions.has(name))?.inventory.functions.get(name)?.saved.function
+  const bundle = saved?.versions.find(({ version }) => version === live)?.bundle
+  const { read } = yield* send(server, "GET /system/functions/:name", { params: { name } })
+  const current = yield* read(Deployed, "the function")
+  return current.versions.some((each) => each.version === current.version && each.bundle === bundle)
+})
+
 /** Asks the cluster what each step would do, and changes nothing. */
 export const preview = Effect.fnUntraced(function*(job: Job, plan: Results) {
   const { flags, server, sources } = job
@@ -160,7 +175,11 @@ export const preview = Effect.fnUntraced(function*(job: Job, plan: Results) {
   }
   const saved = sources.flatMap(savedVolumes).filter(({ snapshot }) => snapshot !== null)
   const existing = new Set((saved.length === 0 ? [] : yield* Volume.readAll(server)).map(({ name }) => name))
-  const conflicts = new Set(plan.functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name))
+  const conflicts = new Set<string>()
+  for (const row of plan.functions) {
+    if (row.outcome !== "conflict" || flags.keepCode === true || !saved.some(({ name }) => name === row.name)) continue
+    if (flags.overwriteVolumes !== true || !(yield* hasSameCode(job, row))) conflicts.add(row.name)
+  }
   const outcomeOf = (name: string): VolumeRow["outcome"] => {
     if (existing.has(name) && flags.overwriteVolumes !== true) return "kept the existing volume"
     if (conflicts.has(name)) return "skipped for the conflict"

@@ -3,6 +3,7 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as Schema from "effect/Schema"
 import { error, summary } from "./EndpointParts.ts"
+import { Lineage } from "./LineageSchema.ts"
 import { Enable, Listed, Preview, Status } from "./OffsiteSchemas.ts"
 
 const status = { success: Status, error }
@@ -22,6 +23,10 @@ export class OffsiteGroup extends HttpApiGroup.make("offsite").add(
     ),
   HttpApiEndpoint.get("list", "/system/offsite/backups", { success: Schema.Array(Listed), error })
     .annotateMerge(summary("List the backups in the destination, with their clusters and gaps")),
+  HttpApiEndpoint.get("lineage", "/system/offsite/lineage", { success: Lineage, error })
+    .annotateMerge(
+      summary("Get the record that tells this cluster's backups from a copy's", { access: ["read", "clusterWide"] })
+    ),
   HttpApiEndpoint.post("run", "/system/offsite/run", status)
     .annotateMerge(summary("Start an off-site backup", { idempotent: true })),
   HttpApiEndpoint.delete("disable", "/system/offsite", status).annotateMerge(summary("Stop taking off-site backups"))

@@ -31,12 +31,14 @@ export const Credentials = Schema.Struct({
 })
 export type Credentials = typeof Credentials.Type
 
+export const maxKeep = 1000
+
 export const Plan = Schema.Struct({
   ...Location.fields,
   /** A cron expression, in UTC. */
   schedule: Schedule.fields.cron,
   /** The number of complete backups to keep. */
-  keep: Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 1000 }, { message: "expected 1 to 1000" }))
+  keep: Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxKeep }, { message: `expected 1 to ${maxKeep}` }))
 })
 export type Plan = typeof Plan.Type
 
@@ -50,7 +52,9 @@ export const Enable = Schema.Struct({
   schedule: Schema.optionalKey(Plan.fields.schedule),
   keep: Schema.optionalKey(Plan.fields.keep),
   passphrase: Schema.optionalKey(PassphraseKey),
-  credentials: Secrets.fields.credentials
+  credentials: Secrets.fields.credentials,
+  /** Makes every backup with this cluster's ID in the destination its own, so that it can be deleted and restored. */
+  adopt: Schema.optionalKey(Schema.Boolean)
 })
 export type Enable = typeof Enable.Type
 
@@ -67,7 +71,7 @@ export const isSameUrl = (a: string, b: string): boolean => normalize(a) === nor
  * addressing belong to one bucket. Returns undefined if there is no destination. */
 export const applyChange = (
   current: Plan | null,
-  { credentials: _, passphrase: __, ...change }: Enable,
+  { adopt: _adopt, credentials: _credentials, passphrase: _passphrase, ...change }: Enable,
   former?: Retention & { readonly url: string }
 ): Plan | undefined => {
   const url = change.url ?? current?.url
@@ -78,6 +82,13 @@ export const applyChange = (
   const location = isSameBucket && Struct.pick(current, Struct.keys(Location.fields))
   return { ...location, schedule, keep, ...change, url }
 }
+
+/** Whether a change names a bucket on Amazon S3, whatever the current plan's endpoint. New credentials alone are a
+ * rotation, and a new region alone is a correction. */
+export const movesToAmazon = (current: Plan, accessKeyId: string | undefined, change: Enable): boolean =>
+  current.endpoint !== undefined && change.url !== undefined && change.endpoint === undefined &&
+  change.region !== undefined && change.region !== current.region &&
+  change.credentials !== undefined && change.credentials.accessKeyId !== accessKeyId
 
 /** Data that a backup lacks. */
 export const Gap = Schema.Struct({
@@ -97,7 +108,11 @@ export const Listed = Schema.Struct({
   /** An `unverified` backup is being uploaded, or its upload was cut off. */
   state: Schema.Literals(["verified", "incomplete", "unverified"]),
   /** Null if they are unknown, because the backup has another passphrase or was taken by 0.6.0. */
-  gaps: Schema.NullOr(Schema.Array(Gap))
+  gaps: Schema.NullOr(Schema.Array(Gap)),
+  /** The gaps in the key-value store. They are not among `gaps`, where the 0.7.0 CLI would reject them. */
+  namespaceGaps: Schema.optionalKey(Schema.Array(Gap)),
+  /** Set if the backup has this cluster's ID, but the cluster did not take it. */
+  isForeign: Schema.optionalKey(Schema.Literal(true))
 })
 export type Listed = typeof Listed.Type
 

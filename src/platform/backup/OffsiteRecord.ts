@@ -58,8 +58,12 @@ const Attempt = Schema.Struct({
     destinationId: Schema.optional(Schema.String),
     url: Schema.optionalKey(Schema.String),
     /** The root of a directory's file system. */
-    mountPoint: Schema.optionalKey(Schema.String)
+    mountPoint: Schema.optionalKey(Schema.String),
+    /** See `Mount`. */
+    mountRoot: Schema.optionalKey(Schema.String)
   })),
+  /** Whether the attempt's backup is in the `Lineage`. Absent if a release before 0.8.0 wrote this record. */
+  isTraced: Schema.optionalKey(Schema.Literal(true)),
   /** See `Summary`. */
   round: Schema.optionalKey(Schema.String),
   /** Set if the attempt stored a backup. It is repeated only once some of this data is back. */
@@ -90,12 +94,13 @@ export interface Known {
   /** The backup that should be there. */
   readonly expected: string | undefined
   readonly mountPoint: string | undefined
+  readonly mountRoot: string | undefined
 }
 
 export const knownOf = (plan: Plan, last: Attempt | undefined): Known => {
   const latest: Attempt["lastStored"] = last?.lastStored ?? last?.lastGood
   const stored = latest?.destinationId === plan.destinationId ? latest : undefined
-  return { expected: stored?.name, mountPoint: stored?.mountPoint ?? plan.mountPoint }
+  return { expected: stored?.name, mountPoint: stored?.mountPoint ?? plan.mountPoint, mountRoot: stored?.mountRoot }
 }
 
 interface Situation {

@@ -140,6 +140,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "GET /system/kv/conflicts",
     "DELETE /system/kv/conflicts",
     "GET /system/offsite",
+    "GET /system/offsite/lineage",
     "PUT /system/offsite",
     "DELETE /system/offsite",
     "POST /system/offsite/run",

@@ -60,6 +60,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "DELETE /system/kv/value": ["deploy", "never"],
   "GET /system/kv/export": ["deploy", "never"],
   "POST /system/kv/import": ["deploy", "never"],
+  "GET /system/offsite/lineage": ["read", "never"],
   "GET /system/offsite": ["read", "never"],
   "GET /system/volumes": ["read", "always"],
   "GET /system/volumes/:name": ["read", "own"],

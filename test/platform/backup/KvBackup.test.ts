@@ -71,11 +71,15 @@ it.effect("keeps and restores each namespace's newest copy, even after backups o
       name: `${5 - i}`,
       clusterId: "",
       at: 0,
+      writer: "",
       mark: "incomplete" as const
     }))
     const plan = (count: number) => BackupPlan.restore(backups.slice(0, count), { names: [], allowMissing: false })
     expect([1, 2, 3, 4].map((count) => plan(count).isFinal)).toEqual([false, false, false, true])
     expect(plan(4).choices.map(({ backup, name }) => [name, backup.name])).toEqual([["a", "2"], ["b", "3"]])
     expect(plan(2).choices).toMatchObject([{ gap: { state: "unusable" } }])
-    expect(BackupPlan.expired(backups, backups[0] ?? expect.fail(), 1).map(({ name }) => name)).toEqual(["4", "1"])
+    expect(
+      BackupPlan.expired(backups, backups[0] ?? expect.fail(), { keep: 1, lineage: { writers: {}, inheritedUntil: 1 } })
+        .map(({ name }) => name)
+    ).toEqual(["4", "1"])
   }))

@@ -4,24 +4,33 @@
  * subject is a good copy of all the others. Lists of backups are newest first, in the order of their names, which
  * no clock can upset. */
 import { allNamespaces } from "../../api/BackupSchemas.ts"
-import type { Gap } from "../../api/OffsiteSchemas.ts"
+import { type Gap, maxKeep, type Retention } from "../../api/OffsiteSchemas.ts"
+import * as Lineage from "../Lineage.ts"
 import type { Summary } from "./Summary.ts"
 
 /** A backup is `incomplete` if it has a gap. */
 export type Mark = "verified" | "incomplete"
 
-export interface Stored {
+export interface Stored extends Lineage.Origin {
   readonly name: string
   readonly clusterId: string
-  readonly at: number
   /** Undefined until the upload has been read back. */
   readonly mark: Mark | undefined
 }
 
+export interface Owner {
+  readonly clusterId: string
+  readonly lineage: Lineage.Lineage
+}
+
+/** Whether a backup has the owner's ID, but comes from another history. */
+export const isForeign = ({ clusterId, lineage }: Owner, backup: Stored): boolean =>
+  backup.clusterId === clusterId && !Lineage.includes(lineage, backup)
+
 export type Subject = Pick<Gap, "kind" | "name">
 
 /** The part of a summary that retention needs. It leaves out the functions and namespaces, which can be thousands. */
-export type Outline = Omit<Summary, "functions" | "namespaces">
+export type Outline = Omit<Summary, "functions" | "lineage" | "namespaces">
 
 /** A subject in one backup. */
 export interface Copy<B> {
@@ -81,13 +90,16 @@ const holders = (backups: ReadonlyArray<Retained>, keep: number, subject?: Subje
   })
 }
 
-/** An object without a mark may be another master's upload, until it is this old. */
-const abandonedMs = 24 * 3_600_000
-
 /** Picks what to delete after `added` has been stored. These stay: the newest `keep` verified backups, each subject's
  * newest `keep` whole copies, and every copy that a restore would choose. Only backups that are older than `added` are
- * deleted, so two masters cannot delete each other's. */
-export const expired = <B extends Retained>(all: ReadonlyArray<B>, added: Retained, keep: number): ReadonlyArray<B> => {
+ * deleted, so two masters cannot delete each other's. A foreign backup stops all pruning, because its writer may
+ * count on the backups from before the two histories parted. */
+export const expired = <B extends Retained>(
+  all: ReadonlyArray<B>,
+  added: Retained,
+  { keep, lineage }: { readonly keep: number; readonly lineage: Lineage.Lineage }
+): ReadonlyArray<B> => {
+  if (all.some((backup) => isForeign({ clusterId: added.clusterId, lineage }, backup))) return []
   const others = all.filter(({ clusterId, name }) => clusterId === added.clusterId && name < added.name)
   const marked = [added, ...others.filter(({ mark }) => mark !== undefined)]
   const known = marked.flatMap((backup) => backup.summary === undefined ? [] : { backup, summary: backup.summary })
@@ -100,11 +112,25 @@ export const expired = <B extends Retained>(all: ReadonlyArray<B>, added: Retain
       kept.add(choose(volumeCopies(known, subject.name), allowMissing)?.backup.backup ?? added)
     }
   }
-  return others.filter((backup) => {
-    if (backup.mark === undefined) return added.at - backup.at > abandonedMs
-    return !kept.has(backup) && (backup.mark === "incomplete" || added.mark === "verified")
-  })
+  return others.filter((backup) =>
+    backup.mark !== undefined && !kept.has(backup) && (backup.mark === "incomplete" || added.mark === "verified")
+  )
 }
+
+/** Returns the retention for a destination that has just been named without one. `carried` comes from the previous
+ * destination if `isActive`, and is otherwise the default. If the destination records none, and has more `complete`
+ * backups than that would keep, they all stay. */
+export const retentionFor = (
+  carried: Retention,
+  { complete, isActive, recorded }: {
+    readonly recorded: Retention | undefined
+    readonly complete: number
+    readonly isActive: boolean
+  }
+): Retention =>
+  recorded === undefined
+    ? { schedule: carried.schedule, keep: complete > carried.keep ? Math.min(maxKeep, complete + 1) : carried.keep }
+    : { schedule: recorded.schedule, keep: isActive ? Math.max(recorded.keep, carried.keep) : recorded.keep }
 
 /** Returns the cluster to restore from: the caller's own if it has backups, and otherwise the one with the newest. */
 export const clusterOf = (backups: ReadonlyArray<Stored>, own: string | undefined): string | undefined =>

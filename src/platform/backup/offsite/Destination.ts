@@ -7,11 +7,13 @@ import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Mark, Stored } from "./BackupPlan.ts"
+import type { Mount } from "./FolderMessages.ts"
 
 /** A destination or a backup in it cannot be used. */
 export class OffsiteError extends Schema.TaggedError<OffsiteError>()("OffsiteError", {
   message: Schema.String,
   isTransient: Schema.optionalKey(Schema.Boolean),
+  isFull: Schema.optionalKey(Schema.Boolean),
   /** The status of a bucket's response. */
   status: Schema.optionalKey(Schema.Int)
 }) {}
@@ -23,17 +25,19 @@ export interface Destination {
   /** Lists at least the names that start with `prefix`. */
   readonly list: Effect.Effect<ReadonlyArray<string>, OffsiteError>
   readonly remove: (name: string) => Effect.Effect<void, OffsiteError>
+  /** Only a directory has one. */
+  readonly mount?: Effect.Effect<Mount, OffsiteError>
   /** Problems with the destination's configuration that its responses so far have shown. */
   readonly warnings: Effect.Effect<ReadonlyArray<string>>
 }
 
 export const prefix = "shoal-"
 
-const pattern = /^shoal-(\d{4}-\d\d-\d\d)T(\d\d)(\d\d)(\d\d)(\d{3})Z-([0-9a-f]{12})-[0-9a-f]{8}\.backup$/
+const pattern = /^shoal-(\d{4}-\d\d-\d\d)T(\d\d)(\d\d)(\d\d)(\d{3})Z-([0-9a-f]{12})-([0-9a-f]{8})\.backup$/
 
-/** `unique` has 8 hex digits. It keeps two masters from writing the same object. */
-export const nameOf = (at: number, { clusterId, unique }: Record<"clusterId" | "unique", string>): string =>
-  `${prefix}${DateTime.formatIso(DateTime.makeUnsafe(at)).replace(/[:.]/g, "")}-${clusterId}-${unique}.backup`
+/** `writer` has 8 hex digits. See `Lineage`. */
+export const nameOf = ({ at, clusterId, writer }: Pick<Stored, "at" | "clusterId" | "writer">): string =>
+  `${prefix}${DateTime.formatIso(DateTime.makeUnsafe(at)).replace(/[:.]/g, "")}-${clusterId}-${writer}.backup`
 
 export const markOf = (name: string, mark: Mark): string => `${name}.${mark}`
 
@@ -41,11 +45,11 @@ export const markOf = (name: string, mark: Mark): string => `${name}.${mark}`
 export const backupsIn = (names: ReadonlyArray<string>): ReadonlyArray<Stored> => {
   const all = new Set(names)
   return [...all].sort().reverse().flatMap((name) => {
-    const [, day, hour, minute, second, ms, clusterId] = pattern.exec(name) ?? []
+    const [, day, hour, minute, second, ms, clusterId, writer = ""] = pattern.exec(name) ?? []
     const mark = (["verified", "incomplete"] as const).find((each) => all.has(markOf(name, each)))
     return clusterId === undefined
       ? []
-      : { name, clusterId, mark, at: Date.parse(`${day}T${hour}:${minute}:${second}.${ms}Z`) }
+      : { name, clusterId, writer, mark, at: Date.parse(`${day}T${hour}:${minute}:${second}.${ms}Z`) }
   })
 }
 

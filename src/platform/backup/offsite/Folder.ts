@@ -1,64 +1,48 @@
 /** Stores backups in a directory, such as a mounted disk or network share. It never creates the directory. `Identity`
  * tells whether the share is mounted. */
 import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { createReadStream } from "node:fs"
-import * as Fs from "node:fs/promises"
-import * as Path from "node:path"
-import * as DataDirectory from "../../../os/DataDirectory.ts"
-import * as SystemError from "../../../os/SystemError.ts"
-import { type Destination, OffsiteError } from "./Destination.ts"
+import type { Destination, OffsiteError } from "./Destination.ts"
+import * as FolderProcess from "./FolderProcess.ts"
 
-/** Apps may use the same disk. */
-const reserveBytes = 32 * 1024 * 1024
+/** A share may send a whole file only when it is synced or closed. That may take as long as the file needs at this many
+ * bytes per millisecond. */
+const slowestRate = 128
+/** Cleaning up cannot be interrupted, so it must not keep a node from stopping. */
+const cleanupMs = 5000
 
-const errorIn = (directory: string) => (cause: unknown): OffsiteError =>
-  new OffsiteError({
-    message: `cannot use ${directory}: ${SystemError.explainFile(cause, Path.join(directory, "backup"))}`
-  })
+/** The first error is the one to report. A later backup examines any file that remains. */
+const cleanUp = (step: Effect.Effect<void, OffsiteError>): Effect.Effect<void> =>
+  Effect.ignore(Effect.timeout(step, cleanupMs), { log: "Debug" })
 
-const findMountPoint = async (path: string): Promise<string> => {
-  const parent = Path.dirname(path)
-  return parent === path || (await Fs.stat(parent)).dev !== (await Fs.stat(path)).dev ? path : findMountPoint(parent)
-}
+const make = (call: FolderProcess.Call): Destination => ({
+  put: Effect.fnUntraced(function*<E>(name: string, content: Stream.Stream<Uint8Array, E>) {
+    const file = yield* call("open", { name, flags: "wx" })
+    let flushMs = FolderProcess.deadlineMs
+    yield* Stream.runForEach(content, (bytes) => {
+      flushMs += bytes.length / slowestRate
+      return call("append", { file, bytes })
+    }).pipe(
+      Effect.flatMap(() => call("sync", file, flushMs)),
+      Effect.onError(() => cleanUp(call("close", file))),
+      Effect.flatMap(() => call("close", file, flushMs)),
+      Effect.onError(() => cleanUp(call("remove", name)))
+    )
+  }),
+  read: (name) =>
+    Stream.unwrap(
+      Effect.map(call("open", { name, flags: "r" }), (file) =>
+        Stream.fromEffectRepeat(call("read", file)).pipe(
+          Stream.takeWhile(({ length }) => length > 0),
+          Stream.ensuring(cleanUp(call("close", file)))
+        ))
+    ),
+  list: call("list", undefined),
+  remove: (name) => call("remove", name),
+  mount: call("mount", undefined),
+  warnings: Effect.succeed([])
+})
 
-/** Returns the root of the file system that the directory is on. */
-export const mountPointOf = (directory: string): Effect.Effect<string, OffsiteError> =>
-  Effect.tryPromise({ try: () => Fs.realpath(directory).then(findMountPoint), catch: errorIn(directory) })
-
-export const make = (directory: string): Destination => {
-  const explain = errorIn(directory)
-  const attempt = <A>(run: () => Promise<A>) => Effect.tryPromise({ try: run, catch: explain })
-  const remove = (name: string) => attempt(() => Fs.rm(Path.join(directory, name), { force: true }))
-  const append = async (handle: Fs.FileHandle, bytes: Uint8Array): Promise<void> => {
-    const { bavail, blocks, bsize } = await Fs.statfs(directory)
-    // Some network file systems report no size.
-    if (blocks > 0 && bytes.length > 0 && bavail * bsize - bytes.length < reserveBytes) {
-      throw new Error(
-        "its disk is nearly full, and a new backup is stored before an old one is deleted; free some space"
-      )
-    }
-    await handle.appendFile(bytes)
-  }
-  return {
-    put: (name, content) =>
-      Effect.acquireUseRelease(
-        attempt(() => Fs.open(Path.join(directory, name), "wx", 0o600)),
-        (handle) =>
-          Stream.runForEach(content, (bytes) => attempt(() => append(handle, bytes))).pipe(
-            Effect.andThen(attempt(() => handle.sync())),
-            // Some file systems cannot sync a directory.
-            Effect.andThen(Effect.ignore(attempt(() => DataDirectory.sync(directory)))),
-            Effect.onError(() => Effect.ignore(remove(name), { log: "Warn" }))
-          ),
-        (handle) => attempt(() => handle.close())
-      ),
-    read: (name) =>
-      Stream.suspend(() =>
-        Stream.fromAsyncIterable(createReadStream(Path.join(directory, name), { highWaterMark: 256 * 1024 }), explain)
-      ),
-    list: attempt(() => Fs.readdir(directory)),
-    remove,
-    warnings: Effect.succeed([])
-  }
-}
+export const open = (directory: string): Effect.Effect<Destination, OffsiteError, Scope.Scope> =>
+  Effect.map(FolderProcess.start(directory), make)

@@ -8,7 +8,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Listed } from "../../api/OffsiteSchemas.ts"
 import type { PassphraseKey } from "../../secrets/SecretSchemas.ts"
-import type { Mark, Stored } from "./BackupPlan.ts"
+import { isForeign, type Mark, type Owner, type Stored } from "./BackupPlan.ts"
 import { backupsIn, type Destination, markOf, type OffsiteError, regroup } from "./Destination.ts"
 import * as Encryption from "./Encryption.ts"
 import { Summary } from "./Summary.ts"
@@ -45,17 +45,24 @@ export const read = Effect.fnUntraced(
 )
 
 /** Lists the backups in a destination, newest first. Without a passphrase, the gaps of incomplete ones are unknown. */
-export const list = Effect.fnUntraced(function*<E>(destination: Destination, keyFor: KeyFor<E> | undefined) {
-  const describe = Effect.fnUntraced(function*(backup: Stored) {
-    const { at, clusterId, mark, name } = backup
-    const summary = mark === "incomplete" && keyFor !== undefined ? yield* read(destination, backup, keyFor) : undefined
-    return {
-      name,
-      clusterId,
-      takenAt: DateTime.formatIso(DateTime.makeUnsafe(at)),
-      state: mark ?? "unverified",
-      gaps: mark === "verified" ? [] : summary?.gaps ?? null
-    } satisfies Listed
-  })
-  return yield* Effect.forEach(backupsIn(yield* destination.list), describe, { concurrency: 4 })
-})
+export const list = Effect.fnUntraced(
+  function*<E>(destination: Destination, keyFor: KeyFor<E> | undefined, owner?: Owner) {
+    const describe = Effect.fnUntraced(function*(backup: Stored) {
+      const { at, clusterId, mark, name } = backup
+      const summary = mark === "incomplete" && keyFor !== undefined
+        ? yield* read(destination, backup, keyFor)
+        : undefined
+      const namespaceGaps = summary?.gaps.filter(({ kind }) => kind === "namespace") ?? []
+      return {
+        name,
+        clusterId,
+        takenAt: DateTime.formatIso(DateTime.makeUnsafe(at)),
+        state: mark ?? "unverified",
+        gaps: mark === "verified" ? [] : summary?.gaps.filter(({ kind }) => kind !== "namespace") ?? null,
+        ...namespaceGaps.length > 0 && { namespaceGaps },
+        ...owner && isForeign(owner, backup) && { isForeign: true as const }
+      } satisfies Listed
+    })
+    return yield* Effect.forEach(backupsIn(yield* destination.list), describe, { concurrency: 4 })
+  }
+)

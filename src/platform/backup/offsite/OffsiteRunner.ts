@@ -9,20 +9,26 @@ import type * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
+import { randomBytes } from "node:crypto"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as AdminError from "../../api/AdminError.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
-import * as BackupRoutes from "../BackupRoutes.ts"
+import * as ClusterBackup from "../ClusterBackup.ts"
 import * as KvBackup from "../KvBackup.ts"
+import * as Lineage from "../Lineage.ts"
 import * as OffsiteRecord from "../OffsiteRecord.ts"
-import * as OffsiteRoutes from "../OffsiteRoutes.ts"
-import { OffsiteError } from "./Destination.ts"
+import * as OffsiteState from "../OffsiteState.ts"
+import * as BackupPlan from "./BackupPlan.ts"
+import { backupsIn, type Destination, OffsiteError } from "./Destination.ts"
 import * as Identity from "./Identity.ts"
 import * as OffsiteSetup from "./OffsiteSetup.ts"
+import * as Pruning from "./Pruning.ts"
+import * as RetentionFile from "./RetentionFile.ts"
 import * as Upload from "./Upload.ts"
 
 const checkMs = 15_000
@@ -48,37 +54,85 @@ interface Round extends OffsiteRecord.Known {
   readonly failedUploads: number
 }
 
+/** This process's ID in the `Lineage`. It is never saved, so that a copy of the node's disk gets another. */
+let writer: string | undefined
+
+/** Names the next backup, and records that it is this cluster's before any of it is stored. */
+const reserveName = Effect.fnUntraced(function*({ at: now, clusterId }: Round, names: ReadonlyArray<string>) {
+  yield* (yield* Catalog).refresh
+  const before = yield* OffsiteState.lineage
+  const fresh = randomBytes(4).toString("hex")
+  const origin = Lineage.next(before, Pruning.storedBy(clusterId, names), { now, writer, fresh })
+  const lineage = Lineage.add(before, [origin])
+  yield* OffsiteState.extendLineage(lineage)
+  writer = origin.writer
+  return { ...origin, lineage }
+})
+
+/** Fails if nothing was uploaded. Otherwise, `stored` is the upload's result. */
+const upload = Effect.fnUntraced(function*(destination: Destination, options: Upload.Options) {
+  // One volume that is down must not leave everything else without a backup.
+  const backup = yield* Effect.mapError(
+    ClusterBackup.prepare({ allowMissing: true, withinMs: snapshotsMs, passphrase: options.passphrase }),
+    (failure) => new OffsiteError({ message: AdminError.from(failure).detail })
+  )
+  return { backup, stored: yield* Effect.exit(Upload.store(destination, backup.body, options)) }
+})
+
+const isFull = (stored: Exit.Exit<unknown, unknown>): boolean => {
+  const error = Exit.isFailure(stored) ? Cause.squash(stored.cause) : undefined
+  return Schema.is(OffsiteError)(error) && error.isFull === true
+}
+
+/** Returns warnings. While another history uses the destination, its record stays as it is. */
+const recordRetention = (
+  destination: Destination,
+  options: Pruning.Rules & OffsiteRecord.Plan,
+  names: ReadonlyArray<string>
+): Effect.Effect<ReadonlyArray<string>> =>
+  backupsIn(names).some((backup) => BackupPlan.isForeign(options, backup))
+    ? Effect.succeed([])
+    : Effect.match(RetentionFile.write(destination, { clusterId: options.clusterId, names }, options), {
+      onSuccess: () => [],
+      onFailure: ({ message }) => [`cannot record --keep in the destination: ${message}`]
+    })
+
 const takeBackup = Effect.fnUntraced(
-  function*(plan: OffsiteRecord.Plan, { expected, failedUploads, mountPoint: known, ...round }: Round) {
+  function*(plan: OffsiteRecord.Plan, round: Round) {
     // An empty backup could be mistaken for the newest one of a cluster that is waiting to be restored.
     if ((yield* (yield* Catalog).count) + (yield* VolumePeers.all).length === 0 && !(yield* KvBackup.hasData)) {
       return { warnings: ["the cluster has nothing to back up yet"] } satisfies Outcome
     }
     const { credentials, passphrase } = yield* OffsiteSetup.unseal(plan)
     const destination = yield* Upload.open(plan, { credentials })
-    const mountPoint = yield* Identity.checkMount(plan.url, known)
-    const losses = Identity.checkBackups(yield* destination.list, { ...plan, ...round, expected })
+    const mount = yield* Identity.checkMount(destination, round)
+    const names = yield* destination.list
+    const losses = Identity.checkBackups(names, { ...plan, ...round })
     for (const cause of losses) {
       yield* Effect.annotateLogs(Effect.logWarning("the destination of off-site backups has changed"), { cause })
     }
-    // One volume that is down must not leave everything else without a backup.
-    const backup = yield* Effect.mapError(
-      BackupRoutes.prepare({ allowMissing: true, withinMs: snapshotsMs, passphrase }),
-      (failure) => new OffsiteError({ message: AdminError.from(failure).detail })
-    )
-    const stored = yield* Effect.exit(Upload.store(destination, backup.body, { ...plan, ...round, passphrase }))
-    if (Exit.isFailure(stored)) return { ...failed(stored.cause), failedUploads: failedUploads + 1 } satisfies Outcome
+    const options = {
+      ...plan,
+      ...Struct.pick(round, ["clusterId", "round"]),
+      ...yield* reserveName(round, names),
+      passphrase
+    }
+    const unrecorded = yield* recordRetention(destination, options, names)
+    const first = yield* upload(destination, options)
+    const { backup, stored } = isFull(first.stored) && (yield* Pruning.makeRoom(destination, options))
+      ? yield* upload(destination, { ...options, ...yield* reserveName(round, names) })
+      : first
+    if (Exit.isFailure(stored)) {
+      return { ...failed(stored.cause), failedUploads: round.failedUploads + 1 } satisfies Outcome
+    }
     const { bytes, name } = stored.value
     const { blobs, namespaces, volumes } = backup.lacking
     const isComplete = backup.problems.length === 0
-    if (isComplete) yield* BackupRoutes.recordSuccess
+    if (isComplete) yield* ClusterBackup.recordSuccess
     const error = isComplete ? undefined : `${name} is incomplete: ${backup.problems.join("; ")}`
     return {
-      warnings: [...losses, ...stored.value.warnings, ...backup.warnings].slice(
-        0,
-        10
-      ),
-      lastStored: { name, destinationId: plan.destinationId, url: plan.url, ...mountPoint && { mountPoint } },
+      warnings: [...losses, ...stored.value.warnings, ...unrecorded, ...backup.warnings].slice(0, 10),
+      lastStored: { name, destinationId: plan.destinationId, url: plan.url, ...mount },
       ...isComplete && { lastGood: { name, at: round.at, bytes } },
       ...error &&
         {
@@ -90,7 +144,8 @@ const takeBackup = Effect.fnUntraced(
           }
         }
     } satisfies Outcome
-  }
+  },
+  Effect.scoped
 )
 
 const failed = (cause: Cause.Cause<unknown>): Outcome => ({
@@ -105,7 +160,7 @@ const attempt = Effect.fnUntraced(function*(
   const [{ update }, { members, self: node }] = [yield* Catalog, yield* (yield* ClusterManager).view]
   const [startedAt, bootId] = [yield* Clock.currentTimeMillis, members.find(({ id }) => id === node)?.bootId ?? 0]
   const retried = OffsiteRecord.retried(plan, { last, requests, now: startedAt })
-  if (retried?.lacking !== undefined && !(yield* BackupRoutes.hasRecovered(retried.lacking))) {
+  if (retried?.lacking !== undefined && !(yield* ClusterBackup.hasRecovered(retried.lacking))) {
     const endedAt = yield* Clock.currentTimeMillis
     return yield* Effect.asVoid(
       update(OffsiteRecord.attempt, OffsiteRecord.name, (current) =>
@@ -114,8 +169,10 @@ const attempt = Effect.fnUntraced(function*(
           : Result.fail("taken" as const))
     )
   }
-  const round = retried?.round ?? (yield* OffsiteRoutes.randomId)
-  const claim = { node, bootId, requests, startedAt, round, warnings: [] }
+  const round = retried?.round ?? (yield* OffsiteState.randomId)
+  // The claim replaces the only record of what an earlier release has stored.
+  if (last !== undefined && last.isTraced !== true) yield* OffsiteState.extendLineage(yield* OffsiteState.lineage)
+  const claim = { node, bootId, requests, startedAt, round, isTraced: true as const, warnings: last?.warnings ?? [] }
   yield* update(
     OffsiteRecord.attempt,
     OffsiteRecord.name,
@@ -158,7 +215,7 @@ const attempt = Effect.fnUntraced(function*(
 
 /** Takes a backup if one is due, and returns the time until the next check. */
 const check = Effect.gen(function*() {
-  const [{ last, settings }, view] = [yield* OffsiteRoutes.read, yield* (yield* ClusterManager).view]
+  const [{ last, settings }, view] = [yield* OffsiteState.read, yield* (yield* ClusterManager).view]
   const plan = settings?.plan
   if (settings === undefined || !plan) return Infinity
   const [{ requests }, now] = [settings, yield* Clock.currentTimeMillis]

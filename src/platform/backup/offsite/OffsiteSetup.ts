@@ -7,6 +7,7 @@ import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Struct from "effect/Struct"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import * as Timetable from "../../../library/cluster/Timetable.ts"
@@ -16,13 +17,17 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
+import * as Lineage from "../Lineage.ts"
 import * as OffsiteRecord from "../OffsiteRecord.ts"
-import * as OffsiteRoutes from "../OffsiteRoutes.ts"
+import * as OffsiteState from "../OffsiteState.ts"
+import * as BackupPlan from "./BackupPlan.ts"
 import * as Destination from "./Destination.ts"
 import { OffsiteError } from "./Destination.ts"
 import * as Encryption from "./Encryption.ts"
 import * as Identity from "./Identity.ts"
 import * as Marks from "./Marks.ts"
+import * as Pruning from "./Pruning.ts"
+import * as RetentionFile from "./RetentionFile.ts"
 import * as Upload from "./Upload.ts"
 
 const SecretsJson = Schema.fromJsonString(OffsiteSchemas.Secrets)
@@ -39,26 +44,32 @@ type Use<A> = (destination: Destination.Destination, mountPoint: string | undefi
 /** Applies a change to the stored settings, without saving them. */
 const resolve = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
   yield* (yield* Catalog).refresh
-  const { last, settings } = yield* OffsiteRoutes.read
+  const { last, settings } = yield* OffsiteState.read
   const current = settings?.plan ?? null
-  const plan = OffsiteSchemas.applyChange(current, change, settings?.former)
-  if (plan === undefined) return yield* OffsiteRoutes.off()
+  // Secrets that no key opens any more can still be replaced.
+  const stored = current === null ? undefined : Option.getOrUndefined(yield* Effect.option(unseal(current)))
+  const base = current !== null && OffsiteSchemas.movesToAmazon(current, stored?.credentials?.accessKeyId, change)
+    ? Struct.pick(current, ["keep", "schedule", "url"])
+    : current
+  const plan = OffsiteSchemas.applyChange(base, change, settings?.former)
+  if (plan === undefined) return yield* OffsiteState.off()
   yield* Effect.mapError(Effect.fromResult(Timetable.parse({ cron: plan.schedule })), AdminError.badRequest)
   const view = yield* (yield* ClusterManager).view
   const node = change.url === undefined ? current?.node : undefined
   if (node !== undefined && VolumePeers.ownerOf(view, { node }) !== view.self) {
     return yield* AdminError.badRequest(`${plan.url} is on ${node}; send this command to that node with --server URL`)
   }
-  // Secrets that no key opens any more can still be replaced.
-  const stored = current === null ? undefined : Option.getOrUndefined(yield* Effect.option(unseal(current)))
   const isSameService = !Identity.isDirectory(plan) && plan.endpoint === current?.endpoint
   const credentials = change.credentials ?? (isSameService ? stored?.credentials : undefined)
   const isSamePlace = current !== null && OffsiteSchemas.isSameUrl(plan.url, current.url) &&
     plan.endpoint === current.endpoint
   const known = isSamePlace ? OffsiteRecord.knownOf(current, last) : undefined
   const use = <A>(within: number, f: Use<A>) =>
-    Effect.all([Upload.open(plan, { credentials, retries: 1 }), Identity.checkMount(plan.url, known?.mountPoint)]).pipe(
-      Effect.flatMap(([destination, mountPoint]) => f(destination, mountPoint)),
+    Upload.open(plan, { credentials, retries: 1 }).pipe(
+      Effect.flatMap((destination) =>
+        Effect.flatMap(Identity.checkMount(destination, known), (mount) => f(destination, mount?.mountPoint))
+      ),
+      Effect.scoped,
       Effect.timeoutOrElse({ duration: within, orElse: () => new OffsiteError({ message: "it did not respond" }) }),
       Effect.mapError(
         ({ message }) => AdminError.badRequest(`${view.self} cannot store backups in ${plan.url}: ${message}`)
@@ -68,11 +79,41 @@ const resolve = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
     plan,
     credentials,
     use,
-    clusterId: settings?.clusterId,
+    clusterId: settings?.clusterId ?? "",
+    lineage: yield* OffsiteState.lineage,
+    isActive: current !== null,
+    knowsRetention: isSamePlace ||
+      (settings?.former !== undefined && OffsiteSchemas.isSameUrl(settings.former.url, plan.url)),
     passphrase: stored?.passphrase,
-    destinationId: isSamePlace ? current.destinationId : yield* OffsiteRoutes.randomId,
+    destinationId: isSamePlace ? current.destinationId : yield* OffsiteState.randomId,
     expected: known?.expected
   }
+})
+
+/** Completes a change with what the destination holds. */
+const survey = Effect.fnUntraced(function*(
+  destination: Destination.Destination,
+  change: OffsiteSchemas.Enable,
+  { clusterId, isActive, knowsRetention, ...resolved }: Effect.Success<ReturnType<typeof resolve>>
+) {
+  const names = yield* destination.list
+  const stored = Pruning.storedBy(clusterId, names)
+  const lineage = change.adopt === true ? Lineage.add(resolved.lineage, stored) : resolved.lineage
+  const warnings = [
+    ...Identity.checkBackups(names, { url: resolved.plan.url, clusterId, expected: resolved.expected }),
+    ...Pruning.checkOrigins({ clusterId, lineage }, stored)
+  ]
+  if (knowsRetention) return { plan: resolved.plan, stored, lineage, warnings }
+  const recorded = yield* RetentionFile.read(destination, { clusterId, names })
+  const complete = stored.filter(({ mark }) => mark !== "incomplete").length
+  const retention = BackupPlan.retentionFor(resolved.plan, { recorded, complete, isActive })
+  const plan = { ...resolved.plan, ...retention, ...Struct.pick(change, ["keep", "schedule"]) }
+  if (recorded === undefined && plan.keep !== resolved.plan.keep) {
+    warnings.push(
+      `${plan.url} has ${complete} backups but no record of its --keep, so it keeps ${plan.keep}; pass --keep to change that`
+    )
+  }
+  return { plan, stored, lineage, warnings }
 })
 
 const probeMs = 15_000
@@ -80,16 +121,24 @@ const listMs = 45_000
 
 export const enable = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
   yield* FeatureCheck.ensure(FeatureLevel.v4, "an off-site backup")
-  const { credentials, destinationId, plan, use, ...known } = yield* resolve(change)
-  const passphrase = change.passphrase ?? known.passphrase
+  const resolved = yield* resolve(change)
+  const { credentials, destinationId, use } = resolved
+  const passphrase = change.passphrase ?? resolved.passphrase
   if (passphrase === undefined) {
     return yield* AdminError.badRequest("the backups need a passphrase; pass --passphrase-file")
   }
   const text = Result.getOrThrow(Schema.encodeResult(SecretsJson)({ passphrase, ...credentials && { credentials } }))
   const sealed = yield* (yield* Sealing).seal(Redacted.make(text))
-  const mountPoint = yield* use(probeMs, (destination, found) => Effect.as(Upload.probe(destination), found))
+  const { lineage, mountPoint, plan } = yield* use(
+    probeMs,
+    Effect.fnUntraced(function*(destination, found) {
+      yield* Upload.probe(destination)
+      return { ...yield* survey(destination, change, resolved), mountPoint: found }
+    })
+  )
+  if (change.adopt === true) yield* OffsiteState.extendLineage(lineage)
   const { self: node } = yield* (yield* ClusterManager).view
-  return yield* OffsiteRoutes.change(() => ({
+  return yield* OffsiteState.change(() => ({
     ...plan,
     sealed,
     ...destinationId !== undefined && { destinationId },
@@ -105,22 +154,17 @@ const headerOf = <E>(encrypted: Stream.Stream<Uint8Array, E>): Effect.Effect<str
   )
 
 export const preview = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
-  const { clusterId = "", expected, passphrase, plan, use } = yield* resolve(change)
+  const resolved = yield* resolve(change)
+  const { clusterId, passphrase, use } = resolved
   const now = yield* Clock.currentTimeMillis
   return yield* use(
     listMs,
     Effect.fnUntraced(function*(destination) {
-      const names = yield* destination.list
-      const stored = Destination.backupsIn(names).filter((backup) => backup.clusterId === clusterId)
+      const { lineage, plan, stored, warnings } = yield* survey(destination, change, resolved)
       const newest = stored.find(({ mark }) => mark !== undefined)
-      const at = Math.max(now, (newest?.at ?? -1) + 1)
-      const added = {
-        name: Destination.nameOf(at, { clusterId, unique: "" }),
-        clusterId,
-        at,
-        mark: "verified"
-      } as const
-      const expired = yield* Upload.findExpired(destination, { added, stored, passphrase, keep: plan.keep })
+      const origin = { ...Lineage.next(lineage, stored, { now, writer: undefined, fresh: "" }), clusterId }
+      const added = { ...origin, name: Destination.nameOf(origin), mark: "verified" } as const
+      const expired = yield* Pruning.findExpired(destination, { added, stored, lineage, passphrase, keep: plan.keep })
       return {
         plan,
         stored: stored.length,
@@ -130,7 +174,7 @@ export const preview = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable
           : newest === undefined
           ? null
           : yield* headerOf(destination.read(newest.name)),
-        warnings: Identity.checkBackups(names, { ...plan, clusterId, expected })
+        warnings
       } satisfies OffsiteSchemas.Preview
     })
   )
@@ -138,6 +182,10 @@ export const preview = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable
 
 export const list = Effect.flatMap(
   resolve({}),
-  ({ passphrase, use }) =>
-    use(listMs, (destination) => Marks.list(destination, passphrase && (() => Effect.succeed(passphrase.key))))
+  ({ clusterId, lineage, passphrase, use }) =>
+    use(
+      listMs,
+      (destination) =>
+        Marks.list(destination, passphrase && (() => Effect.succeed(passphrase.key)), { clusterId, lineage })
+    )
 )

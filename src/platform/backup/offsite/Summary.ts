@@ -1,11 +1,14 @@
 /** A backup's contents and gaps. It is stored separately, so a restore can choose a backup without downloading it. PURE. */
 import * as Schema from "effect/Schema"
+import { Lineage } from "../../api/LineageSchema.ts"
 import { Gap } from "../../api/OffsiteSchemas.ts"
 
 export const Summary = Schema.Struct({
   createdAt: Schema.Finite,
   /** Identifies a scheduled or requested backup. Its retries have the same round. */
   round: Schema.optionalKey(Schema.String),
+  /** Names the backup and its predecessors. Absent before 0.8.0, and in a mark that replaced a lost one. */
+  lineage: Schema.optionalKey(Lineage),
   functions: Schema.Array(Schema.String),
   volumes: Schema.Array(Schema.Struct({
     name: Schema.String,

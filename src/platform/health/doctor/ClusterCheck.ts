@@ -7,7 +7,7 @@ import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import { formatAddress } from "../../../library/membership/Transport.ts"
 import { isActive } from "../../../library/swim/Member.ts"
-import * as OffsiteRoutes from "../../backup/OffsiteRoutes.ts"
+import * as OffsiteCheck from "../../backup/OffsiteCheck.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { Certificates } from "../../certificates/Certificates.ts"
 import { Secrets } from "../../secrets/Secrets.ts"
@@ -56,7 +56,7 @@ export const examine = Effect.fnUntraced(function*(
   const records = yield* (yield* Catalog).list
   const [now, backups, { webhook }] = [
     yield* Clock.currentTimeMillis,
-    yield* OffsiteRoutes.examine,
+    yield* OffsiteCheck.examine,
     yield* readSettings
   ]
   const dismissed = yield* Dismissals.list

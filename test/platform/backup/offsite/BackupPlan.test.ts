@@ -3,6 +3,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import * as Lineage from "../../../../src/platform/backup/Lineage.ts"
 import * as BackupPlan from "../../../../src/platform/backup/offsite/BackupPlan.ts"
 import * as Destination from "../../../../src/platform/backup/offsite/Destination.ts"
 import * as OffsiteRecord from "../../../../src/platform/backup/OffsiteRecord.ts"
@@ -93,12 +94,15 @@ const simulate = Effect.fnUntraced(function*(seed: number) {
   let [plan, requests, passphrase, skew] = [{ url: "/", sealed: "", schedule: nth(schedules, 0), keep: 14 }, 0, 0, 0]
   let [stored, ever] = [new Array<Backup>(), new Array<Backup>()]
   let last: OffsiteRecord.Attempt | undefined
+  let lineage = Lineage.empty
   let deletions = 0
 
   const add = (clusterId: string, now: number, rest: Pick<Backup, "mark" | "round" | "truth">) => {
-    const at = Math.max(now, (stored.find((each) => each.clusterId === clusterId && each.mark)?.at ?? -1) + 1)
-    const name = Destination.nameOf(at, { clusterId, unique: rolled.toString(16).padStart(8, "0") })
-    const backup = { ...rest, name, clusterId, at, passphrase, summary: summaryOf(now, rest.round, rest.truth) }
+    const at = Math.max(now, (stored.find((each) => each.clusterId === clusterId)?.at ?? -1) + 1)
+    const writer = clusterId.slice(0, 8)
+    const name = Destination.nameOf({ at, clusterId, writer })
+    if (clusterId === own) lineage = Lineage.add(lineage, [{ at, writer }])
+    const backup = { ...rest, name, clusterId, at, writer, passphrase, summary: summaryOf(now, rest.round, rest.truth) }
     stored = [backup, ...stored].sort((a, b) => a.name < b.name ? 1 : -1)
     return backup
   }
@@ -139,7 +143,7 @@ const simulate = Effect.fnUntraced(function*(seed: number) {
     const visible = stored.map((backup) =>
       backup.passphrase === passphrase ? backup : { ...backup, summary: undefined }
     )
-    const deleted = new Set(BackupPlan.expired(visible, added, plan.keep).map(({ name }) => name))
+    const deleted = new Set(BackupPlan.expired(visible, added, { keep: plan.keep, lineage }).map(({ name }) => name))
     checkPruning(stored, deleted, plan.keep)
     stored = stored.filter(({ name }) => !deleted.has(name))
     deletions += deleted.size

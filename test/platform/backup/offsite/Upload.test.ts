@@ -4,10 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Stream from "effect/Stream"
 import * as Archive from "../../../../src/platform/backup/Archive.ts"
+import * as Lineage from "../../../../src/platform/backup/Lineage.ts"
 import * as Destination from "../../../../src/platform/backup/offsite/Destination.ts"
 import * as Encryption from "../../../../src/platform/backup/offsite/Encryption.ts"
+import * as Pruning from "../../../../src/platform/backup/offsite/Pruning.ts"
 import * as Upload from "../../../../src/platform/backup/offsite/Upload.ts"
 import { FunctionName } from "../../../../src/platform/functions/Manifest.ts"
+import * as MemoryDestination from "./MemoryDestination.ts"
 
 const passphrase = { salt: "1".repeat(32), key: "2".repeat(64) }
 const [segment, header, dayMs] = [256 * 1024, 57, 86_400_000]
@@ -47,18 +50,9 @@ it.effect("rejects segments that have changed places", () =>
   }))
 
 const makeBucket = () => {
-  const objects = new Map<string, Uint8Array>()
-  const faults = { isLossy: false }
-  const destination: Destination.Destination = {
-    put: (name, content) =>
-      Effect.map(Effect.tap(Stream.mkUint8Array(content), Effect.yieldNow), (bytes) => {
-        objects.set(name, faults.isLossy ? bytes.subarray(0, -1) : bytes)
-      }),
-    read: (name) => Stream.sync(() => objects.get(name) ?? assert.fail(`${name} was deleted`)),
-    list: Effect.sync(() => [...objects.keys()]),
-    remove: (name) => Effect.sync(() => void objects.delete(name)),
-    warnings: Effect.succeed([])
-  }
+  const { destination, faults, objects } = MemoryDestination.make()
+  let lineage = Lineage.empty
+  let writers = 0
   const store = (day: number, { clusterId = "a".repeat(12), isDown = false, keep = 2, round = `${day}` } = {}) => {
     const volume = { name: FunctionName.make("blog"), paths: [], snapshot: null, problem: "its node is down" }
     const body = Archive.write({
@@ -67,10 +61,19 @@ const makeBucket = () => {
       volumes: isDown ? [[volume, Stream.empty]] : [],
       load: () => Effect.succeedNone
     })
-    return Upload.store(destination, body, { at: day * dayMs, clusterId, keep, passphrase, round })
+    const stored = Pruning.storedBy(clusterId, [...objects.keys()])
+    const origin = Lineage.next(lineage, stored, {
+      now: day * dayMs,
+      writer: undefined,
+      fresh: `${++writers}`.padStart(8, "0")
+    })
+    lineage = Lineage.add(lineage, [origin])
+    return Upload.store(destination, body, { ...origin, clusterId, keep, lineage, passphrase, round })
   }
   const days = () => Destination.backupsIn([...objects.keys()]).map(({ at, mark }) => `${at / dayMs} ${mark}`)
-  return { days, faults, objects, store }
+  const makeRoom = (keep: number) =>
+    Pruning.makeRoom(destination, { clusterId: "a".repeat(12), keep, lineage, passphrase })
+  return { days, faults, makeRoom, objects, store }
 }
 
 it.effect("deletes a good backup only for a newer good one of the same cluster", () =>
@@ -108,3 +111,30 @@ it.effect.each([[5, 5], [5, 6], [6, 5]])(
       assert.notInclude(days(), "1 verified")
     })
 )
+
+it.effect("marks an intact backup that has lost its mark, and deletes only a damaged one", () =>
+  Effect.gen(function*() {
+    const { days, objects, store } = makeBucket()
+    const [, cut = "", locked = ""] = (yield* Effect.forEach([1, 2, 3], (day) => store(day, { keep: 9 }))).map((_) =>
+      _.name
+    )
+    for (const name of objects.keys()) if (!name.endsWith(".backup")) objects.delete(name)
+    objects.set(cut, objects.get(cut)?.subarray(0, -1) ?? assert.fail())
+    objects.set(
+      locked,
+      yield* Stream.mkUint8Array(Encryption.encrypt(Stream.empty, { ...passphrase, key: "3".repeat(64) }))
+    )
+    assert.include((yield* store(9, { keep: 1 })).warnings.join(), `${locked} has no mark`)
+    assert.deepStrictEqual(days(), ["9 verified", "3 undefined", "1 verified"])
+  }))
+
+it.effect("makes room only beyond --keep, and only while the newest backup is intact", () =>
+  Effect.gen(function*() {
+    const { days, makeRoom, objects, store } = makeBucket()
+    for (const day of [1, 2]) yield* store(day)
+    const { name } = yield* store(3, { keep: 3 })
+    assert.deepStrictEqual([yield* makeRoom(3), yield* makeRoom(2)], [false, true])
+    objects.set(name, new Uint8Array(0))
+    assert.include((yield* Effect.flip(makeRoom(1))).message, "nothing was deleted")
+    assert.deepStrictEqual(days(), ["3 verified", "2 verified"])
+  }))
