@@ -144,13 +144,13 @@ const view = (): ReadonlyArray<Child> => {
       { class: isOpen ? "water" : "water deep" },
       ...isOpen ? banner() : [renderLogin(), ClusterDiagram.view(welcome, false)]
     ),
-    isOpen && Checkup.view(),
     isOpen && Upgrade.view(cluster),
     isOpen &&
     h(
       "main",
       { key: "main", class: trouble === undefined ? undefined : "stale" },
-      h("div", {}, Functions.view(cluster), Jobs.view(), Kv.view()),
+      Checkup.view(),
+      h("div", { key: "lists" }, Functions.view(cluster), Jobs.view(), Kv.view()),
       Nodes.view(cluster)
     ),
     Toasts.view(),

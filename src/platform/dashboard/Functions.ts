@@ -1,4 +1,4 @@
-/** The function list, with the failing, slow and busy functions first. */
+/** The function table, with the failing, slow and busy functions first. */
 import * as ActivityOrder from "../api/ActivityOrder.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import * as Deployment from "./Deployment.ts"
@@ -28,73 +28,79 @@ const renderSparkline = ({ trend: values = [] }: Item): Element => {
   )
 }
 
-const figure = (value: string, name: string, kind?: string): Element =>
-  h("span", { class: kind === undefined ? "figure" : `figure ${kind}` }, h("b", {}, value), ` ${name}`)
-
-const stats = ({ activity, calls: lifetime }: Item): ReadonlyArray<Child> => {
-  if (activity === undefined) return []
-  const { abandoned, calls, errors, memoryMb, p50Ms, p99Ms } = activity
-  const { coldStarts = 0, evictions = 0 } = lifetime ?? {}
-  return [
-    figure(Text.amount(calls), calls === 1 ? "call" : "calls"),
-    figure(Text.amount(errors), errors === 1 ? "error" : "errors", errors > 0 ? "bad" : "none"),
-    figure(p50Ms === null ? "–" : Text.duration(p50Ms), "median"),
-    figure(p99Ms === null ? "–" : Text.duration(p99Ms), "p99"),
-    figure(memoryMb === null ? "–" : Text.memory(memoryMb), "memory"),
-    abandoned > 0 && figure(Text.amount(abandoned), "abandoned", "bad"),
-    coldStarts > 0 && figure(Text.amount(coldStarts), coldStarts === 1 ? "cold start" : "cold starts"),
-    evictions > 0 && figure(Text.amount(evictions), evictions === 1 ? "eviction" : "evictions")
-  ]
+/** Narrow screens hide the `minor` columns. */
+interface Column {
+  readonly heading: string
+  readonly kind?: "minor"
+  readonly render: (one: Item) => Child
 }
 
-/** Draws one dot per live node, filled if the function is warm there. */
-const renderWarmNodes = ({ options, stopped, warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
-  if (stopped === true || options?.static !== undefined) {
-    return h("span", { class: "warmth" }, h("small", {}, stopped === true ? "stopped" : "static"))
-  }
-  const text = warm.length === 0
-    ? "no running instance; the next call will start one"
-    : `warm on ${warm.toSorted().join(", ")}`
-  return h(
-    "span",
-    { class: "warmth", title: text },
-    h("span", { class: "unseen" }, text),
-    ...nodes.length > 8
-      ? []
-      : nodes.map((node) => h("i", { class: warm.includes(node) ? "warm" : undefined, "aria-hidden": "true" })),
-    h("small", { "aria-hidden": "true" }, warm.length === 0 ? "idle" : `on ${warm.length} of ${nodes.length}`)
-  )
+const optional = (value: number | null | undefined, format: (value: number) => string): string =>
+  typeof value === "number" ? format(value) : "–"
+
+const failures = (count: number | undefined): Element =>
+  h("span", { class: count ? "bad" : "quiet" }, optional(count, Text.amount))
+
+const renderStarts = ({ calls }: Item): string =>
+  optional(calls?.coldStarts, Text.amount) + (calls?.evictions ? ` (${Text.amount(calls.evictions)} evicted)` : "")
+
+const renderWarmNodes = ({ options, stopped, warm }: Item): Child => {
+  if (stopped === true) return "stopped"
+  if (options?.static !== undefined) return "static"
+  if (warm.length === 0) return h("span", { class: "quiet", title: "The next call will start an instance" }, "idle")
+  return h("span", { title: warm.toSorted().join(", ") }, `${warm.length} node${warm.length === 1 ? "" : "s"}`)
 }
 
-const row = (one: Item, nodes: ReadonlyArray<string>): Element => {
+const columns: ReadonlyArray<Column> = [
+  { heading: `${trendMinutes} min`, kind: "minor", render: renderSparkline },
+  { heading: "Calls", render: ({ activity }) => optional(activity?.calls, Text.amount) },
+  { heading: "Errors", render: ({ activity }) => failures(activity?.errors) },
+  { heading: "Abandoned", kind: "minor", render: ({ activity }) => failures(activity?.abandoned) },
+  { heading: "Median", kind: "minor", render: ({ activity }) => optional(activity?.p50Ms, Text.duration) },
+  { heading: "p99", render: ({ activity }) => optional(activity?.p99Ms, Text.duration) },
+  { heading: "Memory", kind: "minor", render: ({ activity }) => optional(activity?.memoryMb, Text.memory) },
+  { heading: "Cold starts", kind: "minor", render: renderStarts },
+  { heading: "Warm on", kind: "minor", render: renderWarmNodes }
+]
+
+/** Renders a function's row, and its panel if it is open. The button's clicks bubble up to the row. */
+const renderFunction = (one: Item): Element => {
   const { health = "ok" } = one.activity ?? {}
   const isOpen = state.chosen === one.name
   return h(
-    "li",
+    "tbody",
     { key: one.name, class: isOpen ? "open" : undefined },
     h(
-      "button",
-      {
-        class: "function",
-        type: "button",
-        "aria-expanded": String(isOpen),
-        on: { click: () => FunctionPanel.toggle(one.name) }
-      },
+      "tr",
+      { class: "row", on: { click: () => FunctionPanel.toggle(one.name) } },
       h(
-        "span",
-        { class: "name" },
-        one.name,
-        health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
-        one.movedOut && h("small", { class: "badge" }, " moved out"),
-        one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
+        "th",
+        { scope: "row" },
+        h(
+          "button",
+          { class: "function", type: "button", "aria-expanded": String(isOpen) },
+          one.name,
+          health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
+          one.movedOut && h("small", { class: "badge" }, " moved out"),
+          one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
+        )
       ),
-      renderSparkline(one),
-      h("span", { class: "stats" }, ...stats(one)),
-      renderWarmNodes(one, nodes)
+      ...columns.map(({ kind, render }) => h("td", { class: kind }, render(one)))
     ),
-    isOpen && FunctionPanel.view(one)
+    isOpen && h("tr", {}, h("td", { colspan: `${columns.length + 1}` }, FunctionPanel.view(one)))
   )
 }
+
+const headings = h(
+  "thead",
+  {},
+  h(
+    "tr",
+    {},
+    h("th", { scope: "col" }, "Name"),
+    ...columns.map(({ heading, kind }) => h("th", { scope: "col", class: kind }, heading))
+  )
+)
 
 const find = h("input", {
   class: "find",
@@ -157,8 +163,7 @@ const empty = (): Element =>
     )
   )
 
-export const view = ({ members, ranking, status }: Cluster): Element => {
-  const nodes = members.filter((one) => one.status === "alive" && one.metadata !== null).map(({ id }) => id).sort()
+export const view = ({ ranking, status }: Cluster): Element => {
   const { described, history, query: { filter } } = state
   const { functions } = ranking
   // An address can name an app that is not on this page of the list.
@@ -179,7 +184,7 @@ export const view = ({ members, ranking, status }: Cluster): Element => {
     ),
     status.functions === 0
       ? empty()
-      : h("ul", {}, ...shown.map((one) => row(one, nodes))),
+      : h("table", {}, headings, ...shown.map(renderFunction)),
     status.functions > 0 && ranking.matching === 0 &&
       h("p", { class: "quiet" }, `No function's name contains “${filter}”.`),
     renderPager(ranking)

@@ -117,6 +117,21 @@ const describeTime = ({ execMs, queueMs, startMs }: ActivitySchemas.Figures): Ch
       `and ${Text.duration(startMs ?? 0)} waiting for a start.`
   )
 
+const statusKinds: Readonly<Record<string, string>> = { "2xx": "good", "4xx": "trouble", "5xx": "bad" }
+
+const renderStatuses = ({ statuses }: ActivitySchemas.History): Child => {
+  const counts = Object.entries<number>(statuses ?? {}).filter(([, count]) => count > 0)
+  return counts.length > 0 &&
+    h(
+      "p",
+      { class: "statuses" },
+      "Recent calls by status",
+      ...counts.map(([status, count]) =>
+        h("span", {}, h("b", { class: statusKinds[status] }, status), `: ${Text.amount(count)}`)
+      )
+    )
+}
+
 const renderLastCalls = ({ lastCalls }: ActivitySchemas.History): Child =>
   lastCalls.length > 0 && h(
     "details",
@@ -153,6 +168,7 @@ export const view = (history: ActivitySchemas.History | undefined, described: Sc
         ...Checkup.withCode(remedy)
       )
     ),
+    renderStatuses(history),
     describeTime(history),
     minutes.some(({ calls }) => calls > 0) && h(
       "div",

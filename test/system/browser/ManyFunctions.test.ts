@@ -8,7 +8,7 @@ import { Browser, type Look, type Page } from "./Browser.ts"
 import * as Visit from "./Visit.ts"
 
 const looks: Readonly<Record<string, Look>> = {
-  desktop: { width: 1280, height: 800, still: true },
+  desktop: { width: 1440, height: 900, still: true },
   phone: { width: 390, height: 844, phone: true, still: true }
 }
 
@@ -18,7 +18,7 @@ const save = async (page: Page, name: string): Promise<void> => {
 }
 
 /** The functions whose names are visible without scrolling. */
-const firstScreen = `[...document.querySelectorAll(".function .name")]
+const firstScreen = `[...document.querySelectorAll(".function")]
   .filter((name) => name.getBoundingClientRect().bottom <= innerHeight).map((name) => name.firstChild.textContent)`
 
 it("shows the failing and the slow function first, and why", async () => {
@@ -65,6 +65,7 @@ it("shows the failing and the slow function first, and why", async () => {
     await page.run("scrollTo(0, 0)")
     await save(page, `${name}-list`)
     expect((await page.run<Array<string>>(firstScreen)).slice(0, 2), name).toEqual(["web-payments", "web-search"])
+    expect((await page.run<Array<string>>(firstScreen)).length, name).toBeGreaterThanOrEqual(look.phone ? 5 : 12)
     expect(await page.run("document.documentElement.scrollWidth <= innerWidth"), name).toBe(true)
     await page.click("web-search")
     await page.shows(
@@ -76,7 +77,7 @@ it("shows the failing and the slow function first, and why", async () => {
     await page.shows(/Last error\s+[^\n]*no database[^]*Failures\s+500 GET \S+ handler-error/)
     await page.run("document.querySelector('.open').scrollIntoView()")
     await save(page, `${name}-failing`)
-    await page.click("web-payments", ".open > button")
+    await page.click("web-payments", ".open .function")
   }
 
   await page.shows("1 to 50 of 1000")
@@ -84,6 +85,6 @@ it("shows the failing and the slow function first, and why", async () => {
   await page.shows("51 to 100 of 1000")
   await page.run("document.querySelector('.find').focus()")
   await page.type("-905")
-  await page.shows(/api-905\s+[1-9]\d*\s+calls/)
+  await page.shows(/api-905\s+[1-9]\d*\s+0\s/)
   expect(page.said).toEqual([])
 })

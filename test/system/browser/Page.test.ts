@@ -72,7 +72,7 @@ describe("the dashboard", () => {
     await page.click("greet-you")
     await page.click("Call", "form button")
     await page.shows("typed")
-    await page.shows(/greet-you[^]*\b1\s+call\b/)
+    await page.shows(/Calls\s+Errors[^]*greet-you\s+1\s+0\s/)
     await Visit.drop(page, "greet-you.js", "export default () => new Response('another answer')")
     await until("the other version answers", async () => {
       const text = await page.text()
@@ -193,6 +193,7 @@ describe("the dashboard", () => {
     await request(`${app}/${"long".repeat(30)}/500`)
     await request(`${cluster.node("n2").http}/function/ledger/cart/502`, { method: "POST" })
     await page.shows(/Failures\s+502 POST \S*\/cart\/502 at [\d:]+ on n2\s+500 GET \S*long\/500 at [\d:]+ on n1/)
+    await page.shows(/Recent calls by status[^]*5xx: 2\b/)
     assert.notInclude(await page.text(), "/missing")
     assert.isAtMost(await page.run<number>("document.documentElement.scrollWidth"), 360)
 

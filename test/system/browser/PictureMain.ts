@@ -11,7 +11,7 @@ import * as Visit from "./Visit.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
 const folder = process.argv[2]
-const desktop: Look = { width: 1200, height: 850, still: true }
+const desktop: Look = { width: 1280, height: 850, still: true }
 
 const examples = ["api", "counter", "echo", "hello"]
 const subjects = "cart orders search images users invoices stock reviews shipping coupons emails reports".split(" ")
