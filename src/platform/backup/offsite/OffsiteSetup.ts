@@ -39,6 +39,9 @@ export const unseal = Effect.fnUntraced(function*({ sealed }: OffsiteRecord.Plan
   )
 })
 
+/** Leaves time to clean up and name the cause, before the gateway ends the admin request after 30 seconds. */
+const deadlineMs = 24_000
+
 type Use<A> = (destination: Destination.Destination, mountPoint: string | undefined) => Effect.Effect<A, OffsiteError>
 
 /** Applies a change to the stored settings, without saving them. */
@@ -64,13 +67,13 @@ const resolve = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
   const isSamePlace = current !== null && OffsiteSchemas.isSameUrl(plan.url, current.url) &&
     plan.endpoint === current.endpoint
   const known = isSamePlace ? OffsiteRecord.knownOf(current, last) : undefined
-  const use = <A>(within: number, f: Use<A>) =>
+  const use = <A>(f: Use<A>) =>
     Upload.open(plan, { credentials, retries: 1 }).pipe(
       Effect.flatMap((destination) =>
         Effect.flatMap(Identity.checkMount(destination, known), (mount) => f(destination, mount?.mountPoint))
       ),
       Effect.scoped,
-      Effect.timeoutOrElse({ duration: within, orElse: () => new OffsiteError({ message: "it did not respond" }) }),
+      Effect.timeoutOrElse({ duration: deadlineMs, orElse: () => new OffsiteError({ message: "it did not respond" }) }),
       Effect.mapError(
         ({ message }) => AdminError.badRequest(`${view.self} cannot store backups in ${plan.url}: ${message}`)
       )
@@ -116,9 +119,6 @@ const survey = Effect.fnUntraced(function*(
   return { plan, stored, lineage, warnings }
 })
 
-const probeMs = 15_000
-const listMs = 45_000
-
 export const enable = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
   yield* FeatureCheck.ensure(FeatureLevel.v4, "an off-site backup")
   const resolved = yield* resolve(change)
@@ -129,13 +129,10 @@ export const enable = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable)
   }
   const text = Result.getOrThrow(Schema.encodeResult(SecretsJson)({ passphrase, ...credentials && { credentials } }))
   const sealed = yield* (yield* Sealing).seal(Redacted.make(text))
-  const { lineage, mountPoint, plan } = yield* use(
-    probeMs,
-    Effect.fnUntraced(function*(destination, found) {
-      yield* Upload.probe(destination)
-      return { ...yield* survey(destination, change, resolved), mountPoint: found }
-    })
-  )
+  const { lineage, mountPoint, plan } = yield* use(Effect.fnUntraced(function*(destination, found) {
+    yield* Upload.probe(destination)
+    return { ...yield* survey(destination, change, resolved), mountPoint: found }
+  }))
   if (change.adopt === true) yield* OffsiteState.extendLineage(lineage)
   const { self: node } = yield* (yield* ClusterManager).view
   return yield* OffsiteState.change(() => ({
@@ -157,34 +154,30 @@ export const preview = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable
   const resolved = yield* resolve(change)
   const { clusterId, passphrase, use } = resolved
   const now = yield* Clock.currentTimeMillis
-  return yield* use(
-    listMs,
-    Effect.fnUntraced(function*(destination) {
-      const { lineage, plan, stored, warnings } = yield* survey(destination, change, resolved)
-      const newest = stored.find(({ mark }) => mark !== undefined)
-      const origin = { ...Lineage.next(lineage, stored, { now, writer: undefined, fresh: "" }), clusterId }
-      const added = { ...origin, name: Destination.nameOf(origin), mark: "verified" } as const
-      const expired = yield* Pruning.findExpired(destination, { added, stored, lineage, passphrase, keep: plan.keep })
-      return {
-        plan,
-        stored: stored.length,
-        expired: expired.map(({ name }) => name),
-        passphraseCheck: passphrase !== undefined
-          ? yield* headerOf(Encryption.encrypt(Stream.empty, passphrase))
-          : newest === undefined
-          ? null
-          : yield* headerOf(destination.read(newest.name)),
-        warnings
-      } satisfies OffsiteSchemas.Preview
-    })
-  )
+  return yield* use(Effect.fnUntraced(function*(destination) {
+    const { lineage, plan, stored, warnings } = yield* survey(destination, change, resolved)
+    const newest = stored.find(({ mark }) => mark !== undefined)
+    const origin = { ...Lineage.next(lineage, stored, { now, writer: undefined, fresh: "" }), clusterId }
+    const added = { ...origin, name: Destination.nameOf(origin), mark: "verified" } as const
+    const expired = yield* Pruning.findExpired(destination, { added, stored, lineage, passphrase, keep: plan.keep })
+    return {
+      plan,
+      stored: stored.length,
+      expired: expired.map(({ name }) => name),
+      passphraseCheck: passphrase !== undefined
+        ? yield* headerOf(Encryption.encrypt(Stream.empty, passphrase))
+        : newest === undefined
+        ? null
+        : yield* headerOf(destination.read(newest.name)),
+      warnings
+    } satisfies OffsiteSchemas.Preview
+  }))
 })
 
 export const list = Effect.flatMap(
   resolve({}),
   ({ clusterId, lineage, passphrase, use }) =>
     use(
-      listMs,
       (destination) =>
         Marks.list(destination, passphrase && (() => Effect.succeed(passphrase.key)), { clusterId, lineage })
     )
