@@ -164,6 +164,7 @@ if (root !== null) {
     render(root, view())
     FunctionPanel.afterRender()
   })
+  addEventListener("resize", changed)
   Deployment.start()
   Polling.start()
   Log.start()
