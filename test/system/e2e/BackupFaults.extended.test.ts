@@ -64,6 +64,8 @@ it.each(["0.6.0", "0.7.0"] as const)(
     const site = await start(old)
     await site.enable(site.disk, "--keep=2")
     await site.run("offsite run")
+    await site.use("current")
+    expect(await site.run(`restore ${site.disk} ${site.passphrase} --dry-run`)).not.toContain("warning")
     for (const release of ["current", old, "current"] as const) {
       await site.up(release)
       const [, newest] = site.backups()
@@ -116,7 +118,7 @@ it.each(["5s", "0"])("saves every file beside damaged databases, with --max-paus
   expect(await site.run("volume list shop")).toContain("(2 damaged)")
   expect(await site.run("volume restore shop")).toContain("has a damaged database, so an older one was restored")
   expect(await site.rows()).toEqual([1])
-  expect(await site.run("doctor")).not.toContain("damaged")
+  expect(await site.run("doctor", 1)).toMatch(/checks failed: backups$/m)
   const restore = `restore ${site.disk} ${site.passphrase} shop --overwrite-volumes`
   await site.run(`${restore} --allow-missing`)
   expect([await site.rows(), contents()]).toEqual([[1, 2], damaged])
