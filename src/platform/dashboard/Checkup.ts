@@ -6,8 +6,8 @@ import { changed, type Cluster, state } from "./State.ts"
 import * as Text from "./Text.ts"
 
 const intervalMs = 10_000
-/** Up to this width, the failures are above the functions, and several would push those off the first screen. */
-const narrowWidth = 1200
+/** More failures would push the nodes off the first screen. */
+const maxShown = 3
 
 let last: { readonly at: number; readonly members: string } | undefined
 let isPolling = false
@@ -49,7 +49,6 @@ const list = (findings: ReadonlyArray<Schemas.Finding>): Element =>
   )
 
 export const view = (): Child => {
-  const maxShown = innerWidth > narrowWidth ? 3 : 1
   const findings = typeof state.checkup === "string"
     ? []
     : state.checkup.filter(({ remedy, isWell }) => !isWell || remedy !== null)

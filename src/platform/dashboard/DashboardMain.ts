@@ -164,7 +164,6 @@ if (root !== null) {
     render(root, view())
     FunctionPanel.afterRender()
   })
-  addEventListener("resize", changed)
   Deployment.start()
   Polling.start()
   Log.start()

@@ -62,7 +62,7 @@ it("shows the failing and the slow function first, and why", async () => {
   await page.shows(/[1-9][\d.]*\s+errors in 5 min|errors in 5 min\s+[1-9]/)
   for (const [name, look] of Object.entries(looks)) {
     await page.look(look)
-    await page.run("scrollTo(0, 0), new Promise(requestAnimationFrame)")
+    await page.run("scrollTo(0, 0)")
     await save(page, `${name}-list`)
     expect((await page.run<Array<string>>(firstScreen)).slice(0, 2), name).toEqual(["web-payments", "web-search"])
     expect((await page.run<Array<string>>(firstScreen)).length, name).toBeGreaterThanOrEqual(look.phone ? 5 : 12)
