@@ -1,5 +1,6 @@
 /** The behavior that the gateway relies on, checked against every way of running a function. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
+import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Sandboxes from "../../../src/runtime/executor/sandbox/Sandboxes.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
@@ -162,3 +163,22 @@ describe.each(pools)("A handler from another platform, %s isolation", (_, pool) 
     assert.include(await pool.start(folder.write(`Deno.serve(() => {})`)).then(() => "", String), "export default")
   })
 })
+
+it.each(each("worker", "process"))(
+  "reports how tasks ended in the %s runtime, %s isolation",
+  async (runtime, _, pool) => {
+    const reports: Array<Executor.WorkReport> = []
+    const log = Calls.lines()
+    const spec = runtimes[runtime](`export default { fetch(request, env, context) {
+    for (let at = 0; at < 5000; at++) context.waitUntil(Promise.resolve())
+    context.waitUntil(Promise.reject(new Error("no mail")))
+    return new Response("") } }`)
+    pool.onWork = ({ version }, report) => void (version === spec.version && reports.push(report))
+    const instance = await pool.start({ ...spec, onLog: log.onLog })
+    await Calls.call(instance, "/")
+    await waitUntil("the failure is reported", async () => reports.some(({ error }) => error.includes("no mail")))
+    assert.strictEqual(reports.reduce((sum, { succeeded }) => sum + succeeded, 0), 5000)
+    assert.lengthOf(log.seen, 1)
+    await instance.stop("done")
+  }
+)

@@ -17,12 +17,14 @@ export const recent = (self: WorkRecord | undefined, now: number): ReadonlyArray
   self?.minutes.filter(({ minute }) => minute >= Minutes.numberOf(now) - Minutes.recent) ?? []
 
 /** Nearly every call has a body, so bodies are on record only once one has stalled. */
+const isKept = ({ failed, kind }: Work.Tally): boolean => kind !== "body" || failed > 0
+
 export const addAll = (
   records: ReadonlyArray<WorkRecord>,
   tallies: ReadonlyArray<Work.Tally>,
   now: number
 ): ReadonlyArray<WorkRecord> =>
-  Work.merge(records, tallies).filter(({ failed, kind }) => kind !== "body" || failed > 0).map((total) => {
+  records.length === 0 && !tallies.some(isKept) ? records : Work.merge(records, tallies).filter(isKept).map((total) => {
     const minute = Minutes.numberOf(now)
     const rows = recent(records.find(({ kind }) => kind === total.kind), now)
     const added = [...rows.filter((row) => row.minute === minute), ...tallies.filter(({ kind }) => kind === total.kind)]

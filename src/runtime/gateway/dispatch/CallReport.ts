@@ -14,7 +14,6 @@ const report: Finished = {
   url: "",
   start: "warm",
   ms: 0,
-  endedAt: 0,
   totalMs: 0,
   startMs: 0,
   execMs: 0,
@@ -25,16 +24,15 @@ const report: Finished = {
 }
 
 /** A stream's duration is up to its client, so the phases cover only the time until the response began. */
-const setPhases = (call: Call): void => {
+const setPhases = (call: Call, now: number): void => {
   const { arrivedAt, lifetime, pool, respondedAt, startedAt } = call
-  const { endedAt } = report
   const hasResponse = respondedAt > 0
   // The time that a client took to read a response comes after `respondedAt`.
   const clientMs = hasResponse ? call.uploadMs : lifetime.clientMs
-  const totalMs = report.totalMs = Math.max(0, (hasResponse ? respondedAt : endedAt) - arrivedAt - clientMs)
+  const totalMs = report.totalMs = Math.max(0, (hasResponse ? respondedAt : now) - arrivedAt - clientMs)
   const isUnstarted = startedAt === 0 && pool.slots.length === 0
   report.startMs = isUnstarted ? totalMs : Math.min(totalMs, call.startWaitMs)
-  const execMs = hasResponse ? call.execMs : startedAt === 0 ? 0 : endedAt - startedAt
+  const execMs = hasResponse ? call.execMs : startedAt === 0 ? 0 : now - startedAt
   report.execMs = Math.min(totalMs - report.startMs, execMs)
 }
 
@@ -47,12 +45,11 @@ export const ofCall = (call: Call, outcome: Outcome, now: number, upgradeSide: s
   report.url = info.url
   report.start = call.start
   report.ms = now - call.arrivedAt - call.lifetime.clientMs
-  report.endedAt = now
   report.isEntry = info.entry
   report.hasAwaitedStart = call.startWaitMs > 0
   report.rolloutSide = info.counted
   report.upgradeSide = upgradeSide
-  setPhases(call)
+  setPhases(call, now)
   return report
 }
 
@@ -73,7 +70,6 @@ export const ofFile = (request: FileRequest, outcome: Outcome, now: number): Fin
   report.url = request.url
   report.start = "warm"
   report.ms = now - request.arrivedAt
-  report.endedAt = now
   report.isEntry = true
   report.hasAwaitedStart = false
   report.rolloutSide = request.counted

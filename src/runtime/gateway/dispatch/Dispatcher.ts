@@ -204,7 +204,7 @@ export class Dispatcher implements CallLifecycle {
   #record(call: Call, outcome: Outcome, now: number): void {
     if (call.info.isProbe === true) return
     if (call.startWaitMs > 0) this.eviction.onStartWait(call.pool.manifest.name)
-    this.#options.metrics.record(CallReport.ofCall(call, outcome, now, this.#assignSide(call)))
+    this.#options.metrics.record(CallReport.ofCall(call, outcome, now, this.#assignSide(call)), now)
   }
 
   /** Returns the side of an upgrade that a call counts toward, and notes if it missed the canaries. */

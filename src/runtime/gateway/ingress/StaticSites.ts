@@ -86,7 +86,8 @@ export class StaticSites {
     const outcome = await this.#attempt(request, () => isSite ? this.#serveSite(request) : this.#serveApp(request))
     if (outcome === "called") return
     const { dispatcher, metrics } = this.#options
-    metrics.record(CallReport.ofFile(request, outcome, dispatcher.now()))
+    const now = dispatcher.now()
+    metrics.record(CallReport.ofFile(request, outcome, now), now)
   }
 
   /** Runs `respond` again after repairing the files if it fails. `respond` must not reject once it has responded. */

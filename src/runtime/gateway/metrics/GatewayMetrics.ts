@@ -35,7 +35,6 @@ export interface Finished extends Required<Details> {
   start: string
   /** The call's duration, without the time spent waiting for its client. */
   ms: number
-  endedAt: number
   /** False if a peer forwarded the call, and therefore counts it toward its function. */
   isEntry: boolean
   hasAwaitedStart: boolean
@@ -84,7 +83,7 @@ export class GatewayMetrics {
   tlsHandshakesFailed = 0
 
   /** Counts a call in every figure. It keeps no reference to `call`. */
-  record(call: Readonly<Finished>): void {
+  record(call: Readonly<Finished>, now: number): void {
     const { manifest, ms, outcome, rolloutSide, status, upgradeSide } = call
     this.#countOnNode(call)
     if (!call.isEntry) return
@@ -94,7 +93,7 @@ export class GatewayMetrics {
     if (rolloutSide !== undefined) this.functions.count(rolloutSide, ms, isError)
     if (upgradeSide !== undefined) this.functions.count(upgradeSide, ms, isError)
     const result = Outcomes.resultOf(outcome, status)
-    if (result !== undefined) this.sampler.record(manifest, result, call, call.endedAt)
+    if (result !== undefined) this.sampler.record(manifest, result, call, now)
   }
 
   #countOnNode({ ms, outcome, start }: Readonly<Finished>): void {

@@ -13,7 +13,6 @@ const call: Finished = {
   url: "/",
   start: "warm",
   ms: 1,
-  endedAt: 1,
   totalMs: 1,
   startMs: 0,
   execMs: 1,
@@ -25,7 +24,7 @@ const call: Finished = {
 
 const record = (...calls: ReadonlyArray<Partial<Finished>>) => {
   const metrics = new GatewayMetrics()
-  for (const each of calls) metrics.record({ ...call, ...each })
+  for (const each of calls) metrics.record({ ...call, ...each }, 1)
   const samples = metrics.sampler.take([], 1, (_, text) => text.replace("sesame", "***"))
   return { metrics, sample: Schema.encodeSync(Batch)({ samples, hasGap: false }).samples[0] }
 }
@@ -69,7 +68,7 @@ describe("GatewayMetrics", () => {
 
   it("keeps the totals of a busy function while other names come and go", () => {
     const { metrics } = record()
-    for (let at = 0; at < 3 * CallHistogram.maxFunctions; at++) metrics.record({ ...call, rolloutSide: `s${at}` })
+    for (let at = 0; at < 3 * CallHistogram.maxFunctions; at++) metrics.record({ ...call, rolloutSide: `s${at}` }, 1)
     expect(metrics.functions.size).toBe(CallHistogram.maxFunctions)
     expect(metrics.functions.read(["shop"]).map(CallHistogram.sum)).toMatchObject([{
       total: 3 * CallHistogram.maxFunctions
