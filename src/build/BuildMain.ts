@@ -211,6 +211,7 @@ for (
     ["hooks", Entries.handlers],
     ["bundler/router", Entries.router],
     ["backup/offsite", Entries.backups],
+    ...Entries.workerd.map((entry) => [Path.dirname(Published.outputName(entry)), [entry]] as const),
     ["node/jobs", Entries.jobs],
     ["node/kv", Entries.kvThread]
   ] as const

@@ -32,6 +32,9 @@ export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
 /** The code that a deploy compiles into a project with routes. */
 export const router = ["src/platform/bundler/router/RouterMain.ts"]
+/** The program that compiles a project for workerd, and the code that it adds. */
+export const workerd = ["CompileMain", "gate/GateMain", "launcher/LauncherMain"]
+  .map((name) => `src/platform/bundler/workerd/${name}.ts`)
 export const jobs = ["src/platform/jobs/database/DatabaseMain.ts"]
 export const kvThread = ["src/platform/kv/database/KvMain.ts"]
 export const backups = ["src/platform/backup/offsite/FolderMain.ts"]
@@ -42,8 +45,6 @@ export const page = "src/platform/dashboard/DashboardMain.ts"
 /** The scripts that build the package and the manual. They are not shipped. */
 const scripts = ["BuildMain", "PackMain", "VendorHook", "docs/GenerateMain"].map((name) => `src/build/${name}.ts`)
 
-export const isEntry = (file: string): boolean =>
-  [library, [command, page], executor, instances, gateway, handlers, router, jobs, kvThread, backups, scripts].flat()
-    .includes(
-      file
-    )
+const all = [library, command, page, executor, instances, gateway, handlers, router, workerd, jobs, kvThread, backups]
+
+export const isEntry = (file: string): boolean => [...all, scripts].flat().includes(file)

@@ -15,6 +15,7 @@ import {
   ui,
   upgrade
 } from "./definitions/Cluster.ts"
+import { d1 } from "./definitions/D1.ts"
 import { domains } from "./definitions/Domains.ts"
 import { env } from "./definitions/Env.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
@@ -65,6 +66,7 @@ const command = Command.make("shoal").pipe(
     secret,
     volume,
     kv,
+    d1,
     versions,
     rollout,
     rollback,

@@ -4,18 +4,38 @@ import * as Fs from "node:fs"
 
 const maxSmallBytes = 65_536
 
-/** Decodes UTF-8, or UTF-16 with a BOM, and strips the BOM. Returns undefined if the bytes are invalid. */
-export const decode = (bytes: Uint8Array): string | undefined => {
-  const [first, second] = bytes
+const decoderFor = ([first, second]: Uint8Array): InstanceType<typeof TextDecoder> => {
   const encoding = first === 0xff && second === 0xfe
     ? "utf-16le"
     : first === 0xfe && second === 0xff
     ? "utf-16be"
     : "utf-8"
+  return new TextDecoder(encoding, { fatal: true })
+}
+
+/** Decodes UTF-8, or UTF-16 with a BOM, and strips the BOM. Returns undefined if the bytes are invalid. */
+export const decode = (bytes: Uint8Array): string | undefined => {
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes)
+    return decoderFor(bytes).decode(bytes)
   } catch {
     return undefined
+  }
+}
+
+/** Decodes a regular file of any size, in pieces. Throws if its bytes are invalid. */
+export function* readChunks(path: string): Generator<string> {
+  if (!Fs.statSync(path).isFile()) throw new Error("it is not a regular file")
+  const descriptor = Fs.openSync(path, "r")
+  const bytes = Buffer.alloc(maxSmallBytes)
+  try {
+    let size = Fs.readSync(descriptor, bytes)
+    const decoder = decoderFor(bytes)
+    for (; size > 0; size = Fs.readSync(descriptor, bytes)) {
+      yield decoder.decode(bytes.subarray(0, size), { stream: true })
+    }
+    decoder.decode()
+  } finally {
+    Fs.closeSync(descriptor)
   }
 }
 

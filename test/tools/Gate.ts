@@ -41,6 +41,7 @@ export const clusters: ReadonlyArray<string> = [
   "PowerCut",
   "VolumeBackup",
   "Volumes",
+  "Workerd",
   // Projects written for earlier releases
   "EarlierProjects"
 ].map((name) => `test/system/e2e/${name}.test.ts`)

@@ -44,6 +44,7 @@ interface Flags {
   readonly directory: string | undefined
   readonly from?: string | undefined
   readonly stage?: string | undefined
+  readonly runtime?: string | undefined
   readonly json: boolean
 }
 
@@ -102,14 +103,19 @@ const pathToTry = (routes: ReadonlyArray<Routing.Route>): string | null =>
 const translate = Effect.fnUntraced(function*(
   directory: string,
   found: readonly [Platforms.Found, ...Array<Platforms.Found>],
-  { hasApp, stage }: { readonly hasApp: boolean; readonly stage: string | undefined }
+  { hasApp, stage, ...flags }: Flags & { readonly hasApp: boolean }
 ) {
   const Translation = yield* attempt(directory, () => import("../init/Translation.ts"))
-  const translated = yield* attempt(directory, () => Translation.make(directory, found, stage))
+  const runtime = yield* DeployOption.decodeFlag(
+    "runtime",
+    Schema.UndefinedOr(Schema.Literals(Translation.runtimes)),
+    flags.runtime
+  )
+  const translated = yield* attempt(directory, () => Translation.make(directory, found, stage, runtime))
   const { draft, notes, platform } = translated
   const { fields: { name = nameOf(directory), static: site }, routes } = draft
   const sections = Translation.sectionsOf(notes, "  ")
-  if (routes.length === 0 && site === undefined && !hasApp) {
+  if (routes.length === 0 && site === undefined && draft.fields.workerd === undefined && !hasApp) {
     const problem = `found nothing to run in this project for ${platform.name}, so no files were created`
     return yield* new CommandError({ message: [problem, ...sections].join("\n\n") })
   }
@@ -173,7 +179,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   const hasApp = isApp || names.some((file) => appMarkers.test(file))
   const { contents, details, environment, name, path = "", summary, warning } = first === undefined
     ? create(directory, hasApp || (yield* attempt(directory, () => hasBuild(directory))))
-    : yield* translate(directory, [first, ...others], { hasApp, stage: flags.stage })
+    : yield* translate(directory, [first, ...others], { ...flags, hasApp })
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {
     yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))

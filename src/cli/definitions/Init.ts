@@ -16,6 +16,12 @@ export const init = Command.make("init", {
     description: "The project's stage for the top-level settings; the others become environments",
     default: "its default"
   }),
+  runtime: text({
+    flag: "runtime",
+    metavar: "KIND",
+    description: "Run a Cloudflare project as a handler, or on workerd",
+    default: "handler, unless it needs more than KV"
+  }),
   json: client.json
 }, (flags) => loadAndRun(() => import("../commands/Init.ts"), (_) => _.init(flags))).pipe(
   Command.withDescription("Create a starter function, or translate another platform's project"),

@@ -27,6 +27,7 @@ import * as Environments from "./Environments.ts"
 import * as FunctionSettings from "./FunctionSettings.ts"
 import * as LiveSettings from "./LiveSettings.ts"
 import * as RouteGuard from "./RouteGuard.ts"
+import * as WorkerdDeploy from "./WorkerdDeploy.ts"
 
 export interface Bundle extends EntryFallback.Candidate<Bundle> {
   /** The base directory for source locations. */
@@ -135,6 +136,8 @@ const prepare = Effect.fnUntraced(
         guardRoutes,
         guard,
         emulation,
+        jsonEnv: fields.jsonEnv,
+        define: fields.define,
         stage,
         redirects,
         redirectStatus,
@@ -142,6 +145,13 @@ const prepare = Effect.fnUntraced(
         headersForFiles: fields.headersForFiles,
         spa
       },
+      workerd: yield* WorkerdDeploy.prepare({
+        name,
+        fields,
+        options,
+        runtime,
+        target: isName(name) ? flags.target : undefined
+      }),
       inspectPort: flags.inspectPort,
       procfile: settings.procfile,
       ...tasksOf(options),
@@ -166,7 +176,9 @@ const noticesOf = ({ build: { routing }, flags, options, path, settings }: Recip
     ...Environments.checkRename(settings.fields, flags.name),
     ...TasksOption.notices(options, settings.procfile),
     ...sent.notices ?? [],
-    ...sent.runtime === "process" && canScale(options) ? WebSocketHint.notices(folder) : [],
+    ...sent.runtime === "process" && sent.worker === undefined && canScale(options)
+      ? WebSocketHint.notices(folder)
+      : [],
     ...settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)],
     ...routing?.spa === true && !isServed ? [`"spa" has no effect because ${path} is not a static site`] : [],
     ...settings.build?.visibility !== undefined && sent.runtime !== "static" && settings.fields.static === undefined
@@ -200,9 +212,12 @@ const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = 
       notices: noticesOf(recipe, sent, dirname(entry)),
       folder: dirname(entry),
       directory: FileTree.isDirectory(path) ? path : dirname(path),
-      settings,
+      // Alarms fire only while workerd runs.
+      settings: sent.worker?.hasObjects === true
+        ? { ...settings, limits: { minInstances: 1, ...settings.limits } }
+        : settings,
       options: {
-        ...options,
+        ...sent.worker === undefined ? options : WorkerdDeploy.complete(options, sent.worker),
         ...sent.options,
         ...runtimeOptions(sent, recipe.build.routing?.spa),
         ...sent.command === null ? { web: false } : {}

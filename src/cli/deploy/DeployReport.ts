@@ -56,6 +56,7 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
     ...Object.entries(options.kv ?? {}).map(([name, to]) =>
       `kv: ${name} (${to === true ? "private" : `shared as ${to}`})`
     ),
+    ...plan.stores ?? [],
     ...options.group === undefined ? [] : [`group: ${options.group}`],
     ...plan.handler === undefined ? [] : [`handler: ${plan.handler}`],
     ...describeRoutes(plan.routes ?? []),

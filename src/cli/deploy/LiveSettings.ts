@@ -42,7 +42,7 @@ export const read = (server: URL, name: string): Effect.Effect<Live | undefined,
 
 /** Converts options to the fields of `function.json` that produce them, leaving out those that describe the code. */
 export const toFields = (options: Options = {}): FunctionJson.Decoded => {
-  const { hashedAssets: _, keptEnv: __, runtime: ___, staticDirectory: ____, ...settings } = options
+  const { hashedAssets: _, keptEnv: __, runtime: ___, staticDirectory: ____, workerd: _____, ...settings } = options
   const { kv, schedules: all = [], secrets, static: site, ...same } = settings
   // Routes declare their own schedules.
   const schedules = all.filter(({ path }) => !Routing.isRunPath(path))
@@ -76,7 +76,9 @@ export const inherit = (
   }
   const own = settings.fields.processes &&
     { processes: Record.map(settings.fields.processes, (each) => typeof each === "string" ? { command: each } : each) }
-  const bindings = kv && { kv: { ...kv, ...KvOption.fromField(settings.fields.kv) } }
+  // Wrangler's configuration declares a Worker's private bindings, and a stale one would hide a rename.
+  const kept = kv && Record.filter(kv, (to) => to !== true || options.workerd === undefined)
+  const bindings = kept && { kv: { ...kept, ...KvOption.fromField(settings.fields.kv) } }
   const fields: FunctionJson.Decoded = SettingChanges.merge(inherited, { ...settings.fields, ...own, ...bindings })
   return {
     ...settings,

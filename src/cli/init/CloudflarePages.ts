@@ -21,10 +21,10 @@ const addFunction = (draft: Draft, file: string): void => {
 }
 
 /** Without a configuration file, only Cloudflare's dashboard knows the directory to publish. */
-export const findSite = (draft: Draft): void => {
+export const findSite = (draft: Draft, field = "static"): void => {
   const [page] = ["public", "dist", "."].flatMap((folder) => draft.glob(`${folder}/index.html`))
   if (page === undefined) {
-    draft.note("todo", "functions", `found no directory to publish. To serve a site, set "static"`)
+    draft.note("todo", "functions", `found no directory to publish. To serve a site, set "${field}"`)
   } else draft.publish("functions", Path.dirname(page))
 }
 
@@ -50,7 +50,9 @@ export const addFunctions = (draft: Draft): void => {
     return draft.route(worker, { path: "/*", file: worker, type: "cloudflare", overridesFiles: true })
   }
   for (const file of draft.glob("functions/**/*.{js,mjs,jsx,ts,tsx}")) {
-    if (Path.parse(file).name === "_middleware") draft.block(`Shoal does not run the middleware in ${file}`)
-    else addFunction(draft, file)
+    if (Path.parse(file).name === "_middleware") {
+      draft.workerdNeeds.add("Pages middleware")
+      draft.block(`Shoal does not run the middleware in ${file}`)
+    } else addFunction(draft, file)
   }
 }

@@ -26,7 +26,7 @@ const nameOf = (source: Source): string => source instanceof Setting ? source.so
 export const ruleFor = (path: string): string =>
   Path.posix.join("/", path).replace(/[*[\]\\]/g, "\\$&").replace(/[\r\n]/g, "?")
 
-const maxima = { timeoutMs: Manifest.longestCallMs, memoryMb: Manifest.maxMemoryMb }
+const maxima = { timeoutMs: Manifest.longestCallMs, memoryMb: Manifest.maxMemoryMb, bodyBytes: 2 ** 30 }
 
 export class Draft {
   readonly directory: string
@@ -60,7 +60,15 @@ export class Draft {
     stage?: string
     redirectStatus?: number
     headersForFiles?: boolean
+    kv?: ReadonlyArray<string> | Readonly<Record<string, string | true>>
+    jsonEnv?: ReadonlyArray<string>
+    define?: Readonly<Record<string, unknown>>
+    workerd?: Readonly<Record<string, string | undefined>>
   } = {}
+  /** What a Cloudflare project uses that only workerd provides. */
+  readonly workerdNeeds = new Set<string>()
+  /** The modules of a Worker that has no routes, because it runs on workerd. */
+  readonly modules: Array<string> = []
   /** Whether the project runs as the server in its `Procfile`. */
   isServer = false
   /** How often the platform attempts a scheduled run. */

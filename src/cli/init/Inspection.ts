@@ -41,14 +41,27 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string, level?: Le
   ]
 ]
 
+/** The features that workerd provides. */
+const inWorkerd =
+  /timingSafeEqual|MD5|DigestStream|HTMLRewriter|DurableObject|WebSocketPair|cloudflare:(?:sockets|node)/i
+
 const relativePath = /\bprocess\.cwd\(|\b(?:readFile(?:Sync)?|createReadStream|static|resolve)\(\s*["'`][\w.]+[./]/
 
 /** Lists what a module expects from its platform. */
 const inspectModule = (draft: Draft, { file, text }: Code.Source): void => {
   const path = FileTree.relativeTo(draft.directory, file)
   for (const [use, outcome, level = "broken"] of features) {
-    const [found] = use.exec(text) ?? []
-    if (found !== undefined) draft.note(level, path, outcome.replace("$&", () => found))
+    for (const found of new Set(text.match(new RegExp(use, `${use.flags}g`)))) {
+      const [need] = inWorkerd.exec(found) ?? []
+      if (need !== undefined) draft.workerdNeeds.add(need === "DurableObject" ? "Durable Objects" : need)
+      if (need === undefined || draft.fields.workerd === undefined) {
+        draft.note(
+          level,
+          path,
+          outcome.replace("$&", () => found)
+        )
+      }
+    }
   }
   for (const [, name = "", from] of text.matchAll(/^import \* as ([\w$]+) from ["']([^"'\n]+)/gm)) {
     if (!new RegExp(`(?<![\\w$.])${escapeRegExp(name)}\\(`).test(text)) continue
@@ -82,7 +95,8 @@ const inspectBindings = (draft: Draft, { text }: Code.Source): void => {
     draft.note(
       "broken",
       `env.${name}`,
-      `is a binding. If it is KV, add it to "kv". Shoal provides no others, such as D1 or R2`
+      `is a binding that the project does not declare. If it is KV, add it to "kv". For D1, R2 or a Durable Object, ` +
+        `declare it in wrangler.toml${draft.fields.workerd === undefined ? " and run `shoal init` again" : ""}`
     )
   }
 }
@@ -109,8 +123,9 @@ const variableName = /(?<=\(\s{0,20}["'])[A-Z][A-Z\d]*_[A-Z\d_]+(?=["'])/g
 /** Lists what the handlers need that the project's settings do not show. */
 export const inspect = (draft: Draft, reach: Reach): void => {
   const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
+    .concat(draft.modules.map((file) => draft.path(file)))
   const [variables, missing] = [new Set<string>(), new Map<string, Set<string>>()]
-  const isWorker = draft.routes.some(({ type }) => type === "cloudflare")
+  const isWorker = draft.modules.length > 0 || draft.routes.some(({ type }) => type === "cloudflare")
   const isLambda = draft.routes.some(({ type }) => type?.startsWith("lambda"))
   const isGoogle = draft.routes.some(({ type }) => type === "google")
   const modules = reach(files)

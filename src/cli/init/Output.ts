@@ -22,13 +22,28 @@ const fieldsOf = (draft: Draft): Fields => {
     : draft.isServer
     ? { static: directory }
     : { main: directory, spa }
-  const routed = { type, emulation: 2, stage, static: directory, spa, independent, guardRoutes: independent, routes }
+  const { define, jsonEnv, kv, workerd } = draft.fields
+  const emulation = types.has("cloudflare") ? 3 : 2
+  const routed = {
+    type,
+    emulation,
+    kv,
+    jsonEnv,
+    define,
+    stage,
+    static: directory,
+    spa,
+    independent,
+    guardRoutes: independent,
+    routes
+  }
   const { memoryMb = 0, ...limits } = draft.limits
   // A process has more memory by default than many functions declare.
-  const isCovered = memoryMb <= (independent ?? directory ? Manifest.processMemoryMb : 0)
+  const isCovered = memoryMb <= (independent ?? directory ?? workerd ? Manifest.processMemoryMb : 0)
   const isScheduled = draft.schedules.length > 0 || routes.some(({ schedule }) => schedule !== undefined)
   return {
     blocked: draft.blockers.join("; "),
+    workerd,
     ...routes.length === 0 ? site : routed,
     public: directory && draft.fields.public,
     private: directory === undefined ? [] : draft.hidden,
@@ -46,7 +61,16 @@ const fieldsOf = (draft: Draft): Fields => {
 }
 
 /** The values that undo a top-level field. The other fields can only be replaced. */
-const cleared: Fields = { spa: false, independent: false, guardRoutes: false, redirectStatus: 301, routes: [] }
+const cleared: Fields = {
+  spa: false,
+  independent: false,
+  guardRoutes: false,
+  redirectStatus: 301,
+  routes: [],
+  kv: [],
+  jsonEnv: [],
+  define: {}
+}
 
 /** An environment inherits everything but its variables, so it holds only what differs. */
 const environmentOf = (stage: string, own: Fields, base: Fields, name: string): Fields => {
@@ -94,7 +118,9 @@ export const format = ({ draft, environments, notes }: Translated, name: string)
       environments.entries().map(([stage, own]) => [stage, environmentOf(stage, fieldsOf(own), base, name)])
     )
   }
-  const fields = Object.entries(settings).filter(([, value]) => Config.isSet(value))
+  const fields = Object.entries(settings).filter(([key, value]) =>
+    key === "workerd" ? value !== undefined : Config.isSet(value)
+  )
     .map(([key, value]) => `"${key}": ${formatValue(value)}`)
   const comments = Notes.sectionsOf(notes.filter(({ level }) => level !== "broken"), "- ")
     .map((section) => `${section.replace(/^/gm, "// ")}\n`)

@@ -18,10 +18,12 @@ import * as Netlify from "./Netlify.ts"
 import * as Notes from "./Notes.ts"
 import * as OpenFaas from "./OpenFaas.ts"
 import * as Output from "./Output.ts"
+import * as PlatformLimits from "./PlatformLimits.ts"
 import * as Sam from "./Sam.ts"
 import * as Serverless from "./Serverless.ts"
 import { Ledger } from "./Setting.ts"
 import * as Vercel from "./Vercel.ts"
+import * as Workerd from "./Workerd.ts"
 import * as Wrangler from "./Wrangler.ts"
 
 export { sectionsOf } from "./Notes.ts"
@@ -77,11 +79,15 @@ const keepServer = (draft: Draft): void => {
 }
 
 /** Adds what follows from the handlers' code. `suffix` is added to the names of the draft's secrets. */
-const complete = (draft: Draft, { id, marker }: Platforms.Found, reach: Inspection.Reach, suffix: string): void => {
+const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Reach, suffix: string): void => {
+  const { id, marker } = platform
   if (!is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
-  // Without routes, a deploy would warn that the file is not applied.
-  if (draft.routes.length === 0 && /^[^/]+\.\w+$/.test(marker) && id !== "google") draft.excluded.push(marker)
-  keepServer(draft)
+  if (draft.fields.workerd === undefined) {
+    // Without routes, a deploy would warn that the file is not applied.
+    if (draft.routes.length === 0 && /^[^/]+\.\w+$/.test(marker) && id !== "google") draft.excluded.push(marker)
+    keepServer(draft)
+  }
+  PlatformLimits.apply(draft, platform)
   const { length } = draft.notes
   Inspection.inspect(draft, reach)
   // A handler that lacks something may fail to load. On its platform, that would not affect the others.
@@ -103,18 +109,21 @@ interface Options {
   /** The first platform's configuration, if that is a program. */
   readonly evaluated: Config.Table | undefined
   readonly stage: string | undefined
+  /** Set to translate a Cloudflare project for workerd. Lists the reasons. */
+  readonly workerd?: ReadonlyArray<string>
 }
 
 /** Uses the first of the `found` platforms that has handlers, or else the first one. */
-const choose = (directory: string, found: Found, { evaluated, stage }: Options) => {
+const choose = (directory: string, found: Found, { evaluated, stage, workerd }: Options) => {
   const translate = (platform: Platforms.Found, name = stage, ledger = new Ledger()) => {
     const draft = new Draft(directory, ledger, name)
-    translators[platform.id](draft, platform.marker, platform === found[0] ? evaluated : undefined)
+    const translator = workerd === undefined ? translators[platform.id] : Workerd.translate
+    translator(draft, platform.marker, platform === found[0] ? evaluated : undefined)
     return { platform, draft }
   }
   const first = translate(found[0])
   const others = found.values().drop(1).filter(({ marker }) => !ConfigProgram.isProgram(marker))
-  const { draft, platform } = first.draft.routes.length > 0
+  const { draft, platform } = first.draft.routes.length > 0 || workerd !== undefined
     ? first
     : others.map((each) => translate(each)).find((each) => each.draft.routes.length > 0) ?? first
   // The Serverless Framework accepts any stage.
@@ -141,6 +150,9 @@ const choose = (directory: string, found: Found, { evaluated, stage }: Options) 
   )
   const shared = new Set(draft.notes.map(Notes.lineOf))
   const notes = [...draft.notes]
+  if (workerd !== undefined) {
+    notes.unshift({ level: "todo", source: "function.json", message: Workerd.explain(workerd) })
+  }
   for (const [name, own] of environments) complete(own, platform, reach, Output.suffixOf(name))
   const staged = [...environments].flatMap(([name, own]) => own.notes.map((note) => ({ name, note })))
   for (const [line, group] of Map.groupBy(staged, ({ note }) => Notes.lineOf(note))) {
@@ -154,9 +166,32 @@ const choose = (directory: string, found: Found, { evaluated, stage }: Options) 
   return { draft, platform, environments, notes: Notes.rank([...notes, ...Notes.ofLeftovers(draft.ledger.leftovers)]) }
 }
 
-export const make = (given: string, found: Found, stage?: string): Promise<ReturnType<typeof choose>> => {
+export const runtimes = ["handler", "workerd"] as const
+type Runtime = typeof runtimes[number]
+
+/** A Cloudflare project stays a handler, unless some stage needs what only workerd provides. */
+const chooseRuntime = (directory: string, found: Found, options: Options, runtime: Runtime | undefined) => {
+  const handler = choose(directory, found, options)
+  const needs = new Set([handler.draft, ...handler.environments.values()].flatMap((each) => [...each.workerdNeeds]))
+  if (runtime === "handler" || (runtime === undefined && needs.size === 0)) return handler
+  const { id, marker } = handler.platform
+  const compiled = id === "cloudflare" ? choose(directory, found, { ...options, workerd: [...needs] }) : handler
+  if (compiled.draft.fields.workerd !== undefined) return compiled
+  if (runtime === undefined) return handler
+  throw fileError(
+    Path.join(directory, marker),
+    `cannot run on workerd, which needs a Worker with "main", or Pages Functions`
+  )
+}
+
+export const make = (
+  given: string,
+  found: Found,
+  stage?: string,
+  runtime?: Runtime
+): Promise<ReturnType<typeof choose>> => {
   const directory = Fs.realpathSync(given)
   const [{ marker }] = found
   const evaluation = ConfigProgram.isProgram(marker) ? ConfigProgram.run(Path.join(directory, marker)) : undefined
-  return Promise.resolve(evaluation).then((evaluated) => choose(directory, found, { evaluated, stage }))
+  return Promise.resolve(evaluation).then((evaluated) => chooseRuntime(directory, found, { evaluated, stage }, runtime))
 }

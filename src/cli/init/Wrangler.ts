@@ -1,7 +1,10 @@
 /** Translates a Cloudflare Worker's `wrangler.toml` or `wrangler.jsonc`. Its environments are the stages. */
 import * as Path from "node:path"
+import * as JsonText from "../../os/JsonText.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as Stores from "../../platform/bundler/workerd/Stores.ts"
+import * as Secrets from "../../platform/functions/options/Secrets.ts"
 import * as SiteRedirects from "../../platform/functions/SiteRedirects.ts"
 import * as CloudflarePages from "./CloudflarePages.ts"
 import * as Config from "./Config.ts"
@@ -9,7 +12,7 @@ import * as Cron from "./Cron.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
 
-interface Worker {
+export interface Worker {
   /** The stage's own settings. Variables and bindings are not inherited. */
   readonly own: Setting
   /** Reads a setting of the stage, or else of the top level. */
@@ -17,24 +20,41 @@ interface Worker {
 }
 
 /** Names a binding, or each binding in a list or a table of them. */
-const bindingsOf = (value: unknown): ReadonlyArray<string> =>
+export const bindingsOf = (value: unknown): ReadonlyArray<string> =>
   Config.list(Config.at(value, "bindings") ?? Config.at(value, "producers") ?? value)
-    .flatMap((each) =>
-      Config.text(Config.at(each, "binding") ?? (Config.at(each, "class_name") && Config.at(each, "name"))) ?? []
-    )
+    .flatMap((each) => Config.text(Config.at(each, "binding") ?? Config.at(each, "name")) ?? [])
 
-const addVariables = (draft: Draft, { get, own }: Worker): void => {
+/** Global constants stand in for the bundler's replacements. */
+const addConstants = (draft: Draft, { own }: Worker): void => {
+  for (const [key, setting] of own.at("define").entries()) {
+    const parsed = JsonText.parse((setting.text() ?? "").replace(/^'([^'"\\]*)'$/, `"$1"`))
+    const value = "cause" in parsed ? undefined : parsed.value
+    const [, owner, name = ""] = /^(process\.env\.|globalThis\.)?(.*)$/s.exec(key) ?? []
+    const isVariable = owner === "process.env."
+    if (isVariable && typeof value === "string") draft.variables.add(setting.source, name, value)
+    else if (!isVariable && value !== undefined && Secrets.isName(name)) {
+      draft.fields.define = { ...draft.fields.define, [name]: value }
+      draft.variables.explained.add(name)
+    } else {
+      draft.workerdNeeds.add(`a definition of ${key}`)
+      draft.drop(setting, "a handler supports only plain names with JSON values")
+    }
+  }
+}
+
+const addVariables = (draft: Draft, { own }: Worker): void => {
   const vars = own.at("vars")
   for (const [name, setting] of vars.entries()) {
     const value = setting.use()
-    if (typeof value !== "string") {
-      draft.note("changed", setting, "is now JSON text, because every variable is a string")
-    }
-    draft.variables.add(vars.source, name, Config.text(value) ?? JSON.stringify(value))
+    if (typeof value !== "string") draft.fields.jsonEnv = [...draft.fields.jsonEnv ?? [], name]
+    draft.variables.add(vars.source, name, typeof value === "string" ? value : JSON.stringify(value))
   }
+}
+
+export const addSecrets = (draft: Draft, { get, own }: Worker): void => {
   const required = get("secrets").at("required")
   const addSecret = (source: string, name: string): void => {
-    if (!draft.variables.has(name)) draft.variables.add(source, name, undefined)
+    if (!draft.variables.has(name) && !own.at("vars", name).exists) draft.variables.add(source, name, undefined)
   }
   for (const name of required.texts()) addSecret(required.source, name)
   for (const file of draft.glob(".dev.vars{,.example}")) {
@@ -44,9 +64,39 @@ const addVariables = (draft: Draft, { get, own }: Worker): void => {
   }
 }
 
-const addBindings = (draft: Draft, { get, own }: Worker): void => {
+/** The bindings that workerd provides, and a handler lacks. */
+export const storage: Readonly<Record<string, string>> = {
+  d1_databases: "D1",
+  r2_buckets: "R2",
+  durable_objects: "Durable Objects"
+}
+
+export const isKv = (key: string): boolean => /^kv[-_]namespaces$/.test(key)
+
+/** The settings that may look like bindings, but are not. */
+export const isPlain = (key: string): boolean => /^(?:assets|vars|env|define|alias|containers|previews)$/.test(key)
+
+export const kvNote = "starts empty. To copy its data, see `shoal kv import`"
+
+/** Two bindings of one namespace must keep sharing it. */
+const addNamespaces = (draft: Draft, setting: Setting): void => {
+  const all = Config.list(setting.use()).map((each) => ({
+    name: bindingsOf(each)[0] ?? "",
+    id: Config.text(Config.at(each, "id")) ?? ""
+  }))
+  const isShared = (id: string): boolean => Stores.isNamespaceId(id) && all.filter((each) => each.id === id).length > 1
+  const valid = all.filter(({ name }) =>
+    Secrets.isName(name) || draft.drop(setting, `"${name}" is not a valid binding name`)
+  )
+  draft.fields.kv = valid.some(({ id }) => isShared(id))
+    ? Object.fromEntries(valid.map(({ id, name }) => [name, isShared(id) ? id : true]))
+    : valid.map(({ name }) => name)
+  draft.note("changed", setting, kvNote)
+}
+
+const addBindings = (draft: Draft, { own }: Worker): void => {
   for (const [key, setting] of own.entries()) {
-    const names = /^(?:assets|vars|env)$/.test(key) ? [] : bindingsOf(setting.raw)
+    const names = isPlain(key) ? [] : bindingsOf(setting.raw)
     for (const name of names) draft.variables.explained.add(name)
     // Any unknown table may be a new kind of binding.
     if (setting.children.length > 0 && !/^(?:env|build|placement|limits|migrations|tail_consumers)$/.test(key)) {
@@ -54,9 +104,16 @@ const addBindings = (draft: Draft, { get, own }: Worker): void => {
     }
     if (names.length === 0) continue
     const outcome = `${names.map((name) => `env.${name}`).join(", ")} will be undefined`
-    const remedy = `${outcome} until you add "kv": ${JSON.stringify(names)} to function.json. The data is not copied`
-    draft.drop(setting, key === "kv_namespaces" ? remedy : `Shoal has no ${key}, so ${outcome}`)
+    const need = Object.hasOwn(storage, key) ? storage[key] : undefined
+    if (need !== undefined) draft.workerdNeeds.add(need)
+    if (isKv(key)) addNamespaces(draft, setting)
+    else draft.drop(setting, `${need === undefined ? "Shoal" : "a handler"} has no ${key}, so ${outcome}`)
   }
+}
+
+/** Reports who can reach the Worker on Shoal but could not on Cloudflare. */
+export const addAccess = (draft: Draft, { get }: Worker): void => {
+  const hasRoutes = draft.fields.workerd === undefined
   if (get("access").isOn) {
     draft.block(`${get("access").source} expects Cloudflare Access to check its callers`, get("access"))
   }
@@ -69,15 +126,17 @@ const addBindings = (draft: Draft, { get, own }: Worker): void => {
     else {draft.note(
         "broken",
         each,
-        `the Worker now answers every path, and not only ${
-          partial.join(", ")
-        }. Narrow its "routes", and list its hosts under "domains"`
+        `the Worker now answers every path, and not only ${partial.join(", ")}. ${
+          hasRoutes ? `Narrow its "routes", and list its hosts` : "List its hosts and paths"
+        } under "domains"`
       )}
   }
   if (get("workers_dev").raw === false && routes.length === 0) {
     draft.drop(
       get("workers_dev"),
-      `the Worker had no public address in this file, but anyone can call it on Shoal. To keep it private, add "blocked" to each route that has a path`
+      `the Worker had no public address in this file, but anyone can call it on Shoal. To keep it private, ${
+        hasRoutes ? `add "blocked" to each route that has a path` : "check its callers in the Worker"
+      }`
     )
   }
 }
@@ -92,7 +151,10 @@ const addAssets = (draft: Draft, { get }: Worker): void => {
   missing.is("404-page", "none")
   assets.at("html_handling").is("auto-trailing-slash")
   const binding = assets.at("binding")
-  if (binding.exists && !binding.is("ASSETS")) draft.drop(binding, "the binding of the assets is always env.ASSETS")
+  if (binding.exists && !binding.is("ASSETS")) {
+    draft.workerdNeeds.add("its own name for env.ASSETS")
+    draft.drop(binding, "the binding of the assets is always env.ASSETS")
+  }
   const root = ruleFor(`${draft.fields.static ?? "."}/`)
   // A build copies the file from `public`.
   const folder = FileTree.isDirectory(draft.path(directory)) ? directory : "public"
@@ -162,30 +224,46 @@ const addWorker = (draft: Draft, file: string, { get }: Worker): void => {
   }
 }
 
-export const translate = (draft: Draft, file: string): void => {
+export const open = (draft: Draft, file: string) => {
   const isConfigured = !file.startsWith("functions")
   const root = isConfigured ? draft.read(file) : draft.ledger.open(file, {})
   for (const [name] of root.at("env").entries()) draft.stages.add(name)
   const own = draft.stage === undefined ? root : root.at("env", draft.stage)
   const worker: Worker = { own, get: (key) => own === root ? root.at(key) : own.at(key).or(root.at(key)) }
   const { get } = worker
-  if (isConfigured) addAssets(draft, worker)
-  else CloudflarePages.findSite(draft)
   const hasFunctions = !get("main").exists && !get("assets").exists && draft.glob("functions/**/*.{js,ts}").length > 0
   const isPages = hasFunctions || get("pages_build_output_dir").exists
+  return { ...worker, root, isConfigured, isPages }
+}
+
+export const accountFields =
+  "account_id workers_dev preview_urls observability upload_source_maps send_metrics keep_vars"
+
+export const usesVite = (draft: Draft): boolean =>
+  draft.hasFile("package.json") && Config.readLoosely(draft.path("package.json")).includes(`"@cloudflare/vite-plugin"`)
+
+export const translate = (draft: Draft, file: string): void => {
+  const worker = open(draft, file)
+  const { get, isConfigured, isPages, own, root } = worker
+  if (usesVite(draft)) draft.workerdNeeds.add("Cloudflare's Vite plugin")
+  if (isConfigured) addAssets(draft, worker)
+  else CloudflarePages.findSite(draft)
   if (isPages) CloudflarePages.addFunctions(draft)
   if (isConfigured && draft.routes.length === 0) addWorker(draft, file, worker)
   else if (isConfigured && draft.fields.static === undefined) CloudflarePages.findSite(draft)
   if (isPages) CloudflarePages.addFallback(draft)
   addRedirectStatus(draft)
   addVariables(draft, worker)
+  addConstants(draft, worker)
+  addSecrets(draft, worker)
   addBindings(draft, worker)
+  addAccess(draft, worker)
   draft.build(get("build").at("command"))
   for (const each of new Set([own, root])) {
     each.ignore(because.label, "$schema name")
     each.ignore(
       because.account,
-      "account_id workers_dev preview_urls observability upload_source_maps send_metrics keep_vars"
+      accountFields
     )
     each.ignore(because.runtime, "compatibility_date compatibility_flags node_compat")
     each.ignore(because.build, "type minify")

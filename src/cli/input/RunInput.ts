@@ -67,6 +67,10 @@ const send = (write: Write, stdin: Readable, onRead: (bytes: number) => void) =>
   )
 }
 
+/** Sends a stream to a running command. */
+export const pipe = (server: URL, name: string, target: Target, input: Readable, onRead: (bytes: number) => void) =>
+  send(writer(server, { name }, target), input, onRead)
+
 /** Sends the window's size whenever it changes. An older node would type the message into the command. */
 const followSize = Effect.fnUntraced(function*(server: URL, write: Write, { terminal }: Session["Service"]) {
   const sizeNow = () => TaskLink.resize(terminal.rows() || 24, terminal.columns() || 80)

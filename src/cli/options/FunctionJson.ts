@@ -184,6 +184,19 @@ const Route = Schema.Struct({
   blocked: field(Text, "A reason to [refuse the route's requests](routes.md#access-checks) with status 403.")
 })
 
+const Workerd = Schema.Struct({
+  config: field(Text, "Wrangler's configuration file.", undefined, { text: "detected" }),
+  environment: field(Text, "The Wrangler environment."),
+  pages: field(Text, "The site of a Pages project.", undefined, { text: "`pages_build_output_dir`" }),
+  platform: field(Text, "The [platform](cloudflare.md#wrangler-and-workerd) to run on.", undefined, {
+    text: "the nodes'"
+  }),
+  without: field(List(Text), "The [unsupported bindings](cloudflare.md#other-bindings) to deploy without."),
+  renamed: field(Schema.Record(Text, Text), "The first name of each [renamed store](cloudflare.md#renaming-a-store)."),
+  retired: field(List(Text), "The stores that are [no longer needed](cloudflare.md#renaming-a-store)."),
+  privateNetwork: field(Schema.Boolean, "Lets the Worker connect to private and loopback addresses.", undefined, false)
+})
+
 /** The fields that an environment can override. */
 const Settings = Schema.Struct({
   name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
@@ -204,10 +217,18 @@ const Settings = Schema.Struct({
     false
   ),
   emulation: field(
-    Schema.Literals([1, 2]),
+    Schema.Literals([1, 2, 3]),
     "How closely routes [follow other platforms](routes.md#emulation).",
     undefined,
     1
+  ),
+  jsonEnv: field(
+    List(Text),
+    "The variables that a [Cloudflare handler](cloudflare.md#as-a-handler) gets parsed as JSON."
+  ),
+  define: field(
+    Schema.Record(BindingName, Schema.Unknown),
+    "The global constants of a [Cloudflare handler](cloudflare.md#as-a-handler)."
   ),
   stage: field(
     Text.check(Schema.isPattern(/^[\w-]{1,128}$/, { message: "expected letters, digits, hyphens and underscores" })),
@@ -233,6 +254,7 @@ const Settings = Schema.Struct({
   external: field(TextOrList, "Packages to upload separately instead of bundling them.", "external"),
   runtime: field(Runtime, "Forces a [runtime](runtimes.md).", "runtime", { text: "detected" }),
   command: field(Command, "[Any server](runtimes.md#other-languages), in place of the `Procfile` and start script."),
+  workerd: field(Workerd, "Runs a Cloudflare project [on workerd](cloudflare.md)."),
   spa: field(
     Schema.Boolean,
     "Turns a static site's [single-page fallback](static-sites.md#single-page-apps) on or off.",

@@ -30,6 +30,7 @@ import type { Placer } from "../placement/Placer.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import * as Rollback from "../rollout/Rollback.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
+import type * as Volumes from "../volumes/Volumes.ts"
 import * as Listings from "./Listings.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
@@ -38,6 +39,7 @@ export type Services =
   | Catalog
   | Certificates
   | ClusterManager
+  | Volumes.Loader
   | Digest
   | Listeners
 
@@ -174,7 +176,7 @@ export const make = (options: Options): Handlers<Services> => {
     "functions.rollback": Effect.fnUntraced(function*({ grant, params: { name }, payload, starter: local }) {
       const starter = local && placer.spread(local, { goesLive: true })
       const check = (target: Manifest.Manifest) =>
-        VolumeDeploy.checkRollback(target).pipe(
+        VolumeDeploy.checkRollback(placer, target).pipe(
           Effect.andThen(KvDeploy.authorize(grant, target)),
           Effect.andThen(GroupDeploy.checkStored(grant, target))
         )

@@ -91,7 +91,11 @@ const snapshot = Effect.fnUntraced(function*({ params }: RouteRequest<"volumes.s
 const move = Effect.fnUntraced(function*(placer: Service, { params, payload: { node } }: RouteRequest<"volumes.move">) {
   const { name, record } = yield* find(params.name)
   const owner = yield* VolumeDeploy.requireOwner(name, record)
-  const to = yield* VolumeDeploy.chooseNode(placer, node === undefined ? { except: owner } : { node })
+  const platform = yield* VolumeDeploy.platformOf(name)
+  const to = yield* VolumeDeploy.chooseNode(
+    placer,
+    node === undefined ? { except: owner, platform } : { node, platform }
+  )
   if (to === owner) return yield* changed(name, [], false)
   yield* ProgressStream.step(`moving the volume of ${name} from ${owner} to ${to}`)
   return yield* changed(name, yield* (yield* Volumes.get).send(owner, { _tag: "Replace", name, to }), false)
@@ -110,7 +114,10 @@ const replace = Effect.fnUntraced(function*(
 ) {
   const [view, record] = [yield* (yield* ClusterManager).view, yield* VolumePeers.find(name)]
   const owner = record && VolumePeers.ownerOf(view, record)
-  const to = yield* VolumeDeploy.chooseNode(placer, { node: node ?? owner })
+  const to = yield* VolumeDeploy.chooseNode(placer, {
+    node: node ?? owner,
+    platform: yield* VolumeDeploy.platformOf(name)
+  })
   yield* ProgressStream.step(`writing the volume of ${name} on ${to}`)
   const command = { _tag: "Replace", name, to, from: { ...from, holder: view.self } } as const
   const warnings = yield* Effect.mapError((yield* Volumes.get).send(owner ?? to, command), (error) =>
@@ -215,6 +222,8 @@ export const make = (placer: Service) =>
       return yield* Effect.forEach(own.sort(([a], [b]) => a < b ? -1 : 1), ([name, record]) => describe(name, record))
     }),
     "volumes.describe": ({ params }) => Effect.flatMap(find(params.name), (_) => describe(_.name, _.record, true)),
+    "volumes.platforms": () =>
+      Effect.map(placer.survey, (nodes) => [...new Set(nodes.flatMap(({ platform }) => platform ?? []))].sort()),
     "volumes.snapshot": snapshot,
     "volumes.configure": configure,
     "volumes.move": (request) => move(placer, request),

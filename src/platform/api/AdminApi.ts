@@ -459,6 +459,8 @@ const changed = { params: name, success: VolumeSchemas.Changed, error }
 export class VolumesGroup extends HttpApiGroup.make("volumes").add(
   HttpApiEndpoint.get("list", "/system/volumes", { success: Schema.Array(VolumeSchemas.Volume), error })
     .annotateMerge(summary("List the volumes and their snapshots", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("platforms", "/system/platforms", { success: Schema.Array(Schema.String), error })
+    .annotateMerge(summary("List the nodes' platforms, such as linux-x64-glibc", { access: ["read", "always"] })),
   HttpApiEndpoint.get("describe", "/system/volumes/:name", { params: name, success: VolumeSchemas.Volume, error })
     .annotateMerge(
       summary("Describe a volume, and find its snapshots' copies", { access: ["read", "functionInPath"] })

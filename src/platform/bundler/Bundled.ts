@@ -5,6 +5,7 @@ import type * as AssetPack from "./AssetPack.ts"
 import type { Problem } from "./Diagnostic.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
+import type { Settings as WorkerdSettings } from "./workerd/Project.ts"
 
 /** The modules that a deploy generates for a project that declares its handlers. None of them exists on disk. */
 export interface Generated {
@@ -31,6 +32,8 @@ export interface Plan {
     readonly export?: string | undefined
     readonly blocked?: string | undefined
   }>
+  /** Describes each store of a Worker on workerd. */
+  readonly stores?: ReadonlyArray<string>
   readonly public?: { readonly directory: string; readonly files: ReadonlyArray<string> }
 }
 
@@ -71,6 +74,13 @@ export interface Options {
   readonly domains?: ReadonlyArray<string> | undefined
   /** Makes a Node.js function open the inspector on this port, with source maps that name the local files. */
   readonly inspectPort?: number | undefined
+  /** Compiles a Cloudflare project for workerd. */
+  readonly workerd?: {
+    readonly settings: WorkerdSettings
+    /** The key-value bindings that `function.json` declares. */
+    readonly kv: ReadonlyArray<string>
+    readonly onProgress?: (text: string) => void
+  } | undefined
   /** Set by the bundler itself. */
   readonly generated?: Generated
 }
@@ -96,7 +106,14 @@ export interface Bundled {
   /** Why the project's start script cannot run, if the entry file was packed in its place. */
   readonly scriptProblem?: string
   /** The function options that refer to the packed files. */
-  readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory">
+  readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory" | "workerd">
+  /** What a Worker on workerd needs from the cluster. */
+  readonly worker?: {
+    /** In Cloudflare's syntax. */
+    readonly crons: ReadonlyArray<string>
+    readonly kv: ReadonlyArray<string>
+    readonly hasObjects: boolean
+  }
   /** The deployed files that look like a database, relative to the app's working directory. */
   readonly databases?: ReadonlyArray<string>
   /** The worker bundle. Empty for the other runtimes. */

@@ -1,6 +1,6 @@
 /** Chooses the runtime for a file or directory, and prepares the code and files to upload.
  *
- * Nothing is installed and no user code runs. */
+ * Except for workerd, nothing is installed and no user code runs. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
@@ -25,6 +25,7 @@ import * as Routing from "./Routing.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Start from "./Start.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
+import * as Workerd from "./workerd/Workerd.ts"
 
 export type { Bundled, Options }
 
@@ -243,7 +244,8 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
     files: settings.files?.map(inRealDirectory) ?? [],
     excluded: settings.excluded?.map(inRealDirectory) ?? []
   }
-  const { command, runtime } = options
+  const { command, runtime, workerd } = options
+  if (workerd !== undefined) return Workerd.pack(options.directory ?? path, workerd, options)
   if (options.staticDirectory !== undefined && runtime !== undefined && runtime !== "process") {
     throw fileError(given, `specifies a "static" directory, which the ${runtime} runtime does not support`)
   }
@@ -327,10 +329,12 @@ export const bundle = Effect.fn("Bundler.bundle")((
 ): Effect.Effect<Bundled, BundleError> =>
   Effect.tryPromise({
     try: () =>
-      make(path, options).then((bundled) => withDeclarations(bundled, path, options), (cause: unknown) => {
-        const { problems } = toBundleError(path, cause)
-        throw new BundleError({ problems: [...problems, ...platformProblems(path, options)] })
-      }),
+      options.workerd !== undefined ?
+        make(path, options) :
+        make(path, options).then((bundled) => withDeclarations(bundled, path, options), (cause: unknown) => {
+          const { problems } = toBundleError(path, cause)
+          throw new BundleError({ problems: [...problems, ...platformProblems(path, options)] })
+        }),
     catch: (cause) => toBundleError(path, cause)
   })
 )

@@ -14,6 +14,12 @@ const maxProjects = 32
 
 const checksumLength = 64
 
+/** Returns Shoal's part of the user's cache directory. */
+export const cacheDirectory = (): string => {
+  const configured = process.env["XDG_CACHE_HOME"] ?? ""
+  return Path.join(Path.isAbsolute(configured) ? configured : Path.join(Os.homedir(), ".cache"), "shoal")
+}
+
 export class HashCache {
   readonly #project: string
   #known: Map<string, unknown> | undefined
@@ -26,9 +32,7 @@ export class HashCache {
   }
 
   get #path(): string {
-    const configured = process.env["XDG_CACHE_HOME"] ?? ""
-    const root = Path.isAbsolute(configured) ? configured : Path.join(Os.homedir(), ".cache")
-    return Path.join(root, "shoal", "hashes", hash("sha256", `${format} ${this.#project}`))
+    return Path.join(cacheDirectory(), "hashes", hash("sha256", `${format} ${this.#project}`))
   }
 
   /** Returns the value for `key`, which must describe every input of `compute`. Without a key, nothing is cached. */

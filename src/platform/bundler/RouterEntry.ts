@@ -2,7 +2,6 @@
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { fileURLToPath } from "node:url"
 import { ResolverFactory } from "rolldown/experimental"
 import * as RouterLink from "../functions/protocol/RouterLink.ts"
 import * as Publication from "../functions/Publication.ts"
@@ -14,6 +13,7 @@ import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
 import * as PublicDirectory from "./PublicDirectory.ts"
 import * as Routing from "./Routing.ts"
+import * as ShippedCode from "./ShippedCode.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 
 export interface Project {
@@ -36,8 +36,9 @@ const routerName = ".shoal-router.mjs"
 const googleFramework = "@google-cloud/functions-framework"
 
 /** The part of `cloudflare:workers` that needs none of Cloudflare's services. */
-const workersModule = `const bindings = process[Symbol.for("${RouterLink.bindings.description}")]?.()
-export const env = bindings === undefined ? process.env : { ...process.env, ...bindings }
+const workersModule = `import { typedVariables } from "./${routerName}"
+const added = { ...typedVariables, ...process[Symbol.for("${RouterLink.bindings.description}")]?.() }
+export const env = Object.keys(added).length === 0 ? process.env : { ...process.env, ...added }
 export const waitUntil = (work) => void Promise.resolve(work).catch(console.error)
 export class WorkerEntrypoint {
   constructor(ctx, env) {
@@ -45,17 +46,6 @@ export class WorkerEntrypoint {
   }
 }
 `
-
-let router: Promise<string> | undefined
-
-/** In a checkout, the router is several TypeScript modules. */
-const buildRouter = async (): Promise<string> => {
-  const { build } = await import("rolldown")
-  const input = fileURLToPath(new URL("./router/RouterMain.ts", import.meta.url))
-  const experimental = { attachDebugInfo: "none" } as const
-  const { output } = await build({ input, platform: "node", write: false, experimental, output: { comments: false } })
-  return output[0].code
-}
 
 const routeError = (directory: string, at: number, route: Routing.Route, message: string): BundleError => {
   const trigger = (route.path ?? route.schedule) === undefined ? "" : ` (${Routing.triggerOf(route)})`
@@ -138,7 +128,7 @@ const entryCode = (
   routes: ReadonlyArray<Resolved>,
   { pages, routing }: { readonly routing: Routing.Routing; readonly pages: object | undefined }
 ): string => {
-  const { emulation = 1, independent, stage } = routing
+  const { define, emulation = 1, independent, jsonEnv, stage } = routing
   const options = JSON.stringify({ isIndependent: independent === true, emulation, stage })
   const runPaths = Routing.runPaths(routes)
   const lines = routes.map((route, at) => {
@@ -153,13 +143,15 @@ const entryCode = (
   })
   const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
     routes.some(({ type }) => types.includes(type))
+  // A Worker needs no patches to Node.js, which would move it out of its group.
+  const isWorker = emulation >= 3 && routes.every(({ type }) => type === "cloudflare")
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [
     `import * as Router from "./${routerName}"`,
-    uses("cloudflare") && `Router.prepareCloudflare(${emulation})`,
+    uses("cloudflare") && `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define })})`,
     uses("netlify") && "Router.prepareNetlify()",
-    routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
-    "Router.intercept()",
+    !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
+    !isWorker && "Router.intercept()",
     `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
     `export default await Router.make([\n${lines.join(",\n")}\n], { pages, ...${options} })\n`
   ].filter((line) => line !== false).join("\n")
@@ -172,7 +164,7 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
   const declared = routing.routes ?? [{ path: "/*", file: FileTree.relativeTo(directory, main ?? path) }]
   const routes = resolveRoutes(directory, routing, declared)
   const entry = Path.join(directory, ".shoal-routes.mjs")
-  const code = await (router ??= buildRouter())
+  const code = await ShippedCode.of(new URL("./router/RouterMain.ts", import.meta.url))
   const modules = [...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))]
   const workers = routes.some(({ type }) => type === "cloudflare") ? [Path.join(directory, ".shoal-workers.mjs")] : []
   const generate = (pages?: object): Generated => ({

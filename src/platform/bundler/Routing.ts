@@ -56,8 +56,11 @@ export interface Routing extends Rules {
   readonly independent?: boolean | undefined
   readonly guardRoutes?: boolean | undefined
   readonly guard?: Guard | undefined
-  /** Level 2 follows the other platforms in the cases where that changes the results of level 1, the default. */
+  /** Each level follows the other platforms in more cases, where that changes earlier results. The default is 1. */
   readonly emulation?: number | undefined
+  /** The variables that a Cloudflare handler gets parsed, and its global constants. */
+  readonly jsonEnv?: ReadonlyArray<string> | undefined
+  readonly define?: Readonly<Record<string, unknown>> | undefined
   /** Whether `headers` leaves the handlers' responses alone. */
   readonly headersForFiles?: boolean | undefined
   /** The stage of the `lambda-rest` routes. */

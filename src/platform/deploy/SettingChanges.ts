@@ -26,7 +26,7 @@ export const explicitLimits = (version: Settings): Tree => {
 
 /** Returns the options that are settings, as opposed to secret references and properties of the code. */
 export const explicitOptions = ({ options = {} }: Settings): Tree => {
-  const { runtime: _, secrets: __, static: ___, keptEnv: ____, ...settings } = options
+  const { runtime: _, secrets: __, static: ___, keptEnv: ____, workerd: _____, ...settings } = options
   return settings
 }
 

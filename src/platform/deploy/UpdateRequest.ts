@@ -38,7 +38,11 @@ const editSettings = Effect.fnUntraced(function*(live: Manifest.Manifest, update
     }
     Object.assign(current, limits && { limits }, options && { options })
   }
-  const fixed = Record.filter({ runtime: live.options?.runtime, static: live.options?.static }, (_) => _ !== undefined)
+  const fixed = Record.filter({
+    runtime: live.options?.runtime,
+    static: live.options?.static,
+    workerd: live.options?.workerd
+  }, (_) => _ !== undefined)
   return yield* decodeSettings({
     limits: { memoryMb: SettingChanges.defaultsOf(live).memoryMb, ...current.limits, ...update.limits },
     options: { ...SettingChanges.merge(current.options, options), ...fixed }

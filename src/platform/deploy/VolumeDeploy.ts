@@ -13,6 +13,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
+import * as WorkerdLink from "../functions/protocol/WorkerdLink.ts"
 import * as Placement from "../placement/Placement.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
@@ -65,18 +66,68 @@ export const requireOwner = Effect.fnUntraced(function*(name: string, record: Vo
   ))
 })
 
+const findLive = (name: string) =>
+  Catalog.use((catalog) => Effect.orElseSucceed(catalog.resolve(name, undefined), () => undefined))
+
+/** Returns the platform that a function's live version needs, if it runs on workerd. */
+export const platformOf = (name: string) => Effect.map(findLive(name), (live) => live?.options?.workerd?.platform)
+
+interface Choice {
+  readonly node?: string | undefined
+  readonly except?: string
+  readonly platform?: string | undefined
+}
+
 /** Returns the requested node, or else the one with the most room that is not on the machine `except`. */
-export const chooseNode = Effect.fnUntraced(function*(
-  placer: Placer["Service"],
-  { except = "", node }: { readonly node?: string | undefined; readonly except?: string }
-) {
-  const view = yield* (yield* ClusterManager).view
-  const nodes = VolumePeers.nodesOf(view).filter(({ id }) => Twins.machineOf(id) !== Twins.machineOf(except))
-  const wanted = node === undefined
-    ? [...Placement.byHeadroom(yield* placer.survey).map(({ id }) => id), view.self, ...nodes.map(({ id }) => id)]
-    : [node]
-  return wanted.flatMap((id) => Twins.findOwner(nodes, id)?.id ?? [])[0] ??
-    (yield* badRequest(node === undefined ? "no other node is running" : `${node.slice(0, 100)} is not a running node`))
+export const chooseNode = Effect.fnUntraced(
+  function*(placer: Placer["Service"], { except = "", node, platform }: Choice) {
+    const view = yield* (yield* ClusterManager).view
+    const nodes = VolumePeers.nodesOf(view).filter(({ id }) => Twins.machineOf(id) !== Twins.machineOf(except))
+    const surveyed = node === undefined || platform !== undefined ? yield* placer.survey : []
+    const wanted = node === undefined
+      ? [...Placement.byHeadroom(surveyed).map(({ id }) => id), view.self, ...nodes.map(({ id }) => id)]
+      : [node]
+    const running = wanted.flatMap((id) => Twins.findOwner(nodes, id)?.id ?? [])
+    const [first] = running
+    if (first === undefined) {
+      return yield* badRequest(
+        node === undefined ? "no other node is running" : `${node.slice(0, 100)} is not a running node`
+      )
+    }
+    const platformAt = (id: string): string | undefined => surveyed.find((each) => each.id === id)?.platform ?? platform
+    return running.find((id) => platform === undefined || platformAt(id) === platform) ?? (yield* badRequest(
+      `the function's workerd is built for ${platform}, but ${first} runs on ${
+        platformAt(first)
+      }. Use a node with that ` +
+        `platform, or change "workerd.platform" in function.json. To move the data to another platform, remove the ` +
+        "function, move or restore its volume, and deploy again"
+    ))
+  }
+)
+
+/** Takes a snapshot before a version changes the data. Unless `isRequired`, a volume that is too large or a full disk is
+ * only a warning. */
+const takeSnapshot = Effect.fnUntraced(function*(name: Manifest.FunctionName, owner: string, isRequired: boolean) {
+  yield* ProgressStream.step(`taking a snapshot of the volume of ${name}`)
+  return yield* Effect.catchIf(
+    (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "release" }),
+    ({ isFull, reason }) => reason === "too-large" || isFull === true,
+    ({ message }) =>
+      isRequired
+        ? Effect.fail(badRequest(`a change of workerd needs a snapshot, but ${message}`))
+        : Effect.succeed([message])
+  )
+})
+
+/** Checks that a Worker can run on its volume's node, and saves the data before another workerd or new migrations. */
+const prepareWorkerd = Effect.fnUntraced(function*(placer: Placer["Service"], { name, options }: Manifest.Manifest) {
+  const next = options?.workerd
+  const record = next && (yield* VolumePeers.find(name))
+  if (next === undefined || record === undefined) return []
+  const owner = yield* chooseNode(placer, { node: yield* requireOwner(name, record), platform: next.platform })
+  const live = (yield* findLive(name))?.options?.workerd
+  const isUpgrade = live?.version !== next.version
+  return isUpgrade || live.schema !== next.schema ? yield* takeSnapshot(name, owner, isUpgrade) : []
 })
 
 /** Creates the version's volume or its new paths, and takes a snapshot before a release command. Returns warnings. */
@@ -86,6 +137,14 @@ export const prepare = Effect.fnUntraced(function*(
   { isLive, node }: { readonly isLive: boolean; readonly node: string | undefined }
 ) {
   const { name, options } = manifest
+  if (
+    options?.workerd !== undefined &&
+    !(isLive && Volume.isExclusive(manifest) && options.volumes?.includes(WorkerdLink.dataPath))
+  ) {
+    return yield* badRequest(
+      "a Worker on workerd needs its volume to itself, so it cannot detach it, or have a canary, an alias or a second instance"
+    )
+  }
   if (options?.volumes === undefined) return []
   if (!isLive && Volume.isExclusive(manifest)) {
     return yield* badRequest(
@@ -97,18 +156,18 @@ export const prepare = Effect.fnUntraced(function*(
     yield* (yield* ClusterManager).view,
     yield* VolumePeers.find(name)
   ]
-  const owner = yield* record === undefined ? chooseNode(placer, { node }) : requireOwner(name, record)
-  const warnings = yield* send(owner, { _tag: "Prepare", manifest, holder: self })
+  const owner = yield* record === undefined
+    ? chooseNode(placer, { node, platform: options.workerd?.platform })
+    : requireOwner(name, record)
+  const warnings = [
+    ...yield* prepareWorkerd(placer, manifest),
+    ...yield* send(owner, { _tag: "Prepare", manifest, holder: self })
+  ]
   yield* ProgressStream.step(
     `${record === undefined ? "created a" : "using the"} volume for ${options.volumes.join(", ")} on ${owner}`
   )
   if (record === undefined || options.release === undefined) return warnings
-  yield* ProgressStream.step(`taking a snapshot of the volume of ${name}`)
-  const flaws = yield* Effect.catchIf(
-    send(owner, { _tag: "Snapshot", name, reason: "release" }),
-    ({ isFull, reason }) => reason === "too-large" || isFull === true,
-    ({ message }) => Effect.succeed([message])
-  )
+  const flaws = yield* takeSnapshot(name, owner, false)
   if (Volume.isExclusive(manifest) && record.settings?.stopsForRelease === undefined) {
     yield* ProgressStream.step(
       `the app keeps running during its release command; if they cannot share the data, run \`shoal volume set ${name} --release stop\``
@@ -118,10 +177,11 @@ export const prepare = Effect.fnUntraced(function*(
 })
 
 /** Rejects a rollback to a version that would run without the data of the live one. */
-export const checkRollback = Effect.fnUntraced(function*({ name, options, version }: Manifest.Manifest) {
-  const live = yield* Effect.orElseSucceed((yield* Catalog).resolve(name, undefined), () => undefined)
+export const checkRollback = Effect.fnUntraced(function*(placer: Placer["Service"], target: Manifest.Manifest) {
+  const { name, options, version } = target
+  const live = yield* findLive(name)
   const missing = live?.options?.volumes?.filter((path) => options?.volumes?.includes(path) !== true) ?? []
-  if (missing.length === 0) return
+  if (missing.length === 0) return yield* Effect.asVoid(prepareWorkerd(placer, target))
   return yield* badRequest(
     `version ${version.slice(0, 12)} would run without the volume for ${
       missing.join(", ")

@@ -30,6 +30,8 @@ export interface Launch {
   /** The command that starts a server listening on `PORT`. A string runs in `sh`. An array runs directly, with `$PORT`
    * and `$HOST` expanded in each argument. */
   readonly command?: string | ReadonlyArray<string>
+  /** Whether `command` starts workerd, and gets the variables that `WorkerdLink` describes. */
+  readonly isWorkerd?: true
   /** The working directory. Default: the root. */
   readonly cwd?: string
   /** Symbolic links to create. Each key is the path of a link, and each value is the path of its target. */

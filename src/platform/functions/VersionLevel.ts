@@ -26,7 +26,8 @@ const optionLevels: Readonly<Record<keyof Options, FeatureLevel>> = {
   volumes: v3,
   buffering: v3,
   group: v5,
-  kv: v6
+  kv: v6,
+  workerd: v6
 }
 
 /** Every release knows the limits that have no level. */

@@ -23,6 +23,7 @@ const NodeLoad = Schema.Struct({
   spareCores: Schema.Finite,
   cpuShortage: Schema.optionalKey(Schema.Finite),
   freeMb: Schema.Finite,
+  platform: Schema.optionalKey(Schema.String),
   spareMb: Schema.optionalKey(Schema.Finite),
   totalMb: Schema.Finite,
   instances: Schema.Int,

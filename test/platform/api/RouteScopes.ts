@@ -62,6 +62,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "POST /system/kv/import": ["deploy", "never"],
   "GET /system/offsite/lineage": ["read", "never"],
   "GET /system/offsite": ["read", "never"],
+  "GET /system/platforms": ["read", "always"],
   "GET /system/volumes": ["read", "always"],
   "GET /system/volumes/:name": ["read", "own"],
   "POST /system/volumes/:name/snapshot": ["deploy", "own"],

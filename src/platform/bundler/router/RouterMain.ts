@@ -1,7 +1,8 @@
 /** The code that a deploy adds to a project with routes. It runs inside the function, so nodes need no support for it,
  * and a version keeps its behavior when Shoal is upgraded. The bundler drops what a project does not use. */
+export { cloudflare, prepareCloudflare, typedVariables } from "./CloudflareAdapter.ts"
 export { lambda, lambdaRest, openFaas, openFaasClassic } from "./EventAdapters.ts"
-export { cloudflare, fetch, netlify, prepareCloudflare, prepareNetlify } from "./FetchAdapters.ts"
+export { fetch, netlify, prepareNetlify } from "./FetchAdapters.ts"
 export { google, googleBuiltIn, node, vercel } from "./NodeAdapters.ts"
 export { make as pages } from "./Pages.ts"
 export { restore } from "./RemovedApis.ts"

@@ -30,6 +30,8 @@ const Health = Schema.String.check(
   Schema.isPattern(/^\/[!-~]{0,1023}$/, { message: "expected a URL path without spaces, such as /healthz" })
 )
 
+const Label = Schema.String.check(Schema.isPattern(/^[\w.-]{1,64}$/))
+
 /** The name of a group, whose handlers share an instance. */
 export const Group = Schema.String.check(
   Schema.isPattern(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/, {
@@ -97,6 +99,8 @@ export const Options = Schema.Struct({
   buffering: Schema.optionalKey(Schema.Literals(["on", "off"])),
   /** Present if the version runs as its own process instead of as a bundle in a worker thread. */
   runtime: Schema.optionalKey(Schema.Literal("process")),
+  /** Present if the version runs on workerd. `schema` identifies its D1 migrations. Added in 0.8.0. */
+  workerd: Schema.optionalKey(Schema.Struct({ version: Label, platform: Label, schema: Label })),
   /** Present if the version is a static site. If `spa` is set, `index.html` is served for any unknown page. */
   static: Schema.optionalKey(Schema.Struct({ spa: Schema.optionalKey(Schema.Boolean) })),
   /** A directory of public files, which the gateway serves without calling the function. */

@@ -132,6 +132,8 @@ export interface PoolLoad {
 
 /** A node's spare capacity and the versions that it runs. */
 export interface NodeLoad {
+  /** Such as `linux-x64-glibc`. Not sent by nodes before 0.8.0. */
+  readonly platform?: string
   readonly spareCores: number
   /** See `Executor.cpuShortage`. Not sent by nodes before 0.8.0. */
   readonly cpuShortage?: number

@@ -3,7 +3,9 @@
  * Invariants: F1 (calling a stopped instance fails the call's stream instead of throwing). */
 import type * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import * as WorkerdLink from "../../../platform/functions/protocol/WorkerdLink.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"
@@ -27,6 +29,16 @@ export interface Loading {
 let instances = 0
 
 export const nextId = (name: string): string => `${name}-${++instances}`
+
+/** Tells a Worker's gate what the gateway has established about a call. */
+const withCaller = (head: Executor.CallHead): Executor.CallHead => ({
+  ...head,
+  headers: head.headers + HeaderBlock.fromPairs([
+    [WorkerdLink.clientHeader, head.client ?? ""],
+    [WorkerdLink.originHeader, head.origin ?? ""],
+    [WorkerdLink.callHeader, head.callId]
+  ])
+})
 
 export class ExecutorInstance implements Executor.Instance {
   readonly id: string
@@ -155,7 +167,7 @@ export class ExecutorInstance implements Executor.Instance {
     const { upstream } = this.#worker
     this.#cpu.note(this.#worker)
     if (upstream !== undefined && !this.isClosed) {
-      const stream = upstream.call(head)
+      const stream = upstream.call(this.#spec.options?.workerd === undefined ? head : withCaller(head))
       this.#measure()
       return stream
     }

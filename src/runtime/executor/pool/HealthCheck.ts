@@ -3,6 +3,7 @@ import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import { healthCallId } from "../../../platform/functions/protocol/WorkerdLink.ts"
 
 const timeoutMs = 5000
 const retryMs = 250
@@ -108,7 +109,7 @@ async function* follow(target: Target, host: string, withinMs: number): AsyncGen
 const request = ({ clock, instance }: Target, { host, path, protocol }: Address, withinMs: number): Promise<Result> =>
   new Promise((resolve) => {
     const stream = instance.call({
-      callId: "health",
+      callId: healthCallId,
       method: "GET",
       url: path,
       headers: HeaderBlock.fromPairs([

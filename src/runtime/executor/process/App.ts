@@ -27,6 +27,7 @@ import * as ProcessGroup from "./ProcessGroup.ts"
 import * as StartScript from "./StartScript.ts"
 import { type Confinement, type Ending, Supervised, wasKilled } from "./Supervised.ts"
 import type * as WorkDirectories from "./WorkDirectories.ts"
+import * as WorkerdHost from "./WorkerdHost.ts"
 
 export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
   /** The path of `ProcessMain`. */
@@ -56,8 +57,9 @@ export class App {
   #port = 0
   #group: Supervised | undefined
   #meter: LoadMeter | undefined
-  #kind: "entry" | "script" | "command" = "entry"
-  #claims: Net.Server | undefined
+  #kind: "entry" | "script" | "command" | "workerd" = "entry"
+  /** Accepts the claim of a start script's server, or the requests of workerd. */
+  #server: Net.Server | undefined
   /** Resolves once the last message from the process that claimed the instance has been read. */
   #claimClosed: Promise<unknown> | undefined
   #hasTimedOut = false
@@ -116,7 +118,7 @@ export class App {
     const discarded = this.#isReady ? unsaved : []
     if (discarded.length > 0) this.#warn(`the data in ${discarded.join(", ")} was discarded`)
     send({ _tag: "Exit", id, ...exit, discarded })
-    this.#claims?.close()
+    this.#server?.close()
     Ports.release(this.#port)
     if (this.#root !== undefined) await directories.release(this.#root)
   }
@@ -162,10 +164,10 @@ export class App {
   }
 
   async #startScript(command: string, root: string, cwd: string): Promise<void> {
-    const { env, memoryMb, path, variables } = this.#options
+    const { env, memoryMb, variables } = this.#options
     const claimed = new AbortController()
-    const claimPath = path.replace(/s$/, "c")
-    const claims = this.#claims = await StartScript.acceptClaim(claimPath, (socket) => {
+    const claimPath = this.#serverPath
+    const claims = this.#server = await StartScript.acceptClaim(claimPath, (socket) => {
       claimed.abort()
       this.#claimClosed = once(socket, "close").catch(() => {})
       Output.readMessages(socket, (message) => this.#receive(message))
@@ -186,7 +188,7 @@ export class App {
     command: Command.Command,
     { cwd, launch, root }: { readonly launch: Launch; readonly root: string; readonly cwd: string }
   ): Promise<void> {
-    const { variables } = this.#options
+    const variables = launch.isWorkerd === true ? await this.#hostWorkerd() : this.#options.variables
     const defaults = { HOME: CommandLine.homeOr(root), HOST: Ports.loopback, PYTHONUNBUFFERED: "1" }
     const bins = (launch.path ?? []).map((directory) => Path.join(root, directory))
     const PATH = [...bins, variables["PATH"] ?? process.env["PATH"]].join(":")
@@ -197,13 +199,26 @@ export class App {
     if (host !== undefined) await this.#announce(host)
   }
 
+  /** Returns the environment of workerd. */
+  async #hostWorkerd(): Promise<Options["variables"]> {
+    const { variables, volume } = this.#options
+    if (volume === undefined) throw new Error("a Worker on workerd needs a volume")
+    this.#kind = "workerd"
+    this.#server = await WorkerdHost.serve(this.#serverPath, volume.root)
+    return WorkerdHost.environmentOf(variables, this.#serverPath)
+  }
+
+  get #serverPath(): string {
+    return this.#options.path.replace(/s$/, "c")
+  }
+
   async #awaitPort(signal: AbortSignal): Promise<string | undefined> {
     const { listenMs } = this.#options
     // The node limits the wait for a core, and reports a shortage as its own failure.
     const meter = CpuWait.makeMeter(() => CpuWait.threadsOf(this.#group?.pid))
     const cancelTimer = new CpuClock(Clock.system, meter, 2 * Lifecycle.maxCpuWaitMs).setTimer(listenMs, () => {
       this.#hasTimedOut = true
-      this.#end(Command.explainTimeout(listenMs))
+      this.#end((this.#kind === "workerd" ? WorkerdHost : Command).explainTimeout(listenMs))
     })
     return Ports.waitUntilOpen(this.#port, signal).finally(cancelTimer)
   }
@@ -230,7 +245,7 @@ export class App {
       nice,
       warn: this.#warn,
       sandbox: this.#options.sandbox,
-      isNode: this.#kind !== "command",
+      isNode: this.#kind === "entry" || this.#kind === "script",
       hasMessagePipe: this.#kind === "entry",
       onMemory: (mb) => send({ _tag: "Memory", id, mb })
     })
@@ -238,7 +253,8 @@ export class App {
     if (group.pid === undefined) return
     send({ _tag: "Group", id, pid: group.pid })
     this.#data?.track(group.pid)
-    this.#output.follow(group.child)
+    if (this.#kind === "workerd") this.#output.followWorkerd(group.child)
+    else this.#output.follow(group.child)
     const messages = group.child.stdio[Control.messageDescriptor]
     if (messages instanceof Readable) Output.readMessages(messages, (message) => this.#receive(message))
   }
@@ -260,6 +276,7 @@ export class App {
     if (isOutOfMemory) return this.#end("the JavaScript heap reached its size limit", "out-of-memory")
     if (kind === "not-started") return this.#end(message)
     if (this.#isReady) return this.#end(message, "crashed", code)
+    if (this.#kind === "workerd") return this.#end(message, "crashed", code)
     this.#end(`${message}: ${this.#kind === "entry" ? lastError : Command.explainEarlyExit(code)}`, "crashed", code)
   }
 

@@ -4,6 +4,7 @@ import { warningPrefix } from "../../../platform/functions/Lifecycle.ts"
 import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
+import * as WorkerdLog from "./WorkerdLog.ts"
 
 const PauseMs = 10
 /** Fits the longest log line, even if JSON escapes every character. */
@@ -55,6 +56,11 @@ const levelOf = (line: string): Control.Line["level"] => {
 const stated =
   /\b(DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\b|(?:\[|\blevel"?[=:] ?"?)(debug|info|warn|warning|error|fatal)\b/
 
+interface Pipes {
+  readonly stdout: Readable | null
+  readonly stderr: Readable | null
+}
+
 /** Turns standard output and standard error into rate-limited log lines. */
 export class Output {
   readonly writer: LogCapture.Writer
@@ -66,7 +72,16 @@ export class Output {
     this.writer = new LogCapture.Writer(sink)
   }
 
-  follow({ stderr, stdout }: { readonly stdout: Readable | null; readonly stderr: Readable | null }): void {
+  followWorkerd({ stderr, stdout }: Pipes): void {
+    const log = (fallback: Control.Line["level"]) => (text: string): void => {
+      const line = WorkerdLog.parse(text, fallback)
+      if (line !== undefined) this.writer.line(...line)
+    }
+    if (stdout !== null) readLines(stdout, MaxMessage, log("info"))
+    if (stderr !== null) readLines(stderr, MaxMessage, log("error"))
+  }
+
+  follow({ stderr, stdout }: Pipes): void {
     if (stdout === null || stderr === null) return
     readLines(stdout, Control.MaxLine, (line) => this.writer.line("info", line))
     readLines(stderr, Control.MaxLine, (line) => {

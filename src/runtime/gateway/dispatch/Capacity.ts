@@ -1,9 +1,12 @@
 /** Measures the node's load for placement decisions, and keeps instances running to cover this node's part of each
  * function's `minInstances`. */
 import * as Os from "node:os"
+import * as NativeTarget from "../../../os/NativeTarget.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 import * as FunctionIndex from "./FunctionIndex.ts"
+
+const platform = NativeTarget.own()
 
 /** A version counts as active for this long after a call. */
 const activeMs = 5000
@@ -65,6 +68,7 @@ export class Capacity {
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
       freeMb: Math.max(0, freeMb + expired.mb - promised.mb),
+      platform,
       spareMb: Math.max(0, spareMb - promised.mb),
       totalMb,
       sizes: memory?.sizes ?? [],

@@ -1,6 +1,7 @@
 /** Serves the key-value HTTP API, for languages that have no binding. */
 import type * as Http from "node:http"
 import type * as Clock from "../../../os/Clock.ts"
+import { toAscii } from "../../../platform/functions/kv/JsonHeader.ts"
 import { type Code, isRetryable, KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
 import { noValue } from "../../../platform/functions/kv/Wire.ts"
@@ -28,10 +29,6 @@ const json = (status: number, value: unknown, headers?: Http.OutgoingHttpHeaders
   { "content-type": "application/json", ...headers },
   Buffer.from(`${JSON.stringify(value)}\n`)
 ]
-
-/** In JSON, line breaks and tabs occur only between tokens, and other special characters only in strings. */
-const toAscii = (text: string): string =>
-  text.replace(/[\t\n\r]/g, " ").replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`)
 
 const toReply = (result: Operations.Result): Reply => {
   switch (result._tag) {

@@ -1,0 +1,97 @@
+/** Gives the Fetch classes two behaviors of Cloudflare's: header values are UTF-8, and a response's body is compressed
+ * as its `Content-Encoding` says. */
+import * as Adapter from "./Adapter.ts"
+
+const { isUtf8 } = process.getBuiltinModule("node:buffer")
+
+/** The responses that were created with `encodeBody: "manual"`. */
+const encoded = new WeakSet<object>()
+
+/** Whether each character is one byte of UTF-8, which is how Node.js holds a header. */
+const isBytes = (text: string): boolean => !/[\u0100-\uffff]/.test(text) && isUtf8(Buffer.from(text, "latin1"))
+
+const toBytes = (value: unknown): unknown =>
+  typeof value !== "string" || /^[ -~]*$/.test(value) || isBytes(value) ? value : Buffer.from(value).toString("latin1")
+
+const toText = (value: unknown): unknown =>
+  typeof value === "string" && /[^ -~]/.test(value) && isBytes(value) ? Buffer.from(value, "latin1").toString() : value
+
+const convertHeaders = (headers: unknown): unknown =>
+  !Adapter.isObject(headers) || headers instanceof Headers ? headers : Array.from(
+    Symbol.iterator in headers ? headers as Iterable<ReadonlyArray<unknown>> : Object.entries(headers),
+    (pair) => Array.from(pair, toBytes)
+  )
+
+/** Converts the arguments of `fetch`, `Request` or `Response`. */
+const convert = ([first, init]: ReadonlyArray<unknown>): ReadonlyArray<unknown> => {
+  const given = Adapter.fieldOf(init, "headers")
+  const headers = convertHeaders(given)
+  return [first, headers === given ? init : Object.assign({}, init, { headers })]
+}
+
+const write = (method: "append" | "set") =>
+  function(this: Headers, ...values: ReadonlyArray<unknown>): void {
+    Reflect.apply(Object.getPrototypeOf(this)[method], this, values.map(toBytes))
+  }
+
+function get(this: Headers, name: string): unknown {
+  return toText(Object.getPrototypeOf(this).get.call(this, name))
+}
+
+/** Overrides the methods of one object. Changing the prototype would move the function out of its group. */
+const withUtf8 = (headers: Headers): Headers => {
+  for (const [name, value] of Object.entries({ get, set: write("set"), append: write("append") })) {
+    Object.defineProperty(headers, name, { value, configurable: true, writable: true })
+  }
+  return headers
+}
+
+const adapt = <A extends Request | Response>(message: A): A => {
+  withUtf8(message.headers)
+  return message
+}
+
+export const install = (): void => {
+  const { fetch, Headers, Request, Response } = globalThis
+  const create = (response: Response, init: unknown): Response => {
+    if (Adapter.isObject(init) && (encoded.has(init) || Adapter.fieldOf(init, "encodeBody") === "manual")) {
+      encoded.add(response)
+    }
+    return adapt(response)
+  }
+  const json: Adapter.Method = (...values) => create(Reflect.apply(Response.json, Response, convert(values)), values[1])
+  globalThis.fetch = async (...values) => adapt(await Reflect.apply(fetch, globalThis, convert(values)))
+  globalThis.Headers = new Proxy(Headers, {
+    construct: (target, [init], self) => withUtf8(Reflect.construct(target, [convertHeaders(init)], self))
+  })
+  globalThis.Request = new Proxy(Request, {
+    construct: (target, values, self) => adapt(Reflect.construct(target, convert(values), self))
+  })
+  globalThis.Response = new Proxy(Response, {
+    construct: (target, values, self) => create(Reflect.construct(target, convert(values), self), values[1]),
+    get: (target, name) => name === "json" ? json : Reflect.get(target, name)
+  })
+}
+
+const compress = (body: ReadableStream, encoding: "gzip" | "br"): ReadableStream => {
+  const { constants, createBrotliCompress, createGzip } = process.getBuiltinModule("node:zlib")
+  // Each chunk is flushed, because the body may be an event stream.
+  const compressor = encoding === "gzip" ? createGzip({ flush: constants.Z_SYNC_FLUSH }) : createBrotliCompress({
+    flush: constants.BROTLI_OPERATION_FLUSH,
+    params: { [constants.BROTLI_PARAM_QUALITY]: 5 }
+  })
+  return body.pipeThrough(process.getBuiltinModule("node:stream").Duplex.toWeb(compressor))
+}
+
+/** Compresses a response's body, or removes its encoding if the client does not accept that. */
+export const encode = (response: unknown, request: Request): unknown => {
+  if (!(response instanceof Response) || encoded.has(response)) return response
+  const encoding = response.headers.get("content-encoding")
+  if ((encoding !== "gzip" && encoding !== "br") || response.body === null) return response
+  const isAccepted = request.headers.get("accept-encoding")?.includes(encoding) === true
+  const result = new Response(isAccepted ? compress(response.body, encoding) : response.body, response)
+  result.headers.delete("content-length")
+  result.headers.append("vary", "accept-encoding")
+  if (!isAccepted) result.headers.delete("content-encoding")
+  return result
+}

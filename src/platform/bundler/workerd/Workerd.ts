@@ -1,0 +1,135 @@
+/** Packs a Cloudflare project as an app that runs on workerd. The node needs neither Wrangler nor Miniflare. */
+import { hash } from "node:crypto"
+import * as Path from "node:path"
+import * as NativeTarget from "../../../os/NativeTarget.ts"
+import * as SystemError from "../../../os/SystemError.ts"
+import * as Launch from "../../functions/Launch.ts"
+import * as WorkerdLink from "../../functions/protocol/WorkerdLink.ts"
+import * as AssetPack from "../AssetPack.ts"
+import type { Bundled, Options } from "../Bundled.ts"
+import { displayPath, fileError, listPaths } from "../Diagnostic.ts"
+import * as ShippedCode from "../ShippedCode.ts"
+import * as Assets from "./Assets.ts"
+import * as Compilation from "./Compilation.ts"
+import * as Config from "./Config.ts"
+import * as Project from "./Project.ts"
+import * as Services from "./Services.ts"
+import * as Stores from "./Stores.ts"
+import * as Toolchain from "./Toolchain.ts"
+import * as Upload from "./Upload.ts"
+
+/** Whoever opens the data holds a kernel lock on its directory, which workerd inherits. This also excludes the second
+ * node that shares a disk during an upgrade. macOS has no `flock` program. */
+const script = `set -e
+exec 9<${WorkerdLink.dataPath}/.
+lock() {
+  if command -v flock >/dev/null; then flock "$@" 9; else perl -e 'exit !flock STDIN, @ARGV ? 6 : 2' -- "$@" <&9; fi
+}
+launcher() { NODE_OPTIONS= "$NODE" --disable-warning=ExperimentalWarning ${Config.launcherFile} "$@"; }
+if [ $# = 0 ]; then
+  lock
+  launcher owner start
+  exec ${Config.binaryFile} serve --experimental --verbose ${Config.configFile}
+fi
+if lock -n; then launcher owner "$@"; else launcher guest "$@"; fi
+`
+
+type Request = NonNullable<Options["workerd"]>
+
+const checkSupport = (project: Project.Project, { without = [] }: Project.Settings): void => {
+  const absent = Project.findAbsent(project).filter(([name]) => !without.includes(name))
+  if (absent.length === 0) return
+  const accepted = JSON.stringify([...without, ...absent.map(([name]) => name)])
+  throw new Error(
+    `Shoal does not provide ${absent.map(([name, kind]) => `${name} (${kind})`).join(", ")}. If the Worker can do ` +
+      `without that, add "without": ${accepted} to "workerd" in function.json`
+  )
+}
+
+const noticesOf = ({ config }: Project.Project, withheld: ReadonlyArray<string> = []): ReadonlyArray<string> =>
+  [
+    withheld.length > 0 &&
+    `these assets are not deployed, because they may contain credentials: ${listPaths(withheld)}`,
+    (config.compatibility_date ?? "") > Toolchain.newestDate &&
+    `the Worker runs with the compatibility date ${Toolchain.newestDate}, which is the newest that this workerd supports`
+  ].filter((notice) => notice !== false)
+
+const compile = async (directory: string, { kv, onProgress, settings }: Request, { envFiles = [] }: Options) => {
+  const platform = settings.platform ?? NativeTarget.own()
+  const { binary, wrangler } = await Toolchain.load(platform, onProgress)
+  const { form, inputs, project, recorded } = await Compilation.run(directory, { settings, wrangler })
+  checkSupport(project, settings)
+  const files = new Map<string, AssetPack.Input>([[Config.binaryFile, { path: Config.binaryFile, source: binary }]])
+  const add = (path: string, content: string | Uint8Array): string => {
+    files.set(path, { path, bytes: Buffer.from(content), executable: false })
+    return path
+  }
+  const embed: Upload.Embed = (content) => ({ embed: add(`modules/${hash("sha256", content).slice(0, 32)}`, content) })
+  const { site } = project
+  const assets = site === undefined
+    ? undefined
+    : Assets.select(Services.assetsOf(recorded), { site, project: directory, envFiles })
+  const published = Object.values(assets?.files ?? {}).map(({ filePath }) => filePath).sort()
+  for (const file of published) {
+    const path = `${Services.siteDirectory}/${file}`
+    files.set(path, { path, source: Path.join(site ?? "", file) })
+  }
+  const stores = Stores.make(project, settings, kv)
+  const gate = await ShippedCode.of(new URL("./gate/GateMain.ts", import.meta.url))
+  const plan: Config.Plan = {
+    ...Services.make({ project, stores, recorded, code: await Upload.read(form, embed), gate, assets, embed }),
+    stores: stores.all,
+    retired: stores.retired,
+    databases: stores.databases.map(({ directory: _, migrations, ...database }) => ({
+      ...database,
+      migrations: migrations.map(({ name, sql }) => ({ name, file: embed(sql).embed }))
+    })),
+    privateNetwork: settings.privateNetwork === true
+  }
+  const launch: Launch.Launch = {
+    command: ["/bin/sh", add(WorkerdLink.script, script)],
+    isWorkerd: true,
+    directories: [Services.siteDirectory]
+  }
+  add(Config.planFile, JSON.stringify(plan))
+  add(Config.launcherFile, await ShippedCode.of(new URL("./launcher/LauncherMain.ts", import.meta.url)))
+  const entry = add(Launch.fileName, JSON.stringify(launch))
+  const migrations = stores.databases.flatMap((each) =>
+    each.migrations.map(({ name }) => Path.join(each.directory, name))
+  )
+  const schema = hash("sha256", JSON.stringify(plan.databases)).slice(0, 16)
+  return {
+    assets: AssetPack.pack({ source: directory, entry, files: [...files.values()] }),
+    options: { workerd: { version: Toolchain.workerdVersion, platform, schema } },
+    worker: {
+      crons: project.config.triggers.crons ?? [],
+      kv: [...stores.namespaces.values()],
+      hasObjects: stores.classes.size > 0
+    },
+    plan: {
+      stores: [
+        ...stores.databases.map(({ migrations: { length }, name }) =>
+          `d1: ${name} (${length || "no"} migration${length === 1 ? "" : "s"})`
+        ),
+        ...stores.all.filter(({ kind }) => kind === "r2").map(({ name }) => `r2: ${name}`),
+        ...stores.classes.keys().map((name) => `durable object: ${name}`)
+      ],
+      ...site !== undefined && { public: { directory: displayPath(site), files: published } }
+    },
+    inputs: [...inputs, ...stores.databases.map((each) => each.directory), ...migrations],
+    notices: noticesOf(project, assets?.withheld)
+  }
+}
+
+export const pack = async (directory: string, request: Request, options: Options): Promise<Bundled> => ({
+  ...await compile(directory, request, options).catch((cause: unknown) => {
+    throw fileError(directory, `cannot be compiled for workerd: ${SystemError.messageOf(cause)}`)
+  }),
+  runtime: "process",
+  reason: `function.json selects workerd`,
+  entry: Path.join(directory, "function.json"),
+  style: "framework",
+  code: new Uint8Array(0),
+  needsAssets: true,
+  warnings: []
+})

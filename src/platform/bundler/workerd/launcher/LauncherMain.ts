@@ -1,0 +1,43 @@
+/** Runs on the node, in a Worker's sandbox, and exits before workerd starts. It is deployed with the Worker.
+ *
+ * The first argument is `owner` if the script holds the lock on the data. The commands of `shoal d1` read UTF-8 text from
+ * stdin, and print JSON. */
+import * as Fs from "node:fs"
+import process from "node:process"
+import { text } from "node:stream/consumers"
+import * as SystemError from "../../../../os/SystemError.ts"
+import * as Config from "../Config.ts"
+import * as Databases from "./Databases.ts"
+import * as Import from "./Import.ts"
+import * as Sql from "./Sql.ts"
+import * as Start from "./Start.ts"
+
+const [role, command, wanted] = process.argv.slice(2)
+const plan: Config.Plan = JSON.parse(Fs.readFileSync(Config.planFile, "utf8"))
+
+const findDatabase = (): Config.Database => {
+  const { databases } = plan
+  const found = databases.find(({ binding }) => binding === wanted) ?? databases.find(({ name }) => name === wanted) ??
+    (wanted === undefined && databases.length === 1 ? databases[0] : undefined)
+  if (found !== undefined) return found
+  const names = databases.map(({ binding }) => binding).join(", ")
+  throw new Error(databases.length === 0 ? "the Worker has no D1 database" : `pass --database with one of ${names}`)
+}
+
+const query = async ({ binding }: Config.Database): Promise<unknown> => {
+  const batch = { binding, statements: Sql.split(await text(process.stdin)) }
+  if (batch.statements.length === 0) throw new Error("the SQL has no statements")
+  return role === "owner" ? Databases.open(plan, Databases.directory, (run) => run(batch)) : Databases.connect()(batch)
+}
+
+const replace = (database: Config.Database): Promise<unknown> => {
+  if (role !== "owner") throw new Error("the Worker or another command is still using the database; try again")
+  return Import.run(plan, database, process.stdin.setEncoding("utf8"))
+}
+
+try {
+  if (command === "start") await Start.prepare(plan, process.env)
+  else console.log(JSON.stringify(await (command === "import" ? replace : query)(findDatabase())))
+} catch (cause) {
+  process.stderr.write(`${SystemError.messageOf(cause)}\n`, () => process.exit(1))
+}

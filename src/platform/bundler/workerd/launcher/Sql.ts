@@ -1,0 +1,70 @@
+/** Splits SQLite scripts into statements. */
+
+/** Cloudflare's limit is 100 kB, but a row can be larger, and an export doubles the size of a blob. */
+const maxStatementLength = 16 * 2 ** 20
+
+const closers: Readonly<Record<string, string>> = { "'": "'", "\"": "\"", "`": "`", "[": "]", "--": "\n", "/*": "*/" }
+
+/** Each script runs in one transaction already, and D1 rejects these statements. */
+const isTransaction = (words: string): boolean => /^(?:BEGIN|COMMIT|END)\b/i.test(words)
+
+/** Returns the complete statements, and the text that follows them. */
+const scan = (text: string) => {
+  const token = /--|\/\*|[\w$\u0080-\uffff]+|\S/g
+  const statements: Array<string> = []
+  let restAt = 0
+  let start = 0
+  /** The statement's first three tokens, and its last two. */
+  let first: Array<string> = []
+  let last: ReadonlyArray<string> = []
+  for (let match; (match = token.exec(text)) !== null;) {
+    const [word] = match
+    const closer = Object.hasOwn(closers, word) ? closers[word] : undefined
+    if (closer !== undefined) {
+      const end = text.indexOf(closer, token.lastIndex)
+      if (end === -1) break
+      token.lastIndex = end + closer.length
+      if (word.length === 2) continue
+    }
+    // The statements in a trigger's body end with semicolons too.
+    if (word === ";" && (!/^CREATE (?:TEMP\w* )?TRIGGER\b/i.test(first.join(" ")) || /^;END$/i.test(last.join("")))) {
+      if (first.length > 0 && !isTransaction(first.join(" "))) statements.push(text.slice(start, match.index))
+      restAt = token.lastIndex
+      first = []
+      continue
+    }
+    if (first.length === 0) start = match.index
+    if (first.length < 3) first.push(word)
+    last = [last[1] ?? "", word]
+  }
+  return { statements, rest: text.slice(restAt) }
+}
+
+/** The last statement needs no semicolon. */
+export const split = (text: string): ReadonlyArray<string> => {
+  const { rest, statements } = scan(`${text}\n;`)
+  if (rest !== "") throw new Error("the SQL ends inside a string, a comment or a trigger")
+  return statements
+}
+
+/** Splits a script of any size. Unless it ends with a semicolon, it may be truncated, so it is rejected. */
+export async function* stream(chunks: AsyncIterable<string> | Iterable<string>): AsyncGenerator<ReadonlyArray<string>> {
+  let pending = ""
+  let scanned = 0
+  for await (const chunk of chunks) {
+    pending += chunk
+    // A long statement is scanned again only once its text has doubled.
+    if (pending.length < 2 * scanned) continue
+    const { rest, statements } = scan(pending)
+    if (rest.length > maxStatementLength) throw new Error(`a statement exceeds ${maxStatementLength / 2 ** 20} MiB`)
+    pending = rest
+    scanned = rest.length
+    yield statements
+  }
+  const { rest, statements } = scan(`${pending}\n`)
+  if (split(rest).length > 0) throw new Error("the last statement has no semicolon, so the file may be truncated")
+  yield statements
+}
+
+export const quoteText = (text: string): string => `'${text.replaceAll("'", "''")}'`
+export const quoteName = (name: string): string => `"${name.replaceAll("\"", "\"\"")}"`

@@ -1,0 +1,25 @@
+/** The names that a node shares with a Worker that was compiled for workerd. Deployed versions contain them, so they
+ * must never change. PURE. */
+
+/** The volume's path, which holds every store. */
+export const dataPath = "workerd"
+
+/** Precedes the name of each of the function's variables, so that none of them affects workerd itself. */
+export const variablePrefix = "WORKER_"
+
+/** Names the socket that flushes a file of the volume to disk. */
+export const syncVariable = "SHOAL_SYNC_SOCKET"
+
+/** The gateway removes `X-Shoal-*` headers from requests, so clients cannot forge these. */
+export const clientHeader = "x-shoal-client"
+export const originHeader = "x-shoal-origin"
+export const callHeader = "x-shoal-call"
+
+export const healthPath = "/cdn-cgi/ready"
+export const healthCallId = "health"
+
+/** Precedes the percent-encoded expression of a cron trigger. */
+export const cronPrefix = "/.schedule/cron/"
+
+/** The script that starts the Worker, and runs the `shoal d1` commands. */
+export const script = "workerd.sh"
