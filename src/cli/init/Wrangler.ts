@@ -19,10 +19,16 @@ export interface Worker {
   readonly get: (key: string) => Setting
 }
 
+/** Durable Objects, rate limits and email bindings have a `name` in place of `binding`. */
+const isNamed = (entry: unknown): boolean =>
+  Config.entries(entry).some(([key]) => /^(?:class_name|simple)$|_address/.test(key))
+
 /** Names a binding, or each binding in a list or a table of them. */
 export const bindingsOf = (value: unknown): ReadonlyArray<string> =>
   Config.list(Config.at(value, "bindings") ?? Config.at(value, "producers") ?? value)
-    .flatMap((each) => Config.text(Config.at(each, "binding") ?? Config.at(each, "name")) ?? [])
+    .flatMap((each) =>
+      Config.text(Config.at(each, "binding") ?? (isNamed(each) ? Config.at(each, "name") : undefined)) ?? []
+    )
 
 /** Global constants stand in for the bundler's replacements. */
 const addConstants = (draft: Draft, { own }: Worker): void => {

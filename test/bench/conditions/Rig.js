@@ -74,9 +74,14 @@ export const dataDir = (n) => `${scratch}/data${n}`
 export const logOf = (n) => Fs.readFileSync(`${scratch}/n${n}.log`, "utf8")
 
 /** Starts a node with the settings that `shoal machine add` gives it. */
-export const up = async (n, { fsync, node = process.execPath, profile } = {}) => {
+export const up = async (n, { fsync, node = process.execPath, profile, uid } = {}) => {
+  if (uid) {
+    sh(`mkdir -p ${dataDir(n)}; chown ${uid} ${dataDir(n)} ${keyFile}; chmod 1777 ${scratch}`)
+    await exec(n, ["sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start"])
+  }
   const at = (port) => `${address(n)}:${port}`
   const child = start(n, `n${n}`, [
+    ...uid ? ["setpriv", `--reuid=${uid}`, `--regid=${uid}`, "--clear-groups"] : [],
     node,
     cli,
     "up",

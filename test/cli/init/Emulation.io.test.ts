@@ -5,6 +5,7 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
+import { gunzipSync } from "node:zlib"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()
@@ -50,6 +51,24 @@ describe("a translated project", () => {
       expect([status, headers.get("set-cookie"), headers.get("x-cookies")]).toEqual([302, "s=1", "1"])
     }
     expect(await (await start(files, 1)).text("/")).toBe("200 home")
+  })
+
+  it("gives a Worker typed variables, constants, UTF-8 headers and automatic encoding", async () => {
+    const app = await start({
+      "wrangler.json": { main: "worker.js", vars: { OPEN: false, TEXT: "1" }, define: { BUILD: "'b'" } },
+      "worker.js": `export default { fetch({ headers, url }, { OPEN, TEXT }) {
+        const init = { headers: { "content-encoding": "gzip", a: "报告" }, encodeBody: url.split("/").pop() || undefined }
+        const response = Response.json([OPEN, TEXT, BUILD, headers.get("cf-ipcountry")], init)
+        response.headers.set("b", response.headers.get("a")[0])
+        return response
+      } }`
+    })
+    const text = `[false,"1","b",null]`
+    const sent = { headers: { "accept-encoding": "gzip", "cf-ipcountry": "XX" } }
+    const response = await app.call("/", sent)
+    expect(gunzipSync(response.body).toString()).toBe(text)
+    expect(Buffer.from(`${response.headers.get("a")}${response.headers.get("b")}`, "latin1").toString()).toBe("报告报")
+    expect([await app.text("/"), await app.text("/manual", sent)]).toEqual([`200 ${text}`, `200 ${text}`])
   })
 
   it("applies the first of Netlify's rules, and reaches a builder", async () => {

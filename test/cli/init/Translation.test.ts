@@ -123,11 +123,12 @@ describe("shoal init translates", () => {
     assert.deepStrictEqual(routes, ["/* src/index.ts", "0 9 * * 1-5 src/index.ts"])
     assert.deepInclude(settings, {
       static: "public",
+      kv: ["CACHE"],
       env: { NAME: "Zoë" },
       secrets: ["KEY"],
-      environments: { staging: { env: { NAME: "Test" }, secrets: ["KEY=@KEY_STAGING"] } }
+      environments: { staging: { kv: [], env: { NAME: "Test" }, secrets: ["KEY=@KEY_STAGING"] } }
     })
-    assert.include(printed, "env.CACHE will be undefined")
+    assert.include(printed, "kv_namespaces: starts empty")
   })
 
   it("a Serverless service, without copying credentials", async () => {
@@ -169,7 +170,7 @@ resources: { Resources: { Queue: { Type: AWS::SQS::Queue, Properties: { Name: !J
     assert.deepInclude(settings, {
       env: { TABLE: "todos-dev", DAYS: "7" },
       secrets: ["TOKEN", "KEY", "LOOP", "QUEUE", "OTHER"],
-      limits: { timeoutMs: 60_000 }
+      limits: { timeoutMs: 60_000, memoryMb: 512 }
     })
     includesAll(printed, "${ssm:path} cannot be resolved", "python3.12", "sqs events", "Queue (AWS::SQS::Queue)")
   })
@@ -411,7 +412,7 @@ describe("shoal init", () => {
     { "wrangler.json": { assets: { directory: "." }, access: { dev: {} } } },
     { "netlify.toml": "", "_headers": "/*\n  Basic-Auth: a:b" },
     { "netlify.toml": `[[redirects]]\nfrom = "/*"\nto = "/:splat"\nconditions = { Role = ["admin"] }` },
-    { "wrangler.json": { pages_build_output_dir: "." }, "functions/_middleware.js": "" }
+    { "wrangler.json": { main: "a.js", r2_buckets: [{ binding: "B" }], access: { dev: {} } }, "a.js": "" }
   ])("blocks the deploy of a project that checks access with %j", async (files) => {
     const { directory } = await translate({ "index.html": "", ...files })
     assert.match(await Projects.failure(projects.bundle(directory)), /function\.json:\d+:3 blocks this deploy/)

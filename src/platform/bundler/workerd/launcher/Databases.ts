@@ -3,9 +3,10 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
-import * as Http from "node:http"
+import type * as Http from "node:http"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
+import { NodeHttp } from "../../../../os/NodeHttp.ts"
 import * as SystemError from "../../../../os/SystemError.ts"
 import { dataPath } from "../../../functions/protocol/WorkerdLink.ts"
 import * as Config from "../Config.ts"
@@ -31,7 +32,7 @@ export const listen = (path = sharedSocket): Config.Named => {
 export const connect = (socketPath = sharedSocket): Run => async (batch) => {
   for (let attempt = 0; attempt < connectAttempts; attempt++) {
     try {
-      const request = Http.request({ socketPath, method: "POST", agent: false }).end(JSON.stringify(batch))
+      const request = NodeHttp.request({ socketPath, method: "POST", agent: false }).end(JSON.stringify(batch))
       const [response]: ReadonlyArray<Http.IncomingMessage> = await once(request, "response")
       const body = response === undefined ? "" : await text(response)
       if (response?.statusCode !== 200) throw new Error(body)

@@ -1,0 +1,112 @@
+import { describe, expect, it } from "@effect/vitest"
+import { hash } from "node:crypto"
+import { DatabaseSync } from "node:sqlite"
+import * as Gate from "../../../src/platform/bundler/workerd/gate/Gate.ts"
+import * as History from "../../../src/platform/bundler/workerd/launcher/History.ts"
+import * as Sql from "../../../src/platform/bundler/workerd/launcher/Sql.ts"
+import * as Stores from "../../../src/platform/bundler/workerd/Stores.ts"
+import * as WorkerdLog from "../../../src/runtime/executor/process/WorkerdLog.ts"
+
+describe("Sql", () => {
+  const pieces = [
+    ";",
+    "'",
+    "\"",
+    "--",
+    "/*",
+    "*/",
+    "\n",
+    "\r\n",
+    " END",
+    "[",
+    "`",
+    "é",
+    "CREATE TRIGGER ",
+    "constructor"
+  ]
+  const seeded = (seed: number) => {
+    let step = 0
+    const below = (limit: number) => hash("sha256", `${seed} ${step++}`, "buffer").readUInt32BE() % limit
+    return { below, noise: () => Array.from({ length: below(9) }, () => pieces[below(pieces.length)]).join("") }
+  }
+  const streamed = async (text: string, size: number) =>
+    (await Array.fromAsync(Sql.stream(text.match(new RegExp(`[^]{1,${size}}`, "g")) ?? []))).flat()
+
+  it("finds the statements that SQLite does, however the text arrives", async () => {
+    const database = new DatabaseSync(":memory:")
+    database.exec("CREATE TABLE t (a)")
+    for (let seed = 0; seed < 300; seed++) {
+      const { below, noise } = seeded(seed)
+      const select = () => `SELECT ${Sql.quoteText(noise())} AS ${Sql.quoteName(noise())}, CASE 1 WHEN 1 THEN 1 END`
+      const statements = Array.from(
+        { length: below(5) },
+        () => below(2) ? select() : `create /*;*/ trigger a AFTER INSERT ON t BEGIN ${select()}; ${select()}; --\nend`
+      )
+      const text = `BEGIN;${statements.map((each) => `${each};-- ${noise().replaceAll("\n", "")}\n`).join("")}COMMIT;`
+      for (const each of statements) expect(database.prepare(`${each}; SELECT 1`).sourceSQL).toBe(`${each};`)
+      expect(Sql.split(text), `seed ${seed}`).toEqual(statements)
+      expect(await streamed(text, 1 + below(20)), `seed ${seed}`).toEqual(statements)
+    }
+  })
+
+  it("gives arbitrary text the same result in any pieces", async () => {
+    for (let seed = 0; seed < 1000; seed++) {
+      const { noise } = seeded(seed)
+      const text = `${noise()}${noise()};`
+      expect(await streamed(text, 1).catch(String), `seed ${seed}`).toEqual(await streamed(text, 999).catch(String))
+    }
+  })
+
+  it("rejects an unfinished string, and a statement over the limit", async () => {
+    expect(() => Sql.split("SELECT 'a;")).toThrow("ends inside")
+    await expect(Array.fromAsync(Sql.stream([`'${"a".repeat(2 ** 24)}`]))).rejects.toThrow("exceeds")
+  })
+})
+
+it("keeps a class's data through renames, and gives it to no new class", () => {
+  const { classes, deleted } = Stores.classesOf({
+    exports: {},
+    migrations: [
+      { tag: "v1", new_classes: ["A", "X"] },
+      { tag: "v2", renamed_classes: [{ from: "A", to: "B" }], deleted_classes: ["X"] },
+      { tag: "v3", renamed_classes: [{ from: "B", to: "C" }], new_sqlite_classes: ["A", "X"] }
+    ]
+  })
+  expect([...classes].map(([name, store]) => `${name} ${store.name} ${store.hasSql}`))
+    .toEqual(["C A false", "A A-v3 true", "X X-v3 true"])
+  expect(deleted).toEqual(["X"])
+})
+
+it("notices a rename that takes two deploys, and allows a rollback", () => {
+  const version = (names: string, ...retired: Array<string>) => ({
+    retired,
+    stores: names.split("").map((name) => ({ kind: "r2" as const, name }))
+  })
+  const removed = [version("ab"), version("a")].reduce(History.extend, [])
+  expect(() => History.extend(removed, version("ac"))).toThrow(`{"c":"b"}`)
+  expect([version("ac", "b"), version("acd"), version("ab")].reduce(History.extend, removed)).toHaveLength(4)
+})
+
+it("matches the rules of _routes.json", () => {
+  const matched = (rule: string) =>
+    ["/", "/api", "/api/", "/api/a.js", "/apis"].filter((path) => Gate.matches(rule, path)).join(" ")
+  expect(["/", "/*", "/api", "/api/*", "/api*", "/*.js"].map(matched))
+    .toEqual([
+      "/",
+      "/ /api /api/ /api/a.js /apis",
+      "/api /api/",
+      "/api /api/ /api/a.js",
+      "/api /api/ /api/a.js /apis",
+      "/api/a.js"
+    ])
+})
+
+it("logs a Worker's output and workerd's errors, but not its diagnostics", () => {
+  const lines = [{ level: "log", message: "a" }, { level: "info", source: "x", message: "b" }, {
+    level: "error",
+    source: "x",
+    message: "c"
+  }, null]
+  expect(lines.map((line) => WorkerdLog.parse(JSON.stringify(line), "warn")))
+    .toEqual([["info", "a"], undefined, ["error", "c"], ["warn", "null"]])
+})
