@@ -70,9 +70,16 @@ const addPages = (draft: Draft, { get }: Wrangler.Worker): string | undefined =>
 export const translate = (draft: Draft, file: string): void => {
   const worker = Wrangler.open(draft, file)
   const { get, isPages, own, root } = worker
-  const main = get("main").text()
+  // A script may pass the entry file to Wrangler as an argument.
+  const isImplied = !isPages && !get("main").exists && get("compatibility_date").exists && !root.at("type").exists
+  const implied = isImplied ? draft.findModule("src/index") ?? draft.findModule("index") : undefined
+  const main = get("main").text() ?? implied
   if (!isPages && main === undefined) return
-  draft.fields.workerd = { environment: draft.stage, pages: isPages ? addPages(draft, worker) : undefined }
+  draft.fields.workerd = {
+    environment: draft.stage,
+    main: implied,
+    pages: isPages ? addPages(draft, worker) : undefined
+  }
   if (main !== undefined && draft.hasFile(main)) draft.modules.push(main)
   const site = get("assets").at("directory").text()
   const isBuilt = (main === undefined || draft.hasFile(main)) &&

@@ -155,7 +155,8 @@ const addAssets = (draft: Draft, { get }: Worker): void => {
   const missing = assets.at("not_found_handling")
   if (missing.is("single-page-application")) draft.fields.spa = true
   missing.is("404-page", "none")
-  assets.at("html_handling").is("auto-trailing-slash")
+  const handling = assets.at("html_handling")
+  if (handling.exists && !handling.is("auto-trailing-slash")) draft.workerdNeeds.add("html_handling")
   const binding = assets.at("binding")
   if (binding.exists && !binding.is("ASSETS")) {
     draft.workerdNeeds.add("its own name for env.ASSETS")
@@ -252,6 +253,9 @@ export const translate = (draft: Draft, file: string): void => {
   const worker = open(draft, file)
   const { get, isConfigured, isPages, own, root } = worker
   if (usesVite(draft)) draft.workerdNeeds.add("Cloudflare's Vite plugin")
+  for (const each of [get("rules"), get("alias"), get("wasm_modules"), get("text_blobs"), get("data_blobs")]) {
+    if (!each.isEmpty) draft.workerdNeeds.add(`Wrangler's ${each.path}`)
+  }
   if (isConfigured) addAssets(draft, worker)
   else CloudflarePages.findSite(draft)
   if (isPages) CloudflarePages.addFunctions(draft)

@@ -187,6 +187,7 @@ const Route = Schema.Struct({
 const Workerd = Schema.Struct({
   config: field(Text, "Wrangler's configuration file.", undefined, { text: "detected" }),
   environment: field(Text, "The Wrangler environment."),
+  main: field(Text, "The Worker's entry file.", undefined, { text: "Wrangler's `main`" }),
   pages: field(Text, "The site of a Pages project.", undefined, { text: "`pages_build_output_dir`" }),
   platform: field(Text, "The [platform](cloudflare.md#wrangler-and-workerd) to run on.", undefined, {
     text: "the nodes'"

@@ -97,9 +97,13 @@ export const make = Effect.gen(function*() {
       upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(stats, upgrade.release),
     /** Returns a function that explains why this node must not move to a release. */
     veto: Effect.map(catalog.list, (records) => (version: string): string | undefined => {
-      const user = records.find(({ versions }) => versions.some(({ manifest }) => manifest.options?.kv !== undefined))
+      const findUser = (option: "kv" | "workerd") =>
+        records.find(({ versions }) => versions.some(({ manifest }) => manifest.options?.[option] !== undefined))
+      const worker = findUser("workerd")
+      const user = worker ?? findUser("kv")
+      const lost = worker === undefined ? "its key-value bindings" : "support for workerd"
       return user !== undefined && FeatureLevel.predates(version, FeatureLevel.v6)
-        ? `Shoal ${version} would run ${user.name} without its key-value bindings; remove the function, or erase those versions first`
+        ? `Shoal ${version} would run ${user.name} without ${lost}; remove the function, or erase those versions first`
         : own.veto?.(version)
     }),
     /** Whether any node on this version is responding. */

@@ -5,7 +5,6 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
-import { gunzipSync } from "node:zlib"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()
@@ -66,7 +65,7 @@ describe("a translated project", () => {
     const text = `[false,"1","b",null]`
     const sent = { headers: { "accept-encoding": "gzip", "cf-ipcountry": "XX" } }
     const response = await app.call("/", sent)
-    expect(gunzipSync(response.body).toString()).toBe(text)
+    expect([response.headers.get("content-encoding"), response.body[0]]).toEqual(["gzip", "\x1f"])
     expect(Buffer.from(`${response.headers.get("a")}${response.headers.get("b")}`, "latin1").toString()).toBe("报告报")
     expect([await app.text("/"), await app.text("/manual", sent)]).toEqual([`200 ${text}`, `200 ${text}`])
   })

@@ -22,6 +22,10 @@ it.each<[string, Projects.Files]>([
   ["R2", worker({ env: { live: { r2_buckets: [{ binding: "B" }] } } })],
   ["MD5, DigestStream", worker({}, `crypto.subtle.digest("MD5"); new crypto.DigestStream()`)],
   ["a definition of import.meta.env.A", worker({ define: { "import.meta.env.A": "1" } })],
+  ["Wrangler's rules", {
+    "wrangler.json": { compatibility_date: "2025-01-01", rules: [{ type: "Text" }] },
+    "index.js": ""
+  }],
   ["Pages middleware", pages]
 ])("selects workerd for a project that uses %s", async (reason, files) => {
   const { printed, settings } = await init(files)

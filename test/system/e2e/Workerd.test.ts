@@ -25,11 +25,11 @@ beforeAll(async () => {
   await site.run("init", project)
   await site.attempt(["secret", "set", "TOKEN"], { input: "production" })
   await site.run("deploy", project, "--domain=board.site.test")
-  await site.expectEverywhere("board", "/posts", "0")
 }, 300_000)
 afterAll(() => site?.cluster.stop())
 
 it("provides variables, storage, alarms, WebSockets, assets and cron triggers", async () => {
+  await site.expectEverywhere("board", "/posts", "0")
   expect(await get("env"))
     .toEqual({ OPEN: false, HOST: "example.com", MOTTO: "é \"q\" \\ \n😀", TOKEN: "production", BUILD: "b1" })
   expect([await get("post"), await get("visit"), await get("upload", { method: "PUT", body: "[7]" })]).toEqual([
@@ -62,7 +62,7 @@ it("exposes no development endpoint, development secret or error", async () => {
     "cf-connecting-ip": "forged",
     "cf-ipcountry": "forged",
     "x-shoal-origin": "http://forged",
-    "x-shoal-call": "health",
+    "x-shoal-health": "1",
     "x-call-id": "health",
     "x-shoal-scheduled-time": "2030-01-01"
   }
@@ -135,4 +135,29 @@ it("explains a platform without workerd, and an installation without a network",
   expect(await failure(["deploy", project], { env: { ...site.env, ...offline } })).toContain("can reach its registry")
   edit("function.json", `"workerd": {`, `$&"platform": "linux-x64-musl",`)
   expect(await failure(["deploy", project])).toContain("no build for linux-x64-musl")
+})
+
+it("runs a Pages project with its middleware, and publishes only its site", async () => {
+  const pages = site.write("pages", {
+    "index.html": "home",
+    "_routes.json": `{ "version": 1, "include": ["/*"], "exclude": ["/open/*", "/functions/*"] }`,
+    "functions/_middleware.js": `export const onRequest = () => new Response("members only")`
+  })
+  await site.run("init", pages)
+  await site.run("deploy", pages, "--domain=pages.site.test")
+  await site.expectEverywhere("pages", "/", "members only")
+  for (const path of ["/open", "/functions/_middleware.js"]) await site.expectEverywhere("pages", path, "home")
+})
+
+it("keeps a script that needs only KV in a group", async () => {
+  const counter = site.write("counter", {
+    "wrangler.toml": `main = "a.js"\nvars = { STEP = 2 }\nkv_namespaces = [{ binding = "KV", id = "1" }]`,
+    "a.js": `addEventListener("fetch", (event) => event.respondWith(KV.increment("n", STEP)
+      .then((count) => Response.json(count, { headers: { "content-encoding": "gzip" } }))))`
+  })
+  await site.run("init", counter)
+  expect(await site.attempt(["deploy", counter, "--group=all"]))
+    .toMatchObject({ code: 0, stderr: expect.not.stringContaining("outside the group") })
+  const response = await fetch(urlOf("../counter"))
+  expect([response.headers.get("content-encoding"), await response.json()]).toEqual(["gzip", 2])
 })

@@ -46,14 +46,19 @@ const bundle = (...args: ReadonlyArray<string>): Promise<void> =>
 
 type Built = Pick<Project, "routes" | "site"> & { readonly assets: Assets | undefined }
 
-const buildWorker = async (config: WranglerConfig, bindings: Project["bindings"]): Promise<Built> => {
+const buildWorker = async (config: WranglerConfig): Promise<Built> => {
   if (config.main === undefined) {
     throw new Error(`Wrangler's configuration has no "main". For a Pages project, set "pages_build_output_dir" in it`)
   }
-  await bundle("deploy", "--dry-run", ...flag("config", settings.config), ...flag("env", settings.environment))
+  await bundle(
+    "deploy",
+    "--dry-run",
+    ...settings.main === undefined ? [] : [config.main],
+    ...flag("config", settings.config),
+    ...flag("env", settings.environment)
+  )
   // Other bindings may demand settings for local development.
-  const needsSetup = Object.values(bindings).some(({ type }) => type === "hyperdrive") || config["containers"]
-  const local = needsSetup ? { ...config, hyperdrive: [], containers: undefined } : config
+  const local = { ...config, hyperdrive: [], containers: undefined }
   const { assets } = wrangler.unstable_getMiniflareWorkerOptions(local).workerOptions
   return { assets, site: assets?.directory, routes: undefined }
 }
@@ -133,7 +138,7 @@ const compile = async (): Promise<void> => {
       { config: settings.config && Path.resolve(settings.config), env: settings.environment },
       { useRedirectIfAvailable, hideWarnings: true }
     )
-  const config = read(true)
+  const config = { ...read(true), ...settings.main !== undefined && { main: Path.resolve(settings.main) } }
   const usesVite = Fs.existsSync("package.json") &&
     Fs.readFileSync("package.json").includes(`"@cloudflare/vite-plugin"`)
   if (usesVite && settings.config === undefined && config.configPath === config.userConfigPath) {
@@ -145,7 +150,7 @@ const compile = async (): Promise<void> => {
   const bindings = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(config)
   const pages = settings.pages ?? config.pages_build_output_dir
   const { assets, ...built } = await (pages === undefined
-    ? buildWorker(config, bindings)
+    ? buildWorker(config)
     : buildPages(config, Path.resolve(pages)))
   await recordServices(config, assets)
   const project: Project = {

@@ -4,6 +4,7 @@
 export interface Settings {
   readonly config?: string
   readonly environment?: string
+  readonly main?: string
   readonly pages?: string
   readonly platform?: string
   readonly without?: ReadonlyArray<string>

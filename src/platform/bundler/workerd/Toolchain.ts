@@ -6,6 +6,7 @@ import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
 import * as SystemError from "../../../os/SystemError.ts"
 import { cacheDirectory } from "../HashCache.ts"
+import * as Packages from "../Packages.ts"
 
 export const wranglerVersion = "4.173.1"
 /** The version that this Wrangler depends on. */
@@ -34,13 +35,25 @@ const quiet = {
   CLOUDFLARE_ENV: undefined
 }
 
+/** A project's build command expects the programs that npm would give it. */
+const binDirectories = (directory: string): ReadonlyArray<string> =>
+  [Packages.projectOf(directory), Packages.workspaceOf(directory) ?? []].flat().map((root) =>
+    Path.join(root, "node_modules/.bin")
+  )
+
+/** After a failed build, Wrangler prints the error object of its child process. */
+const errorObject = /^ +at .* \{\n[^]*?^ {0,2}\}$|^ +at .*/gm
+
 /** Rejects with the end of the program's error output. */
 export const run = (program: string, args: ReadonlyArray<string>, cwd: string): Promise<void> =>
   new Promise((resolve, reject) => {
-    const options = { cwd, env: { ...process.env, ...quiet }, timeout: timeoutMs, maxBuffer: 2 ** 26 }
+    const PATH = [...binDirectories(Path.resolve(cwd)), process.env["PATH"]].join(Path.delimiter)
+    const options = { cwd, env: { ...process.env, ...quiet, PATH }, timeout: timeoutMs, maxBuffer: 2 ** 26 }
     execFile(program, args, options, (error, stdout, stderr) => {
       if (error === null) return resolve()
-      const lines = stripVTControlCharacters(stderr.trim() || stdout).split("\n").filter((line) => line.trim() !== "")
+      const lines = stripVTControlCharacters(stderr.trim() || stdout).replace(errorObject, "").split("\n").filter((
+        line
+      ) => line.trim() !== "")
       if (error.killed === true) lines.push(`it did not finish within ${timeoutMs / 60_000} minutes`)
       reject(new Error(lines.slice(-maxErrorLines).join("\n") || error.message))
     }).stdin?.end()

@@ -126,6 +126,8 @@ export interface Memory {
 }
 
 export interface CallHead {
+  /** Unlike the call ID, a client cannot set this. */
+  readonly isHealthCheck?: true
   readonly callId: string
   readonly method: string
   /** Path and query relative to the function, starting with `/`. */

@@ -13,10 +13,9 @@ export const syncVariable = "SHOAL_SYNC_SOCKET"
 /** The gateway removes `X-Shoal-*` headers from requests, so clients cannot forge these. */
 export const clientHeader = "x-shoal-client"
 export const originHeader = "x-shoal-origin"
-export const callHeader = "x-shoal-call"
+export const healthHeader = "x-shoal-health"
 
 export const healthPath = "/cdn-cgi/ready"
-export const healthCallId = "health"
 
 /** Precedes the percent-encoded expression of a cron trigger. */
 export const cronPrefix = "/.schedule/cron/"

@@ -36,7 +36,7 @@ const withCaller = (head: Executor.CallHead): Executor.CallHead => ({
   headers: head.headers + HeaderBlock.fromPairs([
     [WorkerdLink.clientHeader, head.client ?? ""],
     [WorkerdLink.originHeader, head.origin ?? ""],
-    [WorkerdLink.callHeader, head.callId]
+    ...head.isHealthCheck === true ? [[WorkerdLink.healthHeader, "1"] as const] : []
   ])
 })
 

@@ -3,7 +3,6 @@ import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import { healthCallId } from "../../../platform/functions/protocol/WorkerdLink.ts"
 
 const timeoutMs = 5000
 const retryMs = 250
@@ -109,7 +108,8 @@ async function* follow(target: Target, host: string, withinMs: number): AsyncGen
 const request = ({ clock, instance }: Target, { host, path, protocol }: Address, withinMs: number): Promise<Result> =>
   new Promise((resolve) => {
     const stream = instance.call({
-      callId: healthCallId,
+      callId: "health",
+      isHealthCheck: true,
       method: "GET",
       url: path,
       headers: HeaderBlock.fromPairs([

@@ -53,7 +53,7 @@ const handle = async (request: Request, env: Env): Promise<Response> => {
   const { origin, pathname, search } = new URL(request.url)
   const header = (name: string): string | null => request.headers.get(name)
   if (/^\/+cdn-cgi(?:\/|$)/i.test(pathname)) {
-    const isCheck = pathname === WorkerdLink.healthPath && header(WorkerdLink.callHeader) === WorkerdLink.healthCallId
+    const isCheck = pathname === WorkerdLink.healthPath && header(WorkerdLink.healthHeader) !== null
     return isCheck ? new Response("ok") : new Response("Not Found", { status: 404 })
   }
   const time = header(ScheduledCall.timeHeader)
@@ -61,7 +61,7 @@ const handle = async (request: Request, env: Env): Promise<Response> => {
   const url = (header(WorkerdLink.originHeader) || origin) + pathname + search
   const client = header(WorkerdLink.clientHeader) || "127.0.0.1"
   const headers = new Headers(
-    [...request.headers].filter(([name]) => !/^(?:mf-|cf-|x-shoal-(?:client|origin|call)$)/.test(name))
+    [...request.headers].filter(([name]) => !/^(?:mf-|cf-|x-shoal-(?:client|origin|health)$)/.test(name))
   )
   headers.set("cf-connecting-ip", client)
   headers.set("x-real-ip", client)
