@@ -22,7 +22,7 @@ import * as Snapshots from "../volumes/Snapshots.ts"
 import * as VolumeArchive from "../volumes/VolumeArchive.ts"
 import * as VolumeCopies from "../volumes/VolumeCopies.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
-import { kind, type Snapshot, type VolumeRecord } from "../volumes/VolumeRecord.ts"
+import { isDamaged, kind, type Snapshot, type VolumeRecord } from "../volumes/VolumeRecord.ts"
 import { VolumeError } from "../volumes/VolumeRpc.ts"
 import * as Volumes from "../volumes/Volumes.ts"
 import * as VolumeSettings from "../volumes/VolumeSettings.ts"
@@ -143,9 +143,9 @@ const restore = Effect.fnUntraced(function*(placer: Service, { params, payload }
   const picked = yield* pickSnapshot(name, record, payload.snapshot)
   const snapshot = payload.snapshot === undefined ? (yield* VolumeCopies.newestIntact(record)) ?? picked : picked
   const restored = yield* replace(placer, name, { node: payload.node, snapshot, paths: [] })
-  const skipped = picked.damaged !== undefined
+  const skipped = isDamaged(record.snapshots)
     ? `the newest snapshot, from ${iso(picked.at)}, has a damaged database, so an older one was restored; ` +
-      `its other files are in \`shoal volume export ${name} FILE --snapshot ${toSnapshot(picked).id}\``
+      `all other files went back too. For the newer ones, restore or export with --snapshot ${toSnapshot(picked).id}`
     : `no running node has the newest snapshot, from ${iso(picked.at)}, so an older one was restored`
   return snapshot === picked ? restored : { ...restored, warnings: [skipped, ...restored.warnings] }
 })

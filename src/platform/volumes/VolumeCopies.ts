@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as VolumePeers from "./VolumePeers.ts"
-import type { Snapshot, VolumeRecord } from "./VolumeRecord.ts"
+import { intactFirst, type Snapshot, type VolumeRecord } from "./VolumeRecord.ts"
 import * as Volumes from "./Volumes.ts"
 
 const concurrency = 16
@@ -36,8 +36,5 @@ export const newestAvailable = Effect.fnUntraced(function*({ snapshots }: Pick<V
   return undefined
 })
 
-/** Returns the snapshot that a restore uses by default. One with a damaged database is the last resort. */
-export const newestIntact = Effect.fnUntraced(function*({ snapshots }: VolumeRecord) {
-  const intact = snapshots.filter(({ damaged }) => damaged === undefined)
-  return yield* newestAvailable({ snapshots: [...new Set([...intact, ...snapshots])] })
-})
+/** Returns the snapshot that a restore uses by default. */
+export const newestIntact = ({ snapshots }: VolumeRecord) => newestAvailable({ snapshots: intactFirst(snapshots) })

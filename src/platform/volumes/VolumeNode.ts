@@ -28,7 +28,7 @@ import * as Snapshots from "./Snapshots.ts"
 import * as SnapshotStore from "./SnapshotStore.ts"
 import * as VolumeArchive from "./VolumeArchive.ts"
 import * as VolumePeers from "./VolumePeers.ts"
-import { hourMs, kind, type VolumeRecord } from "./VolumeRecord.ts"
+import { hourMs, isDamaged, kind, type VolumeRecord } from "./VolumeRecord.ts"
 import { type Command, failed, VolumeError } from "./VolumeRpc.ts"
 import type { Disk, Volumes } from "./Volumes.ts"
 import * as VolumeSettings from "./VolumeSettings.ts"
@@ -93,7 +93,9 @@ const tend = Effect.fnUntraced(function*(parts: Parts, name: Manifest.FunctionNa
   const [ageMs, now] = [(yield* Clock.currentTimeMillis) - (record.snapshots[0]?.at ?? 0), yield* monotonicTime]
   const { intervalMs } = VolumeSettings.of(record)
   const sinceAttemptMs = now - (parts.attempts.get(name) ?? -Infinity)
-  if (Math.abs(ageMs) < intervalMs || sinceAttemptMs < Math.min(intervalMs, retryMs)) return
+  // A move or a restart drops the report of a damaged database, which only a snapshot can renew.
+  const isDue = Math.abs(ageMs) >= intervalMs || (isDamaged(record.snapshots) && !parts.attempts.has(name))
+  if (!isDue || sinceAttemptMs < Math.min(intervalMs, retryMs)) return
   parts.attempts.set(name, now)
   yield* Effect.ignore(takeSnapshot(parts, { name, reason: "hourly" })) // It reports its own failure.
 })

@@ -72,6 +72,21 @@ export const indexesOf = ({ snapshots }: VolumeRecord): ReadonlyArray<string> =>
 
 export const hourMs = 3_600_000
 
+/** The snapshots of a move and of replaced data copy databases without opening them. */
+const isChecked = ({ reason }: Snapshot): boolean => reason !== "move" && reason !== "replaced"
+
+const isIntact = (snapshot: Snapshot): boolean => isChecked(snapshot) && snapshot.damaged === undefined
+
+/** Whether the last snapshot that opened the volume's databases found a damaged one. */
+export const isDamaged = (snapshots: ReadonlyArray<Snapshot>): boolean =>
+  snapshots.find(isChecked)?.damaged !== undefined
+
+/** Orders snapshots as a restore prefers them. One that has a damaged database, or may have it, is the last resort. */
+export const intactFirst = (snapshots: ReadonlyArray<Snapshot>): ReadonlyArray<Snapshot> => {
+  const preferred = snapshots.filter(isDamaged(snapshots) ? isIntact : ({ damaged }) => damaged === undefined)
+  return [...new Set([...preferred, ...snapshots])]
+}
+
 /** Adds a snapshot, and keeps the first of each of the last 24 hours and the last of each of the last 7 days that have
  * one, so a later snapshot never takes an hour's place. It also keeps the last 3 hourly ones, which include those for
  * backups, and the last 10 others. Counting periods instead of measuring age means that an outage or a wrong clock
@@ -89,7 +104,9 @@ export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | und
     ...periods(all, 24 * hourMs, 7).map(([last]) => last),
     ...hourly.slice(0, 3),
     all.find(({ isUncopied }) => isUncopied !== true),
-    all.find(({ damaged }) => damaged === undefined),
+    all.find(isIntact),
+    // An import has no label, even if it came from a backup with a damaged database.
+    all.find((snapshot) => isIntact(snapshot) && snapshot.reason !== "import"),
     all.find(({ isAtomic, omitted }) => isAtomic !== false && omitted === undefined),
     all.find(({ isAtomic, isUncopied, omitted }) => isAtomic !== false && (omitted ?? isUncopied) === undefined),
     ...all.filter(({ reason }) => reason !== "hourly").slice(0, 10)

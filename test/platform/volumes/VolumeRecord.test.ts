@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { hourMs, Reason, retain, type Snapshot } from "../../../src/platform/volumes/VolumeRecord.ts"
+import { hourMs, intactFirst, Reason, retain, type Snapshot } from "../../../src/platform/volumes/VolumeRecord.ts"
 
 const take = (minute: number, reason: Reason): Snapshot => ({
   index: String(minute).padStart(64, "0"),
@@ -24,6 +24,23 @@ it("keeps manual snapshots and a bounded history through a backup every minute",
   expect(kept.slice(-2)).toEqual(manual.toReversed())
   expect(kept.filter(({ at }) => at % hourMs === 0)).toHaveLength(24)
   expect(kept).toHaveLength(3 + 24 + 6 + manual.length)
+})
+
+const damaged = (minute: number): Snapshot => ({ ...take(minute, "hourly"), damaged: 1, omitted: 1 })
+
+it.each(["move", "replaced", "import"] as const)("keeps the last intact snapshot before a %s snapshot", (reason) => {
+  const later = Array.from({ length: 400 }, (_, hour) => damaged(60 * (hour + 1)))
+  const kept = keep([take(1, "hourly"), take(2, reason), ...later])
+  expect(kept).toContainEqual(take(1, "hourly"))
+  expect(kept).toHaveLength(24 + 5 + 2)
+})
+
+it.each(["move", "replaced"] as const)("restores a %s snapshot only if no damage is known", (reason) => {
+  const intact = take(1, "hourly")
+  const unchecked = take(3, reason)
+  expect(intactFirst([unchecked, damaged(2), intact])[0]).toBe(intact)
+  expect(intactFirst([damaged(4), unchecked, intact])[0]).toBe(intact)
+  expect(intactFirst([unchecked, intact, damaged(0)])[0]).toBe(unchecked)
 })
 
 it.each([{ isUncopied: true }, { isAtomic: false }, { omitted: 1 }] as const)(

@@ -126,6 +126,14 @@ it.each(["5s", "0"])("saves every file beside damaged databases, with --max-paus
   expect(await site.rows()).toEqual([1])
 })
 
+it("still reports a damaged database after a restart", async () => {
+  const site = await start()
+  CrashedDatabase.write(site.inVolume("other.db"), "header")
+  await site.run("volume snapshot shop")
+  await site.up()
+  await expect.poll(() => site.run("doctor", 1), { interval: 3000, timeout: 120_000 }).toContain("data/other.db")
+})
+
 it.runIf(Privileges.canMount())(
   "rescues a full share, and notices when it is missing behind a bind mount",
   async () => {
