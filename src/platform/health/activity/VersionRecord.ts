@@ -56,14 +56,28 @@ export const recent = (self: VersionRecord, now: number): ReadonlyArray<Minutes.
 export const workOf = (self: VersionRecord | undefined, kind: Work.Kind): WorkRecord.WorkRecord | undefined =>
   self?.work?.find((each) => each.kind === kind)
 
-/** Returns the time up to which the version's abandoned calls are known to finish, or still have the time to. */
+const hasAnswered = ({ abandoned, calls, errors }: CallSample.Figures): boolean => calls > errors + abandoned
+
+/** Returns the time up to which the version's abandoned calls are known to finish, or still have the time to. A version
+ * that has only ever finished calls while their callers waited is not given that time. */
 const finishesUntil = (self: VersionRecord, now: number): number => {
   const work = workOf(self, "abandoned")
-  if (work === undefined) return -Infinity
+  if (work === undefined || (work.succeeded === 0 && Minutes.since(self.minutes, 0).some(hasAnswered))) return -Infinity
   const { runningAt = -Infinity, streak, succeededAt = -Infinity } = work
   const { failed, succeeded } = WorkRecord.sum(WorkRecord.recent(work, now).slice(-2))
   if (failed > succeeded && failed >= CallSample.maxLastCalls) return -Infinity
   return (streak?.count ?? 0) >= minStreak ? succeededAt : Math.max(succeededAt, runningAt) + reportLagMs
+}
+
+/** Counts the calls that were abandoned since any call last finished, if that has lasted and some are still running. */
+export const countUnfinished = (self: VersionRecord, now: number): number => {
+  const { runningAt = -Infinity, succeededAt = -Infinity } = workOf(self, "abandoned") ?? {}
+  // A call stops counting as running shortly before its deadline.
+  if (now - runningAt > 2 * reportLagMs) return 0
+  const rows = Minutes.since(self.minutes, 0)
+  const last = rows.findLastIndex((row) => hasAnswered(row) || row.minute <= Minutes.numberOf(succeededAt))
+  const stalled = rows.slice(last + 1).filter((row) => row.stalled > 0)
+  return stalled.length < minStreak ? 0 : stalled.reduce((total, row) => total + row.stalled, 0)
 }
 
 /** Lists the last calls, counting those that finish without their callers as successes. */
@@ -178,7 +192,7 @@ export const add = (self: VersionRecord, sample: CallSample.CallSample, now: num
     memoryMb: sample.memoryMb === 0 ? self.memoryMb : row.memoryMb,
     speed: isNewMinute && last !== undefined ? Slowdown.observe(self.speed, last) : self.speed
   }
-  const judged = { ...next, failingSince: findFailingSince(next, sample.calls > sample.errors + sample.abandoned, now) }
+  const judged = { ...next, failingSince: findFailingSince(next, hasAnswered(sample), now) }
   const failedUntil = findLastingFailure(judged, now)
   return failedUntil === undefined ? judged : { ...judged, failedUntil }
 }

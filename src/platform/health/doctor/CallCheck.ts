@@ -116,6 +116,15 @@ const findPartialFailure = (
   return isRepeated ? describe(failed.filter(isError).length, failed.length, record.lastCalls.length) : undefined
 }
 
+const findPossibleHang = (record: Subject, { options }: Manifest.Manifest, now: number): Check.Problem | undefined => {
+  const { name } = record
+  const count = VersionRecord.countUnfinished(record, now)
+  if (count === 0 || options?.connections?.streams === true) return undefined
+  const message = `the last ${count} calls to ${name} have not finished, and their callers have left`
+  const remedy = `${onHangs(name)} If they are meant to take minutes, start them as jobs.`
+  return { ...Check.warning(check, name, message, remedy), lastedMs: lastingMs }
+}
+
 const adviseOn = (name: string, { execMs, queueMs, startMs }: CallSample.Figures): readonly [string, string] =>
   execMs >= Math.max(queueMs, startMs)
     ? ["in the function", `Check the services that it calls, and \`shoal logs ${name}\`.`]
@@ -164,7 +173,10 @@ const findSlowdown = (
 export const judge = (record: Subject, manifest: InUse, now: number): ReadonlyArray<Check.Problem> => {
   const failure = findFailure(record, manifest, now)
   const found = failure === undefined
-    ? [findPartialFailure(record, manifest, now), findSlowdown(record, manifest, now)]
+    ? [
+      findPartialFailure(record, manifest, now) ?? findPossibleHang(record, manifest, now),
+      findSlowdown(record, manifest, now)
+    ]
     : [failure]
   const culprit = { name: record.name, version: record.version, alias: manifest.alias }
   return found.filter((each) => each !== undefined).map((each) => {

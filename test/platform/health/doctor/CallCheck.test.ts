@@ -19,6 +19,8 @@ class Cluster {
   verdicts = ""
   problems: ReadonlyArray<Check.Problem> = []
   version = "v1"
+  /** Whether abandoned calls are running, far from their timeout. */
+  isRunning = false
   options: Manifest.Manifest["options"]
   readonly #samplers = [new CallSampler(), new CallSampler(), new CallSampler()]
   readonly #ledger = new Ledger("", 0)
@@ -57,6 +59,8 @@ class Cluster {
 
   #report() {
     const outbox = new Outbox()
+    const work = this.isRunning && this.#samplers[0]?.work({ name: "shop", version: this.version }, "abandoned")
+    if (work) work.isRunning = true
     for (const sampler of this.#samplers) {
       outbox.add({ samples: sampler.take([], this.#time, (_, text) => text), hasGap: false }, this.#time)
     }
@@ -87,6 +91,23 @@ describe("a function whose callers do not wait", () => {
     expect(cluster.verdicts).toMatch(/^\.+$/)
     cluster.run(seconds, gap * 1000, () => hangs).run(seconds, gap * 1000, () => finishes)
     expect(cluster.master.headings).toEqual(["1 failure", "1 recovery"])
+  })
+
+  it.each([1, 60])("gets a warning while none finishes within a long timeout, with one every %d seconds", (gap) => {
+    const cluster = new Cluster()
+    cluster.isRunning = true
+    for (const call of [["abandoned", 3000], finishes, ["abandoned", 3000]] as const) {
+      cluster.run(300, gap * 1000, () => call)
+    }
+    expect(cluster.verdicts).toMatch(/^\.{4,8}w{12,}\.{20,}w{8,}$/)
+    expect(cluster.message).toContain("calls to shop have not finished")
+  })
+
+  it("fails before a long timeout if it used to respond in time", () => {
+    const cluster = new Cluster().run(600, 1000, () => ok)
+    cluster.isRunning = true
+    expect(cluster.run(600, 1000, () => ["abandoned", 10_000]).verdicts).toMatch(/^\.+x{35,}$/)
+    expect(cluster.master.headings).toEqual(["1 failure"])
   })
 
   it("gets a warning if some of its calls do not finish", () => {
