@@ -21,7 +21,8 @@ export const formsOf = (value: string): ReadonlyArray<string> => {
     return [text, json, inspected, inspected.replaceAll("'", "\\'")]
   })
   const base64 = btoa(String.fromCharCode(...new TextEncoder().encode(value))).replace(/=+$/, "")
-  return [...new Set([...escaped, encodeURIComponent(value), base64])]
+  const inForm = new URLSearchParams({ "": value }).toString().slice(1)
+  return [...new Set([...escaped, encodeURIComponent(value), encodeURI(value), inForm, base64])]
 }
 
 /** Returns the index at which `form` starts if the text was truncated partway through it, or -1 otherwise. */

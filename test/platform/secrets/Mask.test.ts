@@ -13,6 +13,8 @@ describe("Mask", () => {
           JSON.stringify(value),
           inspect(value),
           encodeURIComponent(value),
+          encodeURI(value),
+          new URLSearchParams({ key: value }).toString().replace("key=", ""),
           Buffer.from(value).toString("base64")
         ]
       ) {
