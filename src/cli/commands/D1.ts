@@ -71,6 +71,11 @@ const measure = (file: string, maxBytes = Infinity): Effect.Effect<number, Comma
     catch: (cause) => new CommandError({ message: `cannot read ${file}: ${SystemError.messageOf(cause)}` })
   })
 
+function* withEnd(sql: Iterable<string>): Generator<string> {
+  yield* sql
+  yield WorkerdLink.endOfSql
+}
+
 const launch = Effect.fnUntraced(function*<A>(
   { database, name, server }: Target,
   request: {
@@ -100,7 +105,7 @@ const launch = Effect.fnUntraced(function*<A>(
   )
   const sending = Effect.flatMap(
     Deferred.await(opened),
-    (task) => RunInput.pipe(server, name, task, Readable.from(sql, { objectMode: false }), onRead)
+    (task) => RunInput.pipe(server, name, task, Readable.from(withEnd(sql), { objectMode: false }), onRead)
   )
   const { read } = yield* Effect.raceFirst(running, Effect.andThen(sending, Effect.never))
   const { exitCode, message } = yield* read(TaskSchemas.Ran, `the ${action}`)

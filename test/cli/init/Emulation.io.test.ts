@@ -5,6 +5,7 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
+import { gzipSync } from "node:zlib"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()
@@ -58,7 +59,7 @@ describe("a translated project", () => {
       "worker.js": `export default { fetch({ headers, url }, { OPEN, TEXT }) {
         const init = { headers: { "content-encoding": "gzip", a: "报告" }, encodeBody: url.split("/").pop() || undefined }
         const response = Response.json([OPEN, TEXT, BUILD, headers.get("cf-ipcountry")], init)
-        response.headers.set("b", response.headers.get("a")[0])
+        response.headers.set("b", response.clone().headers.get("a")[0])
         return response
       } }`
     })
@@ -68,6 +69,20 @@ describe("a translated project", () => {
     expect([response.headers.get("content-encoding"), response.body[0]]).toEqual(["gzip", "\x1f"])
     expect(Buffer.from(`${response.headers.get("a")}${response.headers.get("b")}`, "latin1").toString()).toBe("报告报")
     expect([await app.text("/"), await app.text("/manual", sent)]).toEqual([`200 ${text}`, `200 ${text}`])
+  })
+
+  it("forwards a compressed response of a Worker's origin", async () => {
+    const origin = Http.createServer((_, response) =>
+      response.writeHead(200, { "content-encoding": "gzip" }).end(gzipSync("text"))
+    )
+    await once(origin.listen(0, "127.0.0.1"), "listening")
+    onTestFinished(() => origin.close().closeAllConnections())
+    const app = await start({
+      "wrangler.json": { main: "worker.js" },
+      "worker.js": `export default { fetch: () => fetch("http://127.0.0.1:${(origin.address() as AddressInfo).port}") }`
+    })
+    const { body, headers } = await app.call("/", { headers: { "accept-encoding": "gzip" } })
+    expect([headers.get("content-encoding"), body]).toEqual([null, "text"])
   })
 
   it("applies the first of Netlify's rules, and reaches a builder", async () => {

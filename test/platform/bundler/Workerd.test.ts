@@ -1,8 +1,11 @@
-import { describe, expect, it } from "@effect/vitest"
+import { describe, expect, it, onTestFinished } from "@effect/vitest"
 import { hash } from "node:crypto"
+import * as Fs from "node:fs"
+import * as Os from "node:os"
 import { DatabaseSync } from "node:sqlite"
 import * as Gate from "../../../src/platform/bundler/workerd/gate/Gate.ts"
 import * as History from "../../../src/platform/bundler/workerd/launcher/History.ts"
+import * as Migrations from "../../../src/platform/bundler/workerd/launcher/Migrations.ts"
 import * as Sql from "../../../src/platform/bundler/workerd/launcher/Sql.ts"
 import * as Stores from "../../../src/platform/bundler/workerd/Stores.ts"
 import * as WorkerdLog from "../../../src/runtime/executor/process/WorkerdLog.ts"
@@ -57,10 +60,40 @@ describe("Sql", () => {
     }
   })
 
+  it("rejects input that ends early between two statements", async () => {
+    const read = (...chunks: Array<string>) => Array.fromAsync(Sql.stream(Sql.requireEnd(chunks, "--end")))
+    expect((await read("SELECT 1;--e", "nd")).flat()).toEqual(["SELECT 1"])
+    await expect(read("SELECT 1;")).rejects.toThrow("only part")
+  })
+
   it("rejects an unfinished string, and a statement over the limit", async () => {
     expect(() => Sql.split("SELECT 'a;")).toThrow("ends inside")
     await expect(Array.fromAsync(Sql.stream([`'${"a".repeat(2 ** 24)}`]))).rejects.toThrow("exceeds")
   })
+})
+
+it("keeps the rows that refer to a table which a migration replaces", async () => {
+  const folder = Fs.mkdtempSync(`${Os.tmpdir()}/shoal-`)
+  onTestFinished(() => Fs.rmSync(folder, { recursive: true }))
+  const migrate = (...scripts: Array<string>) =>
+    Migrations.applyToFile(
+      `${folder}/db`,
+      "db",
+      scripts.map((sql, at) => ({ name: `m${at}`, statements: Sql.split(sql) }))
+    )
+  const rebuild = (where: string) =>
+    `PRAGMA foreign_keys=OFF; CREATE TABLE next (id PRIMARY KEY); INSERT INTO next SELECT id FROM users WHERE ${where};
+    DROP TABLE users; ALTER TABLE next RENAME TO users; PRAGMA foreign_keys=ON`
+  await migrate(
+    `CREATE TABLE users (id PRIMARY KEY); CREATE TABLE posts (user REFERENCES users ON DELETE CASCADE);
+    INSERT INTO users VALUES (1), (2); INSERT INTO posts VALUES (1), (2)`,
+    rebuild("true"),
+    "DELETE FROM users WHERE id = 2"
+  )
+  await expect(migrate(rebuild("false"))).rejects.toThrow(/m0 failed.*posts refers to a missing row/)
+  const database = new DatabaseSync(`${folder}/db`)
+  expect(database.prepare("SELECT user FROM posts").all()).toEqual([{ user: 1 }])
+  database.close()
 })
 
 it("keeps a class's data through renames, and gives it to no new class", () => {

@@ -46,9 +46,13 @@ const withUtf8 = (headers: Headers): Headers => {
   return headers
 }
 
+function clone(this: Request | Response): unknown {
+  return adapt(Object.getPrototypeOf(this).clone.call(this))
+}
+
 const adapt = <A extends Request | Response>(message: A): A => {
   withUtf8(message.headers)
-  return message
+  return Object.defineProperty(message, "clone", { value: clone, configurable: true, writable: true })
 }
 
 export const install = (): void => {
@@ -88,6 +92,8 @@ export const encode = (response: unknown, request: Request): unknown => {
   if (!(response instanceof Response) || encoded.has(response)) return response
   const encoding = response.headers.get("content-encoding")
   if ((encoding !== "gzip" && encoding !== "br") || response.body === null) return response
+  // The encoding of a fetched response is hidden from the client, because `fetch` has decoded it.
+  if (response.url !== "") return Adapter.editable(response)
   const isAccepted = request.headers.get("accept-encoding")?.includes(encoding) === true
   const result = new Response(isAccepted ? compress(response.body, encoding) : response.body, response)
   result.headers.delete("content-length")

@@ -22,3 +22,6 @@ export const cronPrefix = "/.schedule/cron/"
 
 /** The script that starts the Worker, and runs the `shoal d1` commands. */
 export const script = "workerd.sh"
+
+/** Follows the SQL that `shoal d1` sends to the launcher. */
+export const endOfSql = "\n-- end of shoal d1\n"

@@ -4,8 +4,8 @@ import type * as Control from "../channel/Control.ts"
 type Line = readonly [level: Control.Line["level"], text: string]
 
 const uncaught = /^uncaught exception; source = (.*?); (?:stack|exception) = /
-/** A V8 flag of Shoal's turns this cache off. */
-const expected = "per-isolate bootstrap compile cache"
+/** A V8 flag of Shoal's turns this cache off, and an alarm that was set again is only rescheduled. */
+const expected = /per-isolate bootstrap compile cache|SQLite alarm (?:handler canceled|overdue, running)/
 /** The asset router rethrows the Worker's exceptions. */
 const rethrown = /^[^\n]*\n[^\n]*\(router-worker\.mjs:/
 
@@ -25,5 +25,5 @@ export const parse = (text: string, fallback: Line[0]): Line | undefined => {
   if (source === undefined) return [own, message]
   if (uncaught.test(message)) return rethrown.test(message) ? undefined : ["error", message.replace(uncaught, "$1 ")]
   // The native stack is only a list of addresses.
-  return own === "info" || message.includes(expected) ? undefined : [own, message.replace(/\nstack: [^;\n]*/g, "")]
+  return own === "info" || expected.test(message) ? undefined : [own, message.replace(/\nstack: [^;\n]*/g, "")]
 }

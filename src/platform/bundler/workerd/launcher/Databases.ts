@@ -11,7 +11,6 @@ import * as SystemError from "../../../../os/SystemError.ts"
 import { dataPath } from "../../../functions/protocol/WorkerdLink.ts"
 import * as Config from "../Config.ts"
 import type { Batch, Result } from "../gate/Queries.ts"
-import * as Sql from "./Sql.ts"
 
 export const directory = `${dataPath}/d1`
 const sharedSocket = `${dataPath}/d1.sock`
@@ -63,56 +62,5 @@ export const open = async <A>(
   } finally {
     child.kill("SIGKILL")
     await exited
-  }
-}
-
-/** Ends a trial run, so that its transaction is rolled back. */
-const abort = "SELECT shoal_trial_ended"
-
-/** Returns the statements that apply a database's pending migrations, by migration. */
-const findPending = async (run: Run, { binding, migrations, table }: Config.Database) => {
-  const [, applied] = await run({
-    binding,
-    statements: [
-      `CREATE TABLE IF NOT EXISTS ${Sql.quoteName(table)} (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, ` +
-      "applied_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP NOT NULL)",
-      `SELECT name FROM ${Sql.quoteName(table)}`
-    ]
-  })
-  const names = new Set(applied?.results.map((row) => row["name"]))
-  return migrations.filter(({ name }) => !names.has(name)).map(({ file, name }) => {
-    const record = `INSERT INTO ${Sql.quoteName(table)} (name) VALUES (${Sql.quoteText(name)})`
-    try {
-      return { name, statements: [...Sql.split(Fs.readFileSync(file, "utf8")), record] }
-    } catch (cause) {
-      throw new Error(`the migration ${name} is invalid: ${SystemError.messageOf(cause)}`, { cause })
-    }
-  })
-}
-
-/** Applies a database's pending migrations in one transaction, so that a failure leaves it as the live version needs it.
- * Returns their names. */
-export const migrate = async (run: Run, database: Config.Database): Promise<ReadonlyArray<string>> => {
-  const pending = database.migrations.length === 0 ? [] : await findPending(run, database)
-  const apply = (count: number, ...more: ReadonlyArray<string>) =>
-    run({
-      binding: database.binding,
-      statements: [...pending.slice(0, count).flatMap((each) => each.statements), ...more]
-    })
-  try {
-    if (pending.length > 0) await apply(pending.length)
-    return pending.map(({ name }) => name)
-  } catch (cause) {
-    // D1 does not say which statement failed.
-    const passes = (count: number) =>
-      apply(count, abort).catch((error: Error) => error.message.includes("shoal_trial_ended"))
-    let passed = 0
-    while (passed < pending.length - 1 && await passes(passed + 1)) passed++
-    throw new Error(
-      `the migration ${pending[passed]?.name} failed, so the database ${database.name} is unchanged: ${
-        SystemError.messageOf(cause)
-      }`,
-      { cause }
-    )
   }
 }

@@ -6,6 +6,7 @@ import * as Fs from "node:fs"
 import process from "node:process"
 import { text } from "node:stream/consumers"
 import * as SystemError from "../../../../os/SystemError.ts"
+import { endOfSql } from "../../../functions/protocol/WorkerdLink.ts"
 import * as Config from "../Config.ts"
 import * as Databases from "./Databases.ts"
 import * as Import from "./Import.ts"
@@ -24,15 +25,23 @@ const findDatabase = (): Config.Database => {
   throw new Error(databases.length === 0 ? "the Worker has no D1 database" : `pass --database with one of ${names}`)
 }
 
+const readInput = (): AsyncIterable<string> => Sql.requireEnd(process.stdin.setEncoding("utf8"), endOfSql)
+
 const query = async ({ binding }: Config.Database): Promise<unknown> => {
-  const batch = { binding, statements: Sql.split(await text(process.stdin)) }
+  const batch = { binding, statements: Sql.split(await text(readInput())) }
   if (batch.statements.length === 0) throw new Error("the SQL has no statements")
+  if (Sql.rebuildsTable(batch.statements)) {
+    throw new Error(
+      "a query cannot turn foreign keys off, so replacing a table could delete the rows that refer to it. " +
+        "Deploy the SQL as a migration, or remove its PRAGMA foreign_keys"
+    )
+  }
   return role === "owner" ? Databases.open(plan, Databases.directory, (run) => run(batch)) : Databases.connect()(batch)
 }
 
 const replace = (database: Config.Database): Promise<unknown> => {
   if (role !== "owner") throw new Error("the Worker or another command is still using the database; try again")
-  return Import.run(plan, database, process.stdin.setEncoding("utf8"))
+  return Import.run(plan, database, readInput())
 }
 
 try {

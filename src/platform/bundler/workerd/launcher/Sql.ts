@@ -66,5 +66,24 @@ export async function* stream(chunks: AsyncIterable<string> | Iterable<string>):
   yield statements
 }
 
+/** Whether a script turns foreign keys off to replace a table, as those of Drizzle and Prisma do. D1 ignores the pragma, so
+ * dropping the old table would run its `ON DELETE` actions on other tables. */
+export const rebuildsTable = (statements: ReadonlyArray<string>): boolean =>
+  [/^PRAGMA\s+foreign_keys\s*[=(]\s*['"]?(?:off|false|no|0)\b/i, /^DROP\s+TABLE\b/i, /^ALTER\b.*\bRENAME\s+TO\b/is]
+    .every((pattern) => statements.some((statement) => pattern.test(statement)))
+
+/** Fails unless the input ends with `mark`. A pipe also ends when its writer dies, and part of a script may be valid. */
+export async function* requireEnd(
+  chunks: AsyncIterable<string> | Iterable<string>,
+  mark: string
+): AsyncGenerator<string> {
+  let tail = ""
+  for await (const chunk of chunks) {
+    tail = (tail + chunk).slice(-mark.length)
+    yield chunk
+  }
+  if (tail !== mark) throw new Error("only part of the SQL arrived, so the database is unchanged")
+}
+
 export const quoteText = (text: string): string => `'${text.replaceAll("'", "''")}'`
 export const quoteName = (name: string): string => `"${name.replaceAll("\"", "\"\"")}"`

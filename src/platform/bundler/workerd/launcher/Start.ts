@@ -8,7 +8,8 @@ import { dataPath, syncVariable, variablePrefix } from "../../../functions/proto
 import * as Config from "../Config.ts"
 import * as Databases from "./Databases.ts"
 import * as History from "./History.ts"
-import * as Import from "./Import.ts"
+import * as Migrations from "./Migrations.ts"
+import * as Staging from "./Staging.ts"
 
 type Environment = Readonly<Record<string, string | undefined>>
 
@@ -55,17 +56,13 @@ export const prepare = async (plan: Config.Plan, env: Environment): Promise<void
   const history = History.read()
   const stores = History.extend(history.stores, plan)
   const services = servicesOf(plan, env)
-  Import.cleanUp()
+  Staging.cleanUp()
   for (const kind of ["d1", "r2", "do"]) Fs.mkdirSync(`${dataPath}/${kind}`, { recursive: true })
   const migrations = hash("sha256", JSON.stringify(databases))
-  if (migrations !== history.migrations && databases.some((each) => each.migrations.length > 0)) {
-    await Databases.open(plan, Databases.directory, async (run) => {
-      for (const database of databases) {
-        for (const name of await Databases.migrate(run, database)) {
-          console.log(`applied the migration ${name} to ${database.name}`)
-        }
-      }
-    })
+  for (const database of migrations === history.migrations ? [] : databases) {
+    for (const name of await Migrations.apply(plan, database)) {
+      console.log(`applied the migration ${name} to ${database.name}`)
+    }
   }
   History.write({ stores, migrations })
   const sockets = [

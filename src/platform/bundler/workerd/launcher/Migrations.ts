@@ -1,0 +1,89 @@
+/** Applies all of a D1 database's pending migrations or none, so that a failure leaves it as the live version needs it. */
+import * as Fs from "node:fs"
+import * as SystemError from "../../../../os/SystemError.ts"
+import type * as Config from "../Config.ts"
+import * as Databases from "./Databases.ts"
+import * as Sql from "./Sql.ts"
+import * as Staging from "./Staging.ts"
+
+type Pending = ReadonlyArray<{ readonly name: string; readonly statements: ReadonlyArray<string> }>
+
+/** Ends a trial run, so that its transaction is rolled back. */
+const abort = "SELECT shoal_trial_ended"
+
+/** Returns the statements that apply a database's pending migrations, by migration. */
+const findPending = async (run: Databases.Run, { binding, migrations, table }: Config.Database): Promise<Pending> => {
+  const [, applied] = await run({
+    binding,
+    statements: [
+      `CREATE TABLE IF NOT EXISTS ${Sql.quoteName(table)} (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, ` +
+      "applied_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP NOT NULL)",
+      `SELECT name FROM ${Sql.quoteName(table)}`
+    ]
+  })
+  const names = new Set(applied?.results.map((row) => row["name"]))
+  return migrations.filter(({ name }) => !names.has(name)).map(({ file, name }) => {
+    const record = `INSERT INTO ${Sql.quoteName(table)} (name) VALUES (${Sql.quoteText(name)})`
+    try {
+      return { name, statements: [...Sql.split(Fs.readFileSync(file, "utf8")), record] }
+    } catch (cause) {
+      throw new Error(`the migration ${name} is invalid: ${SystemError.messageOf(cause)}`, { cause })
+    }
+  })
+}
+
+const failure = (database: string, migration: string | undefined, cause: unknown): Error =>
+  new Error(
+    `the migration ${migration} failed, so the database ${database} is unchanged: ${SystemError.messageOf(cause)}`,
+    { cause }
+  )
+
+const applyBatch = async (run: Databases.Run, { binding, name }: Config.Database, pending: Pending): Promise<void> => {
+  const send = (count: number, ...more: ReadonlyArray<string>) =>
+    run({ binding, statements: [...pending.slice(0, count).flatMap((each) => each.statements), ...more] })
+  try {
+    if (pending.length > 0) await send(pending.length)
+  } catch (cause) {
+    // D1 does not say which statement failed.
+    const passes = (count: number) =>
+      send(count, abort).catch((error: Error) => error.message.includes("shoal_trial_ended"))
+    let passed = 0
+    while (passed < pending.length - 1 && await passes(passed + 1)) passed++
+    throw failure(name, pending[passed]?.name, cause)
+  }
+}
+
+/** Foreign keys are off for a whole migration, because Drizzle turns them on again after the first of its tables. */
+export const applyToFile = async (file: string, database: string, pending: Pending): Promise<void> => {
+  for (const { name, statements } of pending) {
+    await Staging.transact(file, { hasForeignKeys: !Sql.rebuildsTable(statements) }, (opened) => {
+      for (const statement of statements) opened.exec(statement)
+    }).catch((cause: unknown) => Promise.reject(failure(database, name, cause)))
+  }
+}
+
+const needsFile = (pending: Pending): boolean => pending.some(({ statements }) => Sql.rebuildsTable(statements))
+
+/** Migrates the live database or a staged `file`, and returns the migrations' names. The caller must hold the lock. */
+export const apply = async (
+  plan: Config.Plan,
+  database: Config.Database,
+  file?: string
+): Promise<ReadonlyArray<string>> => {
+  if (database.migrations.length === 0) return []
+  const directory = file === undefined ? Databases.directory : Staging.directory
+  const pending = await Databases.open(plan, directory, async (run) => {
+    const found = await findPending(run, database)
+    if (!needsFile(found)) await applyBatch(run, database, found)
+    return found
+  })
+  const names = pending.map(({ name }) => name)
+  if (!needsFile(pending)) return names
+  if (file === undefined) {
+    await Staging.replace(plan, database, ({ live, staged }) => {
+      Fs.copyFileSync(live, staged, Fs.constants.COPYFILE_FICLONE)
+      return applyToFile(staged, database.name, pending)
+    })
+  } else await applyToFile(file, database.name, pending)
+  return names
+}

@@ -1,0 +1,77 @@
+/** Builds a D1 database beside the live one, which a failure leaves unchanged. Here SQLite can open it directly, for the
+ * changes that workerd cannot make. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import type { DatabaseSync } from "node:sqlite"
+import { dataPath } from "../../../functions/protocol/WorkerdLink.ts"
+import type * as Config from "../Config.ts"
+import * as Databases from "./Databases.ts"
+import * as History from "./History.ts"
+
+export const directory = `${dataPath}/staging`
+
+/** Deletes the files of an interrupted change. */
+export const cleanUp = (): void => Fs.rmSync(directory, { recursive: true, force: true })
+
+const openFile = (file: string): DatabaseSync =>
+  new (process.getBuiltinModule("node:sqlite").DatabaseSync)(file, {
+    enableForeignKeyConstraints: false,
+    enableDoubleQuotedStringLiterals: true
+  })
+
+/** Moves the write-ahead log into the database, which makes it one file. */
+const checkpoint = (file: string): void => {
+  const database = openFile(file)
+  database.exec("PRAGMA wal_checkpoint(TRUNCATE)")
+  database.close()
+}
+
+/** Runs one transaction. Without `hasForeignKeys`, their actions do not run, and they are checked only at the end. */
+export const transact = async (
+  file: string,
+  { hasForeignKeys }: { readonly hasForeignKeys: boolean },
+  use: (database: DatabaseSync) => Promise<void> | void
+): Promise<void> => {
+  const database = openFile(file)
+  try {
+    database.exec(`PRAGMA journal_mode = DELETE; PRAGMA foreign_keys = ${hasForeignKeys}; BEGIN`)
+    await use(database)
+    const orphan = hasForeignKeys ? undefined : database.prepare("PRAGMA foreign_key_check").get()
+    if (orphan !== undefined) {
+      throw new Error(`a row of ${String(orphan["table"])} refers to a missing row of ${String(orphan["parent"])}`)
+    }
+    database.exec("COMMIT")
+  } finally {
+    database.close()
+  }
+}
+
+/** Replaces a database with an empty one that `fill` has changed. The caller must hold the lock. */
+export const replace = async <A>(
+  plan: Config.Plan,
+  { binding }: Config.Database,
+  fill: (files: { readonly staged: string; readonly live: string }) => Promise<A>
+): Promise<A> => {
+  const probe = () =>
+    Databases.open(plan, directory, (run) => run({ binding, statements: ["SELECT count(*) FROM sqlite_schema"] }))
+  cleanUp()
+  try {
+    // workerd derives the file's name from that of the database.
+    await probe()
+    const name = Fs.globSync("*/*.sqlite", { cwd: directory }).find((path) => /\/[\da-f]{64}\./.test(path))
+    if (name === undefined) throw new Error("workerd created no database file")
+    const staged = Path.join(directory, name)
+    const live = Path.join(Databases.directory, name)
+    // SQLite would apply an old log to the file that replaces its database.
+    for (const file of [staged, live]) if (Fs.existsSync(`${file}-wal`)) checkpoint(file)
+    const result = await fill({ staged, live })
+    await probe()
+    checkpoint(staged)
+    Fs.mkdirSync(Path.dirname(live), { recursive: true })
+    History.replace(staged, live)
+    return result
+  } finally {
+    cleanUp()
+  }
+}
