@@ -29,6 +29,7 @@ import * as LiveSettings from "../deploy/LiveSettings.ts"
 import * as SavedSettings from "../deploy/SavedSettings.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import * as Upload from "../deploy/Upload.ts"
+import * as WorkerdDeploy from "../deploy/WorkerdDeploy.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as Domains from "../options/Domains.ts"
 import * as FunctionJson from "../options/FunctionJson.ts"
@@ -255,6 +256,9 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
         inheritFrom: server
       })
       request = { ...request, bundle: kept, keepEnv: true }
+    }
+    if (request.keepEnv === true && bundle.worker) {
+      yield* WorkerdDeploy.warnOfKeptVars(server, bundle.name, bundle.worker.vars)
     }
     const value = yield* deployAndReport(server, request, flags.json)
     if (flags.save === true) {

@@ -9,6 +9,7 @@ import * as Routing from "../../platform/bundler/Routing.ts"
 import * as SettingChanges from "../../platform/deploy/SettingChanges.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
+import * as WorkerdLink from "../../platform/functions/protocol/WorkerdLink.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"
 import { CommandError } from "../Failure.ts"
@@ -63,11 +64,13 @@ export const inherit = (
   usesProcfile: boolean,
   detached: ReadonlyArray<string> = []
 ): Settings => {
-  const { kv, processes, release, secrets: _, volumes, ...options } = live.options ?? {}
+  const { health, kv, processes, release, secrets: _, volumes, ...options } = live.options ?? {}
   // The Procfile's commands take precedence too.
   const isDeclared = (type: string): boolean => usesProcfile && settings.procfile.has(type)
   const inherited = {
     ...toFields(options),
+    // Only workerd serves its own health check.
+    ...health !== undefined && (options.workerd === undefined || health !== WorkerdLink.healthPath) && { health },
     ...volumes && { volumes: volumes.filter((path) => !detached.map(FunctionJson.normalizePath).includes(path)) },
     ...release &&
       { release: isDeclared("release") ? { ...release, command: settings.procfile.get("release") } : release },

@@ -11,6 +11,7 @@ import { CommandError } from "../Failure.ts"
 import * as Cron from "../init/Cron.ts"
 import type * as FunctionJson from "../options/FunctionJson.ts"
 import { Session } from "../Session.ts"
+import * as DeployReport from "./DeployReport.ts"
 import * as LiveSettings from "./LiveSettings.ts"
 
 /** Covers the migrations, which run as the Worker starts. */
@@ -59,6 +60,17 @@ export const prepare = Effect.fnUntraced(function*({ fields, name, options, runt
     kv: Object.keys(options.kv ?? {}),
     onProgress: (text) => void run(printError(`${text}\n`))
   } satisfies Bundler.Options["workerd"]
+})
+
+/** A handler has a copy of Wrangler's `vars`. If a deploy keeps those, even `false` becomes text. */
+export const warnOfKeptVars = Effect.fnUntraced(function*(server: URL, name: string, vars: ReadonlyArray<string>) {
+  const live = yield* LiveSettings.read(server, name)
+  const kept = vars.filter((each) => live?.env.includes(each) === true)
+  if (kept.length === 0 || live?.options?.workerd !== undefined) return
+  yield* DeployReport.warn(
+    `the kept variables ${kept.join(", ")} override Wrangler's "vars", and are always text. ` +
+      `To use Wrangler's values, run \`shoal env unset ${name} ${kept.join(" ")}\``
+  )
 })
 
 /** Adds what the Worker needs to the options that the user set. */

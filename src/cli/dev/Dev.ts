@@ -330,12 +330,13 @@ const makeDeployer = (nodes: ReadonlyArray<Node>, isDebugged: boolean) => (bundl
     if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))
     return Effect.andThen(
       DevSecrets.provide(server(node), Object.values(bundle.options.secrets ?? {}), bundle.directory),
-      Deploy.send(server(node), {
-        name: bundle.name,
-        env: {},
-        omitOutput: true,
-        ...isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
-      })
+      Effect.flatMap(DevSecrets.readOverrides(bundle), (env) =>
+        Deploy.send(server(node), {
+          name: bundle.name,
+          env,
+          omitOutput: true,
+          ...isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
+        }))
     )
   }).pipe(
     Effect.map(({ deployed }) => deployed),

@@ -5,11 +5,13 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as TextFile from "../../os/TextFile.ts"
 import type * as Deploy from "../commands/Deploy.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import type { CommandError } from "../Failure.ts"
 import type { Session } from "../Session.ts"
+import * as DevSecrets from "./DevSecrets.ts"
 import type * as DevView from "./DevView.ts"
 import * as SourceWatch from "./SourceWatch.ts"
 
@@ -62,8 +64,11 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
 }
 
 /** Returns bytes that change whenever the function's code, assets or settings change. */
-const contentOf = ({ code, domains, options, assets, settings: { env, limits } }: DeployBundle.Bundle): Uint8Array =>
-  Buffer.concat([assets?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains]))])
+const contentOf = (bundle: DeployBundle.Bundle): Uint8Array => {
+  const { code, domains, options, assets, settings: { env, limits } } = bundle
+  const local = DevSecrets.filesOf(bundle).map(TextFile.readSync)
+  return Buffer.concat([assets?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains, local]))])
+}
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(
@@ -72,9 +77,10 @@ export const follow = Effect.fnUntraced(
     const { name } = first
     const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
     let reported = ""
+    let lastError = ""
     /** Forces another build when the set of input files changes, because a newly added file may have been edited before
      * the watcher started tracking it. */
-    let isNew = yield* watch.follow([path, ...first.inputs])
+    let isNew = yield* watch.follow([path, ...first.inputs, ...DevSecrets.filesOf(first)])
     let isSaved = false
     while (true) {
       if (!isSaved && !isNew) {
@@ -85,7 +91,10 @@ export const follow = Effect.fnUntraced(
       if (Result.isFailure(built)) {
         const { failure } = built
         isSaved = true
-        if (Option.isSome(yield* Effect.timeoutOption(watch.changed, errorDebounce))) continue
+        // A build command changes the files on every attempt, so a repeated error is reported anyway.
+        const isRepeated = failure.message === lastError
+        lastError = failure.message
+        if (Option.isSome(yield* Effect.timeoutOption(watch.changed, errorDebounce)) && !isRepeated) continue
         if (failure.message !== reported) yield* dependencies.show(toBrokenEvent(name, failure))
         reported = failure.message
         last.content = undefined
@@ -97,9 +106,10 @@ export const follow = Effect.fnUntraced(
       const isSame = last.content !== undefined && Buffer.compare(last.content, content) === 0
       // Skip unchanged code, unless it failed to start and the user saved it again to retry.
       const isDone = isSame && (last.isLive || !isSaved)
-      isNew = yield* watch.follow([path, ...bundle.inputs])
+      isNew = yield* watch.follow([path, ...bundle.inputs, ...DevSecrets.filesOf(bundle)])
       isSaved = false
       reported = ""
+      lastError = ""
       if (isDone) continue
       last.content = content
       last.isLive = false

@@ -1,10 +1,23 @@
 /** Supplies the values of secrets in `shoal dev`. */
 import * as Effect from "effect/Effect"
+import * as Record from "effect/Record"
 import { join } from "node:path"
 import { isFile } from "../../platform/bundler/FileTree.ts"
 import * as Secret from "../commands/Secret.ts"
+import type { Bundle } from "../deploy/DeployBundle.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
 import { Session } from "../Session.ts"
+
+/** Returns the `.dev.vars` of a Worker on workerd, if it has one. */
+export const filesOf = ({ directory, worker }: Bundle): ReadonlyArray<string> =>
+  worker === undefined ? [] : [join(directory, ".dev.vars")].filter((path) => isFile(path))
+
+/** Reads the variables in that file that are not secrets. As under `wrangler dev`, they override `vars`. */
+export const readOverrides = Effect.fnUntraced(function*(bundle: Bundle) {
+  const files = yield* Effect.forEach(filesOf(bundle), EnvFile.read)
+  const values: Record<string, string> = Object.assign({}, ...files)
+  return Record.filter(values, (_, name) => bundle.options.secrets?.[name] === undefined)
+})
 
 /** Sets the named secrets from the environment, the current directory's `.env` file, or the `.env` or Wrangler's
  * `.dev.vars` in the function's directory, in that order. Secrets with no value in any of them are skipped. */

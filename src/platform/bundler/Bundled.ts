@@ -112,6 +112,8 @@ export interface Bundled {
     /** In Cloudflare's syntax. */
     readonly crons: ReadonlyArray<string>
     readonly kv: ReadonlyArray<string>
+    /** The names of Wrangler's `vars`. */
+    readonly vars: ReadonlyArray<string>
     readonly hasObjects: boolean
   }
   /** The deployed files that look like a database, relative to the app's working directory. */

@@ -68,6 +68,17 @@ describe("a function in shoal dev", () => {
       assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["throws", "good"])
     }).pipe(Effect.scoped))
 
+  it.live("is reported as broken even if each build writes a file", () =>
+    Effect.gen(function*() {
+      const { next, save } = yield* follow("built", "good", {
+        ...FakeBundler,
+        bundle: (path) =>
+          Effect.tapError(FakeBundler.bundle(path), () => Effect.sync(() => fs.appendFileSync(path, " ")))
+      })
+      yield* save("SYNTAX ERROR")
+      assert.match(yield* next, /unexpected token/)
+    }).pipe(Effect.scoped))
+
   it.live("is retried only when saved again", () =>
     Effect.gen(function*() {
       const { deploys, next, save } = yield* follow("again", "good")

@@ -24,9 +24,12 @@ const listTree = (root: string): ReadonlyArray<string> => {
   return [root, ...Fs.globSync("**", { cwd: root, exclude }).map((path) => Path.join(root, path))]
 }
 
+const watchedBy = ({ build }: Project["config"]): ReadonlyArray<string> =>
+  build.command === undefined ? [] : [build.watch_dir ?? []].flat()
+
 const inputsOf = (directory: string, { config, routes, site }: Project, sources: ReadonlyArray<string>) => {
   const base = routes === undefined ? Path.dirname(config.configPath ?? "") : Path.join(directory, "functions")
-  const built = config.build.command === undefined ? [] : [config.build.watch_dir ?? []].flat()
+  const built = watchedBy(config)
   const trees = [site ?? [], routes === undefined ? built : base].flat().map((path) => Path.resolve(directory, path))
   const paths = [
     ...[config.configPath, config.userConfigPath, config.main].flatMap((path) => path ?? []),
@@ -38,12 +41,17 @@ const inputsOf = (directory: string, { config, routes, site }: Project, sources:
 
 const changedAt = (path: string): number => Fs.statSync(path, { throwIfNoEntry: false })?.ctimeMs ?? Infinity
 
-const latest = new Map<string, Compilation & { readonly key: string; readonly validAt: number }>()
+const latest = new Map<
+  string,
+  Compilation & { readonly key: string; readonly validAt: number; readonly isStale: boolean }
+>()
 
 export const run = async (directory: string, request: Omit<Request, "output">): Promise<Compilation> => {
   const key = JSON.stringify(request)
   const known = latest.get(directory)
-  if (known?.key === key && known.inputs.every((path) => changedAt(path) < known.validAt)) return known
+  if (known?.key === key && !known.isStale && known.inputs.every((path) => changedAt(path) < known.validAt)) {
+    return known
+  }
   const output = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-workerd-"))
   const startedAt = changedAt(output)
   const read = (name: string): Buffer<ArrayBuffer> => Fs.readFileSync(Path.join(output, name))
@@ -57,7 +65,11 @@ export const run = async (directory: string, request: Omit<Request, "output">): 
     const compilation = { project, form: read(outputs.form), recorded, inputs: inputsOf(directory, project, sources) }
     // A build command changes the inputs itself.
     const validAt = project.config.build.command === undefined ? startedAt : changedAt(output)
-    latest.set(directory, { ...compilation, key, validAt })
+    // So may the user during the build. Only one more build follows, in case the command writes among its sources.
+    const isStale = known?.isStale !== true &&
+      watchedBy(project.config).flatMap((path) => listTree(Path.resolve(directory, path)))
+        .some((path) => Fs.existsSync(path) && changedAt(path) >= startedAt)
+    latest.set(directory, { ...compilation, key, validAt, isStale })
     return compilation
   } finally {
     Fs.rmSync(output, { recursive: true, force: true })

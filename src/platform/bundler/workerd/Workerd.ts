@@ -104,6 +104,7 @@ const compile = async (directory: string, { kv, onProgress, settings }: Request,
     worker: {
       crons: project.config.triggers.crons ?? [],
       kv: [...stores.namespaces.values()],
+      vars: Object.keys(project.config["vars"] ?? {}),
       hasObjects: stores.classes.size > 0
     },
     plan: {
