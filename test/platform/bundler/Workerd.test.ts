@@ -3,6 +3,7 @@ import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import { DatabaseSync } from "node:sqlite"
+import * as Blobs from "../../../src/platform/bundler/workerd/gate/Blobs.ts"
 import * as Gate from "../../../src/platform/bundler/workerd/gate/Gate.ts"
 import * as History from "../../../src/platform/bundler/workerd/launcher/History.ts"
 import * as Migrations from "../../../src/platform/bundler/workerd/launcher/Migrations.ts"
@@ -118,6 +119,22 @@ it("notices a rename that takes two deploys, and allows a rollback", () => {
   const removed = [version("ab"), version("a")].reduce(History.extend, [])
   expect(() => History.extend(removed, version("ac"))).toThrow(`{"c":"b"}`)
   expect([version("ac", "b"), version("acd"), version("ab")].reduce(History.extend, removed)).toHaveLength(4)
+})
+
+it("reads the rest of an object that the disk rejects", async () => {
+  let left = 20
+  const body = new ReadableStream({
+    type: "bytes",
+    pull: (into) => {
+      into.enqueue(new Uint8Array(65_536))
+      if (--left === 0) into.close()
+    }
+  })
+  const fail = () => Promise.reject(new Error("full"))
+  const disk = { fetch: fail, scheduled: fail }
+  const request = new Request("http://disk/a", { method: "PUT", body, duplex: "half" })
+  await expect(Blobs.fetch(request, { BLOBS: disk, SYNC: disk })).rejects.toThrow("full")
+  expect(left).toBe(0)
 })
 
 it("matches the rules of _routes.json", () => {
