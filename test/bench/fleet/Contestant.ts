@@ -1,4 +1,5 @@
 /** Starts and saturates the servers that `spread` and `curve` compare. */
+import * as Workerd from "./Workerd.ts"
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import { promisify } from "node:util"
@@ -10,6 +11,8 @@ import * as Handlers from "./Handlers.ts"
 export interface Contestant {
   readonly name: string
   readonly nodes: ReadonlyArray<number>
+  /** Whether each function has its own port. They follow that of the only node. */
+  readonly hasPorts?: boolean
   /** The main process of each node. */
   readonly pids: ReadonlyArray<number>
   /** The memory that was in use before the first deploy. */
@@ -42,11 +45,17 @@ export const startCluster = async (
   return { name, nodes, pids, emptyMb }
 }
 
+/** Starts workerd twice. It needs a routing Worker to serve many functions on one port, and is fastest without. */
+export const startWorkerd = async (functions: ReadonlyMap<string, string>): Promise<readonly [Contestant, Contestant]> => [
+  { name: "workerd, routed", nodes: [99], pids: [await Workerd.start(99, functions)], emptyMb: 0 },
+  { name: "workerd, a port each", nodes: [100], hasPorts: true, pids: [await Workerd.start(100, functions, true)], emptyMb: 0 }
+]
+
 /** Calls every function once, and returns the number of failed or wrong calls. */
-export const verify = async ({ name, nodes }: Contestant, names: ReadonlyArray<string>): Promise<number> => {
+export const verify = async ({ hasPorts, name, nodes }: Contestant, names: ReadonlyArray<string>): Promise<number> => {
   const results = await Fleet.inTurn(
     names.entries(),
-    ([index, service]) => Handlers.call(nodes[index % nodes.length] ?? 0, service)
+    ([index, service]) => Handlers.call((nodes[index % nodes.length] ?? 0) + (hasPorts ? index : 0), service)
   )
   const wrong = results.filter(({ isRight }) => !isRight)
   if (wrong.length > 0) console.log(`${name}: ${tally(wrong.map(Fleet.describe))}`)
@@ -57,11 +66,18 @@ export const load = async (
   contestant: Contestant,
   { connections, functions, seconds }: Record<"connections" | "functions" | "seconds", number>
 ): Promise<Sample> => {
-  const { nodes, pids } = contestant
+  const { hasPorts = false, nodes, pids } = contestant
+  // A thread of wrk calls one port.
+  const threads = hasPorts ? functions : 1
   const script = `${Fleet.scratch}/load.lua`
   Fs.writeFileSync(
     script,
     `local all = {}
+    local threads = 0
+    function setup(thread)
+      thread.addr = wrk.lookup(wrk.host, tostring(wrk.port + threads))[1]
+      threads = threads + 1
+    end
     function init()
       for i = 1, ${functions} do
         all[i] = wrk.format("GET", "/function/f" .. (i - 1) .. "?q=1", { ["User-Agent"] = "wrk" })
@@ -69,7 +85,7 @@ export const load = async (
     end
     function request() return all[math.random(#all)] end`
   )
-  const flags = ["-t1", `-c${Math.ceil(connections / nodes.length)}`, `-d${seconds}s`, "--timeout=60s", "-s", script]
+  const flags = [`-t${threads}`, `-c${threads * Math.ceil(connections / nodes.length / threads)}`, `-d${seconds}s`, "--timeout=60s", "-s", script]
   const before = { all: total(pids, ProcessTree.processTime), nodes: total(pids, ProcessTree.timeOf) }
   const outputs = await Promise.all(nodes.map((node) => promisify(execFile)("wrk", [...flags, Fleet.urlOf(node)])))
   const count = (pattern: RegExp): number =>

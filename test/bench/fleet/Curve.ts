@@ -1,12 +1,11 @@
 /** Measures the CPU time per call as the calls are spread over more functions, and plots it. */
 import * as Fs from "node:fs"
 import * as Programs from "../../tools/Programs.ts"
-import { load, type Sample, startCluster, verify } from "./Contestant.ts"
+import { load, type Sample, startCluster, startWorkerd, verify } from "./Contestant.ts"
 import { quantile, sum } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
 import * as LineChart from "./LineChart.ts"
-import * as Workerd from "./Workerd.ts"
 
 export const defaults = {
   sizes: "1,10,25,50,100,200",
@@ -27,7 +26,7 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
   const node = { ...options, entry: Fleet.cli, nodes: 1 }
   const contestants = [
     await startCluster("Shoal, separate", codes, { ...node, group: "", seed: 0 }),
-    { name: "workerd", nodes: [1], pids: [await Workerd.start(1, codes)], emptyMb: 0 },
+    ...await startWorkerd(codes),
     await startCluster("Shoal, in a group", codes, { ...node, group: "all", seed: 2 })
   ]
   const verifyAll = async () => sum(await Fleet.inTurn(contestants, (one) => verify(one, [...codes.keys()])))

@@ -9,7 +9,7 @@ export interface Chart {
 
 const size = { width: 720, height: 360 }
 const area = { left: 56, right: 560, top: 48, bottom: 308 }
-const colors = ["#d55e00", "#6b7280", "#0072b2"]
+const colors = ["#d55e00", "#6b7280", "#009e73", "#0072b2"]
 
 /** Returns round values from zero to at least `max`. */
 const ticksTo = (max: number): ReadonlyArray<number> => {
@@ -25,13 +25,18 @@ export const render = ({ axis, positions, series, title }: Chart): string => {
   const yOf = (value: number) => Math.round(area.bottom - (area.bottom - area.top) * value / Math.max(...rows))
   const text = (x: number, y: number, content: string | number, attributes: string) =>
     `<text x="${x}" y="${y}" ${attributes}>${content}</text>`
+  // Labels move up where lines end close together.
+  const labelYs = new Map<string, number>()
+  for (const { name, values } of series.toSorted((a, b) => (a.values.at(-1) ?? 0) - (b.values.at(-1) ?? 0))) {
+    labelYs.set(name, Math.min(yOf(values.at(-1) ?? 0) + 5, ...labelYs.values().map((y) => y - 16)))
+  }
   const lines = series.flatMap(({ name, values }, index) => {
     const color = colors[index % colors.length]
     const points = positions.map((position, at) => [xOf(position), yOf(values[at] ?? 0)])
     return [
       `<polyline points="${points.join(" ")}" fill="none" stroke="${color}" stroke-width="2"/>`,
       ...points.map(([x, y]) => `<circle cx="${x}" cy="${y}" r="3" fill="${color}"/>`),
-      text(xOf(Math.max(...positions)) + 10, yOf(values.at(-1) ?? 0) + 5, name, `fill="${color}"`)
+      text(xOf(Math.max(...positions)) + 10, labelYs.get(name) ?? 0, name, `fill="${color}"`)
     ]
   })
   return [

@@ -3,11 +3,10 @@
 import * as Programs from "../../tools/Programs.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import * as Goal from "../Goal.ts"
-import { type Contestant, load, type Sample, startCluster, total, verify } from "./Contestant.ts"
+import { type Contestant, load, type Sample, startCluster, startWorkerd, total, verify } from "./Contestant.ts"
 import { quantile, sum } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
-import * as Workerd from "./Workerd.ts"
 
 /** `beside` is the entry point of another release, which runs the same functions without a group. */
 export const defaults = {
@@ -34,9 +33,10 @@ export const run = async (options: Options): Promise<boolean> => {
   const codes = await Handlers.generate(options.handler, functions)
   const names = [...codes.keys()]
   const shoal = await startCluster("Shoal", codes, { ...options, entry: Fleet.cli, seed: 0 })
-  const workerd = { name: "workerd", nodes: [nodes], pids: [await Workerd.start(nodes, codes)], emptyMb: 0 }
-  const baselines = beside === "" ? [workerd] : [
+  const [workerd, direct] = await startWorkerd(codes)
+  const baselines = beside === "" ? [workerd, direct] : [
     workerd,
+    direct,
     await startCluster("the other release", codes, { ...options, entry: beside, group: "", seed: nodes + 1 })
   ]
   const contestants = [shoal, ...baselines]
@@ -61,7 +61,7 @@ export const run = async (options: Options): Promise<boolean> => {
     )
   const describe = (contestant: Contestant, count: number): string =>
     `${median(contestant, count, "micros").toFixed(0)} µs of CPU per call` +
-    (contestant === workerd ? "" : ` (${median(contestant, count, "nodeMicros").toFixed(0)} in the nodes)`) +
+    (contestant === workerd || contestant === direct ? "" : ` (${median(contestant, count, "nodeMicros").toFixed(0)} in the nodes)`) +
     ` at ${median(contestant, count, "perSecond").toFixed(0)} calls/s`
   const compare = (baseline: Contestant, count: number): string =>
     (median(shoal, count, "micros") / median(baseline, count, "micros")).toFixed(2)
@@ -82,7 +82,7 @@ export const run = async (options: Options): Promise<boolean> => {
   )
   const goal = group === "" ? goals.separate : goals.grouped
   Goal.report(
-    `at most ${goal} of workerd's CPU time per call with all functions`,
+    `at most ${goal} of routed workerd's CPU time per call with all functions`,
     median(shoal, functions, "micros") <= goal * median(workerd, functions, "micros")
   )
   return failed === 0

@@ -1,4 +1,4 @@
-/** Runs functions in workerd, as a baseline. Each is an isolate behind a routing worker, and all share one thread. */
+/** Runs functions in workerd, as a baseline. Each is an isolate, and all share one thread. */
 import { execFileSync, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -32,13 +32,17 @@ const toService = (name: string, targets: ReadonlyArray<string> = []): string =>
     compatibilityDate = "${compatibilityDate}",
     bindings = [${targets.map((target) => `(name = "${target}", service = "${target}")`).join(", ")}]))`
 
-/** Serves the functions on the port of the node with the index `node`, and returns the process ID. */
-export const start = async (node: number, functions: ReadonlyMap<string, string>): Promise<number> => {
-  const directory = Path.join(Fleet.scratch, "workerd")
+const toSocket = (service: string, node: number): string =>
+  `(name = "${service}", address = "${new URL(Fleet.urlOf(node)).host}", http = (), service = "${service}")`
+
+/** Serves the functions behind a routing Worker on the port of the node with the index `node`, and returns the process
+ * ID. With `hasPorts`, each function gets one of the ports from there on instead. */
+export const start = async (node: number, functions: ReadonlyMap<string, string>, hasPorts = false): Promise<number> => {
+  const directory = Path.join(Fleet.scratch, `workerd${node}`)
   const names = [...functions.keys()]
   const config = `using Workerd = import "/workerd/workerd.capnp";
     const config :Workerd.Config = (
-      sockets = [(name = "http", address = "${new URL(Fleet.urlOf(node)).host}", http = (), service = "router")],
+      sockets = [${(hasPorts ? names : ["router"]).map((name, at) => toSocket(name, node + at)).join(", ")}],
       services = [${[...names.map((name) => toService(name)), toService("router", names)].join(", ")}]);`
   Fs.mkdirSync(directory)
   for (const [name, code] of new Map(functions).set("router", router)) Fs.writeFileSync(`${directory}/${name}.js`, code)
