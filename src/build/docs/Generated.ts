@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Readable } from "node:stream"
+import * as Templates from "../../cli/init/Templates.ts"
 import * as Root from "../../cli/Root.ts"
 import { Session } from "../../cli/Session.ts"
 import { lan, local, wan } from "../../library/swim/Params.ts"
@@ -55,6 +56,8 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
     Object.entries(LogAdvice.topics)
       .map(([topic, entries]) => `## ${topic}\n\n${table(["Message", "What to do"], LogAdvice.rows(entries))}`)
       .join("\n\n"),
+  "main.py": () => block("python", Templates.all.python.files["main.py"] ?? ""),
+  "main.go": () => block("go", Templates.all.go.files["main.go"] ?? ""),
   checks: () =>
     table(
       ["Check", "Fails when", "Warns when"],
@@ -99,7 +102,7 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
 export const render = async (page: string): Promise<string> => {
   let result = page
   for (const [section, name = ""] of page.matchAll(/<!-- generated: (.+?) -->\n.*?<!-- end -->/gs)) {
-    const content = await sections[name]?.() ?? block(name.endsWith(".js") ? "js" : "ts", read(name))
+    const content = await sections[name]?.() ?? block(name.slice(name.lastIndexOf(".") + 1), read(name))
     result = result.replace(section, () => `<!-- generated: ${name} -->\n\n${content}\n\n<!-- end -->`)
   }
   return result

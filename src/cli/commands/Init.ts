@@ -15,16 +15,11 @@ import { quote } from "../../platform/functions/Scripts.ts"
 import { defaultServer } from "../client/Client.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
-import { CommandError } from "../Failure.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as Templates from "../init/Templates.ts"
 import * as DeployOption from "../options/DeployOption.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
-
-const handler = `export default (request: Request): Response => {
-  const name = new URL(request.url).searchParams.get("name") ?? "world"
-  return new Response(\`Hello, \${name}!\\n\`)
-}
-`
 
 /** Derives a valid function name from the directory's name. */
 const nameOf = (directory: string): string =>
@@ -45,6 +40,7 @@ interface Flags {
   readonly from?: string | undefined
   readonly stage?: string | undefined
   readonly runtime?: string | undefined
+  readonly template?: string | undefined
   readonly json: boolean
 }
 
@@ -74,14 +70,16 @@ const attempt = <A>(directory: string, run: () => Promise<A>): Effect.Effect<A, 
       })
   })
 
-const create = (directory: string, hasApp: boolean): Outcome => {
+/** Without a template, the directory has an app already. */
+const create = (directory: string, template: Templates.Template | undefined): Outcome => {
+  const hasApp = template === undefined
   const name = nameOf(directory)
   const others = Platforms.findOthers(directory)
   const unsupported = Platforms.findUnsupported(directory)
   const warnings = unsupported.map(({ files, message }) => `${files.join(", ")}: ${message}`)
-  const fields = { name, ...!hasApp && { main: "index.ts" }, ...warnings.length > 0 && { warnings } }
+  const fields = { name, ...template?.fields, ...warnings.length > 0 && { warnings } }
   const contents = {
-    ...hasApp ? {} : { "index.ts": handler },
+    ...template?.files,
     "function.json": `${Formatter.formatJson(fields, { space: 2 })}\n`
   }
   const summary = hasApp ? " for the existing app" : ""
@@ -151,35 +149,62 @@ const translate = Effect.fnUntraced(function*(
   return outcome
 })
 
+const exists = (directory: string, file: string): CommandError =>
+  new CommandError({
+    reason: "exists",
+    message: `${join(directory, file)} already exists, so no files were created`,
+    remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
+  })
+
+/** Decides what to create from the `names` of the files in the directory. */
+const detect = Effect.fnUntraced(
+  function*(
+    directory: string,
+    names: ReadonlyArray<string>,
+    flags: Flags & { readonly from: Platforms.Id | undefined }
+  ) {
+    const { from } = flags
+    const { isApp, platforms: [first, ...others] } = yield* attempt(directory, () => {
+      const isApp = hasEntry(directory)
+      const platforms = from === undefined
+        ? Platforms.find(directory, { isApp: isApp && !names.includes("index.html") })
+        : [Platforms.describe(directory, from)]
+      return Promise.resolve({ isApp, platforms })
+    })
+    if (first === undefined && names.includes("index.ts")) return yield* exists(directory, "index.ts")
+    if (first?.marker === "" && !["google", "netlify", "vercel"].includes(first.id)) {
+      return yield* new CommandError({ message: `${directory} has no configuration file for ${first.name}` })
+    }
+    // A starter function would be deployed in place of an app that is already there.
+    const hasApp = isApp || names.some((file) => appMarkers.test(file))
+    if (first !== undefined) return yield* translate(directory, [first, ...others], { ...flags, hasApp })
+    const isEmpty = !hasApp && !(yield* attempt(directory, () => hasBuild(directory)))
+    return create(directory, isEmpty ? Templates.all.typescript : undefined)
+  }
+)
+
 export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   const session = yield* Session
   const directory = flags.directory ?? "."
   const from = yield* DeployOption.decodeFlag("from", Schema.UndefinedOr(Schema.Literals(Platforms.ids)), flags.from)
+  const language = yield* DeployOption.decodeFlag(
+    "template",
+    Schema.UndefinedOr(Schema.Literals(Templates.names)),
+    flags.template
+  )
+  const template = language && Templates.all[language]
+  if (template !== undefined && (from ?? flags.stage ?? flags.runtime) !== undefined) {
+    return yield* new UsageError({
+      message: "--template creates a new function, so it takes no --from, --stage or --runtime"
+    })
+  }
   yield* attempt(directory, () => mkdir(directory, { recursive: true }))
   const names = yield* attempt(directory, () => readdir(directory))
-  const exists = (file: string) =>
-    new CommandError({
-      reason: "exists",
-      message: `${join(directory, file)} already exists, so no files were created`,
-      remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
-    })
-  if (names.includes("function.json")) return yield* exists("function.json")
-  const { isApp, platforms: [first, ...others] } = yield* attempt(directory, () => {
-    const isApp = hasEntry(directory)
-    const platforms = from === undefined
-      ? Platforms.find(directory, { isApp: isApp && !names.includes("index.html") })
-      : [Platforms.describe(directory, from)]
-    return Promise.resolve({ isApp, platforms })
-  })
-  if (first === undefined && names.includes("index.ts")) return yield* exists("index.ts")
-  if (first?.marker === "" && !["google", "netlify", "vercel"].includes(first.id)) {
-    return yield* new CommandError({ message: `${directory} has no configuration file for ${first.name}` })
-  }
-  // A starter function would be deployed in place of an app that is already there.
-  const hasApp = isApp || names.some((file) => appMarkers.test(file))
-  const { contents, details, environment, name, path = "", summary, warning } = first === undefined
-    ? create(directory, hasApp || (yield* attempt(directory, () => hasBuild(directory))))
-    : yield* translate(directory, [first, ...others], { ...flags, hasApp })
+  const taken = ["function.json", ...Object.keys(template?.files ?? {})].find((file) => names.includes(file))
+  if (taken !== undefined) return yield* exists(directory, taken)
+  const { contents, details, environment, name, path = "", summary, warning } = template === undefined
+    ? yield* detect(directory, names, { ...flags, from })
+    : create(directory, template)
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {
     yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))
@@ -187,7 +212,8 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   const files = Object.keys(contents).map((file) => join(directory, file))
   const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
   const steps = [
-    `created ${files.join(" and ")}${summary}`,
+    `created ${new Intl.ListFormat("en-GB").format(files)}${summary}`,
+    ...template?.setup === undefined ? [] : [`Prepare it:\n  (cd ${quote(directory)} && ${template.setup})`],
     `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
     ...path === null ? [] : [`Call it from another terminal:\n  curl ${defaultServer}/function/${name}${path}`],
     `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${

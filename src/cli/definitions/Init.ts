@@ -4,6 +4,12 @@ import { client, loadAndRun } from "./Shared.ts"
 
 export const init = Command.make("init", {
   directory: optionalArgument("directory", "Where to create the function (default: the current directory)"),
+  template: text({
+    flag: "template",
+    metavar: "LANGUAGE",
+    description: "Create a starter function in typescript, python or go",
+    default: "typescript, if the directory has no project"
+  }),
   from: text({
     flag: "from",
     metavar: "PLATFORM",

@@ -1,0 +1,51 @@
+/** Runs the functions in the README and in the guides to data, as they are printed. */
+import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { execFile } from "node:child_process"
+import * as Path from "node:path"
+import { promisify } from "node:util"
+import { read, root } from "../../../src/build/docs/Repository.ts"
+import * as Site from "./Site.ts"
+
+let site: Site.Site
+beforeAll(async () => void (site = await Site.start(3, { args: ["--isolation=required"] })))
+afterAll(() => site?.cluster.stop())
+
+const blockOf = (page: string, text: string): string =>
+  Array.from(read(page).matchAll(/^```\w+\n([^]*?)^```/gm), ([, code = ""]) => code).find((code) =>
+    code.includes(text)
+  ) ??
+    expect.fail(`${page} has no example with ${text}`)
+
+it.each([
+  ["readme", "README.md", "// visits.js", "--kv=STATS"],
+  ["store", "docs/functions/data.md", "--kv STATS", "--kv=STATS"],
+  ["volume", "docs/functions/data.md", "--volume data", "--volume=data"]
+])("counts visits through every node, with the %s example", async (name, page, text, flag) => {
+  await site.run(
+    "deploy",
+    `${site.write(name, { "visits.js": blockOf(page, text) })}/visits.js`,
+    `--name=${name}`,
+    flag
+  )
+  for (const [at, node] of site.cluster.nodes.entries()) {
+    expect((await node.call(`/function/${name}`)).body).toMatch(new RegExp(`^(Visit )?${at + 1}\n?$`))
+  }
+})
+
+it("counts each signed donation once", async () => {
+  await site.attempt(["secret", "set", "WEBHOOK_SECRET"], { input: "right-secret" })
+  await site.run("deploy", Path.join(root, "examples/donations"), "--domain=donations.site.test")
+  const url = `${site.cluster.node("n1").http}/function/donations`
+  const script = blockOf("docs/getting-started/first-app.md", "openssl dgst")
+  const send = async (secret: string) =>
+    (await promisify(execFile)("sh", ["-c", script], { env: { PATH: process.env["PATH"], url, secret } })).stdout.trim()
+  expect(await Promise.all(["wrong", "right-secret", "right-secret"].map(send))).toEqual([
+    "Invalid signature",
+    "Accepted",
+    "Accepted"
+  ])
+  expect((await fetch(url, { method: "POST", headers: { "x-shoal-attempt": "1" }, body: "{}" })).status).toBe(401)
+  await expect.poll(async () => (await site.run("logs", "donations")).match(/recorded donation d1/g)?.length).toBe(2)
+  await site.run("schedules", "run", "donations")
+  await site.expectEverywhere("donations", "/", `{"count":1,"cents":500}`)
+})
