@@ -195,6 +195,12 @@ const Workerd = Schema.Struct({
   without: field(List(Text), "The [unsupported bindings](cloudflare.md#other-bindings) to deploy without."),
   renamed: field(Schema.Record(Text, Text), "The first name of each [renamed store](cloudflare.md#renaming-a-store)."),
   retired: field(List(Text), "The stores that are [no longer needed](cloudflare.md#renaming-a-store)."),
+  largeHeap: field(
+    Schema.Boolean,
+    "Uses [more memory](cloudflare.md#memory-and-disk-space) and less CPU time.",
+    undefined,
+    false
+  ),
   privateNetwork: field(Schema.Boolean, "Lets the Worker connect to private and loopback addresses.", undefined, false)
 })
 

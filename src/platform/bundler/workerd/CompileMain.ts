@@ -132,6 +132,13 @@ const recordServices = async (config: WranglerConfig, assets: Assets | undefined
   await instance.ready.finally(() => instance.dispose())
 }
 
+/** Wrangler would prefer the names of preview resources, which two stores may share. */
+const withoutPreviews = (config: WranglerConfig): WranglerConfig => {
+  const strip = (key: string): unknown =>
+    JSON.parse(JSON.stringify(config[key], (name, value) => name.startsWith("preview_") ? undefined : value))
+  return { ...config, kv_namespaces: strip("kv_namespaces"), r2_buckets: strip("r2_buckets") }
+}
+
 const compile = async (): Promise<void> => {
   const read = (useRedirectIfAvailable: boolean): WranglerConfig =>
     wrangler.unstable_readConfig(
@@ -147,7 +154,7 @@ const compile = async (): Promise<void> => {
     )
   }
   const source = config.userConfigPath === undefined ? config : read(false)
-  const bindings = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(config)
+  const bindings = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(withoutPreviews(config))
   const pages = settings.pages ?? config.pages_build_output_dir
   const { assets, ...built } = await (pages === undefined
     ? buildWorker(config)

@@ -48,6 +48,7 @@ export interface Plan extends Config {
   /** The names of the stores that are no longer needed. */
   readonly retired: ReadonlyArray<string>
   readonly databases: ReadonlyArray<Database>
+  readonly largeHeap: boolean
   readonly privateNetwork: boolean
 }
 

@@ -10,6 +10,7 @@ export interface Settings {
   readonly without?: ReadonlyArray<string>
   readonly renamed?: Readonly<Record<string, string>>
   readonly retired?: ReadonlyArray<string>
+  readonly largeHeap?: boolean
   readonly privateNetwork?: boolean
 }
 

@@ -84,6 +84,7 @@ const compile = async (directory: string, { kv, onProgress, settings }: Request,
       ...database,
       migrations: migrations.map(({ name, sql }) => ({ name, file: embed(sql).embed }))
     })),
+    largeHeap: settings.largeHeap === true,
     privateNetwork: settings.privateNetwork === true
   }
   const launch: Launch.Launch = {

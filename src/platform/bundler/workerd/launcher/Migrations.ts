@@ -9,7 +9,7 @@ import * as Staging from "./Staging.ts"
 type Pending = ReadonlyArray<{ readonly name: string; readonly statements: ReadonlyArray<string> }>
 
 /** Ends a trial run, so that its transaction is rolled back. */
-const abort = "SELECT shoal_trial_ended"
+const abort = "SELECT end_of_trial_run"
 
 /** Returns the statements that apply a database's pending migrations, by migration. */
 const findPending = async (run: Databases.Run, { binding, migrations, table }: Config.Database): Promise<Pending> => {
@@ -46,7 +46,7 @@ const applyBatch = async (run: Databases.Run, { binding, name }: Config.Database
   } catch (cause) {
     // D1 does not say which statement failed.
     const passes = (count: number) =>
-      send(count, abort).catch((error: Error) => error.message.includes("shoal_trial_ended"))
+      send(count, abort).catch((error: Error) => error.message.includes("end_of_trial_run"))
     let passed = 0
     while (passed < pending.length - 1 && await passes(passed + 1)) passed++
     throw failure(name, pending[passed]?.name, cause)

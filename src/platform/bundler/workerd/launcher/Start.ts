@@ -13,9 +13,13 @@ import * as Staging from "./Staging.ts"
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** Only a full collection frees the native memory of a request, which V8 does not count. The young generation starts
- * small, so that they are frequent, and grows for a Worker with a large heap, where they are slow. */
-const v8Flags = ["--gc-global", "--min-semi-space-size=1", "--max-semi-space-size=16"]
+/** Only a full collection frees the native memory of a request, which V8 does not count. A small young generation makes
+ * them frequent, which is slow if the heap is large. */
+const v8FlagsOf = ({ largeHeap }: Config.Plan): ReadonlyArray<string> => [
+  "--gc-global",
+  "--min-semi-space-size=1",
+  `--max-semi-space-size=${largeHeap ? 16 : 1}`
+]
 
 /** Values stay in the environment, so no secret is written to disk. They take precedence over Wrangler's `vars`. */
 const withVariables = (service: Config.Service, variables: ReadonlyMap<string, string>): Config.Service => {
@@ -71,6 +75,6 @@ export const prepare = async (plan: Config.Plan, env: Environment): Promise<void
   ]
   Fs.writeFileSync(
     Config.configFile,
-    Config.format({ services, extensions, sockets, v8Flags, structuredLogging: true })
+    Config.format({ services, extensions, sockets, v8Flags: v8FlagsOf(plan), structuredLogging: true })
   )
 }
