@@ -34,14 +34,49 @@ const findTruncated = (text: string, form: string): number => {
   return at
 }
 
+type Range = readonly [start: number, end: number]
+
+const findAll = (text: string, form: string): ReadonlyArray<Range> => {
+  const ranges: Array<Range> = []
+  for (let at = text.indexOf(form); at !== -1; at = text.indexOf(form, at + form.length)) {
+    ranges.push([at, at + form.length])
+  }
+  return ranges
+}
+
+const escapedCharacter = /%[0-7][\da-f]|%[c-f][\da-f](?:%[89ab][\da-f]){1,3}/gi
+const utf8 = new TextDecoder("utf-8", { ignoreBOM: true })
+
+export interface Decoded {
+  readonly text: string
+  /** Maps each index to one of the original text. */
+  readonly offsets: ReadonlyArray<number>
+}
+
+/** Decodes any percent escapes. Clients differ in the characters that they escape, so no list of forms has them all. */
+export const decodeEscapes = (text: string): Decoded | undefined => {
+  if (!text.includes("%")) return undefined
+  const offsets: Array<number> = []
+  let position = 0
+  const decoded = text.replace(escapedCharacter, (match: string, at: number) => {
+    const character = utf8.decode(Uint8Array.from(match.slice(1).split("%"), (hex) => Number.parseInt(hex, 16)))
+    while (position < at + character.length) offsets.push(position++)
+    position = at + match.length
+    return character
+  })
+  if (position === 0) return undefined
+  while (position < text.length) offsets.push(position++)
+  return { text: decoded, offsets }
+}
+
 /** Masks every occurrence of `forms`. Overlapping matches are merged, so that masking one secret cannot leave part of
- * another visible. */
-export const apply = (text: string, forms: Iterable<string>): string => {
-  const ranges: Array<readonly [start: number, end: number]> = []
+ * another visible. An occurrence in `decoded` masks the part of the text that it came from. */
+export const apply = (text: string, forms: Iterable<string>, decoded?: Decoded): string => {
+  const ranges: Array<Range> = []
+  const toOriginal = (index: number): number => decoded?.offsets[index] ?? text.length
   for (const form of forms) {
-    for (let at = text.indexOf(form); at !== -1; at = text.indexOf(form, at + form.length)) {
-      ranges.push([at, at + form.length])
-    }
+    for (const range of findAll(text, form)) ranges.push(range)
+    for (const [start, end] of findAll(decoded?.text ?? "", form)) ranges.push([toOriginal(start), toOriginal(end)])
     const truncated = text.length < minTruncated ? -1 : findTruncated(text, form)
     if (truncated !== -1) ranges.push([truncated, text.length])
   }

@@ -11,18 +11,6 @@ interface Entry {
   readonly texts: Map<string, number>
 }
 
-const decodeEscapes = (path: string): string =>
-  path.replace(/(?:%[\da-f]{2})+/gi, (run) => Buffer.from(run.replaceAll("%", ""), "hex").toString())
-
-/** Clients differ in the characters that they escape, so a secret may show only in the decoded path. */
-const maskPath = (path: string, mask: (path: string) => string): string => {
-  const masked = mask(path)
-  const decoded = decodeEscapes(masked)
-  if (decoded === masked) return masked
-  const maskedAgain = mask(decoded)
-  return maskedAgain === decoded ? masked : maskedAgain
-}
-
 export class CauseCounter {
   readonly #entries: Array<Entry> = []
 
@@ -42,7 +30,7 @@ export class CauseCounter {
   list(mask: (path: string) => string): ReadonlyArray<Causes.Cause> {
     return Causes.merge(this.#entries.flatMap(({ field, kind, texts }) =>
       Array.from(texts, ([raw, weight]) => {
-        const text = field === "path" ? Causes.summarizePath(maskPath(raw, mask)) : raw
+        const text = field === "path" ? Causes.summarizePath(mask(raw)) : raw
         return { kind, field, text, weight, at: 0 }
       })
     ))

@@ -17,8 +17,11 @@ interface Holder {
   instances: number
 }
 
-const mask = (text: string, holders: Iterable<Holder>): string =>
-  Mask.apply(text, [...holders].flatMap(({ forms }) => forms.candidatesFor(text)))
+const mask = (text: string, holders: Iterable<Holder>): string => {
+  const decoded = Mask.decodeEscapes(text)
+  const searched = decoded === undefined ? text : decoded.text + text
+  return Mask.apply(text, [...holders].flatMap(({ forms }) => forms.candidatesFor(searched)), decoded)
+}
 
 export class LogMasks {
   readonly #holders = new Map<string, Holder>()

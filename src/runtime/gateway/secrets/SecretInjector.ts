@@ -107,7 +107,8 @@ export class SecretInjector {
   /** Masks a version's secrets, whether or not it has an instance on this node. */
   mask(manifest: Link.Version, text: string): string {
     const values = referencesOf(manifest).flatMap(([, name]) => this.#read(name) ?? [])
-    return Mask.apply(this.#options.masks?.text(manifest.name, text) ?? text, values.flatMap(Mask.formsOf))
+    const masked = this.#options.masks?.text(manifest.name, text) ?? text
+    return Mask.apply(masked, values.flatMap(Mask.formsOf), Mask.decodeEscapes(masked))
   }
 
   #read(name: string): string | undefined {

@@ -9,5 +9,7 @@ it.each([
 ])("reports the path %s as %s", (path, text) => {
   const counter = new CauseCounter()
   counter.count("call", "path", path)
-  expect(counter.list((raw) => Mask.apply(raw, Mask.formsOf("a b/c+d?ü")))).toMatchObject([{ text }])
+  expect(counter.list((raw) => Mask.apply(raw, Mask.formsOf("a b/c+d?ü"), Mask.decodeEscapes(raw)))).toMatchObject([{
+    text
+  }])
 })

@@ -19,3 +19,10 @@ it.each([0, 500])(
     assert.strictEqual(masks.text("mail", "cart-password"), "cart-password")
   }
 )
+
+it.each([0, 500])("masks a partly escaped secret among %i others, and leaves other escapes alone", (others) => {
+  const masks = new LogMasks()
+  masks.add("cart", ["a b/c+d?@ü😀", ...Array.from({ length: others }, (_, at) => `${at}-another-secret`)])
+  const escaped = "a%20b/c+d%3f@%C3%BC%F0%9F%98%80"
+  assert.strictEqual(masks.text("cart", `5% %ff%0A/${escaped}%20${escaped}`), "5% %ff%0A/[secret]%20[secret]")
+})
