@@ -31,7 +31,9 @@ type Service = Placer["Service"]
 
 const isName = Schema.is(Manifest.FunctionName)
 
-const toSnapshot = ({ at, index, isUncopied: _, ...fields }: Snapshot): typeof VolumeSchemas.Snapshot.Type => ({
+const toSnapshot = (
+  { at, hasJournals: _hasJournals, index, isUncopied: _, ...fields }: Snapshot
+): typeof VolumeSchemas.Snapshot.Type => ({
   id: index.slice(0, 12),
   takenAt: iso(at),
   ...fields
@@ -101,6 +103,16 @@ const move = Effect.fnUntraced(function*(placer: Service, { params, payload: { n
   return yield* changed(name, yield* (yield* Volumes.get).send(owner, { _tag: "Replace", name, to }), false)
 })
 
+/** Takes a snapshot, which labels and reports any damaged database. Returns warnings. */
+const checkDatabases = Effect.fnUntraced(
+  function*(name: Manifest.FunctionName, owner: string) {
+    yield* ProgressStream.step(`checking the databases of ${name}`)
+    const warnings = yield* (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "hourly" })
+    return isDamaged((yield* find(name)).record.snapshots) ? warnings : []
+  },
+  Effect.catch((failure) => Effect.succeed([`cannot check the volume's databases: ${AdminError.from(failure).detail}`]))
+)
+
 /** Replaces a volume's content, or creates the volume. If its node is running, that node stops the app first. */
 const replace = Effect.fnUntraced(function*(
   placer: Service,
@@ -135,7 +147,9 @@ const replace = Effect.fnUntraced(function*(
   const absent = record === undefined || owner !== undefined ? [] : [
     `${record.node} is not running, so changes after the snapshot are missing. If it returns, its copy is set aside`
   ]
-  return yield* changed(name, [...warnings, ...flaws, ...absent], true)
+  const result = yield* changed(name, [...warnings, ...flaws, ...absent], true)
+  const damage = from.snapshot.hasJournals === true ? yield* checkDatabases(name, to) : []
+  return { ...result, warnings: [...result.warnings, ...damage] }
 })
 
 const restore = Effect.fnUntraced(function*(placer: Service, { params, payload }: RouteRequest<"volumes.restore">) {
@@ -168,11 +182,12 @@ const load = Effect.fnUntraced(
     if (settings !== undefined || (yield* Snapshots.needsV4((yield* Volumes.get).blobs.read, snapshot.index))) {
       yield* FeatureCheck.ensure(FeatureLevel.v4, "importing this snapshot")
     }
+    const hasJournals = yield* Snapshots.hasJournals((yield* Volumes.get).blobs.read, snapshot.index)
     return yield* replace(placer, name, {
       node,
       paths,
       ...settings && { settings },
-      snapshot: { ...snapshot, reason: "import" }
+      snapshot: { ...snapshot, reason: "import", ...hasJournals && { hasJournals } }
     })
   }
 )

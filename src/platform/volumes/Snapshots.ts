@@ -204,3 +204,12 @@ export const changes = (
       Stream.fromIterableEffect(removeUntil())
     )
   }))
+
+/** Whether a snapshot has a file that may be the journal of a SQLite database. */
+export const hasJournals = (read: Read, index: string): Effect.Effect<boolean, VolumeError> =>
+  entries(read, index).pipe(
+    Stream.filter(({ path, size }) => size > 0 && /-(?:wal|journal)$/.test(path)),
+    Stream.take(1),
+    Stream.runCollect,
+    Effect.map((found) => found.length > 0)
+  )

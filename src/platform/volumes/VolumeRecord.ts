@@ -23,6 +23,8 @@ export const Snapshot = Schema.Struct({
   omitted: Schema.optionalKey(Schema.Int),
   /** How many of those are damaged SQLite databases, which the snapshot has as they were, with their journals. */
   damaged: Schema.optionalKey(Schema.Int),
+  /** Set on an import with journals that have not been applied, so that its databases may be damaged. */
+  hasJournals: Schema.optionalKey(Schema.Literal(true)),
   /** Set if no other machine stored the snapshot when it was taken. */
   isUncopied: Schema.optionalKey(Schema.Literal(true))
 })
@@ -73,7 +75,8 @@ export const indexesOf = ({ snapshots }: VolumeRecord): ReadonlyArray<string> =>
 export const hourMs = 3_600_000
 
 /** The snapshots of a move and of replaced data copy databases without opening them. */
-const isChecked = ({ reason }: Snapshot): boolean => reason !== "move" && reason !== "replaced"
+const isChecked = ({ hasJournals, reason }: Snapshot): boolean =>
+  hasJournals !== true && reason !== "move" && reason !== "replaced"
 
 const isIntact = (snapshot: Snapshot): boolean => isChecked(snapshot) && snapshot.damaged === undefined
 
@@ -105,8 +108,6 @@ export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | und
     ...hourly.slice(0, 3),
     all.find(({ isUncopied }) => isUncopied !== true),
     all.find(isIntact),
-    // An import has no label, even if it came from a backup with a damaged database.
-    all.find((snapshot) => isIntact(snapshot) && snapshot.reason !== "import"),
     all.find(({ isAtomic, omitted }) => isAtomic !== false && omitted === undefined),
     all.find(({ isAtomic, isUncopied, omitted }) => isAtomic !== false && (omitted ?? isUncopied) === undefined),
     ...all.filter(({ reason }) => reason !== "hourly").slice(0, 10)

@@ -28,16 +28,19 @@ it("keeps manual snapshots and a bounded history through a backup every minute",
 
 const damaged = (minute: number): Snapshot => ({ ...take(minute, "hourly"), damaged: 1, omitted: 1 })
 
+const unopened = (minute: number, reason: Reason): Snapshot =>
+  reason === "import" ? { ...take(minute, reason), hasJournals: true } : take(minute, reason)
+
 it.each(["move", "replaced", "import"] as const)("keeps the last intact snapshot before a %s snapshot", (reason) => {
   const later = Array.from({ length: 400 }, (_, hour) => damaged(60 * (hour + 1)))
-  const kept = keep([take(1, "hourly"), take(2, reason), ...later])
+  const kept = keep([take(1, "hourly"), unopened(2, reason), ...later])
   expect(kept).toContainEqual(take(1, "hourly"))
   expect(kept).toHaveLength(24 + 5 + 2)
 })
 
-it.each(["move", "replaced"] as const)("restores a %s snapshot only if no damage is known", (reason) => {
+it.each(["move", "replaced", "import"] as const)("restores a %s snapshot only if no damage is known", (reason) => {
   const intact = take(1, "hourly")
-  const unchecked = take(3, reason)
+  const unchecked = unopened(3, reason)
   expect(intactFirst([unchecked, damaged(2), intact])[0]).toBe(intact)
   expect(intactFirst([damaged(4), unchecked, intact])[0]).toBe(intact)
   expect(intactFirst([unchecked, intact, damaged(0)])[0]).toBe(unchecked)
