@@ -27,6 +27,7 @@ export const withoutRules: ReadonlyArray<string> = [
   "incidents",
   "machine",
   "offsite",
+  "offsiteholds",
   "offsiterun"
 ]
 

@@ -85,9 +85,12 @@ export const nextAfter = ({ schedule: cron }: Pick<Plan, "schedule">, time: numb
     onFailure: () => time + retryMs
   })
 
-export const isRunning = (last: Attempt | undefined, { members }: Pick<ClusterView, "members">): boolean =>
-  last !== undefined && last.endedAt === undefined &&
+/** Whether the process that made an attempt is still a member. */
+export const isAlive = (last: Pick<Attempt, "bootId" | "node">, { members }: Pick<ClusterView, "members">): boolean =>
   members.some(({ bootId, id, status }) => id === last.node && bootId === last.bootId && isActive(status))
+
+export const isRunning = (last: Attempt | undefined, view: Pick<ClusterView, "members">): boolean =>
+  last !== undefined && last.endedAt === undefined && isAlive(last, view)
 
 /** The last recorded state of a destination. */
 export interface Known {

@@ -43,6 +43,33 @@ it("neither deletes nor restores a clone's backups until they are adopted", asyn
   expect(site.backups()).toHaveLength(2)
 })
 
+it("leaves the original's backups to it when a clone goes first", async () => {
+  const site = await start()
+  await site.enable(site.disk, "--keep=3")
+  await site.run("offsite run")
+  const own = site.backups()
+  await using clone = await site.clone()
+  await site.down()
+  expect(await clone.run("offsite enable --keep=1")).toMatch(/deletes nothing[^]*in case this machine is a clone/)
+  expect(await clone.run("offsite run")).toContain("deletes 1 of 3")
+  expect(site.backups()).toEqual([...own, expect.any(String)])
+  await clone.run("offsite enable --adopt")
+  expect(site.backups()).toHaveLength(1)
+})
+
+it("passes over an import with a damaged database, but not one with a sound journal", async () => {
+  const site = await start()
+  CrashedDatabase.write(site.inVolume("other.db"), "header")
+  await site.run(`volume export shop ${site.at("damaged.tar")}`)
+  CrashedDatabase.write(site.inVolume("other.db"))
+  await site.call("/add/2")
+  execFileSync("tar", ["-cf", site.at("sound.tar"), "-C", site.inVolume(".."), "data"])
+  expect(await site.run(`volume import shop ${site.at("sound.tar")}`)).not.toContain("warning")
+  expect(await site.run(`volume import shop ${site.at("damaged.tar")}`)).toContain("database: data/other.db")
+  expect(await site.run("volume restore shop")).toContain("an older one was restored")
+  expect(await site.rows()).toEqual([1, 2])
+})
+
 it("keeps a destination's --keep after a visit to another, and backups that were copied without marks", async () => {
   const site = await start()
   const usb = site.at("usb")
@@ -157,6 +184,9 @@ it.runIf(Privileges.canMount())(
     await site.enable()
     await site.run("offsite run")
     expect(await site.run("offsite run", 1)).toContain("nearly full")
+    inNode("head -c 40M /dev/zero > disk/filler 2> /dev/null || true")
+    expect(await site.run("offsite enable --keep=2", 1)).toContain("the backup failed")
+    inNode("rm disk/filler")
     await site.run("offsite enable --keep=1")
     expect(inNode("ls disk").match(/\.backup$/gm)).toHaveLength(1)
     inNode("umount --lazy disk host/share; mount --bind host/share disk")

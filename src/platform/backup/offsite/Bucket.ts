@@ -100,7 +100,8 @@ const makeClient = (location: Location, bucket: string, options: Options) => {
     return yield* new OffsiteError({
       message: `${base} answered ${detail}${Object.hasOwn(hints, code) ? `; ${hints[code]}` : ""}`,
       isTransient: status >= 500 || [200, 408, 429].includes(status) || code === "RequestTimeout",
-      isFull: status === 507 || /QuotaExceeded|StorageFull/.test(code),
+      // MinIO reports an internal error if its disk fills up during a write.
+      isFull: status === 507 || /QuotaExceeded|StorageFull/.test(code) || text.includes("no space left on device"),
       status
     })
   })

@@ -111,10 +111,13 @@ const takeBackup = Effect.fnUntraced(
     for (const cause of losses) {
       yield* Effect.annotateLogs(Effect.logWarning("the destination of off-site backups has changed"), { cause })
     }
+    yield* (yield* Catalog).refresh
+    const { holds } = yield* Effect.tap(OffsiteSetup.nextHolds(plan), OffsiteSetup.saveHolds)
     const options = {
       ...plan,
       ...Struct.pick(round, ["clusterId", "round"]),
       ...yield* reserveName(round, names),
+      holds,
       passphrase
     }
     const unrecorded = yield* recordRetention(destination, options, names)

@@ -13,6 +13,7 @@ import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import * as Timetable from "../../../library/cluster/Timetable.ts"
 import * as AdminError from "../../api/AdminError.ts"
 import * as OffsiteSchemas from "../../api/OffsiteSchemas.ts"
+import { iso } from "../../api/RolloutView.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
@@ -24,6 +25,7 @@ import * as BackupPlan from "./BackupPlan.ts"
 import * as Destination from "./Destination.ts"
 import { OffsiteError } from "./Destination.ts"
 import * as Encryption from "./Encryption.ts"
+import * as Holds from "./Holds.ts"
 import * as Identity from "./Identity.ts"
 import * as Marks from "./Marks.ts"
 import * as Pruning from "./Pruning.ts"
@@ -38,6 +40,19 @@ export const unseal = Effect.fnUntraced(function*({ sealed }: OffsiteRecord.Plan
     () => new OffsiteError({ message: "the stored credentials are malformed; run `shoal offsite enable` again" })
   )
 })
+
+/** Returns the holds for a backup that starts now, without saving them. */
+export const nextHolds = Effect.fnUntraced(function*(plan: OffsiteSchemas.Retention) {
+  return Holds.next(Option.getOrUndefined(yield* (yield* Catalog).value(Holds.kind, OffsiteRecord.name)), {
+    plan,
+    lineage: yield* OffsiteState.lineage,
+    view: yield* (yield* ClusterManager).view,
+    now: yield* Clock.currentTimeMillis
+  })
+})
+
+export const saveHolds = (state: Holds.State) =>
+  Catalog.use(({ update }) => update(Holds.kind, OffsiteRecord.name, () => Result.succeed(state)))
 
 /** Leaves time to clean up and name the cause, before the gateway ends the admin request after 30 seconds. */
 const deadlineMs = 24_000
@@ -130,17 +145,22 @@ export const enable = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable)
   const text = Result.getOrThrow(Schema.encodeResult(SecretsJson)({ passphrase, ...credentials && { credentials } }))
   const sealed = yield* (yield* Sealing).seal(Redacted.make(text))
   const { lineage, mountPoint, plan } = yield* use(Effect.fnUntraced(function*(destination, found) {
-    yield* Upload.probe(destination)
+    // Lowering `--keep` is the way to make room, so it must work when not even the probe fits.
+    const isExcused = ({ isFull }: OffsiteError): boolean => isFull === true && resolved.expected !== undefined
+    yield* Effect.catchIf(Upload.probe(destination), isExcused, () => Effect.void)
     return { ...yield* survey(destination, change, resolved), mountPoint: found }
   }))
-  if (change.adopt === true) yield* OffsiteState.extendLineage(lineage)
-  const { self: node } = yield* (yield* ClusterManager).view
+  const view = yield* (yield* ClusterManager).view
+  if (change.adopt === true) {
+    yield* OffsiteState.extendLineage(lineage)
+    yield* saveHolds(Holds.released({ plan, view }))
+  }
   return yield* OffsiteState.change(() => ({
     ...plan,
     sealed,
     ...destinationId !== undefined && { destinationId },
     ...mountPoint !== undefined && { mountPoint },
-    ...Identity.isDirectory(plan) && { node }
+    ...Identity.isDirectory(plan) && { node: view.self }
   }))
 })
 
@@ -154,12 +174,20 @@ export const preview = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable
   const resolved = yield* resolve(change)
   const { clusterId, passphrase, use } = resolved
   const now = yield* Clock.currentTimeMillis
+  const holds = change.adopt === true ? [] : (yield* nextHolds(resolved.plan)).holds
   return yield* use(Effect.fnUntraced(function*(destination) {
     const { lineage, plan, stored, warnings } = yield* survey(destination, change, resolved)
     const newest = stored.find(({ mark }) => mark !== undefined)
     const origin = { ...Lineage.next(lineage, stored, { now, writer: undefined, fresh: "" }), clusterId }
     const added = { ...origin, name: Destination.nameOf(origin), mark: "verified" } as const
-    const expired = yield* Pruning.findExpired(destination, { added, stored, lineage, passphrase, keep: plan.keep })
+    const rules = { lineage, passphrase, holds, keep: plan.keep }
+    const { expired, heldUntil } = yield* Pruning.findExpired(destination, { ...rules, added, stored })
+    if (heldUntil !== undefined) {
+      warnings.push(
+        `some backups from before a restart stay until ${iso(heldUntil)} unless the destination is full, ` +
+          "in case this machine is a clone. If it is not, `shoal offsite enable --adopt` deletes them now"
+      )
+    }
     return {
       plan,
       stored: stored.length,

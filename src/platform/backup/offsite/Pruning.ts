@@ -1,14 +1,17 @@
 /** Deletes the backups that `BackupPlan` lets expire, and explains what it leaves alone. */
 import * as Effect from "effect/Effect"
 import * as Struct from "effect/Struct"
+import { iso } from "../../api/RolloutView.ts"
 import type { PassphraseKey } from "../../secrets/SecretSchemas.ts"
 import * as BackupPlan from "./BackupPlan.ts"
 import { backupsIn, type Destination, markOf, OffsiteError } from "./Destination.ts"
+import type { Hold } from "./Holds.ts"
 import * as Marks from "./Marks.ts"
 import * as Verification from "./Verification.ts"
 
 export interface Rules extends BackupPlan.Owner {
   readonly keep: number
+  readonly holds?: ReadonlyArray<Hold>
   readonly passphrase: PassphraseKey
 }
 
@@ -35,24 +38,47 @@ export const checkOrigins = (
   ]
 }
 
+interface Surplus {
+  readonly expired: ReadonlyArray<BackupPlan.Stored>
+  /** When the last hold ends that keeps other backups from expiring. */
+  readonly heldUntil: number | undefined
+}
+
+const surplusOf = (
+  stored: ReadonlyArray<BackupPlan.Retained>,
+  added: BackupPlan.Retained,
+  { holds = [], ...rules }: Pick<Rules, "holds" | "keep" | "lineage">
+): Surplus => {
+  const surplus = BackupPlan.expired(stored, added, rules)
+  const held = holds.flatMap(({ endsAt, keep, upTo }) => {
+    const spare = new Set(BackupPlan.expired(stored.filter(({ at }) => at <= upTo), added, { ...rules, keep }))
+    const backups = new Set(surplus.filter((backup) => backup.at <= upTo && !spare.has(backup)))
+    return backups.size === 0 ? [] : [{ backups, endsAt }]
+  })
+  return {
+    expired: surplus.filter((backup) => !held.some(({ backups }) => backups.has(backup))),
+    heldUntil: held.length === 0 ? undefined : Math.max(...held.map(({ endsAt }) => endsAt))
+  }
+}
+
 /** Returns the backups to delete once `added` is among `stored`. */
 export const findExpired = Effect.fnUntraced(function*(
   destination: Destination,
-  { added, passphrase, stored, ...rules }: Pick<Rules, "keep" | "lineage"> & {
+  { added, passphrase, stored, ...rules }: Pick<Rules, "holds" | "keep" | "lineage"> & {
     readonly added: BackupPlan.Retained
     readonly stored: ReadonlyArray<BackupPlan.Stored>
     readonly passphrase: PassphraseKey | undefined
   }
-): Effect.fn.Return<ReadonlyArray<BackupPlan.Stored>, OffsiteError> {
+): Effect.fn.Return<Surplus, OffsiteError> {
   // Verified backups alone are simply counted.
   if (passphrase === undefined || !stored.some(({ mark }) => mark === "incomplete")) {
-    return BackupPlan.expired(stored, added, rules)
+    return surplusOf(stored, added, rules)
   }
   const outline = Effect.fnUntraced(function*(backup: BackupPlan.Stored) {
     const summary = yield* Marks.read(destination, backup, () => Effect.succeed(passphrase.key))
     return { ...backup, summary: summary && Struct.omit(summary, ["functions", "lineage", "namespaces"]) }
   })
-  return BackupPlan.expired(yield* Effect.forEach(stored, outline, { concurrency: 4 }), added, rules)
+  return surplusOf(yield* Effect.forEach(stored, outline, { concurrency: 4 }), added, rules)
 })
 
 const removeAll = Effect.fnUntraced(function*({ remove }: Destination, backups: ReadonlyArray<BackupPlan.Stored>) {
@@ -91,7 +117,13 @@ export const run = Effect.fnUntraced(function*(destination: Destination, added: 
   const stored = storedBy(rules.clusterId, yield* destination.list)
   const warnings = [...checkOrigins(rules, stored)]
   if (warnings.length > 0) return warnings
-  yield* removeAll(destination, yield* findExpired(destination, { ...rules, added, stored }))
+  const { expired, heldUntil } = yield* findExpired(destination, { ...rules, added, stored })
+  if (heldUntil !== undefined) {
+    yield* Effect.annotateLogs(Effect.logInfo("keeping off-site backups from before a restart"), {
+      until: iso(heldUntil)
+    })
+  }
+  yield* removeAll(destination, expired)
   // This comes last, so that no intact backup is deleted before a preview could have named it.
   const unmarked = stored.filter(({ at, mark }) => mark === undefined && added.at - at > abandonedMs)
   for (const backup of unmarked.slice(0, maxExamined)) {
@@ -101,12 +133,14 @@ export const run = Effect.fnUntraced(function*(destination: Destination, added: 
 }, Effect.catch(({ message }) => Effect.succeed([`cannot delete old backups: ${message}`])))
 
 /** Deletes the backups that exceed `keep` even without a new one, provided that the newest complete one is still
- * intact. Returns whether it has deleted any. */
+ * intact. It ignores holds, which must not stop the backups of a node that has only restarted. Returns
+ * whether it has deleted any. */
 export const makeRoom = Effect.fnUntraced(function*(destination: Destination, rules: Rules) {
   const stored = storedBy(rules.clusterId, yield* destination.list)
   const added = stored.find(({ mark }) => mark === "verified")
-  const expired = added === undefined ? [] : yield* findExpired(destination, { ...rules, added, stored })
-  if (added === undefined || expired.length === 0) return false
+  if (added === undefined) return false
+  const { expired } = yield* findExpired(destination, { ...rules, added, stored, holds: [] })
+  if (expired.length === 0) return false
   yield* Effect.mapError(Verification.run(destination, added.name, rules.passphrase), (failure) =>
     new OffsiteError({
       message: `the destination is full, and nothing was deleted because ${added.name} cannot be verified: ${

@@ -81,3 +81,14 @@ it.each([["  <Error><Code>InternalError</Code></Error>", "InternalError"], ["  "
     expect(methods.at(-1)).toBe("DELETE")
   }
 )
+
+it.each([["no space left on device", true], ["input/output error", false]])(
+  "tells whether an internal error with the cause %j means that the bucket is full",
+  async (cause, isFull) => {
+    const error = `<Error><Code>InternalError</Code><Message>cause(${cause})</Message></Error>`
+    const { put } = await serve((query, { method }) =>
+      query.has("uploads") ? "<UploadId>1</UploadId>" : method === "POST" ? error : method === "HEAD" ? 404 : 200
+    )
+    expect(await Effect.runPromise(Effect.flip(put("large", large)))).toMatchObject({ isFull })
+  }
+)
