@@ -63,7 +63,8 @@ export const install = (): void => {
     }
     return adapt(response)
   }
-  const json: Adapter.Method = (...values) => create(Reflect.apply(Response.json, Response, convert(values)), values[1])
+  const toJson = Response.json.bind(Response)
+  const json: Adapter.Method = (...values) => create(Reflect.apply(toJson, Response, convert(values)), values[1])
   globalThis.fetch = async (...values) => adapt(await Reflect.apply(fetch, globalThis, convert(values)))
   globalThis.Headers = new Proxy(Headers, {
     construct: (target, [init], self) => withUtf8(Reflect.construct(target, [convertHeaders(init)], self))

@@ -218,7 +218,7 @@ export class App {
     const meter = CpuWait.makeMeter(() => CpuWait.threadsOf(this.#group?.pid))
     const cancelTimer = new CpuClock(Clock.system, meter, 2 * Lifecycle.maxCpuWaitMs).setTimer(listenMs, () => {
       this.#hasTimedOut = true
-      this.#end((this.#kind === "workerd" ? WorkerdHost : Command).explainTimeout(listenMs))
+      this.#end(this.#kind === "workerd" ? WorkerdHost.explainTimeout(listenMs) : Command.explainTimeout(listenMs))
     })
     return Ports.waitUntilOpen(this.#port, signal).finally(cancelTimer)
   }

@@ -15,7 +15,11 @@ const write = async (disk: Fetcher, request: Request): Promise<Response> => {
   if (reader === undefined) return disk.fetch(request)
   let reading: Promise<unknown> = Promise.resolve()
   // workerd allows one read at a time.
-  const read = () => reading = reading.then(() => reader.read(new Uint8Array(chunkBytes), { min: chunkBytes }))
+  const read = () => {
+    const next = reading.then(() => reader.read(new Uint8Array(chunkBytes), { min: chunkBytes }))
+    reading = next
+    return next
+  }
   const body = new ReadableStream({
     pull: async (into) => {
       const { done, value } = await read()
