@@ -131,6 +131,14 @@ export const snapshot = (flags: Flags) =>
     (_, taken) => `took ${taken}`
   )
 
+const warnOfMigrations = Effect.fnUntraced(function*(server: URL, name: string) {
+  if ((yield* LiveSettings.read(server, name))?.options?.workerd === undefined) return
+  yield* DeployReport.warn(
+    `${name} applies any D1 migrations that the snapshot lacks. To undo a migration, run \`shoal rollback ${name}\`, ` +
+      "and then restore again with --snapshot"
+  )
+})
+
 export const restore = (flags: Flags) =>
   perform(
     flags,
@@ -138,7 +146,7 @@ export const restore = (flags: Flags) =>
       change(server, "POST /system/volumes/:name/restore", {
         params,
         payload: { node: flags.to, snapshot: flags.snapshot }
-      }),
+      }).pipe(Effect.tap(() => warnOfMigrations(server, flags.name))),
     ({ name, node }, taken) => `restored the volume of ${name} on ${node} from ${taken}`
   )
 

@@ -3,6 +3,7 @@ import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import { DatabaseSync } from "node:sqlite"
+import * as Assets from "../../../src/platform/bundler/workerd/Assets.ts"
 import * as Blobs from "../../../src/platform/bundler/workerd/gate/Blobs.ts"
 import * as Gate from "../../../src/platform/bundler/workerd/gate/Gate.ts"
 import * as History from "../../../src/platform/bundler/workerd/launcher/History.ts"
@@ -10,6 +11,7 @@ import * as Migrations from "../../../src/platform/bundler/workerd/launcher/Migr
 import * as Sql from "../../../src/platform/bundler/workerd/launcher/Sql.ts"
 import * as Stores from "../../../src/platform/bundler/workerd/Stores.ts"
 import * as WorkerdLog from "../../../src/runtime/executor/process/WorkerdLog.ts"
+import { restartFrame, WebSocketFrames } from "../../../src/runtime/gateway/http/WebSocketFrames.ts"
 
 describe("Sql", () => {
   const pieces = [
@@ -89,12 +91,46 @@ it("keeps the rows that refer to a table which a migration replaces", async () =
     `CREATE TABLE users (id PRIMARY KEY); CREATE TABLE posts (user REFERENCES users ON DELETE CASCADE);
     INSERT INTO users VALUES (1), (2); INSERT INTO posts VALUES (1), (2)`,
     rebuild("true"),
+    rebuild("true").replace("foreign_keys=OFF", "defer_foreign_keys=ON"),
+    `PRAGMA foreign_keys=OFF; CREATE TABLE copy AS SELECT * FROM users; DROP TABLE users;
+    CREATE TABLE users (id PRIMARY KEY); INSERT INTO users SELECT * FROM copy`,
     "DELETE FROM users WHERE id = 2"
   )
   await expect(migrate(rebuild("false"))).rejects.toThrow(/m0 failed.*posts refers to a missing row/)
   const database = new DatabaseSync(`${folder}/db`)
   expect(database.prepare("SELECT user FROM posts").all()).toEqual([{ user: 1 }])
   database.close()
+})
+
+it("publishes no symlink to a repository's history, or out of the project", () => {
+  const project = Fs.mkdtempSync(`${Os.tmpdir()}/shoal-`)
+  onTestFinished(() => Fs.rmSync(project, { recursive: true }))
+  const site = `${project}/site`
+  for (const folder of [site, `${project}/.git`]) Fs.mkdirSync(folder)
+  for (const file of ["a.txt", ".git/config"]) Fs.writeFileSync(`${project}/${file}`, "text")
+  const link = (filePath: string, target: string) => {
+    Fs.symlinkSync(target, `${site}/${filePath}`)
+    const index = { manifest: Buffer.alloc(60), files: { ["0".repeat(32)]: { filePath } } }
+    return Object.values(Assets.select(index, { project, site, envFiles: [] }).files)
+  }
+  expect([link("a", "../a.txt"), link("b", "../.git/config")]).toEqual([[{ filePath: "a" }], []])
+  expect(() => link("c", import.meta.filename)).toThrow("outside the project")
+})
+
+it("closes a WebSocket only between frames, and only once", () => {
+  const frames = new WebSocketFrames()
+  const bytes = Buffer.concat([
+    Buffer.of(0x89, 0, 0x81, 1, 0x88, 0x82, 126, 1, 0),
+    Buffer.alloc(256),
+    Buffer.of(0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0),
+    Buffer.alloc(65_536)
+  ])
+  frames.push(bytes)
+  const ends = [...bytes, ...restartFrame].flatMap((byte, at) => {
+    frames.push(Uint8Array.of(byte))
+    return frames.canClose ? [at + 1] : []
+  })
+  expect(ends).toEqual([2, 5, 265, bytes.length])
 })
 
 it("keeps a class's data through renames, and gives it to no new class", () => {

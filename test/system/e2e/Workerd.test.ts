@@ -86,10 +86,24 @@ it("lets only one process open the data", async () => {
 })
 
 it("keeps serving the unchanged database after a migration fails", async () => {
+  const sockets = ["n1", "n2"].map((name) =>
+    new WebSocket(`${site.cluster.node(name).http.replace("http", "ws")}/function/board/socket`)
+  )
+  await Promise.all(sockets.map((socket) => once(socket, "open")))
+  const closed = Promise.all(sockets.map((socket) => once(socket, "close")))
   site.write("board", { "migrations/2_drop.sql": "DROP TABLE posts", "migrations/10_bad.sql": "DELETE FROM posts" })
   expect(await failure(["deploy", project])).toMatch(/taking a snapshot.*10_bad.sql failed.*no such table: posts/)
   expect(await get("posts")).toBe(1)
-  for (const name of ["2_drop", "10_bad"]) Fs.rmSync(Path.join(project, `migrations/${name}.sql`))
+  expect((await closed).map(([{ code }]) => code)).toEqual([1012, 1012])
+  expect(await site.run("logs", "board")).not.toContain("--shutdown-grace")
+  Fs.rmSync(Path.join(project, "migrations/10_bad.sql"))
+  const second = `, { binding = "MORE", database_name = "more", migrations_dir = "more" }`
+  edit("wrangler.toml", `database_id = "1" }`, `$&${second}`)
+  site.write("board", { "more/1_bad.sql": "DELETE FROM absent" })
+  expect(await failure(["deploy", project])).toContain("1_bad.sql failed")
+  expect(await get("posts")).toBe(1)
+  edit("wrangler.toml", second, "")
+  Fs.rmSync(Path.join(project, "migrations/2_drop.sql"))
 })
 
 it("follows renamed stores, and deploys without a binding only on request", async () => {
@@ -124,6 +138,11 @@ it("keeps its data through a new variable and a move", async () => {
   await site.run("volume", "move", "board")
   expect([await get("posts"), await get("visit"), await get("download"), await get("env")])
     .toMatchObject([2, 3, [7], { LATER: "yes" }])
+})
+
+it("warns that a restore alone undoes no migration", async () => {
+  expect(await site.attempt(["volume", "restore", "board"]))
+    .toMatchObject({ code: 0, stderr: expect.stringContaining("shoal rollback board") })
 })
 
 it("explains a platform without workerd, and an installation without a network", async () => {

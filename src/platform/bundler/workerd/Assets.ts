@@ -28,9 +28,18 @@ const isPrivate = (path: string, { envFiles, project, site }: Options): boolean 
   const real = Fs.realpathSync(file)
   const isSettings = /^(?:function\.json|wrangler\.(?:toml|jsonc?))$/.test(Path.relative(project, real))
   return isSettings || envFiles.includes(real) || FileTree.isPrivateKey(real) ||
-    [...path.split("/"), Path.basename(real)].some((name) =>
+    [...path.split("/"), ...Path.relative(Fs.realpathSync(site), real).split(Path.sep)].some((name) =>
       /^\.(?:dev\.vars.*|git|wrangler)$/.test(name) || FileTree.isCredentials(name)
     )
+}
+
+const checkLink = (file: string, { project, site }: Options): void => {
+  const real = Fs.realpathSync(file)
+  if ([project, site].some((folder) => FileTree.isInside(Fs.realpathSync(folder), real))) return
+  throw new Error(
+    `a symlink leads from ${file} to ${real}, which is outside the project: replace the link with a copy of its ` +
+      "target, or list it in .assetsignore"
+  )
 }
 
 /** Withholds credentials. A key is also the file's ETag, so it is derived from the content, where Miniflare uses the
@@ -48,6 +57,7 @@ export const select = (index: Index, options: Options): Index & { readonly withh
       withheld.push(source)
       continue
     }
+    checkLink(source, options)
     hash("sha256", hash("sha256", FileTree.read(source)) + file.filePath, "buffer").copy(
       entry,
       keyStart,

@@ -21,6 +21,12 @@ export class AppSocket extends Net.Socket {
     return this.#wasReset || this.errored !== null
   }
 
+  /** Destroys the socket with a reset, unless it is sending its end, when libuv would refuse and leave it open. */
+  abort(): void {
+    if (this.destroyed || (this.writableEnded && !this.writableFinished)) this.destroy()
+    else this.resetAndDestroy()
+  }
+
   override _write(chunk: unknown, encoding: BufferEncoding, done: Done): void {
     super._write(chunk, encoding, (error) => this.#written(error, done))
   }

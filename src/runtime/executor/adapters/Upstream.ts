@@ -8,7 +8,7 @@ import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.t
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import { StreamTable } from "../../../platform/functions/protocol/StreamTable.ts"
 import { AppSocket } from "./AppSocket.ts"
-import { type Connection, type Pool, UpstreamCall } from "./UpstreamCall.ts"
+import { type CallOptions, type Connection, type Pool, UpstreamCall } from "./UpstreamCall.ts"
 
 export interface Options {
   readonly host: string
@@ -54,8 +54,8 @@ export class Upstream implements Pool {
   }
 
   /** Sends a call. It must not be used after `close`. */
-  call(head: Executor.CallHead): Mux.MuxStream {
-    return new UpstreamCall(this, head)
+  call(head: Executor.CallHead, options?: CallOptions): Mux.MuxStream {
+    return new UpstreamCall(this, head, options)
   }
 
   /** Fails every call and closes every connection. */

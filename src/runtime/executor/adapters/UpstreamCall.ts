@@ -33,6 +33,11 @@ export interface Pool {
   noteSilence(head: Executor.CallHead, socket: AppSocket | undefined): void
 }
 
+export interface CallOptions {
+  /** Whether to end a WebSocket with a reset. After an ordinary close, workerd keeps its half open, and cannot exit. */
+  readonly resetsWebSocket: boolean
+}
+
 /** The gateway's timer starts slightly before this one, so a cancellation this close to the deadline is a timeout. */
 const timeoutSlackMs = 50
 /** Each unacknowledged chunk costs memory regardless of its size. */
@@ -69,6 +74,7 @@ export class UpstreamCall implements Mux.MuxStream {
   onWritable: Mux.MuxStream["onWritable"]
   readonly #pool: Pool
   readonly #head: Executor.CallHead
+  readonly #resetsWebSocket: boolean
   readonly #startedAt = performance.now()
   readonly #readsBefore: number
   readonly #parser: ResponseParser
@@ -91,10 +97,11 @@ export class UpstreamCall implements Mux.MuxStream {
   #delivered = 0
   #isPaused = false
 
-  constructor(pool: Pool, head: Executor.CallHead) {
+  constructor(pool: Pool, head: Executor.CallHead, options?: CallOptions) {
     const length = HttpText.headerOf(head, "content-length")
     this.#pool = pool
     this.#head = head
+    this.#resetsWebSocket = options?.resetsWebSocket === true
     this.#readsBefore = pool.reads
     this.#unsent = Number(length ?? 0)
     this.#mode = !HttpText.hasBody(head) || head.hasBody === false
@@ -275,7 +282,8 @@ export class UpstreamCall implements Mux.MuxStream {
     this.finished = true
     this.#pool.calls.remove(this)
     if (this.#connection === undefined) return
-    this.#connection.socket.destroy()
+    if (this.#isUpgraded && this.#resetsWebSocket) this.#connection.socket.abort()
+    else this.#connection.socket.destroy()
     this.#connection.call = undefined
     this.#connection = undefined
   }

@@ -167,7 +167,9 @@ export class ExecutorInstance implements Executor.Instance {
     const { upstream } = this.#worker
     this.#cpu.note(this.#worker)
     if (upstream !== undefined && !this.isClosed) {
-      const stream = upstream.call(this.#spec.options?.workerd === undefined ? head : withCaller(head))
+      const stream = this.#spec.options?.workerd === undefined
+        ? upstream.call(head)
+        : upstream.call(withCaller(head), { resetsWebSocket: true })
       this.#measure()
       return stream
     }

@@ -10,14 +10,22 @@ import type * as Hop from "../forward/Hop.ts"
 import { Response } from "./Exchange.ts"
 import { HttpCall, type Options } from "./HttpCall.ts"
 import type * as ResponseHeadCache from "./ResponseHeadCache.ts"
+import { restartFrame, WebSocketFrames } from "./WebSocketFrames.ts"
 
 /** How long a client has to read the remaining data and disconnect after the function closes the connection. */
 const lingerMs = 30_000
+
+const linger = (socket: Net.Socket): Net.Socket => {
+  const timer = setTimeout(() => socket.destroy(), lingerMs).unref()
+  return socket.once("close", () => clearTimeout(timer)).resume()
+}
 
 export class WebSocketCall extends HttpCall {
   readonly #exchange: Options["exchange"]
   /** Set once the function has accepted the handshake. */
   #socket: Net.Socket | undefined
+  /** A Worker cannot close its own WebSockets before a restart, because it gets no signal. */
+  #frames: WebSocketFrames | undefined
 
   constructor(options: Options) {
     super(options)
@@ -40,6 +48,7 @@ export class WebSocketCall extends HttpCall {
     } catch {
       return false
     }
+    if (this.pool.manifest.options?.workerd !== undefined) this.#frames = new WebSocketFrames()
     // Read only after the function accepts the handshake. If it refused, it could parse early data as another request.
     const socket = this.#socket = this.#exchange.request.socket
     const body = this.body = new Body(
@@ -57,6 +66,7 @@ export class WebSocketCall extends HttpCall {
   protected override data(chunk: Uint8Array): boolean {
     const socket = this.#socket
     if (socket === undefined) return super.data(chunk)
+    this.#frames?.push(chunk)
     // Copy the chunk if it will be queued, because it is a view that keeps a much larger read buffer alive.
     return socket.write(socket.writableLength > 0 ? new Uint8Array(chunk) : chunk)
   }
@@ -64,12 +74,14 @@ export class WebSocketCall extends HttpCall {
   override finish(trailer: Uint8Array): void {
     const socket = this.#socket
     if (socket === undefined) return super.finish(trailer)
-    const timer = setTimeout(() => socket.destroy(), lingerMs).unref()
-    socket.once("close", () => clearTimeout(timer)).resume().end()
+    linger(socket).end()
   }
 
   override fail(reason: CallError.Reason, detail: CallError.Detail): void {
+    // A forwarded call loses its peer when that drains.
+    const isRestart = reason === "draining" || reason === "peer-lost"
     if (this.#socket === undefined) super.fail(reason, detail)
+    else if (isRestart && this.#frames?.canClose === true) linger(this.#socket).end(restartFrame)
     else this.#socket.destroy()
   }
 }

@@ -33,7 +33,7 @@ const query = async ({ binding }: Config.Database): Promise<unknown> => {
   if (Sql.rebuildsTable(batch.statements)) {
     throw new Error(
       "a query cannot turn foreign keys off, so replacing a table could delete the rows that refer to it. " +
-        "Deploy the SQL as a migration, or remove its PRAGMA foreign_keys"
+        "Deploy the SQL as a migration, or remove its PRAGMA"
     )
   }
   return role === "owner" ? Databases.open(plan, Databases.directory, (run) => run(batch)) : Databases.connect()(batch)

@@ -87,3 +87,24 @@ export const apply = async (
   } else await applyToFile(file, database.name, pending)
   return names
 }
+
+/** No transaction spans databases, so if several have pending migrations, all but the first are tried on a copy. The
+ * caller must hold the lock. */
+export const rehearse = async (plan: Config.Plan): Promise<void> => {
+  const databases = plan.databases.filter(({ migrations }) => migrations.length > 0)
+  if (databases.length < 2) return
+  const pending = await Databases.open(
+    plan,
+    Databases.directory,
+    (run) => Promise.all(databases.map((each) => findPending(run, each)))
+  )
+  const changed = databases.filter((_, at) => pending[at]?.length !== 0)
+  // Several bindings may share a database.
+  for (const [first, ...others] of Map.groupBy(changed, ({ name }) => name).values().drop(1)) {
+    if (first === undefined) continue
+    await Staging.stage(plan, first, async ({ live, staged }) => {
+      Fs.copyFileSync(live, staged, Fs.constants.COPYFILE_FICLONE)
+      for (const each of [first, ...others]) await apply(plan, each, staged)
+    })
+  }
+}

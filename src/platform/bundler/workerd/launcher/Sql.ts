@@ -66,10 +66,14 @@ export async function* stream(chunks: AsyncIterable<string> | Iterable<string>):
   yield statements
 }
 
-/** Whether a script turns foreign keys off to replace a table, as those of Drizzle and Prisma do. D1 ignores the pragma, so
- * dropping the old table would run its `ON DELETE` actions on other tables. */
+/** Whether a script defers foreign keys or turns them off to replace a table, as those of Drizzle and Prisma do. In D1,
+ * dropping the old table would still run its `ON DELETE` actions on other tables. */
 export const rebuildsTable = (statements: ReadonlyArray<string>): boolean =>
-  [/^PRAGMA\s+foreign_keys\s*[=(]\s*['"]?(?:off|false|no|0)\b/i, /^DROP\s+TABLE\b/i, /^ALTER\b.*\bRENAME\s+TO\b/is]
+  [
+    /^PRAGMA\s+(?:defer_foreign_keys|foreign_keys\s*[=(]\s*['"]?(?:off|false|no|0))\b/i,
+    /^DROP\s+TABLE\b/i,
+    /^ALTER\b.*\bRENAME\s+TO\b|^INSERT\b[^']*\bSELECT\b/is
+  ]
     .every((pattern) => statements.some((statement) => pattern.test(statement)))
 
 /** Fails unless the input ends with `mark`. A pipe also ends when its writer dies, and part of a script may be valid. */

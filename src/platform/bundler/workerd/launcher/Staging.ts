@@ -47,31 +47,47 @@ export const transact = async (
   }
 }
 
-/** Replaces a database with an empty one that `fill` has changed. The caller must hold the lock. */
-export const replace = async <A>(
+export interface Files {
+  readonly staged: string
+  readonly live: string
+}
+
+const probe = (plan: Config.Plan, { binding }: Config.Database): Promise<unknown> =>
+  Databases.open(plan, directory, (run) => run({ binding, statements: ["SELECT count(*) FROM sqlite_schema"] }))
+
+/** Stages an empty database for as long as `use` runs. The caller must hold the lock. */
+export const stage = async <A>(
   plan: Config.Plan,
-  { binding }: Config.Database,
-  fill: (files: { readonly staged: string; readonly live: string }) => Promise<A>
+  database: Config.Database,
+  use: (files: Files) => Promise<A>
 ): Promise<A> => {
-  const probe = () =>
-    Databases.open(plan, directory, (run) => run({ binding, statements: ["SELECT count(*) FROM sqlite_schema"] }))
   cleanUp()
   try {
     // workerd derives the file's name from that of the database.
-    await probe()
+    await probe(plan, database)
     const name = Fs.globSync("*/*.sqlite", { cwd: directory }).find((path) => /\/[\da-f]{64}\./.test(path))
     if (name === undefined) throw new Error("workerd created no database file")
     const staged = Path.join(directory, name)
     const live = Path.join(Databases.directory, name)
     // SQLite would apply an old log to the file that replaces its database.
     for (const file of [staged, live]) if (Fs.existsSync(`${file}-wal`)) checkpoint(file)
-    const result = await fill({ staged, live })
-    await probe()
-    checkpoint(staged)
-    Fs.mkdirSync(Path.dirname(live), { recursive: true })
-    History.replace(staged, live)
-    return result
+    return await use({ staged, live })
   } finally {
     cleanUp()
   }
 }
+
+/** Replaces a database with an empty one that `fill` has changed. The caller must hold the lock. */
+export const replace = <A>(
+  plan: Config.Plan,
+  database: Config.Database,
+  fill: (files: Files) => Promise<A>
+): Promise<A> =>
+  stage(plan, database, async ({ live, staged }) => {
+    const result = await fill({ staged, live })
+    await probe(plan, database)
+    checkpoint(staged)
+    Fs.mkdirSync(Path.dirname(live), { recursive: true })
+    History.replace(staged, live)
+    return result
+  })

@@ -63,6 +63,7 @@ export const prepare = async (plan: Config.Plan, env: Environment): Promise<void
   Staging.cleanUp()
   for (const kind of ["d1", "r2", "do"]) Fs.mkdirSync(`${dataPath}/${kind}`, { recursive: true })
   const migrations = hash("sha256", JSON.stringify(databases))
+  if (migrations !== history.migrations) await Migrations.rehearse(plan)
   for (const database of migrations === history.migrations ? [] : databases) {
     for (const name of await Migrations.apply(plan, database)) {
       console.log(`applied the migration ${name} to ${database.name}`)
