@@ -143,7 +143,7 @@ const entryCode = (
   })
   const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
     routes.some(({ type }) => types.includes(type))
-  // A Worker needs no patches to Node.js, which would move it out of its group.
+  // A Worker needs no patches to Node.js.
   const isWorker = emulation >= 3 && routes.every(({ type }) => type === "cloudflare")
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [

@@ -63,7 +63,8 @@ export const canStay = ({ hides, isLoading, key, owner: { kind, path } }: Overri
       // A polyfill is installed before any neighbor runs again. Promises carry the context that selects a member's value.
       return hides === "nothing" || key === "prepareStackTrace" || (isLoading && path !== "Promise.prototype")
     case "class":
-      return hides === "nothing"
+      // The router of a function with routes wraps `listen`, which only a member's own code calls.
+      return hides === "nothing" || (isLoading && pathOf(path, key) === "http.Server.prototype.listen")
     case "data":
       return false
   }

@@ -1,0 +1,37 @@
+/** Runs real bundles with routes in a group, because their router changes shared objects. */
+import { afterAll, expect, it } from "@effect/vitest"
+import * as Calls from "../../runtime/executor/Calls.ts"
+import * as Members from "../../runtime/executor/group/Members.ts"
+import * as Projects from "./Projects.ts"
+
+const projects = Projects.make()
+const open = Members.makeFixture()
+afterAll(projects.close)
+
+const server = `import http from "node:http"\nhttp.createServer((_, response) => response.end("NAME")).listen(3000)`
+const handlers = [
+  ["fetch", 1, `export default () => new Response("NAME")`],
+  ["node", 1, server],
+  ["vercel", 2, server],
+  ["vercel", 2, `export default (_, response) => response.send("NAME")`],
+  ["lambda", 2, `export const handler = async () => ({ statusCode: 200, body: "NAME" })`],
+  ["netlify", 2, `export default () => new Response("NAME")`],
+  ["cloudflare", 1, `export default { fetch: () => new Response("NAME") }`],
+  ["cloudflare", 2, `export default { fetch: () => new Response("NAME") }`]
+] as const
+
+it("keeps functions with routes in their group, each with its own `listen`", async () => {
+  const { pool, start } = await open("without")
+  const neighbor = await start()
+  await Promise.all(handlers.map(async ([type, emulation, source], at) => {
+    const { code } = await projects.bundle(projects.write({
+      "function.json": { type, emulation, group: "g", routes: [{ path: "/", file: "handler.js" }] },
+      "handler.js": source.replace("NAME", `member ${at}`)
+    }))
+    const instance = await start(Buffer.from(code).toString())
+    expect((await Calls.call(instance, "/")).body).toBe(`member ${at}`)
+  }))
+  expect(pool.separations).toEqual([])
+  const isOriginal = `require("http").Server.prototype.listen === require("net").Server.prototype.listen`
+  expect(await Members.evaluate(neighbor, isOriginal)).toBe(true)
+})
