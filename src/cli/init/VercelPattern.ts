@@ -21,9 +21,11 @@ const formsOf = (
   next: string | undefined
 ): ReadonlyArray<Form> => {
   const isSegment = /^\[\^\\?\/\][+*]\??$/.test(pattern)
-  const isWhole = prefix === "/" && /^(?:\/|(?:\.\w+)+$)/.test(next ?? "/")
+  const isWhole = prefix === "/" && /^(?:\/|(?:\.\w+)+(?:\/|$))/.test(next ?? "/")
   const absent: Form = ["", ""]
   const rest: Form = [`${prefix}*`, ":splat"]
+  const isRepeated = pattern === ".+" || (isSegment && /[*+]/.test(modifier))
+  if (isRepeated && suffix === "" && /^\.?$/.test(prefix) && /^(?:\.\w+)?$/.test(next ?? "")) return [rest]
   if (suffix !== "" || !/^[/.]?$/.test(prefix) || (pattern !== ".*" && !(isWhole && (isSegment || pattern === ".+")))) {
     return []
   }
@@ -38,12 +40,14 @@ const formsOf = (
     : [[`/${name}`, name, true], [`/${name}/*`, `${name}/:splat`]]
 }
 
-/** Rewrites the regular expressions of the older `routes` in the syntax of the other rules. */
+/** Rewrites the regular expressions of the older `routes`, and a final `*`, in the syntax of the other rules. */
 const normalize = (source: string): string =>
   source.replace(/^\^|\$$/g, "").replaceAll("\\/", "/").replace(/^(?!\/)/, "/").replace(/\/\?$/, "")
     .replace(/\(\?<(\w+)>/g, ":$1(").replace(/(?<![(\\])\.\*(?![^(]*\))/g, "(.*)")
+    .replace(/(?<=\/[\w-]*)\*(?=(?:\\?\.\w+)?$)/, "(.*)")
 
-/** Returns the patterns that together match the same paths as `source`, or none if it has no equivalent. */
+/** Returns the patterns that together match the same paths as `source`, or none if it has no equivalent. A final
+ * wildcard that starts within a segment, as in `/docs(.+)`, becomes `*`, although that may also be empty. */
 export const convert = (source: string): ReadonlyArray<Pattern> => {
   const parsed = Result.try(() => parse(normalize(source) || "/", { delimiter: "/" }))
   if (Result.isFailure(parsed) || /\\\w/.test(source)) return []

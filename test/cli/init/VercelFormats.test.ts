@@ -80,3 +80,13 @@ it("matches the same paths as path-to-regexp, apart from a trailing slash", () =
   }
   expect(compared).toBeGreaterThan(200)
 })
+
+it.each([
+  ["/api/*", "/api/*"],
+  ["/*.html", "/*.html"],
+  ["/docs(.+)", "/docs*"],
+  ["/docs:path*", "/docs*"],
+  ["/:name.html/raw", "/:name.html/raw"]
+])("translates %s as 0.7.0 did", (source, path) => {
+  expect(VercelPattern.convert(source)).toMatchObject([{ path }])
+})
