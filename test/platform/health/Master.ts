@@ -3,7 +3,7 @@ import * as AlertMessage from "../../../src/platform/health/alerts/AlertMessage.
 import * as AlertRecord from "../../../src/platform/health/alerts/AlertRecord.ts"
 import type { Announced } from "../../../src/platform/health/alerts/Announced.ts"
 import * as Incidents from "../../../src/platform/health/alerts/Incidents.ts"
-import { Quota } from "../../../src/platform/health/alerts/Quota.ts"
+import { makeQuotas } from "../../../src/platform/health/alerts/Quota.ts"
 import * as Check from "../../../src/platform/health/doctor/Check.ts"
 
 export const roundMs = 15_000
@@ -12,7 +12,8 @@ export class Master {
   state: Incidents.State
   readonly sent: Array<string> = []
   isWebhookUp = true
-  readonly #quota = new Quota()
+  readonly #quotas = makeQuotas()
+  format: "json" | "text" = "text"
   #now = 0
 
   constructor(stored: ReadonlyArray<Announced> = []) {
@@ -24,9 +25,9 @@ export class Master {
     for (let at = 0; at < seconds * 1000; at += roundMs) {
       this.state = Incidents.observe(this.state, { problems: results.filter(Check.isProblem), isUnknown }, roundMs)
       this.#now += roundMs
-      const due = this.#quota.admit(Incidents.due(this.state), this.#now)
+      const due = this.#quotas[this.format].admit(Incidents.due(this.state), this.#now)
       if (due.length === 0 || !this.isWebhookUp) continue
-      this.#quota.spend(due, this.#now)
+      this.#quotas[this.format].spend(due, this.#now)
       this.sent.push(AlertMessage.describe("m1", due))
       this.state = Incidents.acknowledge(this.state, due)
     }

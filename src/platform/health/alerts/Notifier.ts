@@ -22,7 +22,7 @@ import * as AlertMessage from "./AlertMessage.ts"
 import * as AlertRecord from "./AlertRecord.ts"
 import type { Announced } from "./Announced.ts"
 import * as Incidents from "./Incidents.ts"
-import { Quota } from "./Quota.ts"
+import { makeQuotas } from "./Quota.ts"
 
 const check = "alerts"
 const heartbeatMs = 60_000
@@ -106,17 +106,17 @@ const beat = Effect.gen(function*() {
 export const make = Effect.gen(function*() {
   const [catalog, { self }] = [yield* Catalog, yield* (yield* ClusterManager).view]
   const [isDue, hasEvaluated] = [yield* Latch.make(), yield* Latch.make()]
-  const quota = new Quota()
+  const quotas = makeQuotas()
   let state = Incidents.restore(yield* readAnnounced)
   let [observedAt, failures] = [yield* monotonicTime, 0]
 
   const deliver = Effect.gen(function*() {
     const { format, webhook } = yield* readSettings
     const now = yield* monotonicTime
-    const due = quota.admit(Incidents.due(state), now)
+    const due = quotas[format].admit(Incidents.due(state), now)
     if (webhook !== null && due.length > 0) {
       yield* send(webhook, AlertMessage.encode(format, AlertMessage.describe(self, due)))
-      quota.spend(due, now)
+      quotas[format].spend(due, now)
       state = Incidents.acknowledge(state, due)
       yield* Metric.update(notifications, 1)
     }
@@ -142,7 +142,7 @@ export const make = Effect.gen(function*() {
 
   const observe = Effect.fnUntraced(function*(observation: Incidents.Observation) {
     const now = yield* monotonicTime
-    const { warnings = false, webhook } = yield* readSettings
+    const { format, warnings = false, webhook } = yield* readSettings
     const problems = observation.problems.filter((each) =>
       each.check !== check && (warnings || each.isWarning !== true)
     )
@@ -151,7 +151,8 @@ export const make = Effect.gen(function*() {
     state = webhook === null ? new Map() : Incidents.observe(known, { ...observation, problems }, elapsedMs)
     observedAt = now
     yield* hasEvaluated.open
-    if (quota.admit(Incidents.due(state), now).length > 0 || failures > 0 || (yield* hasUnsaved)) yield* isDue.open
+    const due = quotas[format].admit(Incidents.due(state), now)
+    if (due.length > 0 || failures > 0 || (yield* hasUnsaved)) yield* isDue.open
     return Incidents.isImminent(state)
   }, Effect.provideService(Catalog, catalog))
   /** `observe` takes an evaluation's problems, and returns whether a notification is about to become due. */

@@ -3,6 +3,7 @@
  *
  * Invariants: M5 (the remembered subjects are bounded). */
 import * as Bounded from "../../../os/Bounded.ts"
+import type { Format } from "../../api/AlertSchemas.ts"
 import type { Incident } from "./Incidents.ts"
 
 const dayMs = 86_400_000
@@ -29,7 +30,7 @@ class Allowance {
 }
 
 /** All times are monotonic. */
-export class Quota {
+class Quota {
   readonly #general = new Allowance({ burst: 48, perDay: 72 })
   readonly #reserve = new Allowance({ burst: 48, perDay: 72 })
   /** When each incident was last part of a message. */
@@ -50,3 +51,9 @@ export class Quota {
     for (const { entry } of sent) Bounded.set(this.#sentAt, entry.key, now, maxSubjects)
   }
 }
+
+/** Only the text format, which is ntfy's, is paced. Slack and Discord have no daily quota. */
+export const makeQuotas = (): Readonly<Record<Format, Pick<Quota, "admit" | "spend">>> => ({
+  text: new Quota(),
+  json: { admit: (due) => due, spend: () => {} }
+})

@@ -203,6 +203,12 @@ describe("the incidents of 0.6.0", () => {
 })
 
 describe("AlertMessage", () => {
+  it.each([["json", true], ["text", false]] as const)("sends every recovery in %s at once: %s", (format, isPrompt) => {
+    const master = Object.assign(new Master(), { format })
+    for (const problem of many(60)) master.watch(90, [problem]).watch(90, [])
+    expect(master.sent.length === 120).toBe(isPrompt)
+  })
+
   it("fits ntfy's limit in any script", () => {
     const [message = ""] = new Master().watch(120, many(20).map((_) => ({ ..._, message: "错".repeat(300) }))).sent
     expect(message).toMatch(/错[^]*and \d+ more/)
