@@ -118,6 +118,48 @@ describe("The package", () => {
   }, patience)
 })
 
+describe("The API reference", () => {
+  const render = (files: Record<string, string>) =>
+    ApiReference.render(
+      new Map(Object.entries(files).map(([name, text]) => [`${name}.d.ts`, text])),
+      ["Shop", "Bank"].map((name) => (
+        { name, entry: "shoal", file: `src/${name}.ts`, topic: "Trade", summary: name, header: `* ${name} (M7).` }
+      ))
+    ).get("docs/api/Shop.md") ?? ""
+
+  it("shows inherited members with their type arguments, except omitted and overridden ones", () => {
+    const Base = `interface Root<T> {\n/** Reads. */\nget(): T }
+export interface Base<U> extends Root<Array<U>> { secret: U; size: number }`
+    const Shop = `import type * as Base from "./Base.ts"
+export interface Shelf extends Omit<Base.Base<string>, "secret"> { size: 1 }`
+    assert.include(render({ Base, Shop }), "interface Shelf {\n  /** Reads. */\n  get(): Array<string>\n  size: 1\n}")
+  })
+
+  it("links a type under its public name, and fails if it has none", () => {
+    const files = {
+      Vault: "export interface Safe {}",
+      Shop: `import type * as Vault from "./Vault.ts"\nexport declare const open: (safe: Vault.Safe) => void`
+    }
+    const page = render({ ...files, Bank: `export type { Safe as Bank } from "./Vault.ts"` })
+    assert.include(page, "(safe: Bank.Bank) => void\n```\n\nSee [Bank.Bank](Bank.md#bank-1).")
+    assert.throws(() => render(files), "Shop.open refers to Vault.Safe, which no page documents")
+  })
+
+  it("starts with layers, and ends with errors, whose fields are plain types", () => {
+    const page = render({
+      Shop: `declare const Sold_base: Schema.Class<Sold, Schema.TaggedStruct<"Sold", {
+    readonly to: Schema.optionalKey<Schema.Literals<readonly ["a", "b"]>>;
+}>, Cause.YieldableError>;
+export declare class Sold extends Sold_base {\n}
+export type Price = number
+export declare const layer: 1`
+    })
+    assert.deepStrictEqual(page.match(/(?<=^## ).+/gm), ["layer", "Price", "Sold"])
+    assert.include(page, `class Sold extends Error {\n  readonly _tag: "Sold"\n  readonly to?: "a" | "b"\n}`)
+    assert.notInclude(page, "M7")
+  })
+})
+
 describe("A type in a public signature", () => {
   const index = `export * as Shop from "./Shop.ts"`
   const other = `export interface Ware { readonly price: number }\nexport declare class Sold extends Error {}`

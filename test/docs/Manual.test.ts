@@ -19,8 +19,13 @@ const exists = (path: string): boolean => Fs.existsSync(Path.join(root, path))
 const capture = (text: string, pattern: RegExp): ReadonlyArray<string> =>
   Array.from(text.matchAll(pattern), ([, match = ""]) => match)
 
+/** Repeated headings are numbered, as on GitHub. */
 const anchors = (page: string): ReadonlyArray<string> =>
   capture(read(page), /^#+ (.*)/gm).map((heading) => heading.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-"))
+    .map((anchor, at, all) => {
+      const repeats = all.slice(0, at).filter((other) => other === anchor).length
+      return repeats === 0 ? anchor : `${anchor}-${repeats}`
+    })
 
 const brokenLinks = (page: string, text: string): ReadonlyArray<string> =>
   capture(text, /\]\((?!https?:)([^)\s]+)\)/g).filter((link) => {

@@ -8,18 +8,21 @@ import * as Entries from "../Entries.ts"
 import * as Published from "../Published.ts"
 import { parse } from "../Source.ts"
 import * as ApiExamples from "./ApiExamples.ts"
+import { Printer } from "./Printer.ts"
 import { read } from "./Repository.ts"
-import { type Export, type Files, Surface } from "./Surface.ts"
+import { type Export, type Files, keyOf, type Place, Surface } from "./Surface.ts"
 
 export const directory = "docs/api"
 
-interface Module {
+export interface Module {
   readonly name: string
   /** The entry point that exports it, such as `shoal/testing`. */
   readonly entry: string
   readonly file: string
   readonly topic: string
   readonly summary: string
+  /** The comment that the file opens with. */
+  readonly header: string
 }
 
 /** Longer signatures are inferred from schemas. They are easier to read in an editor. */
@@ -38,7 +41,8 @@ const modulesOf = (index: string): ReadonlyArray<Module> => {
       const topic = before.match(/(?<=^\/\/ ).+/gm)?.at(-1)
       const summary = /\/\*\* (.+) \*\/\n$/.exec(before)?.[1]
       if (topic === undefined || summary === undefined) throw new Error(`${index}: give ${name} a topic and a summary`)
-      return { name, entry, file: Path.posix.join(Path.posix.dirname(index), path), topic, summary }
+      const file = Path.posix.join(Path.posix.dirname(index), path)
+      return { name, entry, file, topic, summary, header: parse(read(file)).header }
     }
   )
 }
@@ -70,12 +74,73 @@ const signature = (code: string): string => {
   return head !== undefined && isLong ? `${head} /* … */` : shown
 }
 
-const section = ({ declarations, name }: Export, imports: ApiExamples.Imports): string => {
-  const comments = declarations.map(({ comment }) => unwrap(comment).split(/\s*@example\s*/))
+/** Where a declaration is documented. */
+interface Home {
+  readonly module: Module
+  readonly name: string
+}
+
+interface Reference {
+  readonly surface: Surface
+  readonly homeOf: (place: Place, from: Module) => Home | undefined
+}
+
+interface Section {
+  readonly found: Export
+  readonly code: string
+  /** The other exports that the code names. */
+  readonly uses: ReadonlyArray<Home>
+}
+
+const declarationFile = (source: string): string => `${Published.outputName(source)}.d.ts`
+
+const labelOf = ({ module, name }: Home, from: Module): string => module === from ? name : `${module.name}.${name}`
+
+/** Prefers the current page, then the module that declares it, then any that exports it or an alias. */
+const homeFinder = (modules: ReadonlyArray<Module>, surface: Surface): Reference["homeOf"] => {
+  const all = modules.flatMap((module) => surface.list(declarationFile(module.file)).map((_) => ({ ..._, module })))
+  const byPlace = Map.groupBy(all, ({ place }) => keyOf(place))
+  const byName = new Map(all.map((home) => [`${home.module.name}.${home.name}`, home]))
+  return (place, from) => {
+    const homes = byPlace.get(keyOf(place)) ?? []
+    return homes.find(({ module }) => module === from) ??
+      homes.find(({ module }) => declarationFile(module.file) === place.file) ??
+      byName.get(surface.publicName(place) ?? "")
+  }
+}
+
+const toSection = (found: Export, module: Module, { homeOf, surface }: Reference): Section => {
+  const homes = new Map<string, Home | undefined>()
+  const printer = new Printer(surface, (place) => {
+    const home = homeOf(place, module)
+    const label = home === undefined ? `${Path.basename(place.file, ".d.ts")}.${place.name}` : labelOf(home, module)
+    homes.set(label, home)
+    return label
+  })
+  const code = found.declarations.map(({ node }) => signature(printer.print(node, found.place))).join("\n")
+  const shown = new Set(code.replace(/\/\*[^]*?\*\/|\.(?:Type|Encoded)\b/g, "").match(/\w+(?:\.\w+)?/g))
+  const uses = Array.from(homes).filter(([label]) => shown.has(label) && label !== found.name).map(([label, home]) => {
+    if (home !== undefined) return home
+    throw new Error(`${module.name}.${found.name} refers to ${label}, which no page documents. Export it`)
+  })
+  return { found, code, uses }
+}
+
+/** Orders a page: layers, services, other values, types and errors. */
+const rankOf = ({ code, found }: Section, module: Module): number => {
+  if (found.name.startsWith("layer")) return 0
+  if (/^class \w+ extends Error\b/.test(code)) return 4
+  if (/^class \w+ extends Context\./.test(code) || [module.name, "Service"].includes(found.name)) return 1
+  return /^[a-z]/.test(found.name) ? 2 : 3
+}
+
+const section = ({ code, found }: Section, links: ReadonlyArray<string>, imports: ApiExamples.Imports): string => {
+  const comments = found.declarations.map(({ comment }) => unwrap(comment).split(/\s*@example\s*/))
   return [
-    `## ${name}`,
+    `## ${found.name}`,
     ...new Set(comments.map(([text = ""]) => prose(text))),
-    declarations.length === 0 ? "" : block(declarations.map(({ code }) => signature(code)).join("\n")),
+    code === "" ? "" : block(code),
+    links.length === 0 ? "" : `See ${links.join(", ")}.`,
     ...comments.flatMap(([, ...examples]) => examples)
       .map((example) => `Example:\n\n${block(ApiExamples.complete(example, imports))}`)
   ].filter((part) => part !== "").join("\n\n")
@@ -83,14 +148,30 @@ const section = ({ declarations, name }: Export, imports: ApiExamples.Imports): 
 
 const notice = "<!-- Generated by `npm run docs` from the comments in the source. -->"
 
-const page = ({ entry, file, name }: Module, surface: Surface, imports: ApiExamples.Imports): string =>
-  [
+type Pages = ReadonlyMap<Module, ReadonlyArray<Section>>
+
+const link = (home: Home, from: Module, pages: Pages): string => {
+  const { module, name } = home
+  // Headings that differ only in case get numbered anchors.
+  const repeats = [module.name, ...pages.get(module)?.map(({ found }) => found.name) ?? []]
+    .filter((heading) => heading.toLowerCase() === name.toLowerCase()).lastIndexOf(name)
+  const anchor = name.toLowerCase() + (repeats > 0 ? `-${repeats}` : "")
+  return `[${labelOf(home, from)}](${module === from ? "" : `${module.name}.md`}#${anchor})`
+}
+
+/** Cites one of the invariants that are documented for contributors. */
+const citation = / \([A-Z]\d+\)/g
+
+const page = (module: Module, pages: Pages, imports: ApiExamples.Imports): string => {
+  const { entry, header, name } = module
+  return [
     notice,
     `# ${name}`,
-    prose(unwrap(parse(read(file)).header)),
+    prose(unwrap(header)),
     `Import it with \`import { ${name} } from "${entry}"\`, or alone from \`${entry}/${name}\`.`,
-    ...surface.list(`${Published.outputName(file)}.d.ts`).map((found) => section(found, imports))
-  ].join("\n\n") + "\n"
+    ...pages.get(module)?.map((one) => section(one, one.uses.map((home) => link(home, module, pages)), imports)) ?? []
+  ].join("\n\n").replace(citation, "") + "\n"
+}
 
 const index = (modules: ReadonlyArray<Module>): string =>
   [
@@ -106,13 +187,20 @@ const index = (modules: ReadonlyArray<Module>): string =>
   ].join("\n\n") + "\n"
 
 /** Returns the pages by path. `declarations` has the layout of the built package. */
-export const render = (declarations: Files): ReadonlyMap<string, string> => {
-  const modules = Entries.library.flatMap(modulesOf)
-  const surface = new Surface(declarations, {})
+export const render = (
+  declarations: Files,
+  modules: ReadonlyArray<Module> = Entries.library.flatMap(modulesOf)
+): ReadonlyMap<string, string> => {
+  const surface = new Surface(declarations, Object.fromEntries(modules.map((_) => [_.name, declarationFile(_.file)])))
   const imports = new Map(modules.map(({ entry, name }) => [name, entry]))
+  const reference = { surface, homeOf: homeFinder(modules, surface) }
+  const pages: Pages = new Map(modules.map((module) => {
+    const sections = surface.list(declarationFile(module.file)).map((found) => toSection(found, module, reference))
+    return [module, sections.toSorted((a, b) => rankOf(a, module) - rankOf(b, module))]
+  }))
   return new Map([
     [`${directory}/README.md`, index(modules)],
-    ...modules.map((module) => [`${directory}/${module.name}.md`, page(module, surface, imports)] as const)
+    ...modules.map((module) => [`${directory}/${module.name}.md`, page(module, pages, imports)] as const)
   ])
 }
 

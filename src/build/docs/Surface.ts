@@ -6,7 +6,7 @@ import { childrenOf, isNode, type Node, parse } from "../Source.ts"
 export type Files = ReadonlyMap<string, string>
 
 /** Identifies a declaration. The name `*` refers to the whole module. */
-interface Place {
+export interface Place {
   readonly file: string
   readonly name: string
   /** The doc comment of a re-export. */
@@ -22,7 +22,7 @@ interface Module {
   readonly declarations: ReadonlyMap<string, ReadonlyArray<Declaration>>
 }
 
-interface Declaration {
+export interface Declaration {
   readonly node: Node
   /** The leading doc comment. */
   readonly comment: string
@@ -31,7 +31,8 @@ interface Declaration {
 /** A public export. A class and a type may share a name, and a function may have overloads. */
 export interface Export {
   readonly name: string
-  readonly declarations: ReadonlyArray<{ readonly comment: string; readonly code: string }>
+  readonly place: Place
+  readonly declarations: ReadonlyArray<Declaration>
 }
 
 interface Mention {
@@ -42,15 +43,15 @@ interface Mention {
 
 const whole = "*"
 
-const keyOf = ({ file, name }: Place): string => `${file}#${name}`
+export const keyOf = ({ file, name }: Place): string => `${file}#${name}`
 
 /** Returns an identifier's name or a literal's text. */
-const nameOf = (node: unknown): string => {
+export const nameOf = (node: unknown): string => {
   const name = isNode(node) ? node["name"] ?? node["value"] : undefined
   return typeof name === "string" ? name : ""
 }
 
-const listOf = (value: unknown): ReadonlyArray<Node> => Array.isArray(value) ? value.filter(isNode) : []
+export const listOf = (value: unknown): ReadonlyArray<Node> => Array.isArray(value) ? value.filter(isNode) : []
 
 /** Resolves an import in `from`. Returns undefined for external packages. */
 const resolve = (from: string, source: unknown): string | undefined => {
@@ -60,7 +61,7 @@ const resolve = (from: string, source: unknown): string | undefined => {
 }
 
 /** Returns the doc comment immediately before `start`. */
-const commentBefore = (text: string, start: number): string => {
+export const commentBefore = (text: string, start: number): string => {
   let end = start
   while (end > 0 && text.charCodeAt(end - 1) <= 32) end--
   const begin = text.lastIndexOf("/*", end - 2)
@@ -164,7 +165,33 @@ export class Surface {
     }
   }
 
-  private declarationsOf(key: string): ReadonlyArray<Declaration> {
+  textOf(file: string): string {
+    return this.modules.get(file)?.text ?? ""
+  }
+
+  /** Returns a name under which users can import a declaration, such as `shoal.Leader.Term`. */
+  publicName(place: Place): string | undefined {
+    return this.isInternal(keyOf(place)) ? undefined : this.named.get(keyOf(place))
+  }
+
+  /** Whether only an alias makes a declaration importable. */
+  isAliased(place: Place): boolean {
+    return this.named.has(keyOf(place)) && !this.exported.has(keyOf(place))
+  }
+
+  /** Returns the declaration that a node refers to, unless it is outside this package. */
+  referent(file: string, node: Node): Place | undefined {
+    if (node.type === "TSTypeReference") return this.target(file, node["typeName"])
+    if (node.type === "TSTypeQuery") return this.target(file, node["exprName"])
+    if (node.type === "TSInterfaceHeritage") return this.target(file, node["expression"])
+    if (node.type === "ClassDeclaration") return this.target(file, node["superClass"])
+    if (node.type !== "TSImportType") return undefined
+    const from = resolve(file, node["source"] ?? node["argument"])
+    const path = isNode(node["qualifier"]) ? pathOf(node["qualifier"]) : []
+    return from === undefined ? undefined : this.within({ file: from, name: "*" }, path)
+  }
+
+  declarationsOf(key: string): ReadonlyArray<Declaration> {
     return this.modules.get(fileOf(key))?.declarations.get(key.slice(key.indexOf("#") + 1)) ?? []
   }
 
@@ -228,22 +255,15 @@ export class Surface {
     const add = (place: Place | undefined, inlined?: string): void => {
       if (place !== undefined && place.name !== "*") found.push({ place, inlined })
     }
-    const text = this.modules.get(file)?.text ?? ""
+    const text = this.textOf(file)
     const visit = (node: Node): void => {
       if (isMember(node) && commentBefore(text, node.start).includes("@internal")) return
       const { indexType: index, objectType: object } = node
       if (node.type === "TSIndexedAccessType" && isNode(object) && isNode(index) && index.type === "TSLiteralType") {
         return add(this.target(file, object["typeName"]), nameOf(index["literal"]))
       }
-      if (node.type === "TSTypeReference") add(this.target(file, node["typeName"]))
-      if (node.type === "TSTypeQuery") add(this.target(file, node["exprName"]))
-      if (node.type === "TSInterfaceHeritage") add(this.target(file, node["expression"]), whole)
-      if (node.type === "ClassDeclaration") add(this.target(file, node["superClass"]), whole)
-      if (node.type === "TSImportType") {
-        const from = resolve(file, node["source"] ?? node["argument"])
-        const path = isNode(node["qualifier"]) ? pathOf(node["qualifier"]) : []
-        if (from !== undefined) add(this.within({ file: from, name: "*" }, path))
-      }
+      const isBase = node.type === "TSInterfaceHeritage" || node.type === "ClassDeclaration"
+      add(this.referent(file, node), isBase ? whole : undefined)
       for (const child of childrenOf(node)) visit(child)
     }
     visit(node)
@@ -255,19 +275,9 @@ export class Surface {
     return Array.from(this.exportsOf(file)).flatMap(([name, place]) => {
       const end = this.follow(place)
       if (end === undefined || this.isInternal(keyOf(end))) return []
-      const { text = "" } = this.modules.get(end.file) ?? {}
-      const declarations = this.declarationsOf(keyOf(end)).map(({ comment, node }) => {
-        // The compiler moves a class's base expression into a constant.
-        const base = this.declarationsOf(keyOf({ ...end, name: nameOf(node["superClass"]) }))
-          .filter(({ node }) => node.type === "VariableDeclaration")
-        const [code = "", baseCode] = [node, ...base.map(({ node }) => node)].map((_) => text.slice(_.start, _.end))
-        const type = baseCode?.replace(/^declare const \w+: |;$/g, "")
-        return {
-          comment: place.note || comment,
-          code: type === undefined ? code : code.replace(/\w+_base\b/, () => type)
-        }
-      })
-      return [{ name, declarations }]
+      const declarations = this.declarationsOf(keyOf(end))
+        .map(({ comment, node }) => ({ node, comment: place.note || comment }))
+      return [{ name, place: end, declarations }]
     })
   }
 

@@ -1,6 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
+import { MemberIdSchema } from "../../../../src/library/swim/Member.ts"
 import type { Retention } from "../../../../src/platform/api/OffsiteSchemas.ts"
 import * as Archive from "../../../../src/platform/backup/Archive.ts"
 import * as Lineage from "../../../../src/platform/backup/Lineage.ts"
@@ -16,7 +17,7 @@ const body = Archive.write({ createdAt: DateTime.makeUnsafe(0), functions: [], l
 const daily = { schedule: "0 0 * * *", keep: 3 }
 const hourly = { schedule: "0 * * * *", keep: 1 }
 /** The last backup's process is never a member, as if the node restarted before each backup. */
-const view = { self: "n1", members: [] }
+const view = { self: MemberIdSchema.make("n1"), members: [] }
 
 const make = () => {
   const { destination, objects } = MemoryDestination.make()
