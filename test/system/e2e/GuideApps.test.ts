@@ -3,18 +3,13 @@ import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
 import { promisify } from "node:util"
-import { read, root } from "../../../src/build/docs/Repository.ts"
+import { root } from "../../../src/build/docs/Repository.ts"
+import { blockOf } from "../../docs/CodeBlocks.ts"
 import * as Site from "./Site.ts"
 
 let site: Site.Site
 beforeAll(async () => void (site = await Site.start(3, { args: ["--isolation=required"] })))
 afterAll(() => site?.cluster.stop())
-
-const blockOf = (page: string, text: string): string =>
-  Array.from(read(page).matchAll(/^```\w+\n([^]*?)^```/gm), ([, code = ""]) => code).find((code) =>
-    code.includes(text)
-  ) ??
-    expect.fail(`${page} has no example with ${text}`)
 
 it.each([
   ["readme", "README.md", "// visits.js", "--kv=STATS"],
