@@ -3,6 +3,7 @@ import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import { DatabaseSync } from "node:sqlite"
+import { vi } from "vitest"
 import * as Assets from "../../../src/platform/bundler/workerd/Assets.ts"
 import * as Blobs from "../../../src/platform/bundler/workerd/gate/Blobs.ts"
 import * as Gate from "../../../src/platform/bundler/workerd/gate/Gate.ts"
@@ -131,6 +132,23 @@ it("closes a WebSocket only between frames, and only once", () => {
     return frames.canClose ? [at + 1] : []
   })
   expect(ends).toEqual([2, 5, 265, bytes.length])
+})
+
+it("delays a stop only for the rest of the grace of a Worker that uses waitUntil", async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const APP = { fetch: () => Promise.resolve(new Response()), scheduled: vi.fn() }
+  const stop = async (USES_WAIT_UNTIL: boolean): Promise<number> => {
+    let seconds = 0
+    const request = new Request("http://app/cdn-cgi/grace", { headers: { "x-shoal-health": "5000" } })
+    const response = Gate.fetch(request, { APP, USES_WAIT_UNTIL })
+    for (; vi.getTimerCount() > 0; seconds++) vi.advanceTimersByTime(1000)
+    expect((await response).status).toBe(204)
+    return seconds
+  }
+  await Gate.fetch(new Request("http://app/"), { APP })
+  vi.advanceTimersByTime(2000)
+  expect([await stop(false), await stop(true), await stop(true)]).toEqual([0, 3, 0])
 })
 
 it("keeps a class's data through renames, and gives it to no new class", () => {

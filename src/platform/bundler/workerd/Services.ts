@@ -25,6 +25,7 @@ export interface Parts {
   /** Miniflare's configuration. */
   readonly recorded: Config
   readonly code: Worker
+  readonly usesWaitUntil: boolean
   /** The code of `GateMain`. */
   readonly gate: string
   readonly assets: Assets.Index | undefined
@@ -144,18 +145,18 @@ export const make = (parts: Parts): Config => {
   const hasBuckets = stores.buckets.size > 0
   const gate = ownWorker(parts, names.gate, [
     bind("APP", names.app),
+    { name: "USES_WAIT_UNTIL", json: String(parts.usesWaitUntil) },
     ...assets === undefined ? [] : [bind("SITE", routes === undefined ? site.router : site.server)],
     ...routes === undefined ? [] : [{ name: "ROUTES", json: JSON.stringify(routes) }],
     ...hasBuckets ? [bind("BLOBS", "r2:storage"), bind("SYNC", names.sync)] : [],
     ...stores.namespaces.size === 0 ? [] : [bind("KV", names.kv)]
   ])
-  const d1 =
-    () => [
-      disk("d1"),
-      borrow(parts, "d1:db"),
-      borrow(parts, "d1:db:entry"),
-      ownWorker(parts, names.d1, databasesOf(stores))
-    ]
+  const d1 = () => [
+    disk("d1"),
+    borrow(parts, "d1:db"),
+    borrow(parts, "d1:db:entry"),
+    ownWorker(parts, names.d1, databasesOf(stores))
+  ]
   const r2 = () => [
     disk("r2"),
     borrow(parts, "r2:bucket", bind("MINIFLARE_BLOBS", names.gate, "blobs")),

@@ -20,8 +20,13 @@ const moduleTypes: Readonly<Record<string, string>> = {
 }
 const blobTypes: Readonly<Record<string, string>> = { wasm_module: "wasmModule", text_blob: "text", data_blob: "data" }
 
+interface Uploaded {
+  readonly code: Config.Worker
+  readonly usesWaitUntil: boolean
+}
+
 /** Returns a Worker's code, and the bindings that hold files. */
-export const read = async (bytes: Buffer<ArrayBuffer>, embed: Embed): Promise<Config.Worker> => {
+export const read = async (bytes: Buffer<ArrayBuffer>, embed: Embed): Promise<Uploaded> => {
   const boundary = bytes.toString("latin1", 2, bytes.indexOf("\r\n"))
   const form = await new Response(bytes, { headers: { "content-type": `multipart/form-data; boundary=${boundary}` } })
     .formData()
@@ -41,8 +46,12 @@ export const read = async (bytes: Buffer<ArrayBuffer>, embed: Embed): Promise<Co
   const bindings = (metadata.bindings ?? []).flatMap(({ name, part, type }) =>
     blobTypes[type] === undefined ? [] : { name, [blobTypes[type]]: parts.get(part)?.file }
   )
-  if (script !== undefined) return { serviceWorkerScript: parts.get(script)?.file, bindings }
+  // The router of every Pages project passes the method on.
+  const usesWaitUntil = bytes.toString("latin1").replace("waitUntil: workerContext.waitUntil.bind(", "").includes(
+    "waitUntil"
+  )
+  if (script !== undefined) return { code: { serviceWorkerScript: parts.get(script)?.file, bindings }, usesWaitUntil }
   const modules = [...parts].sort(([a], [b]) => Number(b === main) - Number(a === main))
     .map(([name = "", { file, type }]) => ({ name: name.replace(/^\.\//, ""), [type]: file }))
-  return { modules, bindings }
+  return { code: { modules, bindings }, usesWaitUntil }
 }

@@ -77,7 +77,7 @@ const compile = async (directory: string, { kv, onProgress, settings }: Request,
   const stores = Stores.make(project, settings, kv)
   const gate = await ShippedCode.of(new URL("./gate/GateMain.ts", import.meta.url))
   const plan: Config.Plan = {
-    ...Services.make({ project, stores, recorded, code: await Upload.read(form, embed), gate, assets, embed }),
+    ...Services.make({ project, stores, recorded, ...await Upload.read(form, embed), gate, assets, embed }),
     stores: stores.all,
     retired: stores.retired,
     databases: stores.databases.map(({ directory: _, migrations, ...database }) => ({

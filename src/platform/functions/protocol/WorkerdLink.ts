@@ -25,3 +25,6 @@ export const script = "workerd.sh"
 
 /** Follows the SQL that `shoal d1` sends to the launcher. */
 export const endOfSql = "\n-- end of shoal d1\n"
+
+/** Responds once the last call's `waitUntil` work has had the milliseconds in `healthHeader`. */
+export const gracePath = "/cdn-cgi/grace"

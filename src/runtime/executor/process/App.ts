@@ -282,7 +282,10 @@ export class App {
 
   async #terminate(): Promise<void> {
     const graceMs = this.#hasTimedOut ? BriefMs : this.#options.graceMs
-    if (await this.#group?.stop(graceMs) === "killed" && !this.#hasTimedOut) {
+    const leftMs = this.#kind === "workerd" && this.#isReady
+      ? Math.max(BriefMs, await WorkerdHost.awaitGrace(Ports.loopback, this.#port, graceMs))
+      : graceMs
+    if (await this.#group?.stop(leftMs) === "killed" && !this.#hasTimedOut) {
       const text = `the app was killed because it was still running ${graceMs / 1000} s after SIGTERM`
       this.#output.writer.line("warn", `${text}; raise --shutdown-grace to give it more time`)
     }

@@ -23,6 +23,27 @@ export const explainTimeout = (listenMs: number): string =>
   `the Worker did not start within ${Math.round(listenMs / 1000)} s, or another process still had its data open. ` +
   "For a long migration, raise --startup-timeout."
 
+/** Waits for the Worker's `waitUntil` work, and returns what is left of `graceMs`. */
+export const awaitGrace = (host: string, port: number, graceMs: number): Promise<number> =>
+  new Promise((resolve) => {
+    const deadline = performance.now() + graceMs
+    const done = (): void => resolve(deadline - performance.now())
+    const headers = { [WorkerdLink.healthHeader]: graceMs }
+    const request = {
+      host,
+      port,
+      path: WorkerdLink.gracePath,
+      headers,
+      agent: false,
+      signal: AbortSignal.timeout(graceMs)
+    }
+    // A Worker that cannot answer has exited, or has had its time.
+    process.getBuiltinModule("node:http").get(request, (response) => response.resume()).on("error", done).on(
+      "close",
+      done
+    )
+  })
+
 /** Flushes a file, and the directories between it and `root`. The path comes from a sandbox. */
 const flush = async (root: string, url: string): Promise<void> => {
   const file = await Fs.realpath(Path.join(root, WorkerdLink.dataPath, decodeURIComponent(url))).catch(() => "")

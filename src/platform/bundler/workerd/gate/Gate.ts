@@ -9,6 +9,16 @@ interface Env {
   /** Serves the assets. Unless there are `ROUTES`, it also decides which requests go to the app. */
   readonly SITE?: Fetcher
   readonly ROUTES?: Routes
+  readonly USES_WAIT_UNTIL?: boolean
+}
+
+let lastResponseAt = -Infinity
+
+/** workerd neither waits for `waitUntil` work before it exits, nor tells whether there is any. */
+const awaitGrace = async ({ USES_WAIT_UNTIL }: Env, graceMs: number): Promise<Response> => {
+  const leftMs = lastResponseAt + graceMs - Date.now()
+  if (USES_WAIT_UNTIL === true && leftMs > 0) await new Promise((resolve) => setTimeout(resolve, leftMs))
+  return new Response(null, { status: 204 })
 }
 
 /** Matches a rule of `_routes.json`, in which a final slash is optional. */
@@ -53,7 +63,9 @@ const handle = async (request: Request, env: Env): Promise<Response> => {
   const { origin, pathname, search } = new URL(request.url)
   const header = (name: string): string | null => request.headers.get(name)
   if (/^\/+cdn-cgi(?:\/|$)/i.test(pathname)) {
-    const isCheck = pathname === WorkerdLink.healthPath && header(WorkerdLink.healthHeader) !== null
+    const fromNode = header(WorkerdLink.healthHeader)
+    if (pathname === WorkerdLink.gracePath && fromNode !== null) return awaitGrace(env, Number(fromNode))
+    const isCheck = pathname === WorkerdLink.healthPath && fromNode !== null
     return isCheck ? new Response("ok") : new Response("Not Found", { status: 404 })
   }
   const time = header(ScheduledCall.timeHeader)
@@ -69,7 +81,7 @@ const handle = async (request: Request, env: Env): Promise<Response> => {
   const clientAcceptEncoding = header("accept-encoding") ?? ""
   const init = { headers, redirect: "manual", cf: { clientAcceptEncoding } } as const
   return withAcceptedEncoding(
-    await targetOf(env, pathname).fetch(new Request(url, request), init),
+    await targetOf(env, pathname).fetch(new Request(url, request), init).finally(() => lastResponseAt = Date.now()),
     clientAcceptEncoding
   )
 }
