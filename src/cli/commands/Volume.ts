@@ -137,7 +137,7 @@ const warnOfMigrations = Effect.fnUntraced(function*(server: URL, name: string) 
     `${name} applies any D1 migrations that the snapshot lacks. To undo a migration, run \`shoal rollback ${name}\`, ` +
       "and then restore again with --snapshot"
   )
-})
+}, Effect.catch(({ message }) => DeployReport.warn(`cannot check for D1 migrations: ${message}`)))
 
 export const restore = (flags: Flags) =>
   perform(

@@ -1,5 +1,4 @@
 /** Starts and saturates the servers that `spread` and `curve` compare. */
-import * as Workerd from "./Workerd.ts"
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import { promisify } from "node:util"
@@ -7,6 +6,7 @@ import * as ProcessTree from "../functions/ProcessTree.ts"
 import { sum, tally } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
+import * as Workerd from "./Workerd.ts"
 
 export interface Contestant {
   readonly name: string
@@ -46,9 +46,17 @@ export const startCluster = async (
 }
 
 /** Starts workerd twice. It needs a routing Worker to serve many functions on one port, and is fastest without. */
-export const startWorkerd = async (functions: ReadonlyMap<string, string>): Promise<readonly [Contestant, Contestant]> => [
+export const startWorkerd = async (
+  functions: ReadonlyMap<string, string>
+): Promise<readonly [Contestant, Contestant]> => [
   { name: "workerd, routed", nodes: [99], pids: [await Workerd.start(99, functions)], emptyMb: 0 },
-  { name: "workerd, a port each", nodes: [100], hasPorts: true, pids: [await Workerd.start(100, functions, true)], emptyMb: 0 }
+  {
+    name: "workerd, a port each",
+    nodes: [100],
+    hasPorts: true,
+    pids: [await Workerd.start(100, functions, true)],
+    emptyMb: 0
+  }
 ]
 
 /** Calls every function once, and returns the number of failed or wrong calls. */
@@ -85,7 +93,14 @@ export const load = async (
     end
     function request() return all[math.random(#all)] end`
   )
-  const flags = [`-t${threads}`, `-c${threads * Math.ceil(connections / nodes.length / threads)}`, `-d${seconds}s`, "--timeout=60s", "-s", script]
+  const flags = [
+    `-t${threads}`,
+    `-c${threads * Math.ceil(connections / nodes.length / threads)}`,
+    `-d${seconds}s`,
+    "--timeout=60s",
+    "-s",
+    script
+  ]
   const before = { all: total(pids, ProcessTree.processTime), nodes: total(pids, ProcessTree.timeOf) }
   const outputs = await Promise.all(nodes.map((node) => promisify(execFile)("wrk", [...flags, Fleet.urlOf(node)])))
   const count = (pattern: RegExp): number =>

@@ -61,7 +61,9 @@ export const run = async (options: Options): Promise<boolean> => {
     )
   const describe = (contestant: Contestant, count: number): string =>
     `${median(contestant, count, "micros").toFixed(0)} µs of CPU per call` +
-    (contestant === workerd || contestant === direct ? "" : ` (${median(contestant, count, "nodeMicros").toFixed(0)} in the nodes)`) +
+    (contestant === workerd || contestant === direct
+      ? ""
+      : ` (${median(contestant, count, "nodeMicros").toFixed(0)} in the nodes)`) +
     ` at ${median(contestant, count, "perSecond").toFixed(0)} calls/s`
   const compare = (baseline: Contestant, count: number): string =>
     (median(shoal, count, "micros") / median(baseline, count, "micros")).toFixed(2)

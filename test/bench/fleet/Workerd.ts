@@ -37,7 +37,11 @@ const toSocket = (service: string, node: number): string =>
 
 /** Serves the functions behind a routing Worker on the port of the node with the index `node`, and returns the process
  * ID. With `hasPorts`, each function gets one of the ports from there on instead. */
-export const start = async (node: number, functions: ReadonlyMap<string, string>, hasPorts = false): Promise<number> => {
+export const start = async (
+  node: number,
+  functions: ReadonlyMap<string, string>,
+  hasPorts = false
+): Promise<number> => {
   const directory = Path.join(Fleet.scratch, `workerd${node}`)
   const names = [...functions.keys()]
   const config = `using Workerd = import "/workerd/workerd.capnp";

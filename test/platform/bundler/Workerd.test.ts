@@ -118,6 +118,26 @@ it("publishes no symlink to a repository's history, or out of the project", () =
   expect(() => link("c", import.meta.filename)).toThrow("outside the project")
 })
 
+it("finds the ends of seeded frames in any chunks", () => {
+  for (let seed = 0; seed < 200; seed++) {
+    const noise = hash("sha512", String(seed), "buffer")
+    const all = Array.from(
+      noise.subarray(0, 8),
+      (size) =>
+        Buffer.concat([size < 126 ? Buffer.of(0x82, size) : Buffer.of(0x82, 126, 0, size), Buffer.alloc(size, noise)])
+    )
+    const ends = all.map((_, at) => Buffer.concat(all.slice(0, at + 1)).length)
+    const bytes = Buffer.concat(all)
+    const frames = new WebSocketFrames()
+    for (let at = 0; at < bytes.length;) {
+      const chunk = bytes.subarray(at, at + 1 + noise.readUInt8(at % noise.length) % 9)
+      frames.push(chunk)
+      at += chunk.length
+      expect(frames.canClose, `seed ${seed}`).toBe(ends.includes(at))
+    }
+  }
+})
+
 it("closes a WebSocket only between frames, and only once", () => {
   const frames = new WebSocketFrames()
   const bytes = Buffer.concat([
