@@ -115,7 +115,9 @@ const toggle = Effect.fnUntraced(function*(placer: Service, given: string, messa
   const isRunning = Effect.gen(function*() {
     const copies = [placer.tasks.status(name), ...(yield* placer.peers.others(name)).map(({ status }) => status)]
     return copies.some((status) => (status?.copies.length ?? 0) > 0) ||
-      (yield* placer.survey).some(({ pools }) => pools.some((pool) => pool.name === name))
+      (yield* placer.survey).some(({ pools, stopping = [] }) =>
+        stopping.includes(name) || pools.some((pool) => pool.name === name)
+      )
   })
   yield* Effect.repeat(isRunning, { while: (running) => running, schedule: Schedule.spaced("200 millis") }).pipe(
     Effect.timeoutOrElse({

@@ -32,6 +32,7 @@ const NodeLoad = Schema.Struct({
   reserved: Reserved,
   sizes: Schema.optionalKey(Schema.Array(Schema.Tuple([Schema.String, Schema.Finite]))),
   unstarted: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, version: Schema.String }))),
+  stopping: Schema.optionalKey(Schema.Array(Schema.String)),
   rotated: Schema.optionalKey(Schema.Array(Schema.String)),
   separations: Schema.optionalKey(Schema.Array(Schema.Struct({
     name: Schema.String,

@@ -60,6 +60,22 @@ it("shows a maintenance page on every node until the app is started again", asyn
   expect((await visit()).map(({ body }) => body)).toEqual(["online", "online"])
 })
 
+it("returns from a stop only once the app has exited", async () => {
+  const slow = Path.join(folder, "slow")
+  Project.write(slow, {
+    "package.json": `{ "scripts": { "start": "node server.js" } }`,
+    "server.js": `require("http").createServer((_, response) => response.end()).listen(process.env.PORT, "127.0.0.1")
+      process.on("SIGTERM", () => setTimeout(() => {
+        require("fs").writeFileSync("data/state", "closed")
+        process.exit()
+      }, 4000))`
+  })
+  await run(["deploy", slow, "--volume=data", "--shutdown-grace=30s"])
+  Fs.rmSync(slow, { recursive: true })
+  await run(["stop", "slow"])
+  expect(await run(["run", "slow", "--", "cat data/state"])).toBe("closed")
+})
+
 it("runs a scheduled command with the app's volume", async () => {
   await run(["update", "ledger", "--schedule=@yearly", "--schedule-command=echo swept > data/swept.txt"])
   await run(["schedules", "run", "ledger"])

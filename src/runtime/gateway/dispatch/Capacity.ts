@@ -64,6 +64,7 @@ export class Capacity {
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     const unstarted = rotations.listUnstarted()
     const rotated = rotations.listRotated()
+    const stopping = [...new Set(local.exiting.values())].filter((name) => local.stopped.has(name))
     const { expired, spareMb = freeMb } = local.eviction
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
@@ -79,6 +80,7 @@ export class Capacity {
       pools,
       ...cpuShortage !== undefined && { cpuShortage },
       ...unstarted.length > 0 && { unstarted },
+      ...stopping.length > 0 && { stopping },
       ...rotated.length > 0 && { rotated },
       ...separations.length > 0 && { separations }
     }

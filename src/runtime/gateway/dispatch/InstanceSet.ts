@@ -38,6 +38,8 @@ export interface Owner extends InstanceStart.Resources {
   readonly hasLeft: boolean
   /** The functions that `shoal stop` keeps offline. */
   readonly stopped: ReadonlyMap<string, string>
+  /** The function of each instance that takes no more calls, until its process has exited. */
+  readonly exiting: Map<Slot, string>
   /** Whether a version is pinned to another node. */
   readonly isElsewhere: (manifest: Link.Version) => boolean
   readonly link: Pick<ControlLink, "notify">
@@ -251,11 +253,13 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     const { now } = this.#owner
     const pause = () => Clock.sleep(this.#owner, drainPollMs, { ref: false })
     this.#remove(slot)
+    this.#owner.exiting.set(slot, this.manifest.name)
     // Calls and connections have their own deadlines.
     while (!slot.hasEnded && slot.inflight + slot.connections > 0) await pause()
     const deadline = now() + this.manifest.limits.timeoutMs
     while (!slot.hasEnded && now() < deadline && !await slot.instance.isIdle(drainPollMs)) await pause()
     if (!slot.hasEnded) await slot.instance.stop(reason)
+    this.#owner.exiting.delete(slot)
   }
 
   /** Takes the only instance out of the routing table, and leaves it running. */
@@ -347,7 +351,9 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
   async stop(slot: Slot, reason: string): Promise<void> {
     this.#remove(slot)
+    this.#owner.exiting.set(slot, this.manifest.name)
     await slot.instance.stop(reason)
+    this.#owner.exiting.delete(slot)
   }
 
   #remove(slot: Slot): void {

@@ -48,6 +48,7 @@ export class LocalDispatch implements Owner<Call> {
   readonly secrets: SecretInjector
   readonly routes: Owner<Call>["routes"]
   readonly stopped: ReadonlyMap<string, string>
+  readonly exiting = new Map<Slot, string>()
   readonly volumes: VolumeGate
   readonly eviction: Eviction
   readonly leases: LeaseRenewal
