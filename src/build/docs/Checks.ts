@@ -40,7 +40,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "groups": {
     warns:
-      "A member [moved out of its group](../functions/groups.md#members-that-move-out) after a fault, or a token [covers only part of a group](tokens.md#groups)."
+      "A function [moved out of its group](../functions/groups.md#functions-that-move-out) after a fault, or a token [covers only part of a group](tokens.md#groups)."
   },
   "handover": { fails: "Replicated state cannot be handed to a new master.", warns: "It may be out of date." },
   "internal": {

@@ -201,7 +201,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "moved a misbehaving function out of its group",
-      "The function keeps running, in [instances of its own](../functions/groups.md#members-that-move-out). Fix the "
+      "The function keeps running, in [instances of its own](../functions/groups.md#functions-that-move-out). Fix the "
       + "logged cause and deploy it again, or remove it from the group."
     ],
     [
@@ -236,7 +236,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "a group wrote a line that belongs to no member",
       "No action is needed, unless the line reports an error. It comes from Node.js, or from a callback that ran "
-      + "[outside its member's context](../functions/groups.md#what-can-still-cross). The line may also name a shared "
+      + "[outside its function's context](../functions/groups.md#what-can-still-cross). The line may also name a shared "
       + "object that was changed and restored."
     ],
     [
