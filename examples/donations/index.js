@@ -1,20 +1,13 @@
 import { createHmac, timingSafeEqual } from "node:crypto"
 
-// The webhook checks the sender, stores a job and responds at once.
-const receive = async (request, env, context) => {
-  const body = await request.text()
-  const expected = createHmac("sha256", env.WEBHOOK_SECRET).update(body).digest()
-  const signature = Buffer.from(request.headers.get("x-signature") ?? "", "hex")
-  if (signature.length !== expected.length || !timingSafeEqual(signature, expected)) {
-    return new Response("Invalid signature\n", { status: 401 })
-  }
-  await context.enqueue("donations", body)
-  return new Response("Accepted\n", { status: 202 })
+const isSigned = (body, signature, secret) => {
+  const expected = createHmac("sha256", secret).update(body).digest()
+  const given = Buffer.from(signature, "hex")
+  return given.length === expected.length && timingSafeEqual(given, expected)
 }
 
 // A job can run twice. Writing the same key again does no harm.
-const record = async (request, env) => {
-  const { cents, id, name } = await request.json()
+const record = async ({ cents, id, name }, env) => {
   if (!id || !Number.isSafeInteger(cents)) return new Response("Expected id and cents\n", { status: 422 })
   await env.DONATIONS.put(`donation/${id}`, name ?? "", { metadata: { cents } })
   console.log(`recorded donation ${id}`)
@@ -23,10 +16,20 @@ const record = async (request, env) => {
 
 export default {
   async fetch(request, env, context) {
+    if (request.method !== "POST") {
+      return Response.json(await env.DONATIONS.get("total", "json") ?? { count: 0, cents: 0 })
+    }
+    // Jobs are checked too, because anyone who can reach a node's port 8080 can enqueue one.
+    const body = await request.text()
+    const signature = request.headers.get("x-signature") ?? ""
+    if (!isSigned(body, signature, env.WEBHOOK_SECRET)) return new Response("Invalid signature\n", { status: 401 })
+
     // Only jobs have this header, because Shoal removes it from other requests.
-    if (request.headers.has("x-shoal-attempt")) return record(request, env)
-    if (request.method === "POST") return receive(request, env, context)
-    return Response.json(await env.DONATIONS.get("total", "json") ?? { count: 0, cents: 0 })
+    if (request.headers.has("x-shoal-attempt")) return record(JSON.parse(body), env)
+
+    // The webhook stores a job and responds at once.
+    await context.enqueue("donations", body, { headers: { "x-signature": signature } })
+    return new Response("Accepted\n", { status: 202 })
   },
 
   // The schedule runs on one node, and adds up the donations.

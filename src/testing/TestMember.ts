@@ -80,6 +80,7 @@ export interface TestMember<R> extends Self {
   readonly stop: Effect.Effect<void, MemberStalled | MemberNotRunning>
   /** Suspends the process like SIGSTOP. Timers and messages are held until `resume`. */
   readonly pause: Effect.Effect<void>
+  /** Resumes a paused process, like SIGCONT. */
   readonly resume: Effect.Effect<void>
 }
 

@@ -117,7 +117,8 @@ const toSection = (found: Export, module: Module, { homeOf, surface }: Reference
     homes.set(label, home)
     return label
   })
-  const code = found.declarations.map(({ node }) => signature(printer.print(node, found.place))).join("\n")
+  const rename = (code: string): string => code.replace(` ${found.place.name}`, ` ${found.name}`)
+  const code = found.declarations.map(({ node }) => rename(signature(printer.print(node, found.place)))).join("\n")
   const shown = new Set(code.replace(/\/\*[^]*?\*\/|\.(?:Type|Encoded)\b/g, "").match(/\w+(?:\.\w+)?/g))
   const uses = Array.from(homes).filter(([label]) => shown.has(label) && label !== found.name).map(([label, home]) => {
     if (home !== undefined) return home

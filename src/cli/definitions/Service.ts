@@ -1,12 +1,17 @@
 /** Flags and help for `shoal service` and its subcommands. */
 import * as Struct from "effect/Struct"
-import { Command, toggle } from "../parser/Cli.ts"
+import { settings } from "../../platform/config/SettingTable.ts"
+import { Command, text, toggle } from "../parser/Cli.ts"
 import { upFlags } from "./Nodes.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
 const load = () => import("../commands/Service.ts")
 
-export const nodeFlags = Struct.omit(upFlags, ["dataDir", "dieWithParent", "json"])
+export const nodeFlags = {
+  ...Struct.omit(upFlags, ["dataDir", "dieWithParent", "json"]),
+  rpc: text({ ...settings.rpc, default: "host of --bind, and its port + 1" }),
+  data: text({ ...settings.data, default: "host of --bind, and its port + 2" })
+}
 
 const install = Command.make(
   "install",

@@ -51,6 +51,7 @@ export interface ReplicatedMap<A> {
   readonly get: (key: string) => Effect.Effect<Option.Option<A>, NoCopy>
   /** Sends a write to the master, and retries for five seconds. After `NoMaster`, the write may have taken effect. */
   readonly set: (key: string, value: A) => Effect.Effect<void, InvalidEntry | NoMaster>
+  /** Removes an entry. It is retried like `set`. */
   readonly remove: (key: string) => Effect.Effect<void, InvalidEntry | NoMaster>
   /** Atomically replaces or removes a value and returns a result. It keeps the entry's lifetime, and works only on the
    * master. */
@@ -82,7 +83,8 @@ export interface SharedState<A> extends ReplicatedState<A>, Readiness {}
 
 /** The calls of a map, except `transact`, which `SharedMap.SharedMap` adds. */
 export interface SharedMap<A> extends ReplicatedMap<A>, Readiness {
-  /** Like `ReplicatedMap`'s. Without `ttl`, the entry never expires. */
+  /** Sends a write to the master, and retries for five seconds. After `NoMaster`, the write may have taken effect.
+   * Without `ttl`, the entry never expires. */
   readonly set: (
     key: string,
     value: A,
@@ -119,7 +121,7 @@ export interface ReplicationOptions {
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
 
-/** Options for `layerMap`. */
+/** Options for `SharedMap.layer` and `Handover.layerMap`. */
 export interface MapOptions<A, I> extends ReplicationOptions {
   /** Encodes each value, synchronously. A key and its JSON may be up to 1 MiB, and the whole map up to 256 MiB, where
    * each UTF-16 code unit counts as one byte. */

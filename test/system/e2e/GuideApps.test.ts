@@ -40,6 +40,9 @@ it("counts each signed donation once", async () => {
     "Accepted"
   ])
   expect((await fetch(url, { method: "POST", headers: { "x-shoal-attempt": "1" }, body: "{}" })).status).toBe(401)
+  const unsigned = { method: "POST", body: `{"id":"d2","cents":1}` }
+  const job = await fetch(url.replace("/function/", "/async-function/"), unsigned)
+  await expect.poll(() => site.run("jobs", "show", job.headers.get("x-call-id") ?? "")).toMatch(/\b401\b/)
   await expect.poll(async () => (await site.run("logs", "donations")).match(/recorded donation d1/g)?.length).toBe(2)
   await site.run("schedules", "run", "donations")
   await site.expectEverywhere("donations", "/", `{"count":1,"cents":500}`)
