@@ -65,7 +65,7 @@ export class Draft {
     define?: Readonly<Record<string, unknown>>
     workerd?: Readonly<Record<string, string | undefined>>
   } = {}
-  /** What a Cloudflare project uses that only workerd provides. */
+  /** The features of a Cloudflare project that require workerd. */
   readonly workerdNeeds = new Set<string>()
   /** The modules of a Worker that has no routes, because it runs on workerd. */
   readonly modules: Array<string> = []

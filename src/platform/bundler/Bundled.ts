@@ -107,7 +107,7 @@ export interface Bundled {
   readonly scriptProblem?: string
   /** The function options that refer to the packed files. */
   readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory" | "workerd">
-  /** What a Worker on workerd needs from the cluster. */
+  /** The cluster settings that a Worker on workerd requires. */
   readonly worker?: {
     /** In Cloudflare's syntax. */
     readonly crons: ReadonlyArray<string>

@@ -1,4 +1,4 @@
-/** What Wrangler reports about a project, in its own field names. */
+/** A project's resolved configuration, with Wrangler's field names. */
 
 /** The `workerd` field of `function.json`. */
 export interface Settings {

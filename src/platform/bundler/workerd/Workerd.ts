@@ -18,7 +18,7 @@ import * as Stores from "./Stores.ts"
 import * as Toolchain from "./Toolchain.ts"
 import * as Upload from "./Upload.ts"
 
-/** Whoever opens the data holds a kernel lock on its directory, which workerd inherits. This also excludes the second
+/** A process locks the data directory before opening it, and workerd inherits the lock. This also excludes the second
  * node that shares a disk during an upgrade. macOS has no `flock` program. */
 const script = `set -e
 exec 9<${WorkerdLink.dataPath}/.
