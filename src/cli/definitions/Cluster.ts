@@ -86,6 +86,7 @@ export const restore = Command.make("restore", {
   names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
   overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
   overwriteVolumes: toggle("overwrite-volumes", "Replace existing volumes, after saving their data in a snapshot"),
+  skipDamaged: toggle("skip-damaged", "Use older backups in place of a destination's damaged ones"),
   keepCode: toggle("keep-code", "Restore the data of functions that now have another version, and leave their code"),
   namespaces: texts({
     flag: "namespace",

@@ -17,6 +17,7 @@ import { warn } from "./RestoreHistory.ts"
 
 export interface Flags extends BackupLocation.Flags, BackupPlan.Request, RestoreHistory.Flags {
   readonly json: boolean
+  readonly skipDamaged?: boolean
 }
 
 /** A backup, and the names to take from it. */
@@ -30,6 +31,13 @@ interface Candidate {
   readonly path: string
   readonly summary: Summary
   readonly verified: Effect.Effect<BackupFile.Verified, CommandError, Session>
+}
+
+interface Skipped {
+  readonly path: string
+  readonly error: CommandError
+  /** Whether the restore gets older data without it. */
+  readonly isNeeded: boolean
 }
 
 const scan = (input: BackupFile.Input, flags: Flags, passphrase: Passphrase | undefined) =>
@@ -46,6 +54,24 @@ const neededOf = (candidates: ReadonlyArray<Candidate>, flags: Flags): ReadonlyA
   return candidates.filter((candidate, index) => chosen.has(candidate) || (index === 0 && BackupPlan.isFull(flags)))
 }
 
+/** Fails unless the user has accepted older data in place of the damaged backups. */
+const reportSkipped = Effect.fnUntraced(function*(
+  skipped: ReadonlyArray<Skipped>,
+  found: ReadonlyArray<Candidate>,
+  flags: Flags
+) {
+  if (found.length === 0 && skipped[0] !== undefined) return yield* skipped[0].error
+  const needed = skipped.find(({ isNeeded }) => isNeeded)
+  if (needed !== undefined && flags.skipDamaged !== true) {
+    const { message, reason = "corrupt" } = needed.error
+    const intact = BackupFile.list(neededOf(found, flags).map(({ path }) => path))
+    if (intact === "") return yield* needed.error
+    const remedy = `Pass --skip-damaged to restore the newest intact data, from ${intact}`
+    return yield* new CommandError({ reason, message, remedy })
+  }
+  for (const { error, path } of skipped) yield* warn(`skipping ${Path.basename(path)}: ${error.message}`)
+})
+
 /** Describes a destination's intact backups, newest first, until older ones cannot matter. */
 const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase: Passphrase | undefined) {
   const { destination, url } = yield* BackupLocation.open(flags.file, flags)
@@ -54,13 +80,13 @@ const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase
   const lineageOf = (backup: BackupPlan.Stored) => Effect.map(summaryOf(backup), (summary) => summary?.lineage)
   const backups = yield* RestoreHistory.choose(server, { url, names: yield* destination.list, lineageOf }, flags)
   const found: Array<Candidate> = []
-  const skipped: Array<{ readonly path: string; readonly error: CommandError }> = []
+  const skipped: Array<Skipped> = []
   /** Verifies the backups that the plan needs. Dropping a damaged one can make it need another. */
   const dropDamaged: Effect.Effect<void, CommandError, Session> = Effect.gen(function*() {
     for (const candidate of neededOf(found, flags)) {
       const error = yield* Effect.catchIf(Effect.as(candidate.verified, undefined), isDamaged, Effect.succeed)
       if (error === undefined) continue
-      skipped.push({ path: candidate.path, error })
+      skipped.push({ path: candidate.path, error, isNeeded: true })
       found.splice(found.indexOf(candidate), 1)
       return yield* dropDamaged
     }
@@ -81,7 +107,7 @@ const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase
           Effect.succeed
         )
       )
-      if (error !== undefined) skipped.push({ path, error })
+      if (error !== undefined) skipped.push({ path, error, isNeeded: found.length === 0 && backup.mark === "verified" })
       // Each backup without a summary costs a download, so the search ends at a complete one.
       if (backup.mark === "verified" && (error === undefined || !isDamaged(error))) break
     }
@@ -90,8 +116,7 @@ const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase
     if (BackupPlan.restore(found, flags).isFinal) break
   }
   yield* dropDamaged
-  if (found.length === 0 && skipped[0] !== undefined) return yield* skipped[0].error
-  for (const { error, path } of skipped) yield* warn(`skipping ${Path.basename(path)}: ${error.message}`)
+  yield* reportSkipped(skipped, found, flags)
   return found
 }, Effect.catchTag("OffsiteError", BackupLocation.toCommandError))
 

@@ -120,11 +120,12 @@ it("puts the newest intact backup's data under newer code", async () => {
   await site.call("/add/2")
   await site.run("offsite run")
   await site.deploy("v2")
-  const [, newest] = site.backups()
+  const [older, newest] = site.backups()
   Fs.truncateSync(`${site.disk}/${newest}`, 500)
-  expect(await site.run(`restore ${site.disk} ${site.passphrase} shop --overwrite-volumes --keep-code`)).toContain(
-    `skipping ${newest}`
-  )
+  const restore = `restore ${site.disk} ${site.passphrase} shop --overwrite-volumes --keep-code`
+  expect(await site.run(restore, 1)).toMatch(new RegExp(`--skip-damaged .*${older}`))
+  expect(await site.rows()).toEqual([1, 2])
+  expect(await site.run(`${restore} --skip-damaged`)).toContain(`skipping ${newest}`)
   expect([await site.call(""), await site.rows()]).toEqual(["v2", [1]])
 })
 

@@ -132,10 +132,10 @@ it("rebuilds the cluster from the bucket and the passphrase, with every acknowle
   expect(await run(["volume", "set", "ledger"])).toMatch(/interval +5m/)
 })
 
-it("uses the backup before a truncated one, which can replace a volume", async () => {
+it("names the backup before a truncated one, which can replace a volume", async () => {
   const [older = "", newest] = await backups()
   await s3.send("PUT", `/${newest}`, (await (await s3.send("GET", `/${newest}`)).bytes()).slice(0, 5_000_000))
-  expect(await run(["restore", url, passphrase])).toMatch(new RegExp(`is truncated[^]*${older}`))
+  expect(await run(["restore", url, passphrase], 1)).toMatch(new RegExp(`is truncated[^]*${older}`))
   const { size } = await writer.read()
   await run(["restore", `s3://backups/${older}`, passphrase, "--overwrite-volumes"])
   expect((await writer.read()).size).toBeLessThan(size)
