@@ -26,6 +26,20 @@ export const system: Clock = {
 export const sleep = (clock: Clock, ms: number, options?: TimerOptions): Promise<undefined> =>
   new Promise((done) => clock.setTimer(ms, () => done(undefined), options))
 
+/** Waits until a condition holds. Returns false if it still does not after `withinMs`. */
+export const poll = async (
+  clock: Clock,
+  holds: () => boolean | Promise<boolean>,
+  { everyMs, withinMs }: { readonly everyMs: number; readonly withinMs: number }
+): Promise<boolean> => {
+  const deadline = clock.now() + withinMs
+  while (!await holds()) {
+    if (clock.now() >= deadline) return false
+    await sleep(clock, everyMs)
+  }
+  return true
+}
+
 /** Calls `run` every `ms` until it is canceled. */
 export const repeat = (clock: Clock, ms: number, run: () => void): Cancel => {
   const tick = (): void => {

@@ -3,10 +3,10 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as BufferGarbage from "../../os/BufferGarbage.ts"
+import { pluralize } from "../../os/Phrase.ts"
 import { Imported } from "../../platform/api/KvDataSchemas.ts"
 import * as BulkJson from "../../platform/functions/kv/BulkJson.ts"
 import { CommandError } from "../Failure.ts"
-import * as BackupFile from "../input/BackupFile.ts"
 import * as AdminClient from "./AdminClient.ts"
 
 export type Counts = { -readonly [K in keyof Imported]: number }
@@ -20,7 +20,7 @@ export const noCounts = (): Counts => ({ written: 0, kept: 0, expired: 0 })
 
 /** `flag` is the one that replaces existing keys. */
 export const describe = ({ expired, kept, written }: Counts, flag: string): string =>
-  `wrote ${BackupFile.count(written, "key")}` + (expired === 0 ? "" : `, skipped ${expired} expired`) +
+  `wrote ${pluralize(written, "key")}` + (expired === 0 ? "" : `, skipped ${expired} expired`) +
   (kept === 0 ? "" : `, kept ${kept} existing (see ${flag})`)
 
 /** Replaces the advice of a 404 response, which is about functions. */

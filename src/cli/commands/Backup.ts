@@ -3,6 +3,7 @@
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import { pluralize } from "../../os/Phrase.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import { gapsOf, problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as Archive from "../../platform/backup/Archive.ts"
@@ -124,7 +125,7 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
     inventory
   const versions = [...inventory.functions.values()]
     .reduce((sum, { missing, saved }) => sum + saved.function.versions.length - missing.length, 0)
-  const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
+  const details = `${pluralize(versions, "version")}, ${BackupFile.size(bytes)}`
   const volumes = inventory.volumes.flatMap(({ name, problem, snapshot }) =>
     snapshot === null
       ? []
@@ -139,9 +140,9 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
       ...namespaces.length > 0 && { namespaces }
     })
   }
-  yield* print(`backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`)
+  yield* print(`backed up ${pluralize(functions, "function")} (${details}) to ${file}\n`)
   for (const { name, takenAt } of volumes) yield* print(`it has the volume of ${name} as of ${takenAt}\n`)
-  const keys = BackupFile.count(namespaces.reduce((sum, { keys }) => sum + keys, 0), "key")
-  if (namespaces.length > 0) yield* print(`it has ${keys} in ${BackupFile.count(namespaces.length, "namespace")}\n`)
+  const keys = pluralize(namespaces.reduce((sum, { keys }) => sum + keys, 0), "key")
+  if (namespaces.length > 0) yield* print(`it has ${keys} in ${pluralize(namespaces.length, "namespace")}\n`)
   if (secrets > 0) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)
 }, Effect.scoped)

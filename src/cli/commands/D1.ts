@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
 import { Readable } from "node:stream"
+import { pluralize } from "../../os/Phrase.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
@@ -119,8 +120,6 @@ const launch = Effect.fnUntraced(function*<A>(
 
 const run = (target: Target, sql: Iterable<string>) => launch(target, { action: "query", sql, reads: Results })
 
-const count = (total: number, noun: string): string => `${total} ${noun}${total === 1 ? "" : "s"}`
-
 const cellOf = (value: unknown): string =>
   Table.clean(typeof value === "string" ? value : value === null ? "NULL" : Formatter.formatJson(value))
 
@@ -147,7 +146,7 @@ export const query = Effect.fn("D1.query")(
     const changes = all.reduce((sum, { meta }) => sum + meta.changes, 0)
     const summary = tables.length > 0 && changes === 0
       ? []
-      : [`ran ${count(all.length, "statement")}, and changed ${count(changes, "row")}`]
+      : [`ran ${pluralize(all.length, "statement")}, and changed ${pluralize(changes, "row")}`]
     yield* Inspect.report(flags, all, [...tables, ...summary].join("\n\n"))
   }
 )
@@ -207,7 +206,7 @@ export const importFile = Effect.fn("D1.importFile")(
       result,
       [
         `imported ${
-          count(result.statements, "statement")
+          pluralize(result.statements, "statement")
         } into ${result.database}; snapshot ${result.snapshot} has the previous data`,
         ...result.migrations.map((each) => `applied the migration ${each}`)
       ].join("\n")

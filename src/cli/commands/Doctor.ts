@@ -1,9 +1,9 @@
 /** `shoal doctor`: prints the cluster's diagnostics with suggested fixes. Exits with 1 if a check fails or no node
  * responds. */
 import * as Effect from "effect/Effect"
+import { pluralize } from "../../os/Phrase.ts"
 import { formatList } from "../../platform/api/NameList.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
-import { pluralize } from "../../platform/health/doctor/CoreChecks.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Connection from "../client/Connection.ts"
 import * as Contexts from "../client/Contexts.ts"

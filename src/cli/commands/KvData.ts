@@ -7,6 +7,7 @@ import { createInterface } from "node:readline"
 import * as BufferGarbage from "../../os/BufferGarbage.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as HttpBody from "../../os/HttpBody.ts"
+import { pluralize } from "../../os/Phrase.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import { Deleted, Emptied, Keys, Namespaces, Value } from "../../platform/api/KvDataSchemas.ts"
@@ -19,7 +20,7 @@ import * as KvUpload from "../client/KvUpload.ts"
 import { explain, timeout } from "../client/KvUpload.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
-import { count, size } from "../input/BackupFile.ts"
+import { size } from "../input/BackupFile.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -111,7 +112,7 @@ export const put = Effect.fn("KvData.put")(function*(flags: KeyFlags & Optional<
     : Buffer.from(flags.value)
   const writing = KvUpload.put(server, { namespace, overwrite: true }, { key, value, metadata, ttlMs })
   const result = yield* Progress.unless(flags.json, "writing", explained(writing))
-  return yield* Inspect.report(flags, result, `wrote ${count(value.length, "byte")} to ${namespace}`)
+  return yield* Inspect.report(flags, result, `wrote ${pluralize(value.length, "byte")} to ${namespace}`)
 })
 
 export const deleteKey = Effect.fn("KvData.deleteKey")(function*({ name: key, namespace, ...flags }: KeyFlags) {
@@ -125,7 +126,7 @@ export const deleteKey = Effect.fn("KvData.deleteKey")(function*({ name: key, na
 
 const confirm = Effect.fnUntraced(function*({ json, namespace }: Flags, keys: number) {
   const { input, printError, terminal } = yield* Session
-  const effect = `permanently deletes ${count(keys, "key")} in ${namespace}`
+  const effect = `permanently deletes ${pluralize(keys, "key")} in ${namespace}`
   if (json || !terminal.interactive || !("isTTY" in input())) {
     return yield* usage(`this ${effect}; pass --yes to confirm`)
   }
@@ -153,7 +154,7 @@ export const remove = Effect.fn("KvData.remove")(function*(flags: Flags & { read
   }
   if (!flags.yes) yield* confirm(flags, found.keys)
   let deleted = 0
-  const progress = (): string => `deleted ${deleted} of ${count(found.keys, "key")}`
+  const progress = (): string => `deleted ${deleted} of ${pluralize(found.keys, "key")}`
   const deleteAll = Effect.gen(function*() {
     for (let after: string | null = ""; after !== null;) {
       const page: typeof Emptied.Type = yield* KvUpload.retried(
@@ -168,7 +169,11 @@ export const remove = Effect.fn("KvData.remove")(function*(flags: Flags & { read
     }
   })
   yield* Progress.unless(json, progress, deleteAll).pipe(unlessFinished(progress))
-  return yield* Inspect.report(flags, { namespace, deleted }, `removed ${namespace} and its ${count(deleted, "key")}`)
+  return yield* Inspect.report(
+    flags,
+    { namespace, deleted },
+    `removed ${namespace} and its ${pluralize(deleted, "key")}`
+  )
 })
 
 export const exportKeys = Effect.fn("KvData.exportKeys")(function*({ file, namespace, ...flags }: FileFlags) {
@@ -201,13 +206,13 @@ export const exportKeys = Effect.fn("KvData.exportKeys")(function*({ file, names
       return output?.append(chunk) ?? print(chunk)
     })
   )
-  const progress = (): string => `exporting: ${count(seen.lines, "key")}, ${size(seen.bytes)}`
+  const progress = (): string => `exporting: ${pluralize(seen.lines, "key")}, ${size(seen.bytes)}`
   yield* Progress.unless(flags.json || output === undefined, progress, download)
   if (seen.tail !== BulkJson.ending) return yield* incomplete()
   if (output === undefined) return undefined
   const { bytes } = yield* output.commit({ keepsExisting: false })
   const keys = seen.lines - 2
-  const summary = `exported ${count(keys, "key")} to ${file} (${size(bytes)})`
+  const summary = `exported ${pluralize(keys, "key")} to ${file} (${size(bytes)})`
   return yield* Inspect.report(flags, { namespace, file, keys, bytes }, summary)
 }, Effect.scoped)
 
@@ -245,13 +250,13 @@ export const importKeys = Effect.fn("KvData.importKeys")(function*(flags: FileFl
       `Nothing was imported. ${remedy}`,
       ({ length }) => Effect.sync(() => total += length)
     )
-    yield* Progress.unless(json, () => `checking: ${count(total, "key")}`, check)
+    yield* Progress.unless(json, () => `checking: ${pluralize(total, "key")}`, check)
   }
   const describe = (): string => KvUpload.describe(counts, "--overwrite")
   yield* Progress.unless(
     json,
-    () => `importing${total === 0 ? "" : ` ${count(total, "key")}`}: ${describe()}`,
+    () => `importing${total === 0 ? "" : ` ${pluralize(total, "key")}`}: ${describe()}`,
     Effect.andThen(forEachBatch(input, remedy, upload.add), upload.flush)
-  ).pipe(unlessFinished(() => `wrote at least ${count(counts.written, "key")}`))
+  ).pipe(unlessFinished(() => `wrote at least ${pluralize(counts.written, "key")}`))
   yield* Inspect.report(flags, { namespace, ...counts }, `${namespace}: ${describe()}`)
 }, Effect.scoped)

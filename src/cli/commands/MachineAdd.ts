@@ -9,6 +9,7 @@ import * as NodeCipher from "../../library/member/NodeCipher.ts"
 import type { Cipher } from "../../library/membership/Cipher.ts"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
+import { pluralize } from "../../os/Phrase.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as KeyToken from "../client/KeyToken.ts"
 import { CommandError, usage } from "../Failure.ts"
@@ -332,7 +333,7 @@ export const add = Effect.fn("MachineAdd.add")(
       `${name} is ${
         restarts ? "ready" : "up to date"
       } at ${address}, with Shoal ${version} on Node.js ${node.version}\n` +
-        `The ${created ? "new " : ""}cluster has ${members} member${members === 1 ? "" : "s"}, ` +
+        `The ${created ? "new " : ""}cluster has ${pluralize(members, "member")}, ` +
         `and commands now reach it over SSH (context ${login.name}).` +
         (Survey.isNewer(cli, version ?? cli) ? `\nTo move it to Shoal ${cli}, run \`shoal machine upgrade\`.` : "")
     )

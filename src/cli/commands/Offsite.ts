@@ -5,6 +5,7 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { pluralize } from "../../os/Phrase.ts"
 import { applyChange, defaults, type Enable, Listed, Plan, Preview, Status } from "../../platform/api/OffsiteSchemas.ts"
 import type { Owner } from "../../platform/backup/offsite/BackupPlan.ts"
 import { backupsIn } from "../../platform/backup/offsite/Destination.ts"
@@ -75,7 +76,7 @@ const describePruning = ({ expired, stored }: Preview): string => {
   const [newest] = backupsIn(expired)
   return newest === undefined
     ? "the next backup deletes nothing"
-    : `if it is complete, the next backup deletes ${expired.length} of ${BackupFile.count(stored, "backup")}, ` +
+    : `if it is complete, the next backup deletes ${expired.length} of ${pluralize(stored, "backup")}, ` +
       `the newest of which is from ${BackupFile.formatTime(newest.at)}`
 }
 

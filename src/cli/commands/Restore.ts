@@ -1,6 +1,7 @@
 /** `shoal restore FILE [NAME...]`: verifies the backups, asks the cluster what would change, prints that plan, and only
  * then carries it out. Repeating the command is safe. */
 import * as Effect from "effect/Effect"
+import { pluralize } from "../../os/Phrase.ts"
 import { problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -67,7 +68,7 @@ const report = Effect.fnUntraced(function*(flags: Flags, results: Results) {
 })
 
 const progressOf = (plan: Results, done: Results): string =>
-  `${done.functions.length} of ${BackupFile.count(plan.functions.length, "function")}`
+  `${done.functions.length} of ${pluralize(plan.functions.length, "function")}`
 
 /** Extends an error with what has been restored so far, and what remains. */
 const stopped = (plan: Results, done: Results, error: CommandError): CommandError => {
@@ -146,11 +147,11 @@ const conclude = Effect.fnUntraced(function*(
       answer: result
     })
   }
-  const changed = BackupFile.count(functions.filter(RestoreSteps.isWritten).length, "function") +
+  const changed = pluralize(functions.filter(RestoreSteps.isWritten).length, "function") +
     (namespaces.length === 0
       ? ""
-      : ` and ${BackupFile.count(namespaces.filter(RestoreSteps.isWritten).length, "namespace")}`)
-  const older = backups.length > 1 ? ` and ${BackupFile.count(backups.length - 1, "earlier backup")}` : ""
+      : ` and ${pluralize(namespaces.filter(RestoreSteps.isWritten).length, "namespace")}`)
+  const older = backups.length > 1 ? ` and ${pluralize(backups.length - 1, "earlier backup")}` : ""
   const summary = `${dryRun ? "would restore" : "restored"} ${changed} from the backup created at ${createdAt}${older}`
   yield* Inspect.report(flags, result, summary)
 })

@@ -9,6 +9,7 @@ import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as DurationText from "../../os/DurationText.ts"
+import { pluralize } from "../../os/Phrase.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -172,7 +173,7 @@ const buildPlan = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags
 
 const progressLine = ({ progress }: Experiment): string => {
   const { at, done, failures, point, runs } = progress
-  const agreed = `${(100 * point.agreed).toFixed(0)} % agree in ${point.views} view${point.views === 1 ? "" : "s"}`
+  const agreed = `${(100 * point.agreed).toFixed(0)} % agree in ${pluralize(point.views, "view")}`
   const failed = failures === 0 ? "" : `, ${failures} failed`
   return `run ${Math.min(done + 1, runs)} of ${runs}: ${(at / 1000).toFixed(1)} s, ${agreed}${failed}`
 }

@@ -1,5 +1,6 @@
 /** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
 import * as Effect from "effect/Effect"
+import { abridge, pluralize } from "../../os/Phrase.ts"
 import type { Plan } from "../../platform/bundler/Bundled.ts"
 import type * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
@@ -26,16 +27,14 @@ export const size = (bytes: number): string =>
   bytes < 1000 ? `${bytes} B` : bytes < 999_500 ? `${Math.round(bytes / 1000)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
 
 export const countFiles = (files: number, bytes: number): string =>
-  `${files} file${files === 1 ? "" : "s"} totaling ${size(bytes)}`
+  `${pluralize(files, "file")} totaling ${size(bytes)}`
 
 const maxEntries = 12
 
 /** Lists a directory's top-level entries, which show at a glance whether something private is among them. */
 const describePublic = ({ directory, files }: NonNullable<Plan["public"]>): string => {
   const entries = [...new Set(files.map((path) => path.replace(/\/.*/s, "/")))]
-  const more = entries.length > maxEntries ? ` and ${entries.length - maxEntries} more` : ""
-  return `public: ${files.length} file${files.length === 1 ? "" : "s"} from ${directory}: ` +
-    entries.slice(0, maxEntries).join(", ") + more
+  return `public: ${pluralize(files.length, "file")} from ${directory}: ${abridge(entries, maxEntries)}`
 }
 
 export const describeRoutes = (routes: NonNullable<Plan["routes"]>): ReadonlyArray<string> => {

@@ -7,6 +7,7 @@ import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as DataDirectory from "../../os/DataDirectory.ts"
+import { abridge, pluralize } from "../../os/Phrase.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import {
   describeNamespace,
@@ -25,8 +26,6 @@ import * as Progress from "../output/Progress.ts"
 import type { Passphrase } from "./BackupSecrets.ts"
 
 type Bytes = Stream.Stream<Uint8Array, CommandError | OffsiteError>
-
-export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
 
 /** A list of an archive's functions and versions, built up as the archive is read. */
 export class Inventory {
@@ -62,7 +61,7 @@ export class Inventory {
     })
 
   get progress(): string {
-    return `${this.functions.size} of ${count(this.#expected, "function")}, ${size(this.#bytes)}`
+    return `${this.functions.size} of ${pluralize(this.#expected, "function")}, ${size(this.#bytes)}`
   }
 
   /** Returns the secrets that these functions use. */
@@ -94,8 +93,7 @@ export const formatTime = (at: number): string =>
   `${DateTime.formatIso(DateTime.makeUnsafe(at)).slice(0, 19).replace("T", " ")} UTC`
 
 /** Joins the first few items for an error message. */
-export const list = (items: ReadonlyArray<string>): string =>
-  items.slice(0, 10).join(", ") + (items.length > 10 ? ` and ${items.length - 10} more` : "")
+export const list = (items: ReadonlyArray<string>): string => abridge(items, 10)
 
 const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
   "not-a-backup":

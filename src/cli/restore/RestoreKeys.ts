@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import { pluralize } from "../../os/Phrase.ts"
 import { allNamespaces } from "../../platform/api/BackupSchemas.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import type { Entry } from "../../platform/functions/kv/BulkJson.ts"
@@ -131,7 +132,7 @@ export const progressOf = (plan: Results, done: Results): string => {
     (sum, { expired = 0, kept = 0, written = 0 }) => sum + expired + kept + written,
     0
   )
-  return `restoring: ${sent} of ${BackupFile.count(plan.namespaces.reduce((sum, { keys }) => sum + keys, 0), "key")}`
+  return `restoring: ${sent} of ${pluralize(plan.namespaces.reduce((sum, { keys }) => sum + keys, 0), "key")}`
 }
 
 export const labelOf = ({ name, target = name }: { readonly name: string; readonly target?: string }): string =>

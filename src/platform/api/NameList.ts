@@ -1,4 +1,4 @@
 /** Shortens a list of names for a message. PURE. */
+import { abridge } from "../../os/Phrase.ts"
 
-export const formatList = (names: ReadonlyArray<string>): string =>
-  names.length <= 4 ? names.join(", ") : `${names.slice(0, 3).join(", ")} and ${names.length - 3} more`
+export const formatList = (names: ReadonlyArray<string>): string => abridge(names, names.length <= 4 ? 4 : 3)

@@ -1,4 +1,5 @@
 /** Describes an upgrade for the CLI and the dashboard. PURE. */
+import { pluralize } from "../../os/Phrase.ts"
 import type * as Schemas from "./Schemas.ts"
 
 type Upgrade = Pick<
@@ -33,8 +34,6 @@ const reasons: Readonly<Record<string, string>> = {
   deadline: "the deadline passed",
   superseded: "another upgrade superseded it"
 }
-
-const pluralize = (count: number, name: string): string => `${count} ${name}${count === 1 ? "" : "s"}`
 
 const failedNodes = ({ nodes }: Upgrade) => nodes.filter(({ state }) => state === "failed")
 const isReady = ({ state }: Upgrade["nodes"][number]): boolean => state === "ready" || state === "serving"

@@ -3,6 +3,7 @@ import * as Schema from "effect/Schema"
 import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
+import { abridge } from "../../os/Phrase.ts"
 
 /** A problem in a source file. `line` and `column` start at 1, and are 0 if the position is unknown. */
 export const Problem = Schema.Struct({
@@ -50,8 +51,7 @@ export const displayPath = (file: string): string => {
   return relative.startsWith("..") || relative === "" ? file : relative
 }
 
-export const listPaths = (paths: ReadonlyArray<string>, most = 5): string =>
-  paths.slice(0, most).map(displayPath).join(", ") + (paths.length > most ? ` and ${paths.length - most} more` : "")
+export const listPaths = (paths: ReadonlyArray<string>, most = 5): string => abridge(paths.map(displayPath), most)
 
 const encoding = /^Could not load (\S+) - .*valid UTF-8/
 

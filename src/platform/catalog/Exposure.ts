@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import { abridge } from "../../os/Phrase.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as HashedAsset from "../functions/HashedAsset.ts"
 import type * as Manifest from "../functions/Manifest.ts"
@@ -50,10 +51,9 @@ const compare = Effect.fnUntraced(function*(bundles: Bundles, { live, next }: Re
       ? Publication.ancestorsOf(path).some((each) => withheld.has(each))
       : HashedAsset.classify(`/${path}`) === undefined)
   )
-  const more = exposed.length - Publication.maxListed
   return exposed.length === 0 ? [] : [
     `${next.name} now publishes files that the previous version ${isKnown ? "withheld" : "did not"}: ` +
-    `${exposed.slice(0, Publication.maxListed).join(", ")}${more > 0 ? ` and ${more} more` : ""}. ` +
+    `${abridge(exposed, Publication.maxListed)}. ` +
     `If that was a mistake, run \`shoal rollback ${next.name}\` and list them under "private" in function.json`
   ]
 })

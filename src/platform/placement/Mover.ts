@@ -16,6 +16,7 @@ import * as Background from "../../library/actor/Background.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import type { Store } from "../../library/cluster/Store.ts"
 import * as Bounded from "../../os/Bounded.ts"
+import { abridge } from "../../os/Phrase.ts"
 import * as Twins from "../functions/protocol/Twins.ts"
 import * as Warm from "../functions/protocol/Warm.ts"
 import type { Connection } from "./LocalGateway.ts"
@@ -163,9 +164,7 @@ const report = (message: string, warm: ReadonlyArray<Warm.Version>, outcomes: Ou
     warm,
     ({ version }) => outcomes.get(version) ?? "refused"
   )
-  const name = (some: ReadonlyArray<Warm.Version>) =>
-    some.slice(0, maxNamed).map((each) => each.name).join(", ") +
-    (some.length > maxNamed ? ` and ${some.length - maxNamed} more` : "")
+  const name = (some: ReadonlyArray<Warm.Version>) => abridge(some.map((each) => each.name), maxNamed)
   return Effect.annotateLogs(Effect.logInfo(message), {
     functions: warm.length,
     ready: ready.length,

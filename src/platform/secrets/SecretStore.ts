@@ -8,6 +8,7 @@ import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { NoMaster } from "../../library/cluster/ClusterError.ts"
+import { abridge } from "../../os/Phrase.ts"
 import * as Aliases from "../catalog/Aliases.ts"
 import { Catalog, Invalid, NotDurable } from "../catalog/Catalog.ts"
 import * as CatalogFeed from "../catalog/CatalogFeed.ts"
@@ -126,7 +127,7 @@ const remove = Effect.fn("Secrets.remove")(function*(name: string, force: boolea
   }
   const users = yield* usersOf(name)
   if (users.length === 0 || force) return yield* write({ name, sealed: undefined, isGradual: false })
-  const listed = users.slice(0, 5).join(", ") + (users.length > 5 ? ` and ${users.length - 5} more` : "")
+  const listed = abridge(users, 5)
   return yield* new SecretError({
     reason: "secret-in-use",
     message:

@@ -1,6 +1,7 @@
 /** Finds the files of a deploy that its app will not see, because a volume has its own content at their paths. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import { abridge } from "../../os/Phrase.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Snapshots from "./Snapshots.ts"
@@ -39,9 +40,9 @@ export const find = Effect.fnUntraced(function*(
   ))
   const hidden = [...yield* fingerprint(disk, entry, paths)].filter(([path, print]) => before?.get(path) !== print)
   if (hidden.length === 0) return []
-  const named = hidden.slice(0, maxNamed).map(([path]) => path).join(", ")
+  const named = abridge(hidden.map(([path]) => path), maxNamed)
   return [
-    `the volume hides ${named}${hidden.length > maxNamed ? ` and ${hidden.length - maxNamed} more` : ""}: deploys ` +
+    `the volume hides ${named}: deploys ` +
     "never change a volume, so the app will not see the deployed content. Keep code and migrations outside the " +
     "volume's paths"
   ]

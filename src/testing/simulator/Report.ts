@@ -1,4 +1,5 @@
 /** Formats a series as plain text or JSON data. PURE. */
+import { pluralize } from "../../os/Phrase.ts"
 import type * as Plan from "./Plan.ts"
 import * as Series from "./Series.ts"
 import type * as Statistics from "./Statistics.ts"
@@ -37,11 +38,9 @@ export const cells = (series: Series.Series): Array<Array<string>> =>
     format(summary.max, unit)
   ])
 
-const plural = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`
-
 /** A one-line summary of the scenario and its settings. */
 export const title = ({ plan, runs }: Series.Series): string =>
-  `${plan.name}: ${plural(runs, "run")}, ${plural(plan.nodes, "member")} at the start, ${plan.profile}, ` +
+  `${plan.name}: ${pluralize(runs, "run")}, ${pluralize(plan.nodes, "member")} at the start, ${plan.profile}, ` +
   `${plan.settings}, loss ${number(plan.network.loss * 100)} %, seeds from ${plan.seed}`
 
 /** The report's footer: false positives, virtual time and rejected messages. */
@@ -50,8 +49,8 @@ export const notes = (series: Series.Series): Array<string> => {
   const lines = [
     `false deaths: ${rate.deaths} in ${number(rate.memberHours)} member-hours, ` +
     `${number(rate.perMemberHour)} per member-hour (below ${number(rate.below)} with 95 % confidence), ` +
-    `in ${series.falseDeathViews} views; ${plural(series.suspicions, "suspicion")} reported`,
-    `virtual time ${time(series.lasted)}, ${plural(series.steps, "step")}, trace ${series.trace.toString(16)}`
+    `in ${series.falseDeathViews} views; ${pluralize(series.suspicions, "suspicion")} reported`,
+    `virtual time ${time(series.lasted)}, ${pluralize(series.steps, "step")}, trace ${series.trace.toString(16)}`
   ]
   if (series.rejected.size > 0) {
     lines.push(`rejected by members: ${[...series.rejected].map(([reason, count]) => `${reason} ${count}`).join(", ")}`)
@@ -67,7 +66,7 @@ export const failures = (series: Series.Series): Array<string> =>
 
 /** Describes a plan with one line per action. */
 export const story = (plan: Plan.Plan): Array<string> => [
-  `${plural(plan.nodes, "member")}, ${time(plan.duration)}`,
+  `${pluralize(plan.nodes, "member")}, ${time(plan.duration)}`,
   ...plan.actions.map(({ _tag, at, ...rest }) =>
     `${time(at)}: ${_tag} ${
       Object.entries(rest).map(([name, value]) => `${name} ${Array.isArray(value) ? value.join(" ") : String(value)}`)

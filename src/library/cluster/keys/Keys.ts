@@ -11,6 +11,7 @@ import * as Option from "effect/Option"
 import type { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
+import { abridge } from "../../../os/Phrase.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { type KeyInfo, Keyring, KeyringError } from "../../membership/Keyring.ts"
 import { Membership } from "../../membership/Membership.ts"
@@ -90,7 +91,7 @@ const maxNamed = 10
 const warnAboutDeparted = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> => {
   const ids = members.filter(({ status }) => status === "left").map(({ id }) => id)
   if (step._tag === "Install" || ids.length === 0) return []
-  const names = ids.slice(0, maxNamed).join(", ") + (ids.length > maxNamed ? ` and ${ids.length - maxNamed} more` : "")
+  const names = abridge(ids, maxNamed)
   return [`${names} left the cluster and missed this change; a member that returns must be started with the new key`]
 }
 

@@ -1,5 +1,6 @@
 /** The checks of the members, their links and their machines, which judge the doctor's measurements. PURE. */
 import * as Member from "../../../library/swim/Member.ts"
+import { pluralize } from "../../../os/Phrase.ts"
 import { formatList } from "../../api/NameList.ts"
 import * as Check from "./Check.ts"
 import type { CheckName } from "./CheckName.ts"
@@ -25,7 +26,6 @@ const caution = (check: CheckName, message: string, remedy: string): Check.Probl
   Check.warning(check, check, message, remedy)
 
 const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
-export const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
 const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
 const seconds = (milliseconds: number): string => `${(Math.abs(milliseconds) / 1000).toFixed(1)} s`
 

@@ -68,7 +68,9 @@ const indexTrees = (stats: ReadonlyMap<number, ProcessStat.ProcessStat>): Proces
   // An orphan is adopted by one of this process's ancestors.
   const adopters = new Set([Number(stats.get(process.pid)?.parent)])
   for (const pid of adopters) adopters.add(stats.get(pid)?.parent ?? 1)
-  const [known, current] = [marks, marks = new Map()]
+  const known = marks
+  const current: typeof marks = new Map()
+  marks = current
   const running = [...stats].filter(([, { state }]) => state !== "Z" && state !== "")
     .map(([pid, { parent, session }]) => ({ pid, parent, session }))
   return ProcessTree.index(running, ({ parent, pid }) => {

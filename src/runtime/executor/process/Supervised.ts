@@ -3,6 +3,7 @@
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
 import { type ChildProcess, spawn } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Clock from "../../../os/Clock.ts"
 import * as Memory from "../../../os/Memory.ts"
 import * as Pipes from "../../../os/Pipes.ts"
 import * as SystemError from "../../../os/SystemError.ts"
@@ -128,10 +129,12 @@ export class Supervised {
     ProcessGroup.signal(pid, "SIGTERM")
     await Promise.race([exited, sleep(graceMs, undefined, { ref: false })])
     // If the leader is a shell, it exits immediately, while the server that it started may still be cleaning up.
-    while (performance.now() < deadline && ProcessGroup.isRunning(pid)) await sleep(ExitPollMs)
-    const result = ProcessGroup.isRunning(pid) ? "killed" : "exited"
+    const hasExited = await Clock.poll(Clock.system, () => !ProcessGroup.isRunning(pid), {
+      everyMs: ExitPollMs,
+      withinMs: deadline - performance.now()
+    })
     ProcessGroup.signal(pid, "SIGKILL")
-    return result
+    return hasExited ? "exited" : "killed"
   }
 
   async #supervise(pid: number): Promise<Ending> {

@@ -46,14 +46,9 @@ export class Cutover {
     await this.#holdBack(lastChanceMs)
   }
 
-  async #holdBack(forMs: number): Promise<boolean> {
-    const deadline = this.#options.now() + forMs
+  #holdBack(withinMs: number): Promise<boolean> {
     this.isServing = false
-    while (this.#listFinite().length > 0) {
-      if (this.#options.now() >= deadline) return false
-      await Clock.sleep(this.#options, pollMs)
-    }
-    return true
+    return Clock.poll(this.#options, () => this.#listFinite().length === 0, { everyMs: pollMs, withinMs })
   }
 
   /** Closes the WebSockets, the long-lived streams and the subscriptions to events. */

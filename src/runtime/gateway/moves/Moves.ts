@@ -257,12 +257,7 @@ export class Moves {
     return node !== undefined && peers.load(node) >= 0
   }
 
-  async #poll(holds: () => Promise<boolean>, withinMs = switchMs): Promise<boolean> {
-    const deadline = this.#options.now() + withinMs
-    while (!await holds()) {
-      if (this.#options.now() >= deadline) return false
-      await Clock.sleep(this.#options, pollMs)
-    }
-    return true
+  #poll(holds: () => Promise<boolean>, withinMs = switchMs): Promise<boolean> {
+    return Clock.poll(this.#options, holds, { everyMs: pollMs, withinMs })
   }
 }
