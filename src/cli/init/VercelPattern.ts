@@ -40,11 +40,11 @@ const formsOf = (
     : [[`/${name}`, name, true], [`/${name}/*`, `${name}/:splat`]]
 }
 
-/** Rewrites the regular expressions of the older `routes`, and a final `*`, in the syntax of the other rules. */
+/** Rewrites the regular expressions of the older `routes`, and a bare `*`, in the syntax of the other rules. */
 const normalize = (source: string): string =>
   source.replace(/^\^|\$$/g, "").replaceAll("\\/", "/").replace(/^(?!\/)/, "/").replace(/\/\?$/, "")
     .replace(/\(\?<(\w+)>/g, ":$1(").replace(/(?<![(\\])\.\*(?![^(]*\))/g, "(.*)")
-    .replace(/(?<=\/[\w-]*)\*(?=(?:\\?\.\w+)?$)/, "(.*)")
+    .replace(/(?<=\/[\w-]*)\*(?=(?:\\?\.\w+)?(?:\/|$))/, "(.*)")
 
 /** Returns the patterns that together match the same paths as `source`, or none if it has no equivalent. A final
  * wildcard that starts within a segment, as in `/docs(.+)`, becomes `*`, although that may also be empty. */

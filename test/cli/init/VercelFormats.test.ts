@@ -84,6 +84,7 @@ it("matches the same paths as path-to-regexp, apart from a trailing slash", () =
 it.each([
   ["/api/*", "/api/*"],
   ["/*.html", "/*.html"],
+  ["/*/b", "/*/b"],
   ["/docs(.+)", "/docs*"],
   ["/docs:path*", "/docs*"],
   ["/:name.html/raw", "/:name.html/raw"]
