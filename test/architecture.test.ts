@@ -279,6 +279,12 @@ const examples: ReadonlyArray<Example> = [
     good: [{ "src/library/swim/Swim.ts": "const id = value as string" }]
   },
   {
+    rule: Architecture.packedTuples,
+    holds: "declarations are not packed into a tuple",
+    bad: [{ "src/library/swim/Swim.ts": "const [id, port] = [read(), 1]" }],
+    good: [{ "src/library/swim/Swim.ts": "const [id, port] = read()\nconst [first] = [...ids]" }]
+  },
+  {
     rule: Architecture.serviceKeys,
     holds: "a service key is unique, and names the package, an area and the class",
     bad: [

@@ -32,7 +32,8 @@ const isEmpty = ({ database, members }: Connections): boolean => !database && me
 
 /** Creates a function that returns those of the connections that do not work. */
 const makeFindBroken = Effect.gen(function*() {
-  const [store, { call }] = [yield* JobStore, yield* PeerClient.make(ClockRpc)]
+  const store = yield* JobStore
+  const { call } = yield* PeerClient.make(ClockRpc)
   const isSilent = (id: string) => Effect.isFailure(call({ id, within: probeMs }, (_) => _.ClockRead()))
   return ({ database, members }: Connections): Effect.Effect<Connections> =>
     Effect.all({
@@ -47,8 +48,11 @@ export const layerRpc = ConnectionRpc.toLayer(Effect.map(
 ))
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
-  const [cluster, { kind }, failures] = [yield* ClusterManager, yield* JobStore, yield* MasterFailures.Pending]
-  const [findBroken, { call }] = [yield* makeFindBroken, yield* PeerClient.make(ConnectionRpc)]
+  const cluster = yield* ClusterManager
+  const { kind } = yield* JobStore
+  const failures = yield* MasterFailures.Pending
+  const findBroken = yield* makeFindBroken
+  const { call } = yield* PeerClient.make(ConnectionRpc)
   const check = Effect.gen(function*() {
     const { members, role, self } = yield* cluster.view
     if (role !== "master") return

@@ -38,7 +38,8 @@ export type Run = (
 export const run = (thread: GatewayThread): Run => (config, onReady, onListening) => {
   const successor: InPlace.Successor = {}
   const running = Effect.gen(function*() {
-    const [manages, isSeen] = [ServiceManager.variables(process.env), isWatched()]
+    const manages = ServiceManager.variables(process.env)
+    const isSeen = isWatched()
     const sockets = yield* inheritedSockets(config)
     const { program } = config
     if (config.releases !== undefined && config.release !== program.version) return yield* releaseFlagConflict(config)

@@ -74,8 +74,12 @@ interface Gateway {
 }
 
 const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDown }: Gateway) {
-  const [member, jobs, placer, link] = [yield* Membership, yield* JobStore, yield* Placer, yield* LinkServer]
-  const [{ retire }, { handOver }] = [yield* ClusterManager, yield* Catalog]
+  const member = yield* Membership
+  const jobs = yield* JobStore
+  const placer = yield* Placer
+  const link = yield* LinkServer
+  const { retire } = yield* ClusterManager
+  const { handOver } = yield* Catalog
   // A node that has lost its name may be a copy, whose snapshot would supersede the original's newer data.
   const conflict = yield* Effect.forkChild(member.conflict, { startImmediately: true })
   const volumes = yield* Volumes.Loader

@@ -131,7 +131,9 @@ const make = Effect.gen(function*() {
 /** Saves the member list as soon as the node gains its first peer or loses its last, so that it knows after a crash
  * whether it was alone. */
 const saveMembers = Effect.gen(function*() {
-  const [member, { views }, { changes }] = [yield* Membership, yield* ClusterManager, yield* Trust.Trust]
+  const member = yield* Membership
+  const { views } = yield* ClusterManager
+  const { changes } = yield* Trust.Trust
   const hasPeers = Stream.changes(Stream.map(views, (view) => CatalogPeers.others(view).length > 0))
   const triggers = Stream.merge(Stream.drop(hasPeers, 1), Stream.drop(changes, 1))
   yield* Background.fork("peer tracking", Stream.runForEach(triggers, () => SavedMembers.save(member)))

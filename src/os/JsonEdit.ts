@@ -7,7 +7,8 @@ type Path = ReadonlyArray<string>
 const set = (text: string, path: Path, value: unknown): string => {
   const root = JsonText.parse(text, { lenient: true })
   if ("cause" in root) throw new SyntaxError(`line ${root.line}: ${root.cause}`)
-  const [name = "", eol] = [path.at(-1), text.includes("\r\n") ? "\r\n" : "\n"]
+  const name = path.at(-1) ?? ""
+  const eol = text.includes("\r\n") ? "\r\n" : "\n"
   const parent = path.slice(0, -1).reduce((node, key) => node.fields?.get(key) ?? node, root)
   const old = parent.fields?.get(name)
   if (old?.fields !== undefined && Predicate.isObject(value)) return merge(text, value, path)

@@ -37,7 +37,8 @@ export const of = (bytes: Uint8Array): ReadonlyArray<string> => {
   if (magic === 0x7f454c46) {
     const [machine] = known("linux", elf[data[5] === 2 ? data.readUInt16BE(18) : data.readUInt16LE(18)])
     if (machine === undefined) return []
-    const [musl, glibc] = [data.includes("libc.musl-"), data.includes("libc.so.6")]
+    const musl = data.includes("libc.musl-")
+    const glibc = data.includes("libc.so.6")
     return [...(musl && !glibc ? [] : [`${machine}-glibc`]), ...(glibc ? [] : [`${machine}-musl`])]
   }
   if (magic === 0xcffaedfe) return known("darwin", machO[data.readUInt32LE(4)])

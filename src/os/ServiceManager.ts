@@ -97,7 +97,8 @@ while IFS= read -r state; do systemd-notify "$state"; done`
 export const make = (env: Env, pid: number): Effect.Effect<Manager | undefined, never, Scope.Scope> =>
   Effect.gen(function*() {
     const socket = take(env, "NOTIFY_SOCKET")
-    const [period, owner] = [take(env, "WATCHDOG_USEC"), take(env, "WATCHDOG_PID")]
+    const period = take(env, "WATCHDOG_USEC")
+    const owner = take(env, "WATCHDOG_PID")
     if (socket === undefined) return undefined
     const fork = Effect.runForkWith(yield* Effect.context<never>())
     const shell = yield* Effect.acquireRelease(

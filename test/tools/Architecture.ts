@@ -4,7 +4,7 @@
  * problem` strings. */
 import * as Path from "node:path"
 import { isEntry } from "../../src/build/Entries.ts"
-import { isNode, type Node, parse } from "../../src/build/Source.ts"
+import { childrenOf, isNode, type Node, parse } from "../../src/build/Source.ts"
 
 export type Files = ReadonlyMap<string, string>
 export type Rule = (files: Files) => ReadonlyArray<string>
@@ -311,6 +311,16 @@ export const doubleCasts: Rule = eachNode(() => true, (node) => {
     ? "a cast through another cast hides a wrong type"
     : undefined
 })
+
+export const packedTuples: Rule = eachNode(
+  (file) => file.startsWith("src/"),
+  ({ id, init, type }) => {
+    if (type !== "VariableDeclarator" || !isNode(id) || !isNode(init)) return undefined
+    const isPacked = id.type === "ArrayPattern" && init.type === "ArrayExpression" &&
+      childrenOf(init).every((element) => element.type !== "SpreadElement")
+    return isPacked ? "declare each value on its own line" : undefined
+  }
+)
 
 /** How many fibers each file forks for a single request or step, or joins. Job workers catch their own defects. */
 const unsupervisedForks: Readonly<Record<string, number>> = {

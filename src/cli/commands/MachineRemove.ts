@@ -63,7 +63,8 @@ const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, co
     return new CommandError({ reason, message, remedy: `${remedy} ${advice}` })
   })
   if (!flags.dryRun) yield* Rolling.lock([link, peerLink])
-  const [own, peer] = [yield* Cluster.survey(link), yield* Cluster.survey(peerLink)]
+  const own = yield* Cluster.survey(link)
+  const peer = yield* Cluster.survey(peerLink)
   if (own.keys.length > 0 && (!MachinePlan.isKin(own, peer) || (own.settings["name"] ?? name) !== name)) {
     return yield* new CommandError({
       reason: "other-cluster",

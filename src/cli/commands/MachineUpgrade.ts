@@ -63,7 +63,8 @@ const findSource = ({ targets }: Found) => {
 /** Offers the release on every machine before any node can find it, and starts the upgrade. */
 const begin = Effect.fnUntraced(function*(flags: Flags, found: Found, release: Release) {
   const { fleet, targets } = found
-  const [{ version }, { accept = [] }] = [release, flags]
+  const { version } = release
+  const { accept = [] } = flags
   const folder = yield* findSource(found)
   const changes = yield* Effect.forEach(targets, (target) => {
     const needed = (target.own.settings["releases"] ?? "none") === "none" ? { ...enabled, releases: folder } : {}
@@ -131,7 +132,8 @@ const install = Effect.fnUntraced(function*(flags: Flags, { fleet, targets }: Fo
 
 export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
   function*(flags: Flags) {
-    const [nodeVersion, release] = [yield* NodeJs.wanted(flags), yield* Archives.shoal]
+    const nodeVersion = yield* NodeJs.wanted(flags)
+    const release = yield* Archives.shoal
     const { version } = release
     const found = yield* Cluster.step(flags, "inspect the machines", Rolling.inspect(flags))
     const running = found.cluster.found.members.flatMap((each) => each.status === "alive" && each.release || [])

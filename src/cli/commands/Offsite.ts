@@ -33,7 +33,8 @@ const connect = (flags: Inspect.Flags) =>
 const readStatus = (server: URL) => AdminClient.call(server, "GET /system/offsite", { reads: Status })
 
 const show = Effect.fnUntraced(function*(flags: Inspect.Flags, found: Status) {
-  const [{ error, isBusy, lastGood, nextAt, plan, warnings }, now] = [found, yield* Clock.currentTimeMillis]
+  const { error, isBusy, lastGood, nextAt, plan, warnings } = found
+  const now = yield* Clock.currentTimeMillis
   if (plan === null) {
     return yield* Inspect.report(flags, found, "off-site backups are off; see `shoal offsite enable --help`")
   }

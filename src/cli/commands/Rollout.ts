@@ -52,7 +52,8 @@ export const parsePlan = Effect.fnUntraced(function*(flags: StepFlags) {
   if (calls !== undefined && !/^[1-9]\d{0,8}$/.test(calls)) {
     return yield* new UsageError({ message: `--calls: "${calls}" is not a positive integer` })
   }
-  const [holdMs, deadlineMs] = [yield* parseMillis("hold", hold), yield* parseMillis("deadline", deadline)]
+  const holdMs = yield* parseMillis("hold", hold)
+  const deadlineMs = yield* parseMillis("deadline", deadline)
   return {
     shares,
     ...(holdMs === undefined ? {} : { holdMs }),

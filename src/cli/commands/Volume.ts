@@ -74,7 +74,8 @@ export const formatAge = (iso: string, now: number): string => {
 
 export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { readonly name?: string | undefined }) {
   const server = yield* connect(flags)
-  const [volumes, now] = [yield* readAll(server), yield* Clock.currentTimeMillis]
+  const volumes = yield* readAll(server)
+  const now = yield* Clock.currentTimeMillis
   const style = Inspect.style(yield* Session)
   if (flags.name === undefined) {
     const rows = volumes.map(({ attached, isAvailable, name, node, oversize, paths, snapshots: [last] }) => [
@@ -116,7 +117,8 @@ const perform = Effect.fnUntraced(function*<E, R>(
   changing: (server: URL, params: { readonly name: string }) => Effect.Effect<VolumeSchemas.Changed, E, R>,
   describe: (changed: VolumeSchemas.Changed, taken: string) => string
 ) {
-  const [params, server] = [yield* Versions.checkName(flags.name), yield* connect(flags)]
+  const params = yield* Versions.checkName(flags.name)
+  const server = yield* connect(flags)
   const changed = yield* Progress.unless(flags.json, `working on the volume of ${flags.name}`, changing(server, params))
   const { snapshot } = changed
   const taken = snapshot &&
@@ -165,7 +167,8 @@ const parseSize = (text: string): number => {
 export const set = Effect.fn("Volume.set")(function*(
   flags: Flags & Readonly<Record<"interval" | "maxPause" | "maxSize" | "release", string | undefined>>
 ) {
-  const [{ interval, maxPause, maxSize, release }, { fields }] = [flags, VolumeSettings.Settings]
+  const { interval, maxPause, maxSize, release } = flags
+  const { fields } = VolumeSettings.Settings
   if (maxSize !== undefined && Number.isNaN(parseSize(maxSize))) {
     return yield* new UsageError({ message: `--max-size: "${maxSize}" is not a size; use a value such as 500M or 10G` })
   }
@@ -203,7 +206,8 @@ const importFrom = Effect.fnUntraced(
       const remedy = "Deploy it with --volume DIRECTORY first."
       return yield* new CommandError({ reason: "no-volume", message: `${name} has no volume`, remedy })
     }
-    const [at, sent] = [yield* Clock.currentTimeMillis, { bytes: 0 }]
+    const at = yield* Clock.currentTimeMillis
+    const sent = { bytes: 0 }
     const put = (digest: string, bytes: Uint8Array) =>
       Effect.map(sendBlob(server, digest, bytes), () => void (sent.bytes += bytes.length))
     const written = yield* Progress.unless(
@@ -232,7 +236,8 @@ export const upload = Effect.fn("Volume.upload")(function*(flags: Flags & { read
 const withoutSnapshot = "Exporting without a snapshot, which stops the app meanwhile if its files cannot be copied"
 
 export const save = Effect.fn("Volume.save")(function*({ file, ...flags }: Flags & { readonly file: string }) {
-  const [params, server] = [yield* Versions.checkName(flags.name), yield* connect(flags)]
+  const params = yield* Versions.checkName(flags.name)
+  const server = yield* connect(flags)
   const output = yield* BackupFile.create(file)
   const snapshot = flags.snapshot ?? (yield* change(server, "POST /system/volumes/:name/snapshot", { params }).pipe(
     Effect.map((changed) => changed.snapshot?.id),

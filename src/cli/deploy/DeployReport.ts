@@ -121,7 +121,8 @@ export const plan = (
   settings: Settings
 ) => {
   const files = assets?.listing ?? []
-  const [bytes, env] = [assets?.bytes ?? code.length, Object.keys(settings.env).sort()]
+  const bytes = assets?.bytes ?? code.length
+  const env = Object.keys(settings.env).sort()
   return {
     dryRun: true,
     name,

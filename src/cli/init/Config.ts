@@ -51,7 +51,8 @@ export const toMegabytes = (text = ""): number => {
 /** Turns CloudFormation's short forms, such as `!Ref Name`, into their long forms. */
 const tags = "Ref Sub GetAtt Join If Equals Not And Or Select Split FindInMap ImportValue Base64 Cidr GetAZs Condition"
   .split(" ").flatMap((name): Yaml.Tags => {
-    const [tag, key] = [`!${name}`, name === "Ref" || name === "Condition" ? name : `Fn::${name}`]
+    const tag = `!${name}`
+    const key = name === "Ref" || name === "Condition" ? name : `Fn::${name}`
     const wrap = (value: unknown): Yaml.YAMLMap => {
       const map = new Yaml.YAMLMap()
       map.set(key, value)

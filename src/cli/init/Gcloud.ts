@@ -100,7 +100,8 @@ const addVariables = (draft: Draft, flags: Setting, owner: Owner): void => {
 
 /** Carries over a command's limits and variables. */
 export const apply = (draft: Draft, { flags, isExample }: Command, owner: Owner): void => {
-  const [timeout, memory] = [flags.at("--timeout"), flags.at("--memory")]
+  const timeout = flags.at("--timeout")
+  const memory = flags.at("--memory")
   if (timeout.exists) draft.raise(timeout, "timeoutMs", Config.toMillis(timeout.text()))
   if (memory.exists) draft.raise(memory, "memoryMb", Config.toMegabytes(memory.text()))
   // An example's values are placeholders, so they are listed instead.

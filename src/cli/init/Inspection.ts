@@ -124,7 +124,8 @@ const variableName = /(?<=\(\s{0,20}["'])[A-Z][A-Z\d]*_[A-Z\d_]+(?=["'])/g
 export const inspect = (draft: Draft, reach: Reach): void => {
   const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
     .concat(draft.modules.map((file) => draft.path(file)))
-  const [variables, missing] = [new Set<string>(), new Map<string, Set<string>>()]
+  const variables = new Set<string>()
+  const missing = new Map<string, Set<string>>()
   const isWorker = draft.modules.length > 0 || draft.routes.some(({ type }) => type === "cloudflare")
   const isLambda = draft.routes.some(({ type }) => type?.startsWith("lambda"))
   const isGoogle = draft.routes.some(({ type }) => type === "google")

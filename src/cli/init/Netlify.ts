@@ -47,7 +47,8 @@ const addFunction = (draft: Draft, name: string, source: string, declared: Setti
   )
   const scheduling = callOf(text, "schedule")
   const wrapped = scheduling && (/^\s*["'`]([^"'`$]+)["'`]/.exec(scheduling)?.[1] ?? Code.computed)
-  const [method, path] = [config.at("method"), config.at("path")]
+  const method = config.at("method")
+  const path = config.at("path")
   const schedule = config.at("schedule").or(declared).use() ?? wrapped
   if (config.raw === Code.computed || config.at("...").exists || !isKnown([method.raw, path.raw, schedule])) {
     return draft.drop(config, `gets no route, because its path or schedule is computed. Add one to "routes"`)

@@ -84,7 +84,8 @@ const addFunction = (draft: Draft, name: string, settings: Setting, path: string
   } as const
   const isRestricted = variables.has("jwt_auth") && variables.get("jwt_auth")?.flag() !== false
   draft.route(settings, { path, ...handler, ...isRestricted && { blocked: "on OpenFaaS, it needs a token" } })
-  const [schedule, topic] = [settings.at("annotations", "schedule"), settings.at("annotations", "topic")]
+  const schedule = settings.at("annotations", "schedule")
+  const topic = settings.at("annotations", "topic")
   // The connector runs only the schedules of its own topic.
   if (schedule.exists && topic.exists && !/\bcron-function\b/.test(Config.text(topic.raw) ?? "")) {
     draft.drop(schedule, "the schedule is left out, because its topic is not cron-function", "changed")

@@ -22,14 +22,16 @@ export interface Flags {
 export const bucket = Effect.fnUntraced(function*(flags: Flags, { readsEnvironment } = { readsEnvironment: true }) {
   const { env } = yield* Session
   const variable = (name: string): string | undefined => readsEnvironment && env[`AWS_${name}`]?.trim() || undefined
-  const [endpoint, region] = [flags.endpoint ?? variable("ENDPOINT_URL"), flags.region ?? variable("REGION")]
+  const endpoint = flags.endpoint ?? variable("ENDPOINT_URL")
+  const region = flags.region ?? variable("REGION")
   const location: Omit<Location, "url"> = {
     ...endpoint !== undefined && { endpoint: yield* decodeFlag("endpoint", Location.fields.endpoint.schema, endpoint) },
     ...region !== undefined && { region: yield* decodeFlag("region", Location.fields.region.schema, region) },
     ...flags.addressing !== undefined &&
       { addressing: yield* decodeFlag("addressing", Location.fields.addressing.schema, flags.addressing) }
   }
-  const [accessKeyId, secretAccessKey] = [variable("ACCESS_KEY_ID"), variable("SECRET_ACCESS_KEY")]
+  const accessKeyId = variable("ACCESS_KEY_ID")
+  const secretAccessKey = variable("SECRET_ACCESS_KEY")
   if (accessKeyId === undefined && secretAccessKey === undefined) return { location, credentials: undefined }
   const sessionToken = variable("SESSION_TOKEN")
   const credentials = yield* Effect.mapError(

@@ -89,7 +89,9 @@ export const make = Effect.fnUntraced(function*(
   params: { readonly name: string },
   { line, noInput = false, tty = false }: Flags & { readonly line: string }
 ) {
-  const [session, scope, failure] = [yield* Session, yield* Effect.scope, yield* Deferred.make<never, CommandError>()]
+  const session = yield* Session
+  const scope = yield* Effect.scope
+  const failure = yield* Deferred.make<never, CommandError>()
   const stdin = noInput ? undefined : session.input()
   const check = OldNodes.reject(server, "forwarding input", FeatureLevel.v3)
   const hasInput = stdin !== undefined && (tty

@@ -41,7 +41,8 @@ const readArchive = (file: string, unreadable: (cause: unknown) => CommandError)
   unpack(file, unreadable).pipe(
     Stream.pipeThroughChannel(Tar.decode<CommandError>()),
     Stream.flatMap(({ body, header: { linkTarget: target, mode, mtime, path: given, type } }) => {
-      const [kind, path] = [kinds[type], Path.posix.normalize(given).replace(/\/$/, "")]
+      const kind = kinds[type]
+      const path = Path.posix.normalize(given).replace(/\/$/, "")
       if (kind === undefined) {
         return Stream.fail(new CommandError({ message: `cannot import ${given}: it is a ${type}`, remedy }))
       }

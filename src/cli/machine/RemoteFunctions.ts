@@ -47,7 +47,8 @@ export const probe: RemoteFunction<ReadonlyArray<Probe>> = (probes, process) => 
   const answers = probes.map(({ host, label, pings, port }) =>
     new Promise<string>((done) => {
       setTimeout(() => done(`${label}\n`), 4000)
-      const [net, dgram] = [process.getBuiltinModule("node:net"), process.getBuiltinModule("node:dgram")]
+      const net = process.getBuiltinModule("node:net")
+      const dgram = process.getBuiltinModule("node:dgram")
       if (pings === undefined) return void net.connect(port, host, () => done("")).on("error", () => {})
       const udp = dgram.createSocket(host.includes(":") ? "udp6" : "udp4", () => done("")).on("error", () => {})
       pings.forEach((ping, at) => setTimeout(() => udp.send(Buffer.from(ping, "base64"), port, host), at * 700))

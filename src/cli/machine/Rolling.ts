@@ -246,7 +246,8 @@ const awaitOthers = Effect.fnUntraced(function*(fleet: Fleet, { machine: { name 
 
 /** Restarts one machine, and restores it unless everything that worked there still does. */
 const restart = Effect.fnUntraced(function*(fleet: Fleet, change: Change) {
-  const [{ flags }, { machine: { name: node }, own, plan }] = [fleet, change]
+  const { flags } = fleet
+  const { machine: { name: node }, own, plan } = change
   yield* awaitOthers(fleet, change)
   // A node that is not a member has nothing to lose, and the change may repair it.
   const baseline = previousOf(change) === undefined ? undefined : yield* Effect.scoped(

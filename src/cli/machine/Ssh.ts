@@ -47,7 +47,8 @@ const scoped = (make: () => Child): Effect.Effect<Child, never, Scope.Scope> =>
 const output = (child: Child, destination: string, until?: RegExp): Effect.Effect<Buffer, CommandError> =>
   Effect.callback((resume) => {
     const chunks: Array<Buffer> = []
-    let [size, stderr] = [0, ""]
+    let size = 0
+    let stderr = ""
     child.stderr.on("data", (chunk) => stderr = `${stderr}${chunk}`.slice(-8192))
     child.stdout.on("data", (chunk: Buffer) => {
       if ((size += chunk.length) > maxOutputBytes) return void child.kill()

@@ -67,7 +67,8 @@ const Served = Schema.Struct({ version: Schema.String, entry: Schema.String })
 
 const releaseOf = (installed: string, served: string): Release | undefined => {
   const [folder = "", ...lines] = installed.split("\n")
-  const [own, upgraded] = [json(Manifest, lines.join("")), json(Served, served)]
+  const own = json(Manifest, lines.join(""))
+  const upgraded = json(Served, served)
   const cached = /^\/var\/lib\/(?:private\/)?shoal\/programs\/\d[\w.+-]*/.exec(upgraded?.entry ?? "")?.[0]
   if (own === undefined) return undefined
   return upgraded !== undefined && cached !== undefined && isNewer(upgraded.version, own.version)
@@ -88,7 +89,8 @@ export const parse = (
   const facts = new Map(Array.from(output.matchAll(/^(\w+)=(.*)$/gm), ([, name, value = ""]) => [name, value]))
   const bytes = (name: string) => Result.getOrElse(Base64.decode(facts.get(name) ?? ""), () => new Uint8Array())
   const fact = (name: string) => new TextDecoder().decode(bytes(name)).trim()
-  const [arch, systemd] = [architectures[fact("system")], Number(/\d+/.exec(fact("systemd"))?.[0] ?? 0)]
+  const arch = architectures[fact("system")]
+  const systemd = Number(/\d+/.exec(fact("systemd"))?.[0] ?? 0)
   if (arch === undefined || systemd < minSystemd) {
     const found = arch === undefined ? fact("system") : systemd === 0 ? "no systemd" : `systemd ${systemd}`
     return Result.fail(
@@ -105,7 +107,8 @@ export const parse = (
   if (Result.isFailure(file)) return damaged(file.failure)
   const keys = bytes("keyring").length === 0 ? { keys: [], keyIds: [], removedKeyIds: [] } : readKeys(bytes("keyring"))
   if (keys === undefined) return damaged("the node's keyring file is damaged")
-  const [version, files] = [/^v(\d+\.\d+\.\d+)$/.exec(fact("nodeVersion"))?.[1], fact("files")]
+  const version = /^v(\d+\.\d+\.\d+)$/.exec(fact("nodeVersion"))?.[1]
+  const files = fact("files")
   const release = releaseOf(fact("installed"), fact("served"))
   const free = Array.from(fact("free").matchAll(/ (\d+) +\d+% /g), ([, mb]) => Number(mb))
   return Result.succeed({

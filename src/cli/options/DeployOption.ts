@@ -33,7 +33,9 @@ export const flagName = (key: string): string => Str.snakeToKebab(Str.camelToSna
 const applyFlag = (name: string, ast: SchemaAST.AST, flags: Tree, value: unknown): Parsed<unknown> => {
   if (SchemaAST.isObjects(ast)) return applyFlags(ast, flags, Predicate.isObject(value) ? value : {})
   const { flag: key = "", normalize } = ast.context?.annotations ?? {}
-  const [flag, given, schema] = [flagName(String(key)), flags[String(key)], Schema.make<Schema.Codec<unknown>>(ast)]
+  const flag = flagName(String(key))
+  const given = flags[String(key)]
+  const schema = Schema.make<Schema.Codec<unknown>>(ast)
   if (SchemaAST.isArrays(ast)) {
     const added = [given ?? []].flat().map((text) => Predicate.isFunction(normalize) ? normalize(text) : text)
     return decodeFlag(flag, schema, [...new Set([value ?? [], added].flat().map(String))].sort())

@@ -14,7 +14,8 @@ const placeholder = "[secret]"
 
 /** A file is data, which masking would corrupt, unless it also receives stderr. Then it is a log. */
 const isDataFile = (): boolean => {
-  const [stdout, stderr] = [fstatSync(1), fstatSync(2)]
+  const stdout = fstatSync(1)
+  const stderr = fstatSync(2)
   return stdout.isFile() && (stdout.dev !== stderr.dev || stdout.ino !== stderr.ino)
 }
 

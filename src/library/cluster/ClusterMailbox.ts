@@ -122,7 +122,9 @@ export const make = Effect.gen(function*() {
   /** The requests that the state machine has received but not answered, by ticket. */
   const replies = new Map<number, Mailbox.Reply<Answer>>()
   const served = yield* Deferred.make<Consumer>()
-  let [lastTicket, unsettled, starts] = [0, 0, 0]
+  let lastTicket = 0
+  let unsettled = 0
+  let starts = 0
   let beat: Beat & { readonly arrivals: Array<number> } | undefined
   const open = (mail: Mail): Unstamped | Read => {
     if (mail._tag !== "Ask") return mail

@@ -84,7 +84,8 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
     )
   })
   const call: PeerClient<Rpcs>["call"] = (target, use) => {
-    const [id, { within }] = [idOf(target), target]
+    const id = idOf(target)
+    const { within } = target
     const request = Effect.scoped(Effect.flatMap(connect(target), use))
     const orElse = () => new Unreachable({ id, reason: "Timeout", detail: "the request timed out" })
     return Effect.catchCause(

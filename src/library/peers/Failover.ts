@@ -213,7 +213,9 @@ export const makeStreaming = (call: Call): Method => (payload, options) => {
     )
   }
   const stream = Stream.unwrap(Effect.map(call.candidates, (servers) => {
-    const [{ ownership }, [owner], opened] = [call, servers, from(new Attempts(call, servers))]
+    const { ownership } = call
+    const [owner] = servers
+    const opened = from(new Attempts(call, servers))
     return ownership === undefined || ownership.onKeyMoved === "continue" || owner === undefined
       ? opened
       : Stream.interruptWhen(opened, watchOwner(call, ownership, owner))

@@ -40,7 +40,8 @@ export class Codec<A> {
 
   constructor(schema: Schema.Codec<A, unknown>) {
     const json = Schema.fromJsonString(Schema.toCodecJson(schema))
-    const [encode, encodeNow] = [Schema.encodeEffect(json), Schema.encodeResult(json)]
+    const encode = Schema.encodeEffect(json)
+    const encodeNow = Schema.encodeResult(json)
     this.encode = (value) => Effect.mapError(encode(value), ({ message }) => summary(message))
     this.encodeNow = (value) => Result.mapError(encodeNow(value), ({ message }) => summary(message))
     this.parse = Schema.decodeEffect(json)

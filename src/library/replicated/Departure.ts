@@ -48,7 +48,8 @@ export class Departure {
   /** Stops accepting writes, and waits until another member has everything that this member holds. */
   private readonly passOn: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { holder } = this
-    const [wasMaster, leftAsMaster] = [this.master.hasRole, holder.state.retired === "master"]
+    const wasMaster = this.master.hasRole
+    const leftAsMaster = holder.state.retired === "master"
     holder.dispatch({ _tag: "Retired" })
     yield* this.writer.flush
     const { held } = holder.table

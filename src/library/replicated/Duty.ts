@@ -115,7 +115,8 @@ export const make = (view: View, now: number, isSettled: boolean): State => {
 
 export const step = (self: State, event: Event, now: number): readonly [State, ReadonlyArray<Output>] => {
   const next = assign(apply(self, event, now), now)
-  const [before, after] = [self.duty, next.duty]
+  const before = self.duty
+  const after = next.duty
   const isNew = before._tag !== after._tag || (after._tag === "Recovering" && before !== after) ||
     (before._tag === "Serving" && after._tag === "Serving" && before.reign !== after.reign)
   const releases = event._tag === "Tick" && self.hasCopy && !next.hasCopy

@@ -95,9 +95,11 @@ export const receive = (
     const { table, transfers } = holder
     const version = (purpose === "cache" ? table.version : table.held) ?? null
     const heartbeat = Math.min(maxHeartbeat, holder.settings.maxStaleness / 5)
-    const [decoder, staging] = [new Frames.Decoder(holder.now()), new Staging()]
+    const decoder = new Frames.Decoder(holder.now())
+    const staging = new Staging()
     let deadline = holder.now() + (purpose === "cache" ? maxSilence.following : maxSilence.loading)
-    let [isLoading, hasBatch] = [false, false]
+    let isLoading = false
+    let hasBatch = false
     const setLoading = (value: boolean) => {
       transfers.loading += Number(value) - Number(isLoading)
       isLoading = value

@@ -62,7 +62,8 @@ const toAnswer = ({ detail, ...status }: Status): Answer => ({
 /** With `offers`, it also asks the member to load this one's copy. */
 export const ask = Effect.fnUntraced(
   function*(holder: Holder, member: Run, offers?: Version.Version) {
-    const [began, request] = [holder.now(), { name: holder.name, usage: holder.usage, ...(offers && { offers }) }]
+    const began = holder.now()
+    const request = { name: holder.name, usage: holder.usage, ...(offers && { offers }) }
     const status = yield* PeerCalls.runDetached(
       holder.actor.calls.call(member, timeout, (client) =>
         Effect.catchCauseIf(

@@ -81,7 +81,8 @@ export class MapReads<A> {
 
   /** For the interfaces that have no way to report an undecodable value. */
   private warn(events: ReadonlyArray<MapEvent<A>>): Effect.Effect<void> {
-    const [now, found] = [this.part.holder.now(), events.find((event) => event._tag === "Undecodable")]
+    const now = this.part.holder.now()
+    const found = events.find((event) => event._tag === "Undecodable")
     if (found === undefined || now - this.warnedAt < warningInterval) return Effect.void
     this.warnedAt = now
     return Effect.annotateLogs(Effect.logWarning("skipped a value that cannot be decoded"), {

@@ -295,7 +295,8 @@ export class Master {
     this.lease = { since: -Infinity, members: 1 }
     return Effect.forever(Effect.gen({ self: this }, function*() {
       yield* holder.until(() => (holder.settings.minMembers ?? 1) > 1)
-      const [since, needed] = [holder.now(), (holder.settings.minMembers ?? 1) - 1]
+      const since = holder.now()
+      const needed = (holder.settings.minMembers ?? 1) - 1
       const asked = supporters.length >= needed
         ? supporters
         : holder.actor.peek((cluster) => Outlook.others(cluster, new Set()))

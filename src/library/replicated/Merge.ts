@@ -17,7 +17,8 @@ export interface Resolution {
 type Seen = "yes" | "maybe" | "no"
 
 const seenBy = (self: Version, other: Version): (entry: Entry) => Seen => {
-  const [sequences, theirs] = [new Map(self.writers), new Map(other.writers)]
+  const sequences = new Map(self.writers)
+  const theirs = new Map(other.writers)
   const forgotten = self.origin === other.origin ? self.forgotten ?? 0 : 0
   return ({ sequence, writer }) => {
     const known = sequences.get(writer)
@@ -34,7 +35,8 @@ const unchanged: Resolution = { change: undefined, isConflict: false }
 
 /** Returns the function that merges one key. A key that a copy lacks is `absent`. */
 export const make = (own: Version, other: Version): (ours: Entry, theirs: Entry) => Resolution => {
-  const [seenHere, seenThere] = [seenBy(own, other), seenBy(other, own)]
+  const seenHere = seenBy(own, other)
+  const seenThere = seenBy(other, own)
   return (ours, theirs) => {
     if (ours.writer === theirs.writer && ours.sequence === theirs.sequence) return unchanged
     const differs = ours.text !== theirs.text

@@ -99,7 +99,8 @@ export class Reader {
     const { follower, holder } = this.part
     const isMiss = () => this.isReadable(holder.now()) && this.ahead(key) === undefined
     const attempt: Effect.Effect<Entries.Entry> = Effect.suspend(() => {
-      const [entry, source] = [this.peek(key), follower.cacheSource]
+      const entry = this.peek(key)
+      const source = follower.cacheSource
       if (entry !== undefined) return Effect.succeed(entry)
       if (source !== undefined && isMiss()) {
         return Effect.catch(this.fetch(source, key), () => Effect.delay(attempt, 50))

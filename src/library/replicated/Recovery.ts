@@ -67,7 +67,8 @@ export class Recovery {
   run(duty: Duty.Recovering): Effect.Effect<void> {
     const { holder } = this
     return Effect.gen({ self: this }, function*() {
-      const [began, { replaced, served }] = [holder.now(), holder.state]
+      const began = holder.now()
+      const { replaced, served } = holder.state
       let mayBeFound = served === undefined && (yield* Grace.MayHaveRestarted)
       let replies = yield* this.askAll
       // The request may have shared a connection attempt that began before a partition healed.

@@ -97,7 +97,9 @@ const checkTag = (holder: Holder): Effect.Effect<void> => {
 const tick = ({ follower, holder, master }: StatePart): Effect.Effect<never> => {
   const { table } = holder
   const labeled = (gauge: Metric.Gauge<number>) => Metric.withAttributes(gauge, { state: holder.label })
-  const [entries, size, lag] = [labeled(Metrics.entries), labeled(Metrics.size), labeled(Metrics.lag)]
+  const entries = labeled(Metrics.entries)
+  const size = labeled(Metrics.size)
+  const lag = labeled(Metrics.lag)
   const startedAt = holder.now()
   let idleAt = startedAt
   return Effect.forever(Effect.gen(function*() {
@@ -199,7 +201,9 @@ const handlersOf = (part: StatePart): Handlers => {
     },
     get: (key) =>
       Effect.suspend(() => {
-        const [{ held }, entry, now] = [holder.table, holder.table.get(key), holder.now()]
+        const { held } = holder.table
+        const entry = holder.table.get(key)
+        const now = holder.now()
         return held === undefined || master.hasRole ? Effect.fail(Feed.refusal(holder)) : Effect.succeed({
           mark: Version.mark(held),
           text: Entries.textAt(entry, now),

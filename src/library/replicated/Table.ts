@@ -90,7 +90,7 @@ export class Table {
     if (version !== undefined && mark === this.mark) return { version, confirmedAt, entries: [] }
     let at = log.findLastIndex((batch) => batch.mark === mark)
     const changes = new Map<string, Entry>()
-    for (let [batch, count] = [log[at], 0]; batch !== undefined; batch = log[at]) {
+    for (let batch = log[at], count = 0; batch !== undefined; batch = log[at]) {
       for (const entry of batch.entries) changes.set(entry.key, entry)
       count += batch.entries.length
       const next = log[++at]

@@ -125,7 +125,8 @@ export const make = (options: {
 })
 
 const { decode, encode } = Binary.of(Message.Message)
-const [read, write] = [FastCodec.reader(encode), FastCodec.writer(encode)]
+const read = FastCodec.reader(encode)
+const write = FastCodec.writer(encode)
 
 /** A compact binary encoding. This is the default. */
 export const binary: Codec = make({

@@ -76,7 +76,8 @@ export const parse = (bytes: Uint8Array, own: Label): Result.Result<Envelope, Re
   if (bytes.length > maxBytes) return Result.fail("too-large")
   if (bytes.length < headerBytes || bytes[0] !== 0x53 || bytes[1] !== 0x45) return Result.fail("not-ours")
   const range = bytes[3] ?? 0
-  const [min, max] = [range >> 4, range & 15]
+  const min = range >> 4
+  const max = range & 15
   if (min < 1 || max < min || min > protocol.max || max < protocol.min) return Result.fail("unknown-version")
   if (read32(bytes, 4) !== own.hint) return Result.fail("other-label")
   const kind = bytes[2]

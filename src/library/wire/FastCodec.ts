@@ -246,12 +246,10 @@ const readBroadcast = (
 
 /** Creates a decoder that returns `undefined` for messages it cannot handle. */
 export const reader = (encode: Encode): (bytes: Uint8Array) => Message.Message | undefined => {
-  const [alive, ping, ack, broadcast] = [
-    aliveMarks(encode),
-    pingMarks(encode),
-    ackMarks(encode),
-    broadcastMarks(encode)
-  ]
+  const alive = aliveMarks(encode)
+  const ping = pingMarks(encode)
+  const ack = ackMarks(encode)
+  const broadcast = broadcastMarks(encode)
   return (bytes) => {
     at = 0
     const whole = length(bytes)
@@ -323,7 +321,8 @@ const begin = ({ last, word }: FieldHeader): void => {
 
 /** Creates an encoder that returns `undefined` for messages it cannot handle. */
 export const writer = (encode: Encode): (message: Message.Message) => Uint8Array | undefined => {
-  const [ping, ack] = [pingMarks(encode), ackMarks(encode)]
+  const ping = pingMarks(encode)
+  const ack = ackMarks(encode)
   return (message) => {
     if (message._tag === "Ack" && ack !== undefined) {
       if (!isWritable(message.seq) || !isWritable(message.digest)) return undefined

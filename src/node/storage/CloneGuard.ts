@@ -11,7 +11,8 @@ import { Store } from "../../library/cluster/Store.ts"
 import { Membership } from "../../library/membership/Membership.ts"
 import { formatAddress } from "../../library/membership/Transport.ts"
 
-const [addressPath, markPath] = ["last-address", "copy-of"]
+const addressPath = "last-address"
+const markPath = "copy-of"
 /** A new address is recorded once any conflict would have shown. */
 const settleTime = "2 minutes"
 
@@ -37,7 +38,8 @@ export const check = Effect.fnUntraced(function*(name: string) {
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const { conflict, self } = yield* Membership
-  const [{ address, id }, last] = [yield* self, yield* read(addressPath)]
+  const { address, id } = yield* self
+  const last = yield* read(addressPath)
   const own = `${id} ${formatAddress(address)}`
   if (own === last) return
   if (!last.startsWith(`${id} `)) return yield* write(addressPath, own)

@@ -68,10 +68,13 @@ export const make = (dataDir: string): ErrorLog => {
   /** `CLASS.since` holds the time before which lines have been deleted. */
   const pathOf = (name: Class, suffix: "jsonl" | "old.jsonl" | "since") => Path.join(folder, `${name}.${suffix}`)
   const pending = new Map(classes.map((name) => [name, { text: "", lost: 0 }]))
-  const [hasPending, isUrgent, turn] = [Latch.makeUnsafe(), Latch.makeUnsafe(), Semaphore.makeUnsafe(1)]
+  const hasPending = Latch.makeUnsafe()
+  const isUrgent = Latch.makeUnsafe()
+  const turn = Semaphore.makeUnsafe(1)
 
   const append = async (name: Class, text: string): Promise<void> => {
-    const [file, old] = [pathOf(name, "jsonl"), pathOf(name, "old.jsonl")]
+    const file = pathOf(name, "jsonl")
+    const old = pathOf(name, "old.jsonl")
     await Fs.mkdir(folder, { recursive: true, mode: 0o700 })
     const { bavail, bsize } = await Fs.statfs(folder)
     if (bavail * bsize < minFreeBytes) throw Object.assign(new Error("the disk is nearly full"), { code: "ENOSPC" })
@@ -122,7 +125,8 @@ export const make = (dataDir: string): ErrorLog => {
       if (line.function !== undefined || classOf(line) !== "warnings") isUrgent.openUnsafe()
     },
     read: Effect.fnUntraced(function*(filter) {
-      const [lists, starts] = [new Array<ReadonlyArray<Line.Line>>(), [0]]
+      const lists = new Array<ReadonlyArray<Line.Line>>()
+      const starts = [0]
       for (const name of classesOf(filter)) {
         starts.push(Number(yield* readText(pathOf(name, "since"))) || 0)
         for (const suffix of ["old.jsonl", "jsonl"] as const) {

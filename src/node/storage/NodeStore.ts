@@ -140,7 +140,8 @@ const readSmall = (file: string, limit = smallBytes): Uint8Array | undefined => 
 }
 
 const moveFile = async (from: string, to: string): Promise<void> => {
-  const [before, after] = [Path.dirname(from), Path.dirname(to)]
+  const before = Path.dirname(from)
+  const after = Path.dirname(to)
   try {
     await Fs.access(from)
     await DataDirectory.make(after)

@@ -45,7 +45,8 @@ const MiB = 1024 * 1024
 const ballastBytes = 4 * MiB
 
 /** Snapshots leave 5% of a disk free, within these bounds. */
-const [minReserve, maxReserve] = [32 * MiB, 512 * MiB]
+const minReserve = 32 * MiB
+const maxReserve = 512 * MiB
 
 const measureDisk = async (root: string): Promise<{ readonly free: number; readonly reserve: number }> => {
   const { bavail, blocks, bsize } = await Fs.statfs(existsSync(root) ? root : Path.dirname(root))

@@ -22,7 +22,9 @@ async function* decode(child: ChildProcess): AsyncGenerator<ReadonlyArray<Volume
   if (child.stdout === null || child.stderr === null) throw new Error("cannot start the process that reads the volume")
   const ended = Promise.all([text(child.stderr), once(child, "close")])
   ended.catch(() => {}) // It is awaited below.
-  let [parts, length, needed] = [new Array<Buffer>(), 0, 4]
+  let parts = new Array<Buffer>()
+  let length = 0
+  let needed = 4
   for await (const data of child.stdout) {
     parts.push(data)
     if ((length += data.length) < needed) continue
@@ -95,7 +97,8 @@ export class VolumeReader {
 
   /** Starts a pass, and returns a function that reads its next changes, or undefined once it has ended. */
   pass(pass: Volume.Pass, room: number): () => Promise<ReadonlyArray<Volume.Change> | undefined> {
-    let [mayPause, wasPaused] = [pass._tag === "paused", true]
+    let mayPause = pass._tag === "paused"
+    let wasPaused = true
     this.wasPauseNoticeable = false
     void this.send({ _tag: "Pass", pass, room, mapped: pass._tag === "stopped" ? [] : VolumePause.mapped(this.#root) })
     return async () => {

@@ -52,7 +52,7 @@ const append = async (file: File, chunk: Uint8Array): Promise<number> => {
   let written = 0
   file.position += chunk.length
   if (chunk === zeros && isHole(0)) return 0
-  for (let [from, to] = [0, 0]; from < chunk.length; from = to += blockBytes) {
+  for (let from = 0, to = 0; from < chunk.length; from = to += blockBytes) {
     while (to < chunk.length && !isHole(to)) to += blockBytes
     await writeAt(handle, chunk.subarray(from, to), position + from)
     written += to - from
@@ -81,7 +81,8 @@ const finishTree = async (root: string, headers: ReadonlyArray<Volume.Header>, d
   }
   const described = new Map(headers.map((header) => [header.path, header]))
   for (const path of [...directories].sort().reverse()) {
-    const [handle, header] = [await Fs.open(at(path), "r"), described.get(path)]
+    const handle = await Fs.open(at(path), "r")
+    const header = described.get(path)
     try {
       // The directory of a volume's path is renamed, which needs permission to write to it.
       if (header !== undefined) await handle.chmod(header.mode & 0o3777 | (path.includes("/") ? 0 : 0o700))
@@ -94,7 +95,8 @@ const finishTree = async (root: string, headers: ReadonlyArray<Volume.Header>, d
 }
 
 const extract = async (root: string, changes: AsyncIterable<Volume.Change>, options: Options): Promise<void> => {
-  const [directories, postponed] = [new Set(["."]), new Array<Volume.Header>()]
+  const directories = new Set(["."])
+  const postponed = new Array<Volume.Header>()
   const finishing: Array<Promise<void>> = []
   const at = (path: string) => toPath(Path.join(root, path))
   let file: File | undefined

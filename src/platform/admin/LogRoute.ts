@@ -39,7 +39,8 @@ const parse = ({ query }: Request, now: number): Result.Result<Query, string> =>
     return Result.fail("`since` must be a time such as 2026-01-31T12:00:00Z, or a duration such as 10m")
   }
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) return Result.fail("`tail` must be a non-negative integer")
-  const [wanted, isOn] = [get("status"), (flag: string | undefined) => !["0", "false", undefined].includes(flag)]
+  const wanted = get("status")
+  const isOn = (flag: string | undefined) => !["0", "false", undefined].includes(flag)
   const status = wanted === undefined ? (isOn(get("requests")) ? "" : undefined) : Line.parseStatus(wanted)
   if (wanted !== undefined && status === undefined) return Result.fail("`status` must be a status such as 404, or 5xx")
   return Result.succeed({

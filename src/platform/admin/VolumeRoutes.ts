@@ -124,7 +124,8 @@ const replace = Effect.fnUntraced(function*(
     readonly settings?: VolumeSettings.Settings
   }
 ) {
-  const [view, record] = [yield* (yield* ClusterManager).view, yield* VolumePeers.find(name)]
+  const view = yield* (yield* ClusterManager).view
+  const record = yield* VolumePeers.find(name)
   const owner = record && VolumePeers.ownerOf(view, record)
   const to = yield* VolumeDeploy.chooseNode(placer, {
     node: node ?? owner,
@@ -200,7 +201,8 @@ const configure = Effect.fnUntraced(function*({ params, payload: settings }: Rou
 })
 
 const archive = Effect.fnUntraced(function*({ params, query }: RouteRequest<"volumes.export">) {
-  const [{ name, record }, volumes] = [yield* find(params.name), yield* Volumes.get]
+  const { name, record } = yield* find(params.name)
+  const volumes = yield* Volumes.get
   const respond = (body: Stream.Stream<Uint8Array, VolumeError>) =>
     AdminResponse.bytes("application/x-tar", Stream.orDie(Stream.map(body, (bytes) => new Uint8Array(bytes))))
   if (query.get("current") === "true") {

@@ -12,8 +12,14 @@ import * as ActivitySchemas from "./ActivitySchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 
 // Destructuring the module would prevent tree shaking.
-const [Array, Boolean, Finite, NullOr] = [Schema.Array, Schema.Boolean, Schema.Finite, Schema.NullOr]
-const [Record, String, Struct, optionalKey] = [Schema.Record, Schema.String, Schema.Struct, Schema.optionalKey]
+const Array = Schema.Array
+const Boolean = Schema.Boolean
+const Finite = Schema.Finite
+const NullOr = Schema.NullOr
+const Record = Schema.Record
+const String = Schema.String
+const Struct = Schema.Struct
+const optionalKey = Schema.optionalKey
 
 /** A cluster member, as seen by the responding node. */
 export const Member = Struct({

@@ -28,7 +28,8 @@ export const { sealed } = ClusterBackup
 
 export const backup = Effect.fnUntraced(function*(query: Query, passphrase?: PassphraseKey) {
   // The margin leaves time to respond before the request times out.
-  const [allowMissing, withinMs] = [query.get("allowMissing") === "true", Lifecycle.maxRequestMs - 60_000]
+  const allowMissing = query.get("allowMissing") === "true"
+  const withinMs = Lifecycle.maxRequestMs - 60_000
   const { body, problems } = yield* ClusterBackup.prepare({ allowMissing, withinMs, passphrase })
   return AdminResponse.bytes(
     "application/x-tar",

@@ -25,7 +25,8 @@ export const read = Effect.gen(function*() {
 
 export const status = Effect.gen(function*() {
   const { last, settings: { clusterId, plan = null, requests = 0 } = {} } = yield* read
-  const [view, now] = [yield* (yield* ClusterManager).view, yield* Clock.currentTimeMillis]
+  const view = yield* (yield* ClusterManager).view
+  const now = yield* Clock.currentTimeMillis
   const isRunning = OffsiteRecord.isRunning(last, view)
   const isCutOff = last !== undefined && last.endedAt === undefined && !isRunning
   const { lastGood, lastStored } = last ?? {}

@@ -76,7 +76,8 @@ const save = Effect.fnUntraced(
 /** Lists each volume with the blobs of its snapshot. All volumes start together, so that they share one deadline. Each
  * snapshot is leased while the others are taken, and the caller must run `lease` for as long as it reads any of them. */
 export const saveAll = Effect.fnUntraced(function*(withinMs: number) {
-  const [turns, volumes] = [yield* Semaphore.make(concurrency), yield* VolumePeers.all]
+  const turns = yield* Semaphore.make(concurrency)
+  const volumes = yield* VolumePeers.all
   const all = yield* Effect.forEach(
     volumes,
     ([name, record]) => Effect.tap(save({ turns, withinMs }, name, record), ({ lease }) => lease),

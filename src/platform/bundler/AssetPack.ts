@@ -98,7 +98,9 @@ const sizeOf = (items: ReadonlyArray<{ readonly size: number }>): number =>
 const split = (chunks: Part, maxBytes: number): ReadonlyArray<Part> => {
   const total = sizeOf(chunks)
   if (total <= maxBytes) return chunks.length === 0 ? [] : [chunks]
-  let [best, bestRank, offset] = [chunks.length >> 1, -1, 0]
+  let best = chunks.length >> 1
+  let bestRank = -1
+  let offset = 0
   chunks.forEach(({ rank, size }, at) => {
     if (rank > bestRank && Math.min(offset, total - offset) >= maxBytes / 3) [best, bestRank] = [at, rank]
     offset += size

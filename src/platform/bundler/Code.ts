@@ -25,7 +25,8 @@ const valueOf = (node: unknown): unknown => {
 
 /** Returns the expression of each export, as far as it can be seen. `module.exports` counts as `default`. */
 const exportsIn = (program: Syntax.Node): ReadonlyMap<string, unknown> => {
-  const [found, locals] = [new Map<string, unknown>(), new Map<string | undefined, unknown>()]
+  const found = new Map<string, unknown>()
+  const locals = new Map<string | undefined, unknown>()
   const declare = (node: unknown): ReadonlyArray<readonly [string | undefined, unknown]> => {
     if (!Syntax.isNode(node)) return []
     if (node.type === "FunctionDeclaration") return [[Syntax.nameOf(node["id"]), node]]

@@ -58,7 +58,8 @@ export class Dependencies {
   commit({ isComplete }: { readonly isComplete: boolean }): void {
     const keepsTypes = isComplete || this.#names.values().some((name) => name === "typescript")
     for (const folder of this.#names.keys()) {
-      const [nested, isTrimmed] = [Path.join(folder, "node_modules"), !keepsTypes && Packages.isInstalled(folder)]
+      const nested = Path.join(folder, "node_modules")
+      const isTrimmed = !keepsTypes && Packages.isInstalled(folder)
       const skip = (path: string): boolean => path === nested || (isTrimmed && typesOrSourceMap.test(path))
       this.#tree.addAll(folder, { boundary: folder, keepsKeys: true, skipsBadLinks: true, skip })
     }
@@ -67,7 +68,8 @@ export class Dependencies {
   /** Links a package's programs into `.bin`. pnpm puts scripts with absolute paths there, which cannot be copied. */
   #linkPrograms(name: string, folder: string, bin: string): void {
     for (const [program, file] of Packages.programsOf(name, folder)) {
-      const [local, target] = [Path.join(bin, program), Path.join(folder, file)]
+      const local = Path.join(bin, program)
+      const target = Path.join(folder, file)
       if (!FileTree.isFile(local) || !FileTree.isFile(target)) continue
       const link = Path.join(Fs.realpathSync(bin), program)
       const isOthers = Fs.lstatSync(link).isSymbolicLink() && Fs.realpathSync(link) !== Fs.realpathSync(target)

@@ -212,7 +212,8 @@ export class FileTree {
     if (entries.length === 0) this.emptyDirectories.add(to)
     const isOwn = !isThirdParty(from + Path.sep)
     for (const entry of entries) {
-      const [path, target] = [from + Path.sep + entry.name, to + Path.sep + entry.name]
+      const path = from + Path.sep + entry.name
+      const target = to + Path.sep + entry.name
       if (isToolDirectory(entry.name) || options.skip?.(path, entry.isFile(), target) === true) continue
       const isSecret = isOwn &&
         (isCredentials(entry.name) || (options.keepsKeys !== true && !entry.isDirectory() && isPrivateKey(path)))

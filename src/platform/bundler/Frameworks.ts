@@ -74,7 +74,8 @@ const next = (output: string): Server | undefined => {
   if (cwd === undefined) return undefined
   const extras = [".next/static", "public"].map((path) => [Path.join(project, path), Path.join(cwd, path)] as const)
     .filter(([from]) => isInProject && isDirectory(from))
-  const [entry, path] = [Path.join(cwd, "server.js"), nextAssets(cwd)?.[1] ?? "/_next/static"]
+  const entry = Path.join(cwd, "server.js")
+  const path = nextAssets(cwd)?.[1] ?? "/_next/static"
   const assets = [Path.join(cwd, ".next/static"), path] as const
   return { kind: "server", framework: "Next.js", output, project, cwd, entry, extras, assets }
 }
@@ -89,7 +90,8 @@ const nitro = (output: string): Server | undefined => {
 
 const svelteKit = (output: string): Server | undefined => {
   if (!has(output, "index.js", "handler.js", "client", "server")) return undefined
-  const [project, entry] = [Packages.projectOf(output), Path.join(output, "index.js")]
+  const project = Packages.projectOf(output)
+  const entry = Path.join(output, "index.js")
   if (!has(output, "client/_app") && !dependsOn(project, "@sveltejs/kit")) return undefined
   // Without this, SvelteKit assumes HTTPS and rejects forms that are posted over HTTP as cross-site.
   const env = { PROTOCOL_HEADER: "x-forwarded-proto" }

@@ -26,7 +26,8 @@ const rulesIn = (folder: string): ReadonlyArray<Rule> =>
 
 /** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. */
 export const make = (): (path: string, root?: string) => string | undefined => {
-  const [rules, found] = [new Map<string, ReadonlyArray<Rule>>(), new Map<string, string | undefined>()]
+  const rules = new Map<string, ReadonlyArray<Rule>>()
+  const found = new Map<string, string | undefined>()
   const rulesFor = (folder: string): ReadonlyArray<Rule> => {
     const all = rules.get(folder) ?? [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder)]
     rules.set(folder, all)

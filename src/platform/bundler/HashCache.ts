@@ -59,7 +59,8 @@ export class HashCache {
   save(): void {
     if (!this.#hasChanged) return
     try {
-      const [directory, json] = [Path.dirname(this.#path), JSON.stringify([...this.#used])]
+      const directory = Path.dirname(this.#path)
+      const json = JSON.stringify([...this.#used])
       Fs.mkdirSync(directory, { recursive: true, mode: 0o700 })
       const temporary = Path.join(directory, randomUUID())
       Fs.writeFileSync(temporary, hash("sha256", json) + json)

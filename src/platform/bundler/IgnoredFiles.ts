@@ -24,7 +24,8 @@ export const describe = (
   root: string,
   { cwd = root, listed = [], run = [], volumes }: Known = {}
 ): ReadonlyArray<string> => {
-  const [known, findIgnored] = [new Set(listed), GitIgnore.make()]
+  const known = new Set(listed)
+  const findIgnored = GitIgnore.make()
   const relative = (path: string): string => `/${FileTree.relativeTo(root, path)}`
   const files = tree.sources.filter((file) =>
     FileTree.isInside(root, file) && !known.has(file) && !FileTree.isThirdParty(file) &&

@@ -15,7 +15,8 @@ export interface NativePackage {
 }
 
 export const describe = (folder: string): ReadonlyArray<NativePackage> => {
-  const [platforms, name] = [Packages.platformsOf(folder), Packages.nameAt(folder)]
+  const platforms = Packages.platformsOf(folder)
+  const name = Packages.nameAt(folder)
   const project = folder.slice(0, folder.indexOf(`${Path.sep}node_modules${Path.sep}`))
   const builds = Packages.manifestOf(folder).optionalDependencies ?? {}
   return platforms.length === 0 ? [] : [{ name, platforms, project, builds }]

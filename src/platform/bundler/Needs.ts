@@ -22,7 +22,8 @@ const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): Readonly
     : undefined
   if (program === undefined) return []
   const usage = Usage.of(program)
-  const [name, folder] = [displayPath(module), Path.dirname(module)]
+  const name = displayPath(module)
+  const folder = Path.dirname(module)
   const project = Packages.projectOf(Path.dirname(entry))
   const needs: Array<Need> = []
   const bases = [project, Path.dirname(entry), folder]

@@ -340,7 +340,8 @@ export const packServer = async (server: Frameworks.Server, path: string, option
 /** Packs a worker's bundle together with the files that it uses. */
 export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle, options: Options) => {
   const folder = Path.dirname(entry)
-  const [tree, cwd] = [makeTree(options, folder, true), options.directory ?? Packages.projectOf(folder)]
+  const tree = makeTree(options, folder, true)
+  const cwd = options.directory ?? Packages.projectOf(folder)
   const { external = [] } = options
   const selection = await ProjectFiles.select({
     tree,
@@ -353,7 +354,8 @@ export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.Worker
   })
   tree.add(Path.join(folder, codeName), (await WorkerBundle.make(entry, { ...options, keepsLocations: true })).code)
   const root = tree.rootWith(folder)
-  const [main, platforms] = [FileTree.relativeTo(root, Path.join(folder, codeName)), checkPlatforms(bundle, entry)]
+  const main = FileTree.relativeTo(root, Path.join(folder, codeName))
+  const platforms = checkPlatforms(bundle, entry)
   const assets = AssetPack.pack({ source: entry, entry: main, files: tree.list(root), platforms })
   const { inputs, notices } = describeTree(tree, assets)
   return {

@@ -65,7 +65,8 @@ const addProject = (tree: FileTree.FileTree, root: string): void => {
 
 /** Adds the paths that a module names, and returns them. Naming a credential file is also how code opts in to it. */
 const addNamed = (module: string, usage: Usage.Usage, { cwd, modules, tree }: Options): ReadonlyArray<string> => {
-  const [folder, project] = [Path.dirname(module), Packages.projectOf(Path.dirname(module))]
+  const folder = Path.dirname(module)
+  const project = Packages.projectOf(Path.dirname(module))
   // Let `new URL("../shared/page.html", import.meta.url)` reach outside the project.
   const depth = Math.max(0, ...[...usage.paths].map((text) => text.split("/").filter((name) => name === "..").length))
   const above = usage.location === undefined ? project : Packages.ancestors(folder)[depth] ?? folder
@@ -100,7 +101,8 @@ const addModules = async (graph: ModuleGraph, dependencies: Dependencies, option
   const done = new Set<string>()
   for (let next = modules; next.length > 0;) {
     await graph.add(next)
-    const [named, loaded] = [new Set<string>(), new Set<string>()]
+    const named = new Set<string>()
+    const loaded = new Set<string>()
     for (const [module, usage] of graph.usage) {
       if (usage === undefined || done.has(module)) continue
       done.add(module)

@@ -24,7 +24,8 @@ const findLoop = (
   const paths = [pattern.text.replace(/\*|(?<=\/):[a-z]\w*/gi, "example")]
   for (let path = paths[0]; path !== undefined; path = paths.at(-1)) {
     if (paths.length > maxHops || paths.indexOf(path) < paths.length - 1) return paths
-    const [url, hasSlash] = [SiteIndex.encodePath(path), path.endsWith("/")]
+    const url = SiteIndex.encodePath(path)
+    const hasSlash = path.endsWith("/")
     if (isRouted(url) && site.settings?.redirects.match(path).some(([rule]) => rule.isForced) !== true) return undefined
     const found = SiteIndex.resolve(site, { path, url, hasSlash, acceptsHtml: true, spa: false })
     const next = found._tag === "AddSlash" ? `${path}/` : found._tag === "Redirect" ? found.target : ""
@@ -157,7 +158,8 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
     isRouted
   )
   const lengthOf = (kind: keyof typeof own): number => own[kind].split(/\r\n|[\r\n]/).length
-  const [redirectsFile, ownRedirects] = [Path.join(output, "_redirects"), lengthOf("redirects")]
+  const redirectsFile = Path.join(output, "_redirects")
+  const ownRedirects = lengthOf("redirects")
   const locate = (line: number) =>
     line <= ownRedirects
       ? [redirectsFile, `on line ${line}`] as const
@@ -196,7 +198,8 @@ export const pack = (
   record?: PublicTree["record"]
 ): { readonly assets: AssetPack.AssetPack; readonly notices: ReadonlyArray<string> } => {
   const notices: Array<string> = []
-  const [redirectsFile, headersFile] = [Path.join(output, "_redirects"), Path.join(output, "_headers")]
+  const redirectsFile = Path.join(output, "_redirects")
+  const headersFile = Path.join(output, "_headers")
   const read = (path: string): string => {
     const input = inputs.find((each) => each.path === Path.basename(path))
     if (input === undefined) return ""

@@ -43,7 +43,8 @@ type Kind = "server" | "php" | "function" | "suspect" | "lookalike"
 const classify = ({ paths, read }: SiteReferences.Files, path: string, isBuilt: boolean): Kind | undefined => {
   if (reserved.test(path)) return "server"
   if (/\.(?:php\d?|phtml|inc)$/i.test(path)) return /<\?(?:php|=|\s)/i.test(read(path)) ? "php" : undefined
-  const [isTop, isRouted] = [!isBuilt && !path.includes("/"), functionDirectory.test(path)]
+  const isTop = !isBuilt && !path.includes("/")
+  const isRouted = functionDirectory.test(path)
   if (otherLanguage.test(path)) {
     const text = read(path)
     if (!ServerSource.resemblesServer(text) && !/^(?:def (?:lambda_)?handler\(|Handler =)/m.test(text)) return undefined

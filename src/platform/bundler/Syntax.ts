@@ -81,7 +81,8 @@ export const keyOf = (node: unknown): string | undefined => nameOf(node) ?? text
 
 const pairs = (list: unknown): ReadonlyArray<readonly [string, string]> =>
   (Array.isArray(list) ? list.filter(isNode) : []).flatMap(({ key, value }) => {
-    const [name, content] = [keyOf(key), text(value)]
+    const name = keyOf(key)
+    const content = text(value)
     return name === undefined || content === undefined ? [] : [[name, content] as const]
   })
 
@@ -162,7 +163,8 @@ export const freeVariables = (
   names: ReadonlyArray<string>,
   withTested = false
 ): ReadonlyArray<string> => {
-  const [used, handled] = [new Set<string>(), new Set<string>()]
+  const used = new Set<string>()
+  const handled = new Set<string>()
   walk(program, (node, around) => {
     const name = nameOf(node)
     const parent = around.at(-1)

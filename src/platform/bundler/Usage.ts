@@ -94,11 +94,13 @@ const buildsPath = (node: Syntax.Node): boolean =>
 /** Whether a script relies on sloppy mode, which an ES module bundle turns off. */
 export const isSloppy = (program: Syntax.Node): boolean => {
   if (Syntax.isModule(program)) return false
-  const [assigned, declared] = [new Set<string>(), new Set(["exports", "module"])]
+  const assigned = new Set<string>()
+  const declared = new Set(["exports", "module"])
   let hasLegacySyntax = false
   Syntax.walk(program, (node, around) => {
     if (node.type === "WithStatement" || Syntax.qualifiedName(node) === "arguments.callee") hasLegacySyntax = true
-    const [name, parent] = [Syntax.nameOf(node), around.at(-1)]
+    const name = Syntax.nameOf(node)
+    const parent = around.at(-1)
     if (name === undefined || parent === undefined) return
     if (/^(?:AssignmentExpression|For(?:In|Of)Statement)$/.test(parent.type) && parent["left"] === node) {
       assigned.add(name)

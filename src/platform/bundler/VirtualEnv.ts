@@ -45,7 +45,8 @@ const addBytecode = (tree: FileTree.FileTree, source: string, as: string, versio
   const name = Path.join("__pycache__", `${Path.basename(source, ".py")}.cpython-${version.replace(".", "")}.pyc`)
   const file = Path.join(source, "..", name)
   if (!FileTree.isFile(file) || tree.isExcluded(file)) return
-  const [bytes, { mtimeMs, size }] = [FileTree.read(file), Fs.statSync(source)]
+  const bytes = FileTree.read(file)
+  const { mtimeMs, size } = Fs.statSync(source)
   if (bytes.length < 16) return
   if (bytes.readUInt32LE(4) === 0) {
     if (bytes.readUInt32LE(8) !== Math.floor(mtimeMs / 1000) || bytes.readUInt32LE(12) !== size) return
@@ -57,7 +58,8 @@ const addBytecode = (tree: FileTree.FileTree, source: string, as: string, versio
 /** Whether a package works without one of its compiled extensions: the module also exists as Python source, or the
  * package imports it in a `try` block. */
 const isOptional = (extension: string): boolean => {
-  const [folder, name] = [Path.dirname(extension), Path.basename(extension).replace(/\..*/, "")]
+  const folder = Path.dirname(extension)
+  const name = Path.basename(extension).replace(/\..*/, "")
   if (name.endsWith("__mypyc") || FileTree.isFile(Path.join(folder, `${name}.py`))) return true
   const guarded = new RegExp(`\\btry:.*\\n(?:.*\\n){0,3}?\\s*(?:from|import) .*\\b${name.replace(/\W/g, "")}\\b`)
   return [folder, Path.dirname(folder)].filter((each) => FileTree.isFile(Path.join(each, "__init__.py")))
@@ -72,7 +74,8 @@ const adviseLinux = (project: string, site: string, version: string, extensions:
     const text = FileTree.isFile(record) ? FileTree.read(record).toString() : ""
     return extensions.some((file) => text.includes(`${Path.relative(site, file)},`))
   }).map((info) => info.replace(/-(?=[^-]+\.dist-info$)/, "==").replace(/\.dist-info$/, ""))
-  const [copy, platforms] = [`${project}-linux`, ["2014", "_2_28"].map((tag) => `--platform manylinux${tag}_x86_64`)]
+  const copy = `${project}-linux`
+  const platforms = ["2014", "_2_28"].map((tag) => `--platform manylinux${tag}_x86_64`)
   return wheels.length === 0 ? [] : [
     `${wheels.join(", ")} in the virtual environment ${
       wheels.length === 1 ? "is" : "are"
@@ -96,7 +99,9 @@ export const add = (
     .find((path) => isVirtualEnv(path) && !tree.isExcluded(path))
   const [packages] = root === undefined ? [] : Fs.globSync("lib/python3.*/site-packages", { cwd: root })
   if (root === undefined || packages === undefined) return { path: [], notices: [] }
-  const [bin, site, config] = [Path.join(root, "bin"), Path.join(root, packages), Path.join(root, "pyvenv.cfg")]
+  const bin = Path.join(root, "bin")
+  const site = Path.join(root, packages)
+  const config = Path.join(root, "pyvenv.cfg")
   const settings = FileTree.read(config).toString()
   tree.add(config, Buffer.from(settings.replace(/^(?:home|executable|command|base-\S+) *=.*\n?/gm, "")))
   // An editable install lists the project's directory in a .pth file.
@@ -104,7 +109,8 @@ export const add = (
     const relocate = (path: string): string => FileTree.isInside(project, path) ? Path.relative(site, path) : path
     tree.add(file, Buffer.from(FileTree.read(file).toString().replace(/^\/.*/gm, relocate)))
   }
-  const [real, skip] = [Fs.realpathSync(root), (path: string) => Path.basename(path) === "__pycache__"]
+  const real = Fs.realpathSync(root)
+  const skip = (path: string) => Path.basename(path) === "__pycache__"
   tree.addAll(Path.join(real, "lib"), { boundary: real, as: Path.join(root, "lib"), skip, skipsBadLinks: true })
   if (Fs.existsSync(Path.join(root, "lib64"))) tree.links.set(Path.join(root, "lib64"), Path.join(root, "lib"))
   const extensions = tree.sources.filter((file) => file.endsWith(".so") && FileTree.isInside(real, file))

@@ -93,7 +93,8 @@ const externals = (entry: string, external: ReadonlyArray<string>, unbundled: Ar
       filter: { id: /^[^./\\\0]/ },
       handler: (specifier, importer) => {
         if (importer === undefined || isBuiltin(specifier) || /^\w+:/.test(specifier)) return null
-        const [name, file] = [Packages.nameOf(specifier), withoutQuery(importer)]
+        const name = Packages.nameOf(specifier)
+        const file = withoutQuery(importer)
         const from = Path.dirname(file)
         const folder = Packages.locate(name, from)
         const platforms = folder === undefined ? [] : platformsOf(folder)

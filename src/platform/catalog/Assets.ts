@@ -97,7 +97,8 @@ const checkSupported = Effect.fnUntraced(function*({ recordStore, peers }: Depen
 const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
-  let [needed, absent] = [Durability.needed(others.length, 0), 0]
+  let needed = Durability.needed(others.length, 0)
+  let absent = 0
   const reasons: Array<string> = []
   const batches = Array.from(
     { length: Math.ceil(digests.length / maxKept) },
@@ -111,8 +112,12 @@ const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: str
       (batch) => peers.transfer({ id, within }, (client) => client.CatalogKeep({ digests: batch, holder: view.self })),
       { discard: true }
     ).pipe(Effect.result, Effect.flatMap((answer) => Queue.offer(answers, [id, answer])), Effect.forkScoped)
-  const [unasked, began] = [[...others], yield* monotonicTime]
-  let [made, pending, extra, patienceMs] = [1, 0, 0, Infinity]
+  const unasked = [...others]
+  const began = yield* monotonicTime
+  let made = 1
+  let pending = 0
+  let extra = 0
+  let patienceMs = Infinity
   while (made < needed) {
     for (const id of unasked.splice(0, needed + extra - made - pending)) {
       pending++

@@ -41,7 +41,7 @@ const isDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
  * cross a slow link before any timeout. */
 export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> => {
   const chunks = []
-  for (let [from, to] = [0, firstChunkBytes]; from < bytes.length; [from, to] = [to, to + chunkBytes]) {
+  for (let from = 0, to = firstChunkBytes; from < bytes.length; [from, to] = [to, to + chunkBytes]) {
     chunks.push(bytes.subarray(from, to))
   }
   return chunks
@@ -64,7 +64,8 @@ const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undef
   const peers = yield* CatalogPeers.CatalogPeers
   const view = yield* peers.view
   // A worker node's uplink may not have a new bundle yet, so the master comes second.
-  const [nearest, [first, ...rest]] = [CatalogPeers.nearestFirst(view, 1).slice(0, 1), CatalogPeers.others(view)]
+  const nearest = CatalogPeers.nearestFirst(view, 1).slice(0, 1)
+  const [first, ...rest] = CatalogPeers.others(view)
   const others = [...nearest, ...(first === undefined ? [] : [first]), ...(yield* Random.shuffle(rest))]
   const candidates = [...new Set(holder === undefined || holder === view.self ? others : [holder, ...others])]
     .slice(0, maxPeers)

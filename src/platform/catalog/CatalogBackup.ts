@@ -103,7 +103,8 @@ const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest:
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
   const name = `bundle ${digest.slice(0, 12)}`
-  let [absent, needed] = [0, Durability.needed(others.length, 0)]
+  let absent = 0
+  let needed = Durability.needed(others.length, 0)
   yield* Effect.mapError(
     bundles.ensure(digest, view.self),
     ({ detail }) => new NotDurable({ name, copies: 0, needed, detail: `${view.self}: ${detail}` })

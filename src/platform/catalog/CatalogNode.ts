@@ -64,7 +64,8 @@ const open = Effect.gen(function*() {
   )
   const repair = new Repair({ peers, recordStore, bundles })
   const departure = Departure.make({ peers, recordStore, bundles })
-  const [joining, awaitCopies] = [yield* Joining, yield* AwaitCopies]
+  const joining = yield* Joining
+  const awaitCopies = yield* AwaitCopies
   const sync = AntiEntropy.make({ cluster, peers, recordStore, bundles, repair, joining, awaitCopies, scope })
   const folders = yield* AssetCache
   const assets = Assets.make({ cluster, peers, recordStore, bundles, digests, folders })

@@ -39,7 +39,8 @@ export class CatalogPeers extends Context.Service<CatalogPeers, {
  * because they store no data. A master that has been reported lost is also excluded. */
 export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.MemberId> => {
   const leaders = new Map([view.reign?.id, ...view.replicas].map((id) => [id, false]))
-  const [workers, suspects]: [Array<Member.MemberId>, Array<Member.MemberId>] = [[], []]
+  const workers: Array<Member.MemberId> = []
+  const suspects: Array<Member.MemberId> = []
   for (const { id, meta, status } of view.members) {
     if (!Member.isActive(status) || meta === undefined || id === view.self || id === view.lost) continue
     if (status === "suspect") suspects.push(id)

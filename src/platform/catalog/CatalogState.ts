@@ -93,7 +93,8 @@ const entryKey = (entry: Slot): string => {
 
 /** Chooses between two copies of one write. They differ if an older node has dropped the fields that it does not know. */
 const isFuller = (a: Slot, b: Slot): boolean => {
-  const [first, second] = [entryKey(a), entryKey(b)]
+  const first = entryKey(a)
+  const second = entryKey(b)
   // A tombstone has the shortest key, but must win.
   if (!isEntry(a) || !isEntry(b) || first.length === second.length) return first > second
   return first.length > second.length

@@ -149,7 +149,8 @@ export class ExtractedAssets {
 
   readonly #extract = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, selection: Selection) {
     const { folders, peers } = this.#parts
-    const [name, index] = [nameOf(selection), yield* this.#index(selection)]
+    const name = nameOf(selection)
+    const index = yield* this.#index(selection)
     if (index === undefined) return undefined
     const problem = platformProblem(folders, index, (yield* peers.view).self)
     if (problem !== undefined) return yield* new NoCopy({ detail: problem })
@@ -197,7 +198,8 @@ export class ExtractedAssets {
     )
 
   readonly #repair = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, selection: Selection) {
-    const [{ folders }, name] = [this.#parts, nameOf(selection)]
+    const { folders } = this.#parts
+    const name = nameOf(selection)
     const index = this.#used.has(name) ? yield* this.#index(selection) : undefined
     if (index === undefined || (yield* folders.isWhole(name, index, this.#read))) return false
     yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(

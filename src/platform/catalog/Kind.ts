@@ -76,7 +76,8 @@ export const make = <A, I>(options: {
     encode,
     decode,
     merge: (a, b) => {
-      const [one, other] = [decode(a), decode(b)]
+      const one = decode(a)
+      const other = decode(b)
       if (merge === undefined || Option.isNone(one) || Option.isNone(other)) return undefined
       const merged = merge(one.value, other.value)
       return merged === one.value ? a : merged === other.value ? b : encode(merged)

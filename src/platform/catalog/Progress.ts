@@ -31,7 +31,8 @@ export class Progress {
   /** Completes once `within` has passed without any progress, or once a transfer has stalled. */
   readonly stalled = (within: Duration.Input): Effect.Effect<void> =>
     Effect.gen({ self: this }, function*() {
-      const [began, withinMs] = [yield* monotonicTime, Duration.toMillis(within)]
+      const began = yield* monotonicTime
+      const withinMs = Duration.toMillis(within)
       for (let leftMs = withinMs; leftMs > 0;) {
         yield* Effect.sleep(Math.ceil(leftMs))
         leftMs = this.#at > began ? this.#at + Math.max(withinMs, stallMs) - (yield* monotonicTime) : 0

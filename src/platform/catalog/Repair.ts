@@ -139,7 +139,8 @@ export class Repair {
     const { self } = yield* peers.view
     const startedAt = yield* monotonicTime
     const isHeld = (digest: string) => census.some(({ holds }) => holds(digest))
-    let [copied, isStopped] = [0, false]
+    let copied = 0
+    let isStopped = false
     let failure: NoCopy | undefined
     const fetch = (digest: string) =>
       Effect.gen({ self: this }, function*() {
@@ -207,7 +208,8 @@ export class Repair {
    * next round is due. */
   readonly maintain: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const view = yield* this.parts.peers.view
-    const [now, members] = [yield* monotonicTime, membersOf(view, this.relied)]
+    const now = yield* monotonicTime
+    const members = membersOf(view, this.relied)
     if (isSpare(view) && members !== this.members) {
       this.members = members
       if (!this.isStaggered) this.dueAt = Math.min(this.dueAt, now + (yield* stagger(view)))

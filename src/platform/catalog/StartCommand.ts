@@ -103,7 +103,8 @@ const compare = Effect.fnUntraced(
     const live = CatalogState.liveManifest(recordStore.state, name)
     if (live === undefined || live.bundle === digest) return []
     const previous = live.options?.runtime === "process" ? yield* read(bundles, live.bundle) : {}
-    const [before, after] = [previous && format(previous), next && format(next)]
+    const before = previous && format(previous)
+    const after = next && format(next)
     if (previous === undefined || before === after) return []
     // Shoal moves a handler between runtimes as its needs change, which is not a change of command.
     const isDeclared = [previous, next].some((start) => (start?.script ?? start?.command) !== undefined)

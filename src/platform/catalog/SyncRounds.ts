@@ -85,7 +85,8 @@ export class SyncRounds {
 
   private readonly round: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { afterRound, peers, pull, recordStore } = this.parts
-    const [view, asked] = [yield* peers.view, this.other]
+    const view = yield* peers.view
+    const asked = this.other
     this.other = undefined
     const target = yield* this.choose(view)
     if (asked !== undefined && asked !== target) yield* Effect.ignore(pull(asked))

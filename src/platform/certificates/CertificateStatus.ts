@@ -22,7 +22,8 @@ const statusOf = (certificate: Certificate, { now, unreadable }: Context): Liste
 }
 
 const remedyFor = ({ error, host, source, status }: Omit<Listed, "remedy">, hasAcme: boolean): string | null => {
-  const [add, renew] = ["`shoal cert add CERT KEY`", `\`shoal cert renew ${host}\``]
+  const add = "`shoal cert add CERT KEY`"
+  const renew = `\`shoal cert renew ${host}\``
   if (status === "unreadable") {
     return `Add the key that encrypted it with \`shoal key install\`, or run ${source === "acme" ? renew : add}.`
   }

@@ -56,7 +56,8 @@ const orInvalid = <A>(result: Result.Result<A, string>): Effect.Effect<A, Invali
 
 const list = Effect.fnUntraced(function*({ acme, adminDomain, publicTls }: Options, hasOrders: boolean) {
   const hasAcme = acme !== undefined
-  const [stored, now] = [yield* Inventory.read(adminDomain), yield* Clock.currentTimeMillis]
+  const stored = yield* Inventory.read(adminDomain)
+  const now = yield* Clock.currentTimeMillis
   // Only nodes with ACME settings delete abandoned orders, and there may be none left.
   const orders = [...stored.orders].filter(([, order]) => hasAcme || (hasOrders && !Renewal.isAbandoned(order, now)))
   const snapshot = { ...stored, orders: new Map(orders) }
@@ -119,7 +120,8 @@ const explainNotRenewable = (snapshot: Renewal.Snapshot, host: string, now: numb
 const renew = Effect.fn("Certificates.renew")(function*({ acme, adminDomain }: Options, text: string) {
   const host = yield* orInvalid(HostName.parse(text))
   yield* (yield* Catalog).refresh
-  const [snapshot, now] = [yield* Inventory.read(adminDomain), yield* Clock.currentTimeMillis]
+  const snapshot = yield* Inventory.read(adminDomain)
+  const now = yield* Clock.currentTimeMillis
   const problem = acme ? explainNotRenewable(snapshot, host, now) : "this node was started without --acme-email"
   if (problem !== undefined) {
     return yield* new CertificateError({ reason: "not-renewable", message: `cannot renew ${host}: ${problem}` })

@@ -40,7 +40,8 @@ export const read = Effect.fnUntraced(
 /** Returns a copy of `snapshot` with one host's records refreshed. This is much cheaper than reading every record
  * again. */
 export const reread = Effect.fnUntraced(function*(snapshot: Snapshot, host: string) {
-  const [catalog, name] = [yield* Catalog, yield* recordName(host)]
+  const catalog = yield* Catalog
+  const name = yield* recordName(host)
   const replace = <A>(entries: ReadonlyMap<string, A>, value: A | undefined): ReadonlyMap<string, A> => {
     const copy = new Map(entries)
     if (value === undefined) copy.delete(host)

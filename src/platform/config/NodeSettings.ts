@@ -63,7 +63,8 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
 export const environment = { rows, otherVariables: [PublicSettings.headersVariable], resolve } as const
 
 const checkPublic = (input: Input): Result.Result<void, string> => {
-  const [listener, domain] = [sourceOf(input, "publicTls", "public"), sourceOf(input, "adminDomain")]
+  const listener = sourceOf(input, "publicTls", "public")
+  const domain = sourceOf(input, "adminDomain")
   if (domain !== undefined && listener === undefined) {
     return Result.fail(`${domain}: the admin domain is served over HTTPS; add --public-tls :443`)
   }

@@ -52,7 +52,8 @@ export const view = (): Child => {
   const findings = typeof state.checkup === "string"
     ? []
     : state.checkup.filter(({ remedy, isWell }) => !isWell || remedy !== null)
-  const [failures, warnings] = [findings.filter(({ isWell }) => !isWell), findings.filter(({ isWell }) => isWell)]
+  const failures = findings.filter(({ isWell }) => !isWell)
+  const warnings = findings.filter(({ isWell }) => isWell)
   return findings.length > 0 && h(
     "section",
     { key: "problems", class: "problems", "aria-label": "Problems" },

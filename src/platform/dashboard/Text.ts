@@ -24,7 +24,9 @@ export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCas
 export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>, checkup: Checkup): Health => {
   const of = (status: Schemas.Member["status"]) =>
     members.filter((member) => member.status === status).map(({ id }) => id)
-  const [dead, suspect, alive] = [of("dead"), of("suspect"), of("alive")]
+  const dead = of("dead")
+  const suspect = of("suspect")
+  const alive = of("alive")
   if (dead.length > 0) {
     return { isWell: false, text: `${formatList(dead)} ${dead.length === 1 ? "has" : "have"} failed.` }
   }

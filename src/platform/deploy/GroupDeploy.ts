@@ -87,7 +87,8 @@ export const warnings = Effect.fnUntraced(
     const existing = yield* groups
     return [...Map.groupBy(versions, ({ options }) => options?.group)].flatMap(([group, own]) => {
       if (group === undefined) return []
-      const [before, added] = [existing.get(group) ?? GroupTrust.none, GroupTrust.membersOf(own)]
+      const before = existing.get(group) ?? GroupTrust.none
+      const added = GroupTrust.membersOf(own)
       const names = tokens.filter((token) => GroupTrust.gains(token, before, added)).map(({ name }) => name).sort()
       if (names.length === 0) return []
       // A token that is limited to functions cannot learn the names of other tokens from `shoal doctor` either.

@@ -22,7 +22,8 @@ export const execute = Effect.fnUntraced(
       (yield* Catalog).bundlePath(manifest.bundle),
       ({ detail }) => unavailable(`this node cannot run ${manifest.name}: ${detail}`)
     )
-    const [node, id] = [yield* runner.nodeOf(manifest), run.input]
+    const node = yield* runner.nodeOf(manifest)
+    const id = run.input
     const onStarted = id === undefined ? Effect.void : ProgressStream.report({ event: "input", node, id })
     const exit = yield* runner.run(
       { _tag: "Run", manifest, isStreamed: true, ...run },

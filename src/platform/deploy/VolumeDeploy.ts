@@ -30,7 +30,8 @@ interface Request extends DeployEnvironment.Deploy {
 export const resolve = Effect.fnUntraced(function*<R extends Request>(request: R) {
   const { alias = Manifest.live, detachVolumes = [], name, options: { volumes: declared = [], ...options } = {} } =
     request
-  const [previous, record] = [yield* DeployEnvironment.findPrevious(request), yield* VolumePeers.find(name)]
+  const previous = yield* DeployEnvironment.findPrevious(request)
+  const record = yield* VolumePeers.find(name)
   const carried = (previous === undefined && alias === Manifest.live ? record?.paths : previous?.options?.volumes) ?? []
   const unknown = detachVolumes.find((path) => !carried.includes(path) || declared.includes(path))
   if (unknown !== undefined) {
@@ -151,11 +152,9 @@ export const prepare = Effect.fnUntraced(function*(
       "a canary or an alias would share the volume with the live version; allow that with --instances 2"
     )
   }
-  const [{ send }, { self }, record] = [
-    yield* Volumes.get,
-    yield* (yield* ClusterManager).view,
-    yield* VolumePeers.find(name)
-  ]
+  const { send } = yield* Volumes.get
+  const { self } = yield* (yield* ClusterManager).view
+  const record = yield* VolumePeers.find(name)
   const owner = yield* record === undefined
     ? chooseNode(placer, { node, platform: options.workerd?.platform })
     : requireOwner(name, record)

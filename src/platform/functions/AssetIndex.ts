@@ -115,7 +115,8 @@ const total = (parts: Index["parts"]): number => parts.reduce((sum, { size }) =>
 const validateParts = (stored: Stored): string | undefined => {
   const { files, listParts, parts } = stored
   if ((files === undefined) === (listParts === undefined)) return "expected either files or listParts"
-  const [bytes, limit] = [dataBytes(stored), files === undefined ? maxBytes : inline.bytes]
+  const bytes = dataBytes(stored)
+  const limit = files === undefined ? maxBytes : inline.bytes
   if (bytes > limit) return `the files total ${bytes} bytes; the limit is ${limit}`
   if (files !== undefined && parts.length > inline.parts) return `there are more than ${inline.parts} asset parts`
   if (total(listOf(stored)) > maxListBytes) return `the file list is larger than ${maxListBytes} bytes`
@@ -169,7 +170,8 @@ export const expand = (stored: Stored, list: ReadonlyArray<Uint8Array>): Result.
   const records = list.map((bytes) => decoder.decode(bytes, { stream: true })).join("").split("\0", maxFiles + 1)
   if (records.pop() !== "") return Result.fail(`the file list is truncated or has more than ${maxFiles} files`)
   const files: Array<File> = []
-  let [part, offset] = [listParts, 0]
+  let part = listParts
+  let offset = 0
   for (const record of records) {
     const [, size, mode, path = ""] = /^(\d{1,10})([x ])(.*)$/s.exec(record) ?? []
     if (!isPath(path)) return Result.fail("expected a file size and a relative path with no . or .. segments")

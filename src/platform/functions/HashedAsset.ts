@@ -17,7 +17,8 @@ export const classify = (path: string): "certain" | "hashed" | "likely" | undefi
   const name = path.slice(path.lastIndexOf("/") + 1)
   const extension = name.length > 255 ? null : extensions.exec(name)
   if (extension === null) return undefined
-  const [stem, isCode] = [name.slice(0, extension.index), extension[1] !== undefined]
+  const stem = name.slice(0, extension.index)
+  const isCode = extension[1] !== undefined
   const isInAssets = /\/(?:assets|static)\//.test(path)
   // A file that is named after an ID, such as a UUID, can be replaced under the same name.
   const hex = (isCode || isInAssets ? /(?:^|[.-])([\da-f]{8,128})$/ : /\.([\da-f]{8,128})$/).exec(stem)?.[1] ?? ""

@@ -120,7 +120,8 @@ export const restEventOf = (
   stage?: { readonly name: string; readonly isInPath: boolean }
 ): Fields => {
   const { context, headers, now, parameters, path } = partsOf(request)
-  const [httpMethod, last] = [request.method, (values: Array<string>) => values.at(-1)]
+  const httpMethod = request.method
+  const last = (values: Array<string>) => values.at(-1)
   return {
     resource: route.resource,
     path,

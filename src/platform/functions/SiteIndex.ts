@@ -24,7 +24,8 @@ export interface Settings {
 }
 
 export const parseSettings = ({ extensions = false, headers, redirects }: SettingsFile): Settings => {
-  const [first, second] = [SiteRedirects.parse(redirects, extensions), SiteHeaders.parse(headers, extensions)]
+  const first = SiteRedirects.parse(redirects, extensions)
+  const second = SiteHeaders.parse(headers, extensions)
   const problems = { redirects: first.problems, headers: second.problems }
   return { redirects: first.redirects, headers: second.headers, problems }
 }

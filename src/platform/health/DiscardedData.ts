@@ -14,7 +14,8 @@ export type Recorder = (discarded: ControlApi["discarded"]["input"]) => Effect.E
 /** `findLive` returns undefined for a function that has been removed. */
 export const make = (findLive: (name: string) => Effect.Effect<Manifest.Manifest | undefined>) =>
   Effect.map(FiberMap.make<string>(), (watchers): Recorder => ({ isLost, name, ...data }) => {
-    const [key, { paths }] = [`discarded ${name}`, data]
+    const key = `discarded ${name}`
+    const { paths } = data
     const isLinked = UnsavedData.isUnlinked(data)
     const isKept = (live: Manifest.Manifest): boolean =>
       !isLinked && paths.every((path) => Volume.toStored(live.options?.volumes ?? [], path) !== undefined)

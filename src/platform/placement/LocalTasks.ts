@@ -52,7 +52,8 @@ export class LocalTasks {
     onEvent: (event: TaskLink.Event) => Effect.Effect<void>
   ): Effect.Effect<TaskLink.Exit> {
     return Effect.flatMap(Queue.unbounded<Update>(), (updates) => {
-      const [link, ended] = [this.#link, Deferred.makeUnsafe<void>()]
+      const link = this.#link
+      const ended = Deferred.makeUnsafe<void>()
       if (link === undefined) return Effect.succeed(TaskLink.failed("could not start: the node is not serving calls"))
       const end = (exit = lost): void => {
         this.#running.delete(end)

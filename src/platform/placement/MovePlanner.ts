@@ -205,7 +205,8 @@ export const donate = ({ donor, joinedMs, receiver, warm }: Donation): ReadonlyA
     Number(runs(receiver, b)) - Number(runs(receiver, a)) || hash(a.version, seed) - hash(b.version, seed)
   )
   const moves: Array<Warm.Move> = []
-  let [from, to] = [donor, receiver]
+  let from = donor
+  let to = receiver
   for (const each of movable) {
     if (moves.length === movesPerRound) break
     const isCopy = runs(receiver, each)

@@ -21,11 +21,9 @@ export interface TaskRunner {
 }
 
 export const make = Effect.gen(function*() {
-  const [{ view }, gateway, { call }] = [
-    yield* ClusterManager,
-    yield* LocalGateway,
-    yield* PeerClient.make(PlacementRpc)
-  ]
+  const { view } = yield* ClusterManager
+  const gateway = yield* LocalGateway
+  const { call } = yield* PeerClient.make(PlacementRpc)
   const { self } = yield* view
   const nodeOf: TaskRunner["nodeOf"] = ({ name, options }) =>
     Effect.map(view, (current) => (options?.volumes && gateway.index.holderOf(current, name)) ?? self)

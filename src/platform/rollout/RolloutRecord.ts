@@ -23,7 +23,8 @@ const deployOf = (record: CatalogState.FunctionRecord, { to }: RolloutState.Roll
 
 /** Whether a user redeployed the baseline or rolled back to it after the rollout began. */
 export const isOverruled = (record: CatalogState.FunctionRecord, release: RolloutState.RolloutState): boolean => {
-  const [live, deploy] = [CatalogState.current(record, Manifest.live), deployOf(record, release)]
+  const live = CatalogState.current(record, Manifest.live)
+  const deploy = deployOf(record, release)
   return live !== undefined && deploy !== undefined && live.version === release.from && release.from !== release.to &&
     Stamp.compare(live.stamp, deploy) > 0
 }

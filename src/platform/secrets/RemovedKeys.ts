@@ -74,7 +74,8 @@ const make = Effect.gen(function*() {
   const keys = yield* Keys
   const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
   if (keyring === undefined) return keys
-  const [catalog, { recordStore, peers }] = [yield* Catalog, yield* CatalogNode]
+  const catalog = yield* Catalog
+  const { recordStore, peers } = yield* CatalogNode
   yield* Background.fork("key removal", Effect.orDie(follow(keyring)))
   const write = (id: string, proof: string | null) =>
     catalog.update(kind, Manifest.FunctionName.make(id), () => Result.succeed({ proof }))

@@ -97,7 +97,8 @@ const unlock = Effect.fnUntraced(function*({ passphrase, saved }: Restore, seale
 const malformed = new Invalid({ detail: "the backup contains a secret that this version of Shoal cannot read" })
 
 const restore = Effect.fnUntraced(function*<A>({ kind, sealedOf, withSealed }: Definition<A>, request: Restore) {
-  const [catalog, sealing] = [yield* Catalog, yield* Sealing]
+  const catalog = yield* Catalog
+  const sealing = yield* Sealing
   const { id, name, record: text } = request.saved
   const result = (outcome: Restored["outcome"]): Restored => ({ kind: kind.name, name, outcome })
   const sealedIn = (record: A | undefined) => record === undefined ? undefined : sealedOf(record)

@@ -136,7 +136,9 @@ const remove = Effect.fn("Secrets.remove")(function*(name: string, force: boolea
 })
 
 const list = Effect.gen(function*() {
-  const [records, users, sealing] = [yield* stored, yield* usage, yield* Sealing]
+  const records = yield* stored
+  const users = yield* usage
+  const sealing = yield* Sealing
   const names = [...new Set([...records.keys(), ...users.keys()])].sort()
   return yield* Effect.forEach(
     names,

@@ -283,6 +283,7 @@ export const applyCommand = (
   now: CommandContext
 ): CommandResult =>
   Result.map(applyAction(record, command, now), (after) => {
-    const [{ upgrade }, { accept: accepted = [] }] = [after, command]
+    const { upgrade } = after
+    const { accept: accepted = [] } = command
     return upgrade === undefined || accepted.length === 0 ? after : { ...after, upgrade: { ...upgrade, accepted } }
   })

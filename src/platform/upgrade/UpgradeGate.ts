@@ -64,7 +64,8 @@ export type Verdict =
   | { readonly _tag: "Broken"; readonly reason: string }
 
 export const make = Effect.gen(function*() {
-  const [catalog, examiner] = [yield* Catalog, yield* Examiner]
+  const catalog = yield* Catalog
+  const examiner = yield* Examiner
   const read = ({ release }: Upgrade.Upgrade) =>
     Effect.map(
       catalog.value(kind, UpgradeRecord.name),
@@ -78,7 +79,9 @@ export const make = Effect.gen(function*() {
     const upgrade = guardedOf(next)
     const added = upgrade?.launches.filter(({ id }) => !record.upgrade?.launches.some((each) => each.id === id)) ?? []
     if (upgrade === undefined || added.length === 0) return
-    const [{ record: examine }, known, { startedAt }] = [yield* examiner, yield* read(upgrade), upgrade.release]
+    const { record: examine } = yield* examiner
+    const known = yield* read(upgrade)
+    const { startedAt } = upgrade.release
     const entries = yield* Effect.forEach(added, (launch) => {
       // A failed attempt has already stopped the node's functions.
       const earlier = known.find((each) => each.launch.replaces === launch.replaces)?.baseline

@@ -45,7 +45,8 @@ export const name = Manifest.FunctionName.make("shoal")
 
 /** Picks the record whose upgrade has progressed further, breaking ties by revision. */
 const merge = (a: UpgradeRecord, b: UpgradeRecord): UpgradeRecord => {
-  const [one, other] = [a.upgrade?.release, b.upgrade?.release]
+  const one = a.upgrade?.release
+  const other = b.upgrade?.release
   if (one === undefined || other === undefined) {
     if (one !== other) return one === undefined ? b : a
   } else if (JSON.stringify(one) !== JSON.stringify(other)) return RolloutState.merge(one, other) === one ? a : b

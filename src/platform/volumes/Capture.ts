@@ -103,7 +103,8 @@ export const open = Effect.fnUntraced(function*(
     readonly overflow?: string | undefined
   }
 ) {
-  const [isCompact, { maxBytes, maxPauseMs }] = [yield* VolumePeers.hasV4, VolumeSettings.of(record)]
+  const isCompact = yield* VolumePeers.hasV4
+  const { maxBytes, maxPauseMs } = VolumeSettings.of(record)
   const session = yield* snapshots.session(isCompact ? overflow : undefined)
   let base: SnapshotWriter.Written | undefined = record.snapshots[0]
   yield* snapshots.audit

@@ -30,7 +30,8 @@ export const find = Effect.fnUntraced(function*(
   { bundle, name, options }: Manifest.Manifest,
   { entry, kept }: { readonly entry: string; readonly kept: ReadonlyArray<string> }
 ) {
-  const [catalog, paths] = [yield* Catalog, kept.filter((path) => options?.volumes?.includes(path))]
+  const catalog = yield* Catalog
+  const paths = kept.filter((path) => options?.volumes?.includes(path))
   const live = yield* Effect.orElseSucceed(catalog.resolve(name, undefined), () => undefined)
   if (paths.length === 0 || live?.bundle === bundle) return []
   // If the live version's files are unknown, all of the new ones are named.

@@ -74,9 +74,12 @@ const begin = Effect.fnUntraced(function*(
   if (nodes.some(({ id }) => id !== self && Twins.machineOf(id) === Twins.machineOf(self))) {
     return yield* new VolumeError({ reason: "unavailable", message: `${self} is being upgraded; try again afterward` })
   }
-  const [id, generation, hasV4] = [yield* makeId, (before?.generation ?? 0) + 1, yield* VolumePeers.hasV4]
+  const id = yield* makeId
+  const generation = (before?.generation ?? 0) + 1
+  const hasV4 = yield* VolumePeers.hasV4
   const createdAt = before === undefined || before.isRemoved ? yield* Clock.currentTimeMillis : before.createdAt
-  let [base, isChosen]: [string | undefined, boolean] = [undefined, false]
+  let base: string | undefined = undefined
+  let isChosen: boolean = false
   // The other node deletes an abandoned draft by itself later.
   const abandon = Effect.ignore(Effect.timeout(send(to, { _tag: "Discard", name, id }), "10 seconds"))
   yield* Effect.addFinalizer(() => isChosen || !hasV4 ? Effect.void : Effect.interruptible(abandon))
@@ -132,7 +135,7 @@ export const move = Effect.fnUntraced(function*(parts: Parts, { name, to }: Targ
   const next = yield* begin(parts, { name, to }, { before: record, paths: record.paths })
   const capture = yield* Capture.open(parts, { copy, record, overflow: to })
   const fits = yield* Effect.isSuccess(capture.checkSize)
-  for (let [round, lastMs] = [0, Infinity]; round < maxRounds && !isStoppedEarly; round++) {
+  for (let round = 0, lastMs = Infinity; round < maxRounds && !isStoppedEarly; round++) {
     const began = yield* monotonicTime
     yield* next.update((yield* capture.pass({ _tag: "raw" })).index)
     const tookMs = (yield* monotonicTime) - began

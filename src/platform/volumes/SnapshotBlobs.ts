@@ -77,7 +77,8 @@ const makeCollector = Effect.fnUntraced(function*(store: Store["Service"], local
     return needed
   })
   const collect = Effect.fnUntraced(function*(indexes: ReadonlyArray<string>) {
-    const [needed, now] = [yield* findNeeded(indexes), yield* monotonicTime]
+    const needed = yield* findNeeded(indexes)
+    const now = yield* monotonicTime
     for (const [digest, at] of pinned) if (needed.has(digest) || now - at > pinMs) pinned.delete(digest)
     yield* local.sweep((digest) => needed.has(digest) || isHeld(digest))
   })
@@ -136,7 +137,8 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     )
   const keep = Effect.fnUntraced(function*(indexes: ReadonlyArray<string>, holder?: string) {
     const fetch = (digest: string) => Effect.tap(download(digest, holder), (bytes) => blobs.put(digest, bytes))
-    const [seen, read] = [new Set<string>(), (digest: string) => Effect.catch(readLocal(digest), () => fetch(digest))]
+    const seen = new Set<string>()
+    const read = (digest: string) => Effect.catch(readLocal(digest), () => fetch(digest))
     const fetchBatch = Effect.fnUntraced(function*(digests: ReadonlyArray<string>) {
       if (digests.length > 1 && holder !== undefined && holder !== self) {
         // `fetch` asks the other nodes for the rest, and fails if none has it.
@@ -154,7 +156,9 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
   })
   /** If the disk is full, blobs go to the node `overflow`. */
   const session = Effect.fnUntraced(function*(overflow?: string) {
-    const [used, added, sent] = [new Set<string>(), new Set<string>(), new Set<string>()]
+    const used = new Set<string>()
+    const added = new Set<string>()
+    const sent = new Set<string>()
     sessions.add(used)
     yield* Effect.addFinalizer(() =>
       Effect.suspend(() => sessions.delete(used) && added.size > 0 ? discard(added) : Effect.void)
@@ -185,7 +189,8 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     Stream.runHead(Stream.filter(Snapshots.blobsOf(readLocal, index, new Set()), (digest) => !has(digest))).pipe(
       Effect.match({ onSuccess: Option.isNone, onFailure: () => false })
     )
-  let [unscrubbed, scrubbedAt] = [local.verifiedAt.keys(), yield* monotonicTime]
+  let unscrubbed = local.verifiedAt.keys()
+  let scrubbedAt = yield* monotonicTime
   const scrub = Effect.gen(function*() {
     const now = yield* monotonicTime
     for (const stepMs = scrubMs / (local.verifiedAt.size + 1); scrubbedAt + stepMs < now; scrubbedAt += stepMs) {

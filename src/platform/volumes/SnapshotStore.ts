@@ -66,7 +66,8 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
 
   /** Returns whether this node still needs the volume's snapshots. */
   const repair = Effect.fnUntraced(function*(name: string, record: VolumeRecord) {
-    const [current, indexes] = [yield* view, indexesOf(record)]
+    const current = yield* view
+    const indexes = indexesOf(record)
     const keepers = VolumePeers.keepersOf(VolumePeers.nodesOf(current), name, record)
     const isKeeper = keepers.includes(self)
     const kept = yield* Effect.isSuccess(

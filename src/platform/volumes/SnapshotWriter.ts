@@ -39,7 +39,8 @@ type Draft = Mutable<Snapshots.Entry> & { chunks: Array<Snapshots.Chunk> }
 const makePages = <E>(put: Blobs<E>["put"], read: Blobs["read"], isCompact: boolean) => {
   const queued: Array<readonly [string, Uint8Array]> = []
   const unpacked: Array<readonly [Draft, Uint8Array]> = []
-  const [pages, page] = [new Array<string>(), new Array<Draft>()]
+  const pages = new Array<string>()
+  const page = new Array<Draft>()
   const { readPacked } = Snapshots.makeReader(read)
   const size = { total: 0, unpacked: 0, chunks: 0 }
   let needsV4 = false
@@ -135,7 +136,8 @@ export const write = Effect.fnUntraced(function*<E, E2, R>(
   const { add, finish, store } = makePages(blobs.put, blobs.read, isCompact)
   const takeIf = yield* Snapshots.cursor(blobs.read, base?.index)
   let file: { readonly entry: Draft; readonly before: Snapshots.Entry | undefined; small?: Uint8Array } | undefined
-  let [isChanged, hasZeros] = [false, false]
+  let isChanged = false
+  let hasZeros = false
   const advance = Effect.fnUntraced(function*(path?: string) {
     if (file !== undefined) yield* add(file.entry, file.small)
     file = undefined

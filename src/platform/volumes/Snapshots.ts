@@ -88,7 +88,9 @@ export const entries = (read: Read, index: string): Stream.Stream<Entry, VolumeE
 /** Returns a function that takes the next entry if it passes a test. */
 export const cursor = Effect.fnUntraced(function*(read: Read, index: string | undefined) {
   const pull = yield* Stream.toPull(index === undefined ? Stream.empty : entries(read, index))
-  let [batch, at, isDone]: [ReadonlyArray<Entry>, number, boolean] = [[], 0, false]
+  let batch: ReadonlyArray<Entry> = []
+  let at: number = 0
+  let isDone: boolean = false
   const refill = Effect.map(
     Pull.catchDone(pull, () => Effect.succeed([])),
     (next) => void ([batch, at, isDone] = [next, 0, next.length === 0])

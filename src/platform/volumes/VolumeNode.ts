@@ -58,7 +58,8 @@ const takeSnapshot = (parts: Parts, command: Operations.SnapshotRequest) =>
 /** Deletes a copy that the record does not name if that loses nothing, and otherwise reports it. */
 const retire = Effect.fnUntraced(
   function*({ copies, disk }: Parts, copy: Copies.Copy, record: VolumeRecord | undefined) {
-    const [key, { name }] = [`aside ${Copies.nameOf(copy)}`, copy]
+    const key = `aside ${Copies.nameOf(copy)}`
+    const { name } = copy
     const isAbandoned = (yield* Clock.currentTimeMillis) - (copy.draftAt ?? Infinity) > abandonedMs
     // The record that names this copy may still be on its way.
     if (copy.isUnused === true && !isAbandoned && (record?.generation ?? 0) < copy.generation) return
@@ -90,7 +91,8 @@ const tend = Effect.fnUntraced(function*(parts: Parts, name: Manifest.FunctionNa
     return yield* Operations.forget(name)
   }
   yield* parts.copies.verify(name, record)
-  const [ageMs, now] = [(yield* Clock.currentTimeMillis) - (record.snapshots[0]?.at ?? 0), yield* monotonicTime]
+  const ageMs = (yield* Clock.currentTimeMillis) - (record.snapshots[0]?.at ?? 0)
+  const now = yield* monotonicTime
   const { intervalMs } = VolumeSettings.of(record)
   const sinceAttemptMs = now - (parts.attempts.get(name) ?? -Infinity)
   // A move or a restart drops the report of a damaged database, which only a snapshot can renew.
@@ -259,7 +261,8 @@ const run = (parts: Parts, command: Command): Warnings => {
 /** `store` holds the snapshots and the markers of the copies on `disk`. */
 export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: Disk) {
   const provide = Effect.provideContext(Context.omit(Scope.Scope)(yield* Effect.context<Services>()))
-  const [{ self }, { tasks }] = [yield* (yield* ClusterManager).view, yield* LocalGateway]
+  const { self } = yield* (yield* ClusterManager).view
+  const { tasks } = yield* LocalGateway
   const peers = yield* VolumePeers.make
   const snapshots = yield* SnapshotStore.make(store, disk, peers)
   const frozen = new Map<string, Latch.Latch>()

@@ -53,7 +53,8 @@ const fingerprint = (descriptor: number): string =>
   `${readHeader(descriptor)} ${Fs.fstatSync(descriptor, { bigint: true }).ctimeNs}`
 
 const copyBytes = (descriptor: number, target: string): void => {
-  const [{ size }, buffer] = [Fs.fstatSync(descriptor), Buffer.allocUnsafe(Volume.chunkBytes)]
+  const { size } = Fs.fstatSync(descriptor)
+  const buffer = Buffer.allocUnsafe(Volume.chunkBytes)
   for (let position = 0; position < size; position += buffer.length) {
     Fs.appendFileSync(target, buffer.subarray(0, Fs.readSync(descriptor, buffer, 0, buffer.length, position)))
   }
@@ -113,7 +114,8 @@ const copyWithJournal = async ({ descriptor, file }: Source, target: string, bef
 /** Returns false if a concurrent write spoiled the copy. */
 const attempt = (source: Source, target: string): Promise<boolean> => {
   for (const suffix of ["", ...Volume.sidecars]) Fs.rmSync(target + suffix, { force: true })
-  const [before, log] = [fingerprint(source.descriptor), withFile(`${source.file}-wal`, readHeader)]
+  const before = fingerprint(source.descriptor)
+  const log = withFile(`${source.file}-wal`, readHeader)
   return log === undefined ? copyWithJournal(source, target, before) : copyWithLog(source, target, log)
 }
 

@@ -143,7 +143,8 @@ const lowerSession = (id: number, pid: number): void => {
 }
 
 const fromWorker = (id: number, value: unknown): void => {
-  const [entry, message] = [workers.get(id), Control.parse(value)]
+  const entry = workers.get(id)
+  const message = Control.parse(value)
   if (entry === undefined || message === undefined) return
   if (message._tag === "Ready") entry.isReady = true
   if (message._tag === "Child" && message.runs) lowerSession(id, message.pid)

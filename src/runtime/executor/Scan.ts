@@ -38,8 +38,10 @@ export const namesIn = (directory: string): ReadonlyArray<string> => {
 export function* list(root: string, paths: ReadonlyArray<string>, onError: OnError, parent = ""): Generator<Found> {
   const journals = new Set(paths.filter((name) => sidecars.some((suffix) => name.endsWith(suffix))))
   for (const name of paths.toSorted()) {
-    const [path, file] = [parent + name, `${root}/${parent}${name}`]
-    let [stats, names]: [Fs.Stats | undefined, ReadonlyArray<string>] = [undefined, []]
+    const path = parent + name
+    const file = `${root}/${parent}${name}`
+    let stats: Fs.Stats | undefined = undefined
+    let names: ReadonlyArray<string> = []
     try {
       stats = Fs.lstatSync(toPath(file))
       // The second look reveals any change to the directory up to the end of its listing.

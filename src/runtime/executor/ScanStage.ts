@@ -27,8 +27,10 @@ interface Reader {
 
 /** Lists the chunks of a database that its log may change. The first is always included, because SQLite reads it. */
 const chunksIn = (log: string): ReadonlySet<number> => {
-  const [descriptor, found] = [Scan.open(log), new Set([0])]
-  const [header, frame] = [Buffer.alloc(32), Buffer.alloc(24)]
+  const descriptor = Scan.open(log)
+  const found = new Set([0])
+  const header = Buffer.alloc(32)
+  const frame = Buffer.alloc(24)
   Fs.readSync(descriptor, header, 0, header.length, 0)
   const pageBytes = header.readUInt32BE(8)
   for (let at = header.length; Fs.readSync(descriptor, frame, 0, frame.length, at) === frame.length;) {
@@ -97,7 +99,8 @@ export class Stage {
 
   /** Returns the content that a file had during the pause, or undefined if it could not be copied. */
   async read(path: string): Promise<Iterable<Buffer> | undefined> {
-    const [copy, reader] = [this.#copies.get(path), this.#readers.get(path)]
+    const copy = this.#copies.get(path)
+    const reader = this.#readers.get(path)
     if (copy === undefined) return undefined
     const hasLog = Fs.existsSync(`${copy}-wal`)
     const changed = hasLog ? chunksIn(`${copy}-wal`) : new Set<number>()
@@ -114,7 +117,8 @@ export class Stage {
   }
 
   *#chunksOf(path: string, copy: string, changed: ReadonlySet<number>): Generator<Buffer> {
-    const [descriptor, reader] = [Scan.open(copy), this.#readers.get(path)]
+    const descriptor = Scan.open(copy)
+    const reader = this.#readers.get(path)
     const { size } = Fs.fstatSync(descriptor)
     const buffer = Buffer.allocUnsafe(Math.min(size, chunkBytes))
     Fs.rmSync(copy)
@@ -142,7 +146,8 @@ export class Stage {
 
   /** Makes a sparse file with the source's length and only some of its chunks. */
   #copyChunks(source: number, copy: string, chunks: ReadonlySet<number>): void {
-    const [target, buffer] = [Fs.openSync(copy, "w", 0o600), Buffer.allocUnsafe(chunkBytes)]
+    const target = Fs.openSync(copy, "w", 0o600)
+    const buffer = Buffer.allocUnsafe(chunkBytes)
     const { size } = Fs.fstatSync(source)
     Fs.ftruncateSync(target, size)
     for (const index of chunks) {
@@ -175,7 +180,8 @@ export class Stage {
   }
 
   #advance(bytes: number): void {
-    const [{ began, deadline, total }, now] = [this.#pace, performance.now()]
+    const { began, deadline, total } = this.#pace
+    const now = performance.now()
     const neededMs = (now - began) * total / (this.#pace.copied += bytes)
     // Small files are slow for their size, so only a large amount of data gives a prediction.
     const isHopeless = now - began > sampleMs && this.#pace.copied > minOnlineBytes && neededMs > 2 * (deadline - began)

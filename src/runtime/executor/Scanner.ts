@@ -83,7 +83,8 @@ export class Scanner {
   }
 
   measure(): { readonly bytes: number; readonly files: number } {
-    let [bytes, files] = [0, 0]
+    let bytes = 0
+    let files = 0
     // A pass reports the paths that cannot be read.
     for (const { stats } of this.#list(() => {})) {
       bytes += Scan.isSparse(stats) ? stats.blocks * 512 + stats.size / holeDiscount : stats.size
@@ -152,7 +153,9 @@ export class Scanner {
   }
 
   *#survey({ mapped, pass }: Omit<Request, "room">, stage?: Stage): Generator<Step> {
-    const [journals, linked, inodes] = [new Set<string>(), new Map<bigint, string>(), new Set(mapped)]
+    const journals = new Set<string>()
+    const linked = new Map<bigint, string>()
+    const inodes = new Set(mapped)
     const known = this.#known.values()
     let next = known.next().value
     for (const found of this.#list(this.#onError)) {
@@ -174,7 +177,8 @@ export class Scanner {
       const ino = isLinked ? Fs.lstatSync(toPath(file), { bigint: true, throwIfNoEntry: false })?.ino : undefined
       const sameAs = ino === undefined ? undefined : linked.get(ino)
       if (ino !== undefined && sameAs === undefined) linked.set(ino, path)
-      const [stamp, isMapped] = [all.map(stampOf).join() + (sameAs ?? ""), stats.isFile() && inodes.has(stats.ino)]
+      const stamp = all.map(stampOf).join() + (sameAs ?? "")
+      const isMapped = stats.isFile() && inodes.has(stats.ino)
       const changedAt = Math.max(...all.map(({ ctimeMs }) => ctimeMs))
       yield stamp === before?.stamp && !isMapped
         ? { before }
@@ -227,7 +231,8 @@ export class Scanner {
   }
 
   async #readLive(request: Request): Promise<void> {
-    const [{ _tag: mode }, began] = [request.pass, Date.now()]
+    const { _tag: mode } = request.pass
+    const began = Date.now()
     await this.#apply(this.#survey(request), async (changed, before) => {
       const isSettled = hasSettled(changed, Date.now(), mode === "stopped")
       const isOlder = isSettled && Math.abs(began - changed.changedAt) > settleMs &&
@@ -272,8 +277,10 @@ export class Scanner {
     }
     this.#reset()
     const { leftMs, mapped } = await pause()
-    const [deadline, now] = [performance.now() + leftMs, Date.now()]
-    const [steps, headers] = [new Array<Step>(), new Map<Changed, Volume.Header>()]
+    const deadline = performance.now() + leftMs
+    const now = Date.now()
+    const steps = new Array<Step>()
+    const headers = new Map<Changed, Volume.Header>()
     try {
       for (const step of this.#survey({ ...request, mapped: [...mapped, ...request.mapped] }, stage)) {
         if (performance.now() >= deadline) throw new TooSlow()
@@ -292,7 +299,8 @@ export class Scanner {
     }
     if (!this.#outcome.isAtomic) return
     await this.#apply(steps, async (changed, before) => {
-      const [header, content] = [headers.get(changed), changed.stats.isFile() ? await stage.read(changed.path) : []]
+      const header = headers.get(changed)
+      const content = changed.stats.isFile() ? await stage.read(changed.path) : []
       return header && content && this.#emit(header, content, before)
     })
   }

@@ -93,7 +93,8 @@ const makeClient = (location: Location, bucket: string, options: Options) => {
     )
     const { status } = response
     if (status < 300 && (expects === undefined || hasElement(response.body, expects))) return response
-    const [[code = ""], [text = ""]] = [textsOf(response.body, "Code"), textsOf(response.body, "Message")]
+    const [code = ""] = textsOf(response.body, "Code")
+    const [text = ""] = textsOf(response.body, "Message")
     const detail = status < 300 && code === ""
       ? `${status} without a ${expects}; check that --endpoint is an S3 service`
       : `${status} ${code} ${text}`.slice(0, 200).trim()
@@ -121,7 +122,8 @@ export interface Options {
 
 export const make = (location: Location, options: Options): Destination => {
   const [bucket = "", ...folders] = location.url.slice("s3://".length).split("/").filter(Boolean)
-  const [folder, send] = [folders.map((each) => `${each}/`).join(""), makeClient(location, bucket, options)]
+  const folder = folders.map((each) => `${each}/`).join("")
+  const send = makeClient(location, bucket, options)
 
   let isVersioned = false
 
@@ -144,7 +146,8 @@ export const make = (location: Location, options: Options): Destination => {
   }
 
   const put = Effect.fnUntraced(function*<E>(name: string, content: Stream.Stream<Uint8Array, E>) {
-    const [key, parts] = [folder + name, new Array<string>()]
+    const key = folder + name
+    const parts = new Array<string>()
     let uploadId: string | undefined
     const begin = send({ method: "POST", key, query: { uploads: "" }, expects: "UploadId" })
     const upload = Effect.fnUntraced(function*(body: Buffer) {
@@ -175,7 +178,8 @@ export const make = (location: Location, options: Options): Destination => {
       (from) =>
         send({ method: "GET", key: folder + name, range: `bytes=${from}-${from + rangeBytes - 1}` }).pipe(
           Effect.map(({ body, headers }): readonly [ReadonlyArray<Uint8Array>, Option.Option<number>] => {
-            const [next, total] = [from + body.length, Number(headers["content-range"]?.split("/")[1])]
+            const next = from + body.length
+            const total = Number(headers["content-range"]?.split("/")[1])
             return [[body], next > from && next < total ? Option.some(next) : Option.none()]
           }),
           // An empty object has no range.

@@ -63,7 +63,9 @@ export const lostIn = (names: ReadonlyArray<string>): ReadonlyArray<Stored> => {
 /** Regroups bytes into pieces of `sizeOf(position)`. The last piece is shorter than that, and may be empty. */
 export const regroup = <E>(bytes: Stream.Stream<Uint8Array, E>, sizeOf: (position: number) => number) =>
   Stream.suspend(() => {
-    let [piece, used, position] = [Buffer.allocUnsafe(sizeOf(0)), 0, 0]
+    let piece = Buffer.allocUnsafe(sizeOf(0))
+    let used = 0
+    let position = 0
     function* add(data: Uint8Array): Generator<Buffer> {
       for (let at = 0; at < data.length;) {
         const part = data.subarray(at, at + piece.length - used)

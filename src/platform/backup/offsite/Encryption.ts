@@ -16,9 +16,12 @@ import { OffsiteError, regroup } from "./Destination.ts"
 
 const magic = Buffer.from("SHOALENC")
 const format = 1
-const [saltAt, fileSaltAt, checkAt] = [9, 25, 41]
+const saltAt = 9
+const fileSaltAt = 25
+const checkAt = 41
 export const headerBytes = 57
-const [segmentBytes, tagBytes] = [256 * 1024, 16]
+const segmentBytes = 256 * 1024
+const tagBytes = 16
 
 export const isEncrypted = (start: Uint8Array): boolean => magic.equals(start.subarray(0, magic.length))
 

@@ -160,8 +160,10 @@ const attempt = Effect.fnUntraced(function*(
   { clusterId, plan, requests }: OffsiteRecord.Settings & { readonly plan: OffsiteRecord.Plan },
   last: OffsiteRecord.Attempt | undefined
 ) {
-  const [{ update }, { members, self: node }] = [yield* Catalog, yield* (yield* ClusterManager).view]
-  const [startedAt, bootId] = [yield* Clock.currentTimeMillis, members.find(({ id }) => id === node)?.bootId ?? 0]
+  const { update } = yield* Catalog
+  const { members, self: node } = yield* (yield* ClusterManager).view
+  const startedAt = yield* Clock.currentTimeMillis
+  const bootId = members.find(({ id }) => id === node)?.bootId ?? 0
   const retried = OffsiteRecord.retried(plan, { last, requests, now: startedAt })
   if (retried?.lacking !== undefined && !(yield* ClusterBackup.hasRecovered(retried.lacking))) {
     const endedAt = yield* Clock.currentTimeMillis
@@ -218,10 +220,12 @@ const attempt = Effect.fnUntraced(function*(
 
 /** Takes a backup if one is due, and returns the time until the next check. */
 const check = Effect.gen(function*() {
-  const [{ last, settings }, view] = [yield* OffsiteState.read, yield* (yield* ClusterManager).view]
+  const { last, settings } = yield* OffsiteState.read
+  const view = yield* (yield* ClusterManager).view
   const plan = settings?.plan
   if (settings === undefined || !plan) return Infinity
-  const [{ requests }, now] = [settings, yield* Clock.currentTimeMillis]
+  const { requests } = settings
+  const now = yield* Clock.currentTimeMillis
   const runner = plan.node === undefined ? ClusterView.master(view)?.id : VolumePeers.ownerOf(view, { node: plan.node })
   // This node's own attempt is over, even if its end could not be recorded.
   if (runner !== view.self || (last?.node !== view.self && OffsiteRecord.isRunning(last, view))) return checkMs

@@ -6,7 +6,8 @@ import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as Lazy from "../../lazy/Lazy.ts"
 
 /** Repeats the names in `OffsiteRecord`, which a node without a plan never loads. */
-const [kind, name] = ["offsite", "cluster"]
+const kind = "offsite"
+const name = "cluster"
 
 const withRunner = Lazy.fromImport(() => import("./OffsiteRunner.ts"))
 

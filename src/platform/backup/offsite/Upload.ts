@@ -29,7 +29,8 @@ export const open = (
 
 /** Checks that objects can be listed, written, read and deleted. */
 export const probe = Effect.fnUntraced(function*({ list, put, read, remove }: Destination.Destination) {
-  const [name, content] = [`${Destination.prefix}probe-${randomBytes(8).toString("hex")}`, randomBytes(16)]
+  const name = `${Destination.prefix}probe-${randomBytes(8).toString("hex")}`
+  const content = randomBytes(16)
   // Some services create a missing bucket on the first write.
   yield* Effect.andThen(list, put(name, Stream.succeed(content)))
   const found = yield* Effect.tapError(Stream.mkUint8Array(read(name)), () => Effect.ignore(remove(name)))

@@ -40,7 +40,8 @@ export const scheduledOf = ({ module, route }: Adapter.Source): Adapter.Method |
     .map((owner) => Adapter.methodOf(owner, "scheduled"))[0]
 
 export const fetch: Adapter.Adapter = (source) => {
-  const [handler, scheduled] = [find(source.module, source.route.export), scheduledOf(source)]
+  const handler = find(source.module, source.route.export)
+  const scheduled = scheduledOf(source)
   if (handler === undefined && (scheduled === undefined || source.route.path !== undefined)) return undefined
   return async (call) =>
     call.run !== undefined && scheduled !== undefined

@@ -178,7 +178,8 @@ export const vercel: Adapter.Adapter = async (source) => {
   const web = isWeb ? FetchAdapters.find(module, route.export) : undefined
   if (web !== undefined) {
     return async (call) => {
-      const [{ method, url }, { body, headers, signal }] = [prepare(call), call.request]
+      const { method, url } = prepare(call)
+      const { body, headers, signal } = call.request
       const request = new Request(url, { method, headers, signal, ...method !== "GET" && { body, duplex: "half" } })
       return within(call, () => web(request, { waitUntil: call.context.waitUntil }))
     }

@@ -71,7 +71,8 @@ const hasNeedlessEscape = (pathname: string): boolean =>
   pathname.matchAll(/%[0-7][\da-f]/gi).some(([escape]) => /[\w./-]/.test(decodeURIComponent(escape)))
 
 export const make = (options: Options): Pages => {
-  const [files, settings] = [new Set(Object.keys(options.types)), SiteIndex.parseSettings(options)]
+  const files = new Set(Object.keys(options.types))
+  const settings = SiteIndex.parseSettings(options)
   const isFaithful = (options.emulation ?? 1) >= 2
   const shared = SiteHeaders.parse(options.sharedHeaders).headers
   const site = { files, settings: SiteIndex.parseSettings({ redirects: "", headers: "" }) }

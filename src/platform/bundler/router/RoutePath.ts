@@ -26,7 +26,8 @@ const parameter = /^:([A-Za-z_][\w-]*)(?:([?+*])|((?:\.\w+)+))?$/
 export const parse = (text: string): RoutePath | string => {
   if (!text.startsWith("/")) return "expected a path that starts with /"
   const segments = text.replace(/\/$/, "").split("/").slice(1)
-  const [shapes, parameters]: [Array<string>, Array<Parameter>] = [[], []]
+  const shapes: Array<string> = []
+  const parameters: Array<Parameter> = []
   let isOptional = false
   for (const [at, segment] of segments.entries()) {
     const [, name, modifier, suffix = ""] = parameter.exec(segment === "*" ? ":splat*" : segment) ?? []

@@ -15,7 +15,9 @@ import * as AcmeClient from "./AcmeClient.ts"
 /** Loads the account key. If the stored key cannot be decrypted, a new key replaces it. This loses only the old
  * account's pending orders. */
 const loadKey = Effect.fnUntraced(function*(directory: string) {
-  const [catalog, sealing, name] = [yield* Catalog, yield* Sealing, yield* Inventory.recordName(directory)]
+  const catalog = yield* Catalog
+  const sealing = yield* Sealing
+  const name = yield* Inventory.recordName(directory)
   const stored = Option.getOrUndefined(yield* catalog.value(AccountRecord.kind, name))?.key
   const existing = stored === undefined ? Option.none() : yield* Effect.option(sealing.open(stored))
   if (Option.isSome(existing)) return existing.value

@@ -68,7 +68,8 @@ export const fromResponse = (response: Response, now: number): AcmeError => {
 
 /** Explains a failed challenge. */
 export const fromValidation = (host: string, problem: unknown): AcmeError => {
-  const [{ type }, detail] = [readProblem(problem), detailOf(problem)]
+  const { type } = readProblem(problem)
+  const detail = detailOf(problem)
   const advice = type === "caa"
     ? "allow this CA in the domain's CAA records"
     : "check that its A and AAAA records point to nodes whose --public listener is reachable on port 80"

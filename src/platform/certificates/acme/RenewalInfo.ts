@@ -22,7 +22,8 @@ const problemKey = "certificates/renewal-info"
 /** Stores the renewal time that the CA suggests, and returns how long the CA wants to wait before the next check.
  * Returns undefined if the certificate has been replaced in the meantime. */
 const check = Effect.fnUntraced(function*(acme: AcmeClient.AcmeClient, host: string, certificate: Certificate) {
-  const [base, id] = [acme.directory.renewalInfo, X509.identify(certificate.chain)]
+  const base = acme.directory.renewalInfo
+  const id = X509.identify(certificate.chain)
   if (base === undefined || id === undefined) return intervals.maxMs
   const { retryAfterMs, value } = yield* acme.get(`${base.replace(/\/$/, "")}/${id}`, Info)
   const [start = NaN, end = NaN] = [value.suggestedWindow.start, value.suggestedWindow.end].map(AcmeError.parseDate)

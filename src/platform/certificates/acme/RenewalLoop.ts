@@ -74,7 +74,8 @@ const prune = Effect.fnUntraced(function*({ certificates, orders, wanted }: Rene
  * just finished the order. */
 const makeWorker = Effect.fnUntraced(function*(options: Options, clock: ReturnType<typeof CaClock.make>) {
   const { directory } = options
-  const [catalog, startedAt] = [yield* Catalog, yield* Clock.monotonicTimeNanos]
+  const catalog = yield* Catalog
+  const startedAt = yield* Clock.monotonicTimeNanos
   const account = AcmeAccount.make(options)
   return Effect.fnUntraced(function*(latest: Renewal.Snapshot, host: string) {
     yield* FeatureCheck.ensure(FeatureLevel.v1, "ordering a certificate")
@@ -83,7 +84,8 @@ const makeWorker = Effect.fnUntraced(function*(options: Options, clock: ReturnTy
       return yield* Effect.sleep(retryDelay)
     }
     const findDue = Effect.gen(function*() {
-      const [snapshot, view] = [yield* Inventory.reread(latest, host), yield* viewpoint(directory, yield* clock.now)]
+      const snapshot = yield* Inventory.reread(latest, host)
+      const view = yield* viewpoint(directory, yield* clock.now)
       if (Renewal.dueAt(snapshot, host, view) > view.now) return undefined
       return { self: view.self, seen: snapshot.orders.get(host), current: snapshot.certificates.get(host) }
     })
@@ -102,7 +104,8 @@ const makePostponer = () => {
   let since: number | undefined
   return {
     postpone: Effect.fnUntraced(function*(host: string, error: { readonly _tag: string; readonly message: string }) {
-      const [now, cause] = [yield* Clock.currentTimeMillis, error.message || error._tag]
+      const now = yield* Clock.currentTimeMillis
+      const cause = error.message || error._tag
       yield* Effect.annotateLogs(Effect.logDebug("a certificate order was postponed"), { host, cause })
       if (error._tag !== "Superseded" && Math.abs(now - (since ??= now)) >= maxPostponedMs) {
         const remedy =
@@ -125,7 +128,8 @@ const makePostponer = () => {
 /** Runs until interrupted. */
 export const run = Effect.fnUntraced(function*(options: Options) {
   const { adminDomain, directory } = options
-  const [cluster, { recordStore }] = [yield* ClusterManager, yield* CatalogNode]
+  const cluster = yield* ClusterManager
+  const { recordStore } = yield* CatalogNode
   const scope = yield* Effect.scope
   const clock = CaClock.make(options)
   const work = yield* makeWorker(options, clock)

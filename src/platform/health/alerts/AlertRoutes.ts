@@ -46,7 +46,8 @@ const change = Effect.fnUntraced(function*({ format, heartbeat, warnings, webhoo
 })
 
 const test = Effect.gen(function*() {
-  const [found, { self }] = [yield* status, yield* (yield* ClusterManager).view]
+  const found = yield* status
+  const { self } = yield* (yield* ClusterManager).view
   const { format, heartbeat, webhook } = yield* Notifier.readSettings
   if (webhook === null && heartbeat === null) {
     return yield* AdminError.badRequest("alerts are off; see `shoal alerts --help`")

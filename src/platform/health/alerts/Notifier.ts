@@ -104,11 +104,14 @@ const beat = Effect.gen(function*() {
 
 /** Runs until the scope closes. */
 export const make = Effect.gen(function*() {
-  const [catalog, { self }] = [yield* Catalog, yield* (yield* ClusterManager).view]
-  const [isDue, hasEvaluated] = [yield* Latch.make(), yield* Latch.make()]
+  const catalog = yield* Catalog
+  const { self } = yield* (yield* ClusterManager).view
+  const isDue = yield* Latch.make()
+  const hasEvaluated = yield* Latch.make()
   const quotas = makeQuotas()
   let state = Incidents.restore(yield* readAnnounced)
-  let [observedAt, failures] = [yield* monotonicTime, 0]
+  let observedAt = yield* monotonicTime
+  let failures = 0
 
   const deliver = Effect.gen(function*() {
     const { format, webhook } = yield* readSettings

@@ -61,11 +61,14 @@ const makeCalls = Effect.map(Stats, ({ of }) => {
 })
 
 const makeStarts = Effect.gen(function*() {
-  const [cluster, catalog, gateway] = [yield* ClusterManager, yield* Catalog, yield* LocalGateway]
+  const cluster = yield* ClusterManager
+  const catalog = yield* Catalog
+  const gateway = yield* LocalGateway
   const { call } = yield* PeerClient.make(PlacementRpc)
   /** Returns why the live version does not start, or null. Undefined means that it must not or cannot run there. */
   const start = Effect.fnUntraced(function*(id: string, name: string) {
-    const [view, record] = [yield* cluster.view, yield* catalog.describe(name)]
+    const view = yield* cluster.view
+    const record = yield* catalog.describe(name)
     const manifest = Option.getOrUndefined(
       Option.flatMap(record, (_) => CatalogState.resolve(_, { _tag: "Alias", alias: Manifest.live }))
     )

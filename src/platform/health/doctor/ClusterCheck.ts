@@ -54,11 +54,9 @@ export const examine = Effect.fnUntraced(function*(
   const hosts = CertificateCheck.isAcmeOff(nodes) ? certificates.listWithoutOrders : certificates.list
   const listed = yield* (yield* Tokens).list
   const records = yield* (yield* Catalog).list
-  const [now, backups, { webhook }] = [
-    yield* Clock.currentTimeMillis,
-    yield* OffsiteCheck.examine,
-    yield* readSettings
-  ]
+  const now = yield* Clock.currentTimeMillis
+  const backups = yield* OffsiteCheck.examine
+  const { webhook } = yield* readSettings
   const dismissed = yield* Dismissals.list
   const absent = yield* (yield* SelfCheck).findAbsent(({ bootId, id }) =>
     machines.includes(id) || dismissed.some((each) => each.id === id && each.bootId === bootId)

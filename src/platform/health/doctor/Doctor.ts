@@ -37,12 +37,15 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
   const keys = yield* Keys
   const membership = yield* Membership
   const placer = yield* Placer
-  const [catalog, { examine }, ask] = [yield* Catalog, yield* SelfCheck, yield* PeerProbe.make]
+  const catalog = yield* Catalog
+  const { examine } = yield* SelfCheck
+  const ask = yield* PeerProbe.make
 
   const checkup = Effect.gen(function*() {
     const roster = yield* ClusterCheck.roster
     const { active, self } = roster
-    const [ids, others] = [active.map(({ id }) => id), active.filter(({ id }) => id !== self)]
+    const ids = active.map(({ id }) => id)
+    const others = active.filter(({ id }) => id !== self)
     // The number of links grows quadratically, so a large cluster tests only those of this node.
     const targets = active.length > maxTargets ? [self] : ids
     const [own, reports, replication, held, joined, { ledger, now }] = yield* Effect.all([

@@ -26,7 +26,8 @@ export const examine = (state: State, { copies, now, problems }: Observation): R
     const isLooping = problems.some((each) => each.check === check && each.subject === subject)
     const times = isLooping ? [] : [...known.times, ...added].filter((at) => now - at < windowMs).slice(-threshold)
     state.set(copy, { restarts, times })
-    const [first = now, last = now] = [times[0], times.at(-1)]
+    const first = times[0] ?? now
+    const last = times.at(-1) ?? now
     // A few exits in quick succession are over once the process has run for much longer.
     if (times.length < threshold || now - last > Math.max(60_000, 2 * (last - first))) return []
     return [Check.about(

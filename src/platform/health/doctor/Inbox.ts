@@ -18,7 +18,8 @@ export class Inbox extends Context.Service<Inbox, {
 }>()("shoal/admin/doctor/Inbox") {}
 
 export const layer: Layer.Layer<Inbox> = Layer.sync(Inbox, () => {
-  const [reports, isUrgent]: [Inbox["Service"]["reports"], Latch.Latch] = [new Map(), Latch.makeUnsafe()]
+  const reports: Inbox["Service"]["reports"] = new Map()
+  const isUrgent: Latch.Latch = Latch.makeUnsafe()
   const add = (added: ReadonlyArray<Report>) =>
     Effect.map(monotonicTime, (at) => {
       for (const report of added) {

@@ -19,7 +19,8 @@ export const examine = (
 ): Check.Results => {
   const namesOf = (isIsolated: boolean): string =>
     formatList(nodes.filter(({ exposure }) => exposure?.isIsolated === isIsolated).map(({ id }) => id))
-  const [isolated, open] = [namesOf(true), namesOf(false)]
+  const isolated = namesOf(true)
+  const open = namesOf(false)
   if (open === "") return [Check.pass(check, `functions are isolated on ${isolated}`)]
   const risk = isolated !== ""
     ? `any function can run there, so isolation on ${isolated} does not protect the cluster`

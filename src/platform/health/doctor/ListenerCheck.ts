@@ -59,7 +59,8 @@ type Verdict = "down" | "blocked" | "unseen"
 
 const describe = (verdict: Verdict, group: ReadonlyArray<{ visit: Visit; error: string }>, file: string): Problem => {
   const list = (text: (each: typeof group[number]) => string) => formatList(Arr.dedupe(group.map(text)))
-  const [urls, places] = [list(({ visit }) => urlOf(visit)), list(({ visit }) => placeOf(visit))]
+  const urls = list(({ visit }) => urlOf(visit))
+  const places = list(({ visit }) => placeOf(visit))
   const cause = list(({ error }) => error)
   switch (verdict) {
     case "down":
@@ -88,7 +89,8 @@ const describe = (verdict: Verdict, group: ReadonlyArray<{ visit: Visit; error: 
 }
 
 export const make = Effect.fnUntraced(function*(requestAll: Probes["visit"]) {
-  const [store, bound] = [yield* Store, yield* Listeners]
+  const store = yield* Store
+  const bound = yield* Listeners
   /** An inherited socket can have port 0 until this node takes it over. Its previous owner checks it until then. */
   const listeners = () => {
     const { public: plain, publicTls: tls } = bound()
@@ -118,15 +120,15 @@ export const make = Effect.fnUntraced(function*(requestAll: Probes["visit"]) {
   return Effect.fnUntraced(function*(options: Options) {
     const visits = listeners().length === 0 ? [] : yield* plan(options)
     if (visits.length === 0) return { problems: [], outcomes: [] } satisfies Result
-    const [seen, reached] = [yield* askOthers(visits, options.witnesses), yield* readReached]
-    const [doubtful, answered] = [
-      visits.filter((_) => seen.get(_) !== null),
-      visits.filter((_) => seen.get(_) === null)
-    ]
+    const seen = yield* askOthers(visits, options.witnesses)
+    const reached = yield* readReached
+    const doubtful = visits.filter((_) => seen.get(_) !== null)
+    const answered = visits.filter((_) => seen.get(_) === null)
     const isBound = ({ address }: Visit) => listeners().some(({ host }) => host === address)
     const own = yield* requestAll(doubtful.map((_) => isBound(_) ? _ : { ..._, address: "127.0.0.1" }))
     const faults = doubtful.flatMap((visit, at): ReadonlyArray<{ visit: Visit; verdict: Verdict; error: string }> => {
-      const [here, there] = [own[at], seen.get(visit)]
+      const here = own[at]
+      const there = seen.get(visit)
       if (typeof here === "string") return [{ visit, verdict: "down", error: here }]
       if (isLoopback(visit.address)) return []
       const verdict = typeof there === "string" && reached.includes(placeOf(visit)) ? "blocked" : "unseen"

@@ -16,11 +16,9 @@ import { SelfCheck } from "./SelfCheck.ts"
 
 /** Lists the things on this node that a change could break, with their present errors. */
 const outcomes = Effect.gen(function*() {
-  const [{ examine }, gateway, view] = [
-    yield* SelfCheck,
-    yield* LocalGateway,
-    yield* (yield* ClusterManager).view
-  ]
+  const { examine } = yield* SelfCheck
+  const gateway = yield* LocalGateway
+  const view = yield* (yield* ClusterManager).view
   const { facts: { machine: { sandboxError, writeError } }, outcomes } = yield* examine([])
   const volumes = yield* Effect.forEach(
     [...gateway.index.volumes.keys()].filter((name) => gateway.index.holderOf(view, name) === view.self),
@@ -41,7 +39,9 @@ const outcomes = Effect.gen(function*() {
 })
 
 export const layer = ProbeRpc.toLayer(Effect.gen(function*() {
-  const [{ examine }, inbox, settings] = [yield* SelfCheck, yield* Inbox, yield* Settings]
+  const { examine } = yield* SelfCheck
+  const inbox = yield* Inbox
+  const settings = yield* Settings
   const { outbox } = yield* Activity
   const probes = yield* Probing
   const exposure = yield* Exposure

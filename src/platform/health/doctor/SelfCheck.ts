@@ -75,7 +75,8 @@ export const neighborsOf = (view: ClusterView): ReadonlyArray<MemberView> => {
 const watchName = Effect.map(Membership, ({ statistics }) => {
   let last = { count: 0, at: -Infinity }
   return Effect.gen(function*(): Effect.fn.Return<ReadonlyArray<Problems.Problem>> {
-    const [count = 0, now] = [(yield* statistics).rejected["name-in-use"], yield* monotonicTime]
+    const count = (yield* statistics).rejected["name-in-use"] ?? 0
+    const now = yield* monotonicTime
     if (count > last.count) last = { count, at: now }
     return now - last.at >= conflictMs.warns ? [] : [{
       check: "names",
@@ -120,7 +121,8 @@ const watchLoad = Effect.map(LocalGateway, (gateway) => {
 
 export const make = Effect.gen(function*() {
   const probes = yield* LinkProbe.Probing
-  const [cluster, { call }] = [yield* ClusterManager, yield* PeerClient.make(ProbeRpc)]
+  const cluster = yield* ClusterManager
+  const { call } = yield* PeerClient.make(ProbeRpc)
   const measure = yield* LinkProbe.make(yield* Membership, probes)
   const checkListeners = yield* ListenerCheck.make(probes.visit)
   const checkName = yield* watchName

@@ -13,7 +13,8 @@ const check = "volumes"
 const graceMs = 30 * 60_000
 
 export const examine = Effect.gen(function*() {
-  const [view, volumes] = [yield* (yield* ClusterManager).view, yield* VolumePeers.all]
+  const view = yield* (yield* ClusterManager).view
+  const volumes = yield* VolumePeers.all
   const down = volumes.filter(([, record]) => VolumePeers.ownerOf(view, record) === undefined)
   const stranded = yield* Effect.forEach(
     down,

@@ -62,7 +62,9 @@ const describeSelf = Effect.gen(function*() {
 })
 
 const examineSelf = Effect.gen(function*() {
-  const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway]
+  const inbox = yield* Inbox
+  const { routine } = yield* SelfCheck
+  const gateway = yield* LocalGateway
   const activity = yield* Activity
   const cluster = yield* ClusterManager
   let round = 0
@@ -82,7 +84,8 @@ const examineSelf = Effect.gen(function*() {
 
 /** Sends the reports up. Returns the master's result, or null if it is not known. */
 const makeSender = Effect.gen(function*() {
-  const [inbox, { call }] = [yield* Inbox, yield* PeerClient.make(ProbeRpc)]
+  const inbox = yield* Inbox
+  const { call } = yield* PeerClient.make(ProbeRpc)
   const { outbox } = yield* Activity
   return Effect.fnUntraced(function*(view: ClusterView.ClusterView) {
     const reports = Array.from(inbox.reports.values(), ({ report }) => report)
@@ -107,12 +110,16 @@ const makeSender = Effect.gen(function*() {
 
 /** Runs until interrupted. `becomeMaster` starts the master's part, whose scope closes when this node loses the role. */
 export const run = Effect.fnUntraced(function*<R>(becomeMaster: Effect.Effect<Evaluator, never, R>) {
-  const [cluster, inbox, send, scope] = [yield* ClusterManager, yield* Inbox, yield* makeSender, yield* Effect.scope]
+  const cluster = yield* ClusterManager
+  const inbox = yield* Inbox
+  const send = yield* makeSender
+  const scope = yield* Effect.scope
   // Nodes that start together should not report together.
   yield* Effect.sleep(yield* Random.nextIntBetween(0, roundMs / 3))
   yield* Background.fork("node checks", examineSelf)
   let reign: Evaluator & { readonly scope: Scope.Closeable } | undefined
-  let [knownAt, waitMs] = [yield* monotonicTime, Infinity]
+  let knownAt = yield* monotonicTime
+  let waitMs = Infinity
   const round = Effect.gen(function*() {
     yield* Effect.andThen(Effect.timeoutOption(inbox.isUrgent.await, Math.min(waitMs, maxWaitMs)), inbox.isUrgent.close)
     const view = yield* cluster.view
@@ -124,7 +131,8 @@ export const run = Effect.fnUntraced(function*<R>(becomeMaster: Effect.Effect<Ev
       reign = undefined
     }
     const result = reign === undefined ? { failures: yield* send(view), waitMs: Infinity } : yield* reign.evaluate
-    const [now, master] = [yield* monotonicTime, ClusterView.master(view)]
+    const now = yield* monotonicTime
+    const master = ClusterView.master(view)
     // An older master evaluates nothing, which is no failure.
     const isOld = master !== undefined && !FeatureLevel.supports(master.meta, FeatureLevel.v4)
     if (result.failures !== null || isOld) knownAt = now

@@ -38,10 +38,12 @@ const close = (): void => {
 /** Moves a damaged database aside, and replaces it with one that has all the jobs that are still readable. If this fails,
  * the damaged database stays in place. */
 const rebuild = (): Rebuild => {
-  const [fresh, movedTo] = [`${file}.new`, `${file}.corrupt-${Math.round(Fs.statSync(file).mtimeMs)}`]
+  const fresh = `${file}.new`
+  const movedTo = `${file}.corrupt-${Math.round(Fs.statSync(file).mtimeMs)}`
   const discard = () => ["-wal", ""].forEach((suffix) => Fs.rmSync(fresh + suffix, { force: true }))
   discard()
-  const [from, to] = [new Sqlite.DatabaseSync(file), new Sqlite.DatabaseSync(fresh)]
+  const from = new Sqlite.DatabaseSync(file)
+  const to = new Sqlite.DatabaseSync(fresh)
   let kept: number
   try {
     kept = Salvage.copy(from, SqliteTable.make(to, dir))

@@ -17,7 +17,8 @@ export const codeOf = (error: unknown): string | undefined => {
 const untrusted = /SELF_SIGNED_CERT|^UNABLE_TO_(VERIFY|GET_ISSUER)|^ERR_TLS_CERT_ALTNAME/
 
 const explain = (label: string, error: unknown): string => {
-  const [root, code = ""] = [rootOf(error), codeOf(error)]
+  const root = rootOf(error)
+  const code = codeOf(error) ?? ""
   const message = root instanceof Error && root.message !== "" ? root.message : code || String(root)
   if (untrusted.test(code)) {
     // Node.js appends advice about its own flags after a semicolon.

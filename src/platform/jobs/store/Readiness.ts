@@ -76,7 +76,9 @@ export const layerRpc = ReadinessRpc.toLayer(Effect.map(
 /** Makes the catalog wait for the copies before it reports that the node is ready. In a large cluster, the replicas ask
  * their worker nodes first, so that this node has to follow only the few that are not done yet. */
 export const layer = Layer.effect(CatalogNode.AwaitCopies)(Effect.gen(function*() {
-  const [cluster, peers, ask] = [yield* ClusterManager, yield* JobPeers.make, yield* makeAsk]
+  const cluster = yield* ClusterManager
+  const peers = yield* JobPeers.make
+  const ask = yield* makeAsk
   const { call } = yield* PeerClient.make(ReadinessRpc)
   const from = { id: peers.self, bootId: peers.bootId }
   const through = (id: string, to: ReadonlyArray<string>) =>

@@ -138,7 +138,8 @@ export const make = (options: Options) => {
     while (least > 0) {
       yield* Effect.forEach(roster.others(), replicator.greet, { concurrency: 16, discard: true })
       yield* sweep
-      const [left, now] = [yield* count, yield* Clock.currentTimeMillis]
+      const left = yield* count
+      const now = yield* Clock.currentTimeMillis
       if (left < least) [least, progressAt] = [left, now]
       if (roster.choose([], false).length === 0 || Math.abs(now - progressAt) > maxStallMs) return left
       if (left > 0) yield* Effect.sleep("50 millis")

@@ -20,7 +20,9 @@ import { LogStore } from "./LogStore.ts"
 const copies = 2
 const batchInterval = "1 second"
 /** A large cluster spreads the copies of shared lines over time, so that they add little to the load of a failover. */
-const [unspreadMembers, spreadMsPerMember, maxSpreadMs] = [16, 300, 30_000]
+const unspreadMembers = 16
+const spreadMsPerMember = 300
+const maxSpreadMs = 30_000
 /** Saves can be infrequent, because peers already hold the latest lines. */
 const saveEvery = "30 seconds"
 const sendTimeout = "2 seconds"

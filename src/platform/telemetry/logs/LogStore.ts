@@ -107,7 +107,8 @@ export const make = (self: Pick<Line.Line, "node" | "run">, archive?: Archive): 
   const journal = new Journal(self)
   const copies = new LogReplicas()
   /** The request log is not copied. Errors are also kept apart, where successes cannot evict them. */
-  const [requests, failures] = [new Journal(self), new Journal(self)]
+  const requests = new Journal(self)
+  const failures = new Journal(self)
   const journalOf = (filter: Line.Filter): Journal =>
     filter.status === undefined ? journal : selectsFailures(filter) ? failures : requests
   let readers = 0

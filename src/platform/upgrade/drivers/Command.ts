@@ -47,7 +47,8 @@ const run = async (
 ): Promise<string> => {
   await DataDirectory.make(folder)
   const own = await Fs.mkdtemp(Path.join(folder, "command-"))
-  const [output, errors] = [Path.join(own, "output"), Path.join(own, "errors")]
+  const output = Path.join(own, "output")
+  const errors = Path.join(own, "errors")
   const files: Array<Fs.FileHandle> = []
   const open = async (path: string): Promise<number> => {
     const file = await Fs.open(path, "w")
@@ -55,7 +56,8 @@ const run = async (
     return file.fd
   }
   try {
-    const [out, err] = [await open(output), await open(errors)]
+    const out = await open(output)
+    const err = await open(errors)
     const child = spawn("/bin/sh", ["-c", `${command} ${verb}`], {
       env: { ...environment(), ...variables },
       detached: true,

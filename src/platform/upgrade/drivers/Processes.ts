@@ -200,7 +200,8 @@ const listIn = async (root: string, children: Children): Promise<ReadonlyArray<F
   const ids = await Fs.readdir(root).catch(() => [])
   const all = await Promise.all(ids.map(async (id) => {
     const folder = Path.join(root, id)
-    const [mark, { mtimeMs }] = [await readPidFile(folder), await Fs.stat(folder)]
+    const mark = await readPidFile(folder)
+    const { mtimeMs } = await Fs.stat(folder)
     return { found: await inspect(folder, { id, mark, ended: children.get(id) }), folder, mtimeMs }
   }))
   const ended = all.filter(({ found }) => found?.state === "ended").sort((a, b) => b.mtimeMs - a.mtimeMs)

@@ -87,7 +87,8 @@ const receive = (peer: NodeJS.EventEmitter & Pick<typeof process, "connected" | 
 
 /** Returns the sockets inherited across the exec, and unsets their variables. */
 export const take = async (env: Env): Promise<Sockets | undefined> => {
-  const [socket, sent] = [env[socketVariable], env[namesVariable]?.split(",")]
+  const socket = env[socketVariable]
+  const sent = env[namesVariable]?.split(",")
   Reflect.deleteProperty(env, socketVariable)
   Reflect.deleteProperty(env, namesVariable)
   if (sent === undefined) return socket === undefined ? undefined : { http: Number(socket) }

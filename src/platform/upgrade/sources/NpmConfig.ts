@@ -54,7 +54,10 @@ export const authorizationOf = (config: Config, url: string): string | undefined
     const path = parts.slice(0, length).join("/")
     for (const place of new Set([`//${parsed.host}${path}/`, `//${parsed.host}${path}`])) {
       const of = (name: string) => config[`${place}:${name}`]
-      const [token, both, user, password] = [of("_authToken"), of("_auth"), of("username"), of("_password")]
+      const token = of("_authToken")
+      const both = of("_auth")
+      const user = of("username")
+      const password = of("_password")
       if (token !== undefined) return `Bearer ${token}`
       if (both !== undefined) return `Basic ${both}`
       const plain = password === undefined ? undefined : Result.getOrUndefined(Base64.decodeString(password))

@@ -30,7 +30,8 @@ export const limit = (slack = usualSlack): <M extends Message>(message: M | unde
       seen.add(message._tag)
       return message
     }
-    const [now, time] = [performance.now(), Date.now()]
+    const now = performance.now()
+    const time = Date.now()
     tokens = Math.min(slack * Control.LineBurst, tokens + (now - filledAt) * slack * Control.LinesPerSecond / 1000)
     filledAt = now
     if (tokens < 1) return void dropped++

@@ -9,7 +9,8 @@ import * as GroupControl from "../channel/GroupControl.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 
 /** A member may replace the originals. */
-const [write, remove] = [writeSync, rmSync]
+const write = writeSync
+const remove = rmSync
 
 export class Marker {
   readonly #path: string

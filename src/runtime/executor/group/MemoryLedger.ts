@@ -39,7 +39,8 @@ class Account {
   update(mb: number, weights: ReadonlyArray<readonly [member: number, weight: number]>): number {
     const grownMb = mb - (this.#mb ?? mb)
     this.#mb = mb
-    const [held, weight] = [sum(this.shares.values()), sum(weights.map(([, each]) => each))]
+    const held = sum(this.shares.values())
+    const weight = sum(weights.map(([, each]) => each))
     if (grownMb > 0 && weight > 0) {
       for (const [id, each] of weights) this.shares.set(id, (this.shares.get(id) ?? 0) + grownMb * each / weight)
     }

@@ -164,7 +164,9 @@ const rateLimit =
   }
 
 const replaceConsole = (): void => {
-  const [plain, low, warning] = [consoleOf(), consoleOf("debug"), consoleOf("warn")]
+  const plain = consoleOf()
+  const low = consoleOf("debug")
+  const warning = consoleOf("warn")
   const group = (...values: Array<unknown>): void => {
     if (values.length > 0) plain.log(...values)
     const printing = currentState()

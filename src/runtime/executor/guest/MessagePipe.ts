@@ -3,7 +3,8 @@ import { writeSync } from "node:fs"
 import * as Control from "../channel/Control.ts"
 
 /** The function may replace the originals. */
-const [write, stringify] = [writeSync, JSON.stringify]
+const write = writeSync
+const stringify = JSON.stringify
 const pause = new Int32Array(new SharedArrayBuffer(4))
 
 /** Writes synchronously, so that the message arrives even if the function then hangs or exits. A report starts a new line,

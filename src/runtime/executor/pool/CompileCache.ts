@@ -29,7 +29,8 @@ export class CompileCache {
   /** Resolves to undefined if the bundle is not worth caching, and to no bytes if it has no usable entry. */
   async read(key: Key): Promise<Uint8Array | undefined> {
     if (await sizeOf(key.bundlePath) < minBundleBytes) return undefined
-    const [path, now] = [this.#pathOf(key), Math.floor(Date.now() / 1000)]
+    const path = this.#pathOf(key)
+    const now = Math.floor(Date.now() / 1000)
     if (await sizeOf(path) > Control.MaxCompiledBytes) return new Uint8Array()
     return Fs.utimes(path, now, now).then(() => Fs.readFile(path)).catch(() => new Uint8Array())
   }

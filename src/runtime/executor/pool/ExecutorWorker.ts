@@ -76,10 +76,8 @@ export class ExecutorWorker {
     this.host = host
     this.id = id
     this.#socket = socket
-    const [exited, retired] = [
-      Promise.withResolvers<Executor.ExitReason>(),
-      Promise.withResolvers<Executor.ExitReason>()
-    ]
+    const exited = Promise.withResolvers<Executor.ExitReason>()
+    const retired = Promise.withResolvers<Executor.ExitReason>()
     this.exited = exited.promise
     this.retired = retired.promise
     this.#resolve = exited.resolve

@@ -104,7 +104,8 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   measure(): Memory.Reading & { readonly freeMb: number } {
-    const [reading, now] = [this.#read(), this.#clock.now()]
+    const reading = this.#read()
+    const now = this.#clock.now()
     this.freeMb = reading.availableMb - marginOf(reading.totalMb)
     // Instances are evicted once half of the margin is gone.
     this.overdraftMb = Math.floor(0.4 * marginOf(reading.totalMb))
@@ -189,7 +190,8 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   #add(spec: Executor.Sized, expectedMb: number, readyAt: number): Claim {
-    const [admittedAt, isGuess] = [this.#clock.now(), expectedMb > 0 && this.#measuredSize(spec) === undefined]
+    const admittedAt = this.#clock.now()
+    const isGuess = expectedMb > 0 && this.#measuredSize(spec) === undefined
     const claim = { spec, expectedMb, isGuess, admittedAt, readyAt, readyMb: 0, startupMb: 0, resident: undefined }
     this.#claims.add(claim)
     this.freeMb -= expectedMb

@@ -146,7 +146,9 @@ export class StartQueue {
 
 /** Returns a function that takes a start's samples, and tells when the start should give up its slot. */
 const watchSlice = (clock: Clock.Clock): (activity: Activity | undefined) => boolean => {
-  let [measuredAt, cpuMs, sleeps] = [clock.now(), 0, 0]
+  let measuredAt = clock.now()
+  let cpuMs = 0
+  let sleeps = 0
   return (activity) => {
     if (activity === undefined) return clock.now() - measuredAt >= SliceMs
     const isAsleep = !activity.isRunnable && activity.cpuMs - cpuMs < SampleMs / 2

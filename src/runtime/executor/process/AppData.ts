@@ -25,7 +25,8 @@ const homeCaches =
 const homeParents = /^~(?:\/\.config|\/\.local(?:\/(?:share|state))?)?$/
 const maxEntries = 20_000
 const maxFound = 5
-const [minPauseMs, maxPauseMs] = [500, 30_000]
+const minPauseMs = 500
+const maxPauseMs = 30_000
 
 export interface Options {
   /** The private copy. */
@@ -77,10 +78,8 @@ export class AppData {
     this.#deployed = Path.join(source, cwd)
     this.#volumes = paths.map(Volume.placeOf)
     const links = paths.map((path) => {
-      const [link, directory] = [
-        Path.join(this.#cwd, Volume.placeOf(path)),
-        Path.join(stored, Volume.directoryOf(path))
-      ]
+      const link = Path.join(this.#cwd, Volume.placeOf(path))
+      const directory = Path.join(stored, Volume.directoryOf(path))
       if (!Fs.existsSync(directory)) throw new Error(`the volume has no directory for ${path}`)
       const target = Volume.isFile(path) ? Path.join(directory, Path.basename(link)) : directory
       Fs.mkdirSync(Path.dirname(link), { recursive: true })
@@ -116,7 +115,8 @@ export class AppData {
     const { root, sandbox, warn } = this.#options
     const modules = [env["NODE_PATH"], ...new Set([this.#cwd, root].map((each) => Path.join(each, "node_modules")))]
     const extended = { ...env, NODE_PATH: modules.filter(Boolean).join(":") }
-    const [own, kept] = [CommandLine.homeOr(root), this.#volumes.filter((path) => /^~(?:\/|$)/.test(path))]
+    const own = CommandLine.homeOr(root)
+    const kept = this.#volumes.filter((path) => /^~(?:\/|$)/.test(path))
     if (kept.length === 0 || (env["HOME"] ?? own) !== own) return extended
     // Before 0.6.0, an app without a sandbox kept such data in the home directory of the node's user.
     const old = sandbox || own === root
@@ -205,7 +205,8 @@ export class AppData {
     const directory = uploads.exec(file)?.[0] ?? Path.dirname(file)
     if (directory === "." || this.#volumes.some((each) => each.startsWith(`${directory}/`))) return file
     // Deploys never change a volume, so it must not take in deployed files, except for the initial data.
-    const [pattern, cwd] = [uploads.test(file) ? code : "**/*", Path.join(this.#deployed, directory)]
+    const pattern = uploads.test(file) ? code : "**/*"
+    const cwd = Path.join(this.#deployed, directory)
     for await (const entry of Fs.promises.glob(pattern, { cwd, withFileTypes: true })) {
       if (!entry.isDirectory() && !database.test(entry.name.replace(/-(?:wal|shm|journal)$/, ""))) return file
     }

@@ -13,7 +13,8 @@ export const install = (root: string, launch: Launch): void => {
   const urlOf = (path: string): string => pathToFileURL(Path.join(root, path)).href
   const byUrl = <A>(byPath: Readonly<Record<string, A>> = {}): ReadonlyMap<string, A> =>
     new Map(Object.entries(byPath).map(([path, value]) => [urlOf(path), value]))
-  const [modules, resolutions] = [byUrl(launch.modules), byUrl(launch.resolutions)]
+  const modules = byUrl(launch.modules)
+  const resolutions = byUrl(launch.resolutions)
   if (modules.size + resolutions.size === 0) return
   process.setSourceMapsEnabled(true)
   Module.registerHooks({

@@ -170,7 +170,8 @@ export class Supervised {
   async #watch(pid: number, options: Options): Promise<void> {
     const { isNode = true, memoryMb, onMemory } = options
     const watch = MemoryWatch.make(memoryMb * MiB)
-    const [began, sharing] = [performance.now(), ProcessGroup.makeSharing()]
+    const began = performance.now()
+    const sharing = ProcessGroup.makeSharing()
     for (await sleep(WatchMs); this.#isRunning && this.#stopping === undefined; await sleep(WatchMs)) {
       if (performance.now() - began < YoungMs) ProcessGroup.membersOf(pid, WatchMs / 2) // Refreshes the list.
       this.#lowerMembers(pid, options)

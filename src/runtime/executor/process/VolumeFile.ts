@@ -85,7 +85,8 @@ export class VolumeFile {
 
   async #save(file: string): Promise<void> {
     const { path, root, target, warn } = this.#options
-    const [own, stored] = [await statsOf(file), await statsOf(target)]
+    const own = await statsOf(file)
+    const stored = await statsOf(target)
     const isMissing = own === undefined && stored !== undefined && this.#isClosed
     if (isMissing) warn(`the app deleted ${path}, but the volume still has it. To delete files, keep their directory`)
     // An empty file is about to be written, and may become a database.

@@ -40,7 +40,9 @@ export const update = async (source: string, target: string, known: Fingerprints
     const present = new Set(Fs.readdirSync(target + directory))
     for (const name of Fs.readdirSync(source + directory)) {
       const path = directory + Path.sep + name
-      const [from, to, old] = [source + path, target + path, known.get(path)]
+      const from = source + path
+      const to = target + path
+      const old = known.get(path)
       const stats = Fs.lstatSync(from)
       if (!stats.isDirectory() && !stats.isFile()) continue
       if (stats.isDirectory()) directories.push(path)

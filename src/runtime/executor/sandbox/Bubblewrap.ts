@@ -87,7 +87,8 @@ const userName = (): string => {
 
 /** Describes the node's user, which may be missing from the host's own file, as under systemd's `DynamicUser`. */
 const writePasswd = (cache: string): string => {
-  const [path, uid] = [Path.join(cache, ".sandbox-passwd"), process.getuid?.()]
+  const path = Path.join(cache, ".sandbox-passwd")
+  const uid = process.getuid?.()
   Fs.mkdirSync(cache, { recursive: true, mode: 0o700 })
   Fs.writeFileSync(path, `${userName()}:x:${uid}:${process.getgid?.()}::/tmp:/bin/sh\n`)
   return path

@@ -42,7 +42,8 @@ const makeGroup = (ms: number) => {
   }
 }
 
-const [active, resting] = [makeGroup(MemoryWatch.intervalMs), makeGroup(restingIntervalMs)]
+const active = makeGroup(MemoryWatch.intervalMs)
+const resting = makeGroup(restingIntervalMs)
 
 const buffer = Buffer.alloc(128)
 

@@ -17,7 +17,11 @@ const clone3 = 435
 const x32Calls = 0x40000000
 const newUser = 0x10000000
 
-const [load, ifEqual, ifAtLeast, ifSet, finish] = [0x20, 0x15, 0x35, 0x45, 0x06]
+const load = 0x20
+const ifEqual = 0x15
+const ifAtLeast = 0x35
+const ifSet = 0x45
+const finish = 0x06
 /** Offsets in `struct seccomp_data`. */
 const field = { call: 0, arch: 4, firstArgument: 16 }
 const result = { allow: 0x7fff0000, EPERM: 0x50001, ENOSYS: 0x50026 }

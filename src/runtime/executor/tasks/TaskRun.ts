@@ -168,7 +168,8 @@ export class TaskRun {
   async #read(group: Supervised, stream: Stream, use: (data: Buffer) => Promise<void>): Promise<void> {
     const pipe: Readable | null = group.child[stream]
     if (!pipe) return
-    let [isBusy, isDone] = [false, false]
+    let isBusy = false
+    let isDone = false
     void group.ended.then(async () => {
       for (let waitedMs = 0; waitedMs < flushMs; waitedMs += isBusy && this.#reason === undefined ? 0 : tickMs) {
         await sleep(tickMs)

@@ -11,7 +11,9 @@ const platform = NativeTarget.own()
 /** A version counts as active for this long after a call. */
 const activeMs = 5000
 /** A cluster's first handler makes every node boot a spare. Nodes may share machines, so a large cluster takes turns. */
-const [unstaggeredNodes, staggerMsPerNode, maxStaggerMs] = [16, 600, 60_000]
+const unstaggeredNodes = 16
+const staggerMsPerNode = 600
+const maxStaggerMs = 60_000
 
 /** Returns the load of every version that has an instance. */
 export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.PoolLoad> =>

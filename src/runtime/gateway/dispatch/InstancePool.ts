@@ -275,7 +275,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** Samples the instances and applies the policy's decision. */
   #scale(now: number): void {
     const count = this.slots.length
-    let [busy, used, cost, measured] = [0, 0, 0, 0]
+    let busy = 0
+    let used = 0
+    let cost = 0
+    let measured = 0
     for (const { connections, idleSince, inflight, instance } of this.slots) {
       const { costMs = 0 } = instance
       // Open connections cannot move to a new instance, so their load alone must not trigger a scale-up.

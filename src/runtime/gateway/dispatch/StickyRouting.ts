@@ -99,7 +99,8 @@ export class StickyRouting {
     }
     if (!info.entry) return { _tag: "Refuse", refusal: "busy" }
     if (isReachable) return event._tag === "Begin" ? { _tag: "Forward", node, starts: true } : this.#park(call)
-    const [since, holder] = [this.#missingSince.get(name) ?? now(), this.#volumes.locations.get(name)?.node]
+    const since = this.#missingSince.get(name) ?? now()
+    const holder = this.#volumes.locations.get(name)?.node
     this.#missingSince.set(name, since)
     if (holder === undefined) return this.#reject(call, `the volume of ${name} is missing`)
     const mayReturn = !peers.hasFailed(holder) && now() - since < restartMs &&

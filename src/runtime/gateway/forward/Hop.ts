@@ -180,7 +180,8 @@ const encodeExecution = ({ exec, init, node, queue, start, wait = 0 }: Execution
 /** Encodes the load as integers, which convert to text much faster than fractions. Nodes older than 0.3.0 neither send
  * nor read this field. */
 const encodeLoad = ({ calls, costMs, instances, saturated, utilization, waiting }: Load): string => {
-  const [micros, percent] = [Math.round(costMs * 1000), Math.round(utilization * 100)]
+  const micros = Math.round(costMs * 1000)
+  const percent = Math.round(utilization * 100)
   return `[${instances},${calls},${waiting},${micros},${percent},${Number(saturated)}]`
 }
 

@@ -195,7 +195,8 @@ export class StaticSites {
 
   async #findStatic(request: Request): Promise<Found | undefined> {
     const { arrivedAt, exchange, manifest, url } = request
-    const [directory, requested] = [manifest.options?.staticDirectory, SiteIndex.pathOf(url)]
+    const directory = manifest.options?.staticDirectory
+    const requested = SiteIndex.pathOf(url)
     if (directory === undefined || requested === undefined) return undefined
     const path = /^[^?]*\/(?:\?|$)/.test(exchange.url) ? `${requested}index.html` : requested
     // If this node cannot extract the files, only requests that look like a file fail. The app can handle the rest.

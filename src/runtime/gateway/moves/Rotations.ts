@@ -105,7 +105,8 @@ export class Rotations {
     const rotation = { manifest, history: WarmSet.historyOf(pool, now()), at: now(), ...earlier, isGradual }
     this.#unfinished.set(manifest.version, rotation)
     for (const slot of old) slot.changeUse("outdated")
-    const [surplus, serving] = [old.filter(({ use }) => use === "surplus"), old.filter(({ use }) => use === "outdated")]
+    const surplus = old.filter(({ use }) => use === "surplus")
+    const serving = old.filter(({ use }) => use === "outdated")
     retire(pool, surplus)
     // `VolumeGate` withdraws the user of a volume when its successor begins to start, as soon as that holds up no visitor.
     const isExclusive = Volume.isExclusive(manifest)

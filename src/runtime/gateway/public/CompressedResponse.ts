@@ -216,7 +216,8 @@ class CompressedResponse implements Exchange.ResponseSink {
   }
 
   #startCompressor(): void {
-    const [held, target] = [this.#held, this.#output]
+    const held = this.#held
+    const target = this.#output
     if (held === undefined || target === undefined) return
     this.#sendHead(held.status, held.fields)
     target.write("", "latin1") // flushes the head

@@ -92,7 +92,8 @@ export const retag = (fields: Array<string>, encoding: Encoding, ifNoneMatch: st
 export const rewrite = (fields: ReadonlyArray<string>, encoding: Encoding): Array<string> => {
   const rewritten = ["Content-Encoding", encoding]
   for (let at = 0; at < fields.length; at += 2) {
-    const [name = "", value = ""] = [fields[at], fields[at + 1]]
+    const name = fields[at] ?? ""
+    const value = fields[at + 1] ?? ""
     const lower = name.toLowerCase()
     if (lower === "content-length" || lower === "accept-ranges") continue
     rewritten.push(name, lower === "etag" ? tag(value, encoding) : value)

@@ -76,7 +76,8 @@ export class PublicListeners implements Listeners.Group {
       this.#addServer("public", true, (socket) => serveHttp1(socket, plain))
     }
     if (options.publicTls !== undefined) {
-      const [https, ingress] = [new PublicRouter("https", routing), new PublicRouter("h2", routing)]
+      const https = new PublicRouter("https", routing)
+      const ingress = new PublicRouter("h2", routing)
       const newCallId = HttpServer.callIds(`${bootId.toString(36)}-h2-`)
       const http2 = { connectionLimit, ingress, metrics, newCallId, requests: router.requests, state: dispatcher }
       const tls = TlsServer.make({
@@ -130,7 +131,8 @@ export class PublicListeners implements Listeners.Group {
   }
 
   async #listen(name: Name): Promise<void> {
-    const [server, listener] = [this.#servers.get(name), this.#options[name]]
+    const server = this.#servers.get(name)
+    const listener = this.#options[name]
     if (server === undefined || listener === undefined) return
     this.bound[name] = await Listeners.listen(server, flags[name], listener)
   }

@@ -86,7 +86,9 @@ export class PublicRouter implements Ingress {
   /** Redirects to HTTPS if the host has a certificate, and returns whether it did. */
   #redirect(exchange: Exchange<ResponseSink>): boolean {
     const { adminDomain, certificates, metrics, router, tlsPort } = this.#options
-    const [port, host, { url }] = [tlsPort(), hostOf(exchange), exchange]
+    const port = tlsPort()
+    const host = hostOf(exchange)
+    const { url } = exchange
     if (port === undefined || !url.startsWith("/")) return false
     const name = hostName(host)
     // A wildcard certificate matches any first label, so reject characters that could redirect to a different host.

@@ -242,7 +242,8 @@ export class GroupHost {
 
   #onSizes(report: GroupControl.Report & { readonly _tag: "Sizes" }): void {
     const members = this.#listServing()
-    const [sizes, guesses] = [new Map(report.sizes), new Map(report.guesses)]
+    const sizes = new Map(report.sizes)
+    const guesses = new Map(report.guesses)
     this.#liveMb = report.total
     if (report.weighed !== this.#weighed) {
       this.#weighed = report.weighed
