@@ -82,7 +82,8 @@ export interface TestCluster<R, E> {
  *   const [a, b] = yield* cluster.startAll(["a", "b"])
  *   yield* cluster.partition([a], [b])
  *   yield* TestClock.adjust("1 minute")
- * }) */
+ * })
+ * await Effect.runPromise(test.pipe(Effect.scoped, Effect.provide(TestClock.layer()))) */
 export const make = <R, E, RIn>(
   options: Options<R, E, RIn>
 ): Effect.Effect<TestCluster<R, E>, never, Scope.Scope | Exclude<RIn, Services>> =>

@@ -50,7 +50,8 @@ export const set = <A>(value: A, options?: WriteOptions): Action<A> => ({ _tag: 
  * const leases = SharedMap.layer(Leases, { schema: Schema.String })
  * const acquire = Leases.use(({ transact }) =>
  *   transact("job", (entry) => Option.isSome(entry) ? [false, SharedMap.keep] : [true, SharedMap.set("a", { ttl: "10 seconds" })])
- * ) */
+ * )
+ * const program = Effect.provide(acquire, leases) */
 export const layer = <Id, A, I>(
   key: Context.Key<Id, SharedMap<A>>,
   options: Replicated.MapOptions<A, I>

@@ -31,7 +31,7 @@ import * as MemberCore from "./MemberCore.ts"
 import * as MemberSecurity from "./MemberSecurity.ts"
 import * as NodeTransport from "./NodeTransport.ts"
 
-/** The options for `layer`. */
+/** The options for `layer`. Those marked "per node" may differ between members. */
 export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
   /** The `host:port` to listen on for UDP and TCP. Port 0 selects a free port. Default: "127.0.0.1:7946". */
   readonly bind?: string | undefined

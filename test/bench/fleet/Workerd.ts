@@ -3,6 +3,7 @@ import { execFileSync, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import { createInterface } from "node:readline"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Handlers from "./Handlers.ts"
@@ -51,7 +52,13 @@ export const start = async (
   Fs.mkdirSync(directory)
   for (const [name, code] of new Map(functions).set("router", router)) Fs.writeFileSync(`${directory}/${name}.js`, code)
   Fs.writeFileSync(`${directory}/config.capnp`, config)
-  const { pid } = spawn(binary, ["serve", "config.capnp"], { cwd: directory, stdio: "inherit" })
+  const { pid, stderr, stdout } = spawn(binary, ["serve", "config.capnp"], { cwd: directory })
+  for (const input of [stdout, stderr]) {
+    createInterface({ input }).on(
+      "line",
+      (line) => line.startsWith("Listening on") || process.stderr.write(`${line}\n`)
+    )
+  }
   if (pid === undefined) throw new Error(`cannot start ${binary}`)
   await waitUntil("workerd listens", async () => (await Handlers.call(node, names[0] ?? "")).status !== 0)
   return pid
