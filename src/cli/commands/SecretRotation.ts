@@ -3,7 +3,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { abridge } from "../../os/Phrase.ts"
+import * as Phrase from "../../os/Phrase.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import type { Outdated, Rotation } from "../../platform/secrets/SecretSchemas.ts"
 import { CommandError } from "../Failure.ts"
@@ -23,14 +23,14 @@ export interface Options {
   readonly fetch: Effect.Effect<Rotation, CommandError>
 }
 
-const list = (items: ReadonlyArray<string>): string => abridge(items, maxListed)
+const abridge = (items: ReadonlyArray<string>): string => Phrase.abridge(items, maxListed)
 
 /** Summarizes the remaining work of an unfinished rotation. */
 const summarize = ({ outdated, unconfirmed }: Rotation): string => {
   const count = outdated.reduce((sum, { instances }) => sum + Math.max(1, instances), 0)
   return [
     ...count > 0 ? [`${count} ${count === 1 ? "instance" : "instances"} left`] : [],
-    ...unconfirmed.length > 0 ? [`waiting for ${list(unconfirmed)}`] : []
+    ...unconfirmed.length > 0 ? [`waiting for ${abridge(unconfirmed)}`] : []
   ].join(", ") || "other functions' instances left"
 }
 
@@ -39,14 +39,14 @@ export const describe = ({ outdated, unconfirmed }: Rotation): string => {
   const list = (pools: Rotation["outdated"]): ReadonlyArray<string> =>
     Array.from(
       Map.groupBy(pools, (pool) => pool.function),
-      ([name, own]) => `${name} (on ${list([...new Set(own.map(({ node }) => node))])})`
+      ([name, own]) => `${name} (on ${abridge([...new Set(own.map(({ node }) => node))])})`
     )
   const users = list(outdated.filter(({ instances }) => instances > 0))
   const unstarted = list(outdated.filter(({ instances }) => instances === 0))
   return [
-    ...users.length > 0 ? [`the old value is still used by ${list(users)}`] : [],
-    ...unstarted.length > 0 ? [`${list(unstarted)} stopped, and did not start with the new value`] : [],
-    ...unconfirmed.length > 0 ? [`${list(unconfirmed)} did not respond and may still use the old value`] : []
+    ...users.length > 0 ? [`the old value is still used by ${abridge(users)}`] : [],
+    ...unstarted.length > 0 ? [`${abridge(unstarted)} stopped, and did not start with the new value`] : [],
+    ...unconfirmed.length > 0 ? [`${abridge(unconfirmed)} did not respond and may still use the old value`] : []
   ].join("; ") || "the old value is still used by a function that this token cannot access"
 }
 
