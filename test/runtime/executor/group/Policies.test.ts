@@ -7,6 +7,7 @@ import { LoadTimeout } from "../../../../src/runtime/executor/group/LoadTimeout.
 import { MemoryLedger } from "../../../../src/runtime/executor/group/MemoryLedger.ts"
 import { type Sample, StallDetector, type Timing } from "../../../../src/runtime/executor/group/StallDetector.ts"
 import * as GroupPolicy from "../../../../src/runtime/executor/pool/groups/GroupPolicy.ts"
+import { LeakSuspects } from "../../../../src/runtime/executor/pool/groups/LeakSuspects.ts"
 
 describe("StallDetector", () => {
   /** Returns the time of each verdict's first occurrence. */
@@ -170,5 +171,19 @@ describe("GroupControl", () => {
       const parsed = GroupControl.parse({ ...report, [key]: value }, 10)
       assert.notDeepEqual(Reflect.get(parsed ?? {}, key), value, `round ${round}`)
     }
+  })
+})
+
+describe("A version that was cleared of a leak", () => {
+  it.each([
+    ["is spared while the process has not doubled", { otherMb: 0, totalMb: 199, now: 1 }, true],
+    ["is spared while another member may be the cause", { otherMb: 30, totalMb: 400, now: 1 }, true],
+    ["is a suspect again if nothing else explains the growth", { otherMb: 2, totalMb: 200, now: 1 }, false],
+    ["is a suspect again after ten minutes", { otherMb: 30, totalMb: 100, now: 600_000 }, false]
+  ])("%s", (_, { now, otherMb, totalMb }, isCleared) => {
+    const suspects = new LeakSuspects()
+    suspects.clear("a", { now: 0, totalMb: 100 })
+    suspects.review([{ version: "a", mb: 90 }, { version: "b", mb: otherMb }], { now, totalMb })
+    assert.strictEqual(suspects.isCleared("a", now), isCleared)
   })
 })

@@ -13,6 +13,7 @@ import { stallMs } from "../../group/StallDetector.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"
 import { GroupLink } from "./GroupLink.ts"
 import * as GroupPolicy from "./GroupPolicy.ts"
+import { LeakSuspects } from "./LeakSuspects.ts"
 import { MemberInstance, type Options as MemberOptions } from "./MemberInstance.ts"
 
 /** How long an unload may take beyond its grace period. The watchdog normally reports a stall much sooner. */
@@ -27,9 +28,6 @@ const stalledNice = 19
 /** If the node needs memory, the process returns it whenever this much has been unloaded. That unload waits for it. */
 const releaseMb = 8
 const collectMs = 3000
-/** How long a version that was wrongly suspected of a leak is spared from guesses. */
-const clearedMs = 600_000
-const maxCleared = 256
 
 export interface Options {
   readonly worker: ExecutorWorker
@@ -74,8 +72,7 @@ export class GroupHost {
   readonly #link: GroupLink
   readonly #members = new Map<number, MemberInstance>()
   readonly #unloaded = new Map<number, MemberInstance>()
-  /** When each version was found not to be the owner of a leak. */
-  readonly #cleared = new Map<string, number>()
+  readonly #leakSuspects = new LeakSuspects()
   /** The member that is being restarted to see how much memory that frees. */
   #weighing: { readonly member: MemberInstance; readonly detail: string; peakMb: number } | undefined
   #lastId = 0
@@ -253,10 +250,14 @@ export class GroupHost {
     }
     this.#weigh(report)
     this.#findStranded([...report.sizes, ...report.guesses])
+    const now = performance.now()
+    this.#leakSuspects.review(
+      members.map(({ member, version }) => ({ version, mb: guesses.get(member) ?? 0 })),
+      { now, totalMb: report.total }
+    )
     for (const member of members) {
-      const isCleared = performance.now() - (this.#cleared.get(member.version) ?? -Infinity) < clearedMs
       member.dataMb = Math.max(0, (sizes.get(member.member) ?? 0) - member.codeMb)
-      member.guessedMb = isCleared ? 0 : guesses.get(member.member) ?? 0
+      member.guessedMb = this.#leakSuspects.isCleared(member.version, now) ? 0 : guesses.get(member.member) ?? 0
     }
     // The memory of the members that are leaving is about to be freed.
     const leavingMb = this.#members.values().reduce((sum, each) => each.isClosed ? sum + each.memoryMb : sum, 0)
@@ -301,7 +302,7 @@ export class GroupHost {
     if (weighed !== member.member) return
     this.#weighing = undefined
     if (weighing.peakMb - total < member.memoryMb / 2) {
-      return Bounded.set(this.#cleared, member.version, performance.now(), maxCleared)
+      return this.#leakSuspects.clear(member.version, { now: performance.now(), totalMb: total })
     }
     this.#options.separate(member, "memory", detail)
     for (const copy of this.#listServing()) if (copy.version === member.version) copy.onSuperseded?.()
