@@ -22,6 +22,7 @@ import * as DevelopmentKey from "../../platform/config/DevelopmentKey.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import * as Contexts from "../client/Contexts.ts"
 import * as LogStream from "../client/LogStream.ts"
 import * as Deploy from "../commands/Deploy.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
@@ -65,10 +66,22 @@ const pollInterval = "500 millis"
 
 const nodeName = (index: number): string => `n${index + 1}`
 
+/** Someone who has logged in could take another cluster's responses for this one's. */
+const warnAboutContext = Effect.gen(function*() {
+  const { printError } = yield* Session
+  const warning = yield* Effect.match(Contexts.select({ server: undefined }), {
+    onFailure: ({ message }) => message,
+    onSuccess: (context) =>
+      context && `other commands use the context ${context.name}; to reach these nodes, run \`shoal context use local\``
+  })
+  if (warning !== undefined) yield* printError(`shoal: warning: ${warning}\n`)
+})
+
 export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   const session = yield* Session
   const started = yield* Clock.currentTimeMillis
   const options = yield* optionsOf(flags)
+  yield* warnAboutContext
   yield* session.serving
   return yield* Effect.scoped(Effect.gen(function*() {
     const screen = yield* DevScreen.make(flags.json)

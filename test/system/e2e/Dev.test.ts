@@ -1,7 +1,7 @@
 /** Tests `shoal dev`, which runs a local cluster that exits with its parent. */
 import { assert, describe, it } from "@effect/vitest"
 import { type ChildProcess, spawn } from "node:child_process"
-import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises"
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Example from "../../examples/Example.ts"
@@ -20,9 +20,9 @@ interface Dev {
   readonly exited: () => number | null | undefined
 }
 
-const start = (args: ReadonlyArray<string>): Dev => {
+const start = (args: ReadonlyArray<string>, env = process.env): Dev => {
   const [command, ...rest] = Privileges.drop([process.execPath, cli, "dev", ...args])
-  const child = spawn(command, rest, { cwd: root, stdio: ["ignore", "pipe", "pipe"] })
+  const child = spawn(command, rest, { cwd: root, env, stdio: ["ignore", "pipe", "pipe"] })
   let text = ""
   let code: number | null | undefined
   child.stdout?.setEncoding("utf8").on("data", (part: string) => (text += part))
@@ -80,6 +80,24 @@ export default () => {
       )
       assert.match(dev.said(), /at text\.ts:2:7/)
       assert.strictEqual(await answer(), "two")
+    } finally {
+      dev.child.kill("SIGINT")
+      await waitUntil("dev has ended", async () => dev.exited() !== undefined)
+      await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+    }
+  })
+
+  it("warns if other commands would reach another cluster", async () => {
+    const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
+    const contexts = [{ name: "production", server: "http://127.0.0.1:1", token: "unused" }]
+    await mkdir(Path.join(folder, "shoal"))
+    await writeFile(Path.join(folder, "shoal/contexts.json"), JSON.stringify({ current: "production", contexts }))
+    await writeFile(Path.join(folder, "hello.ts"), `export default () => new Response("hello")`)
+    const env = { ...process.env, XDG_CONFIG_HOME: folder }
+    const dev = start(["--nodes", "1", "--port", "0", Path.join(folder, "hello.ts")], env)
+    try {
+      await ready(dev)
+      assert.match(dev.said(), /the context production; .*shoal context use local/)
     } finally {
       dev.child.kill("SIGINT")
       await waitUntil("dev has ended", async () => dev.exited() !== undefined)
