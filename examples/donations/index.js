@@ -8,7 +8,6 @@ const isSigned = (body, signature, secret) => {
 
 // A job can run twice. Writing the same key again does no harm.
 const record = async ({ cents, id, name }, env) => {
-  if (!id || !Number.isSafeInteger(cents)) return new Response("Expected id and cents\n", { status: 422 })
   await env.DONATIONS.put(`donation/${id}`, name ?? "", { metadata: { cents } })
   console.log(`recorded donation ${id}`)
   return new Response(null, { status: 204 })
@@ -20,12 +19,17 @@ export default {
       return Response.json(await env.DONATIONS.get("total", "json") ?? { count: 0, cents: 0 })
     }
     // Jobs are checked too, because anyone who can reach a node's port 8080 can enqueue one.
-    const body = await request.text()
+    const body = await request.clone().text()
     const signature = request.headers.get("x-signature") ?? ""
     if (!isSigned(body, signature, env.WEBHOOK_SECRET)) return new Response("Invalid signature\n", { status: 401 })
 
+    const donation = await request.json().catch(() => null)
+    if (!donation?.id || !Number.isSafeInteger(donation.cents)) {
+      return new Response("Expected JSON with id and cents\n", { status: 422 })
+    }
+
     // Only jobs have this header, because Shoal removes it from other requests.
-    if (request.headers.has("x-shoal-attempt")) return record(JSON.parse(body), env)
+    if (request.headers.has("x-shoal-attempt")) return record(donation, env)
 
     // The webhook stores a job and responds at once.
     await context.enqueue("donations", body, { headers: { "x-signature": signature } })

@@ -1,6 +1,7 @@
 /** Runs the functions in the README and in the guides to data, as they are printed. */
 import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
+import { createHmac } from "node:crypto"
 import * as Path from "node:path"
 import { promisify } from "node:util"
 import { root } from "../../../src/build/docs/Repository.ts"
@@ -40,6 +41,10 @@ it("counts each signed donation once", async () => {
     "Accepted"
   ])
   expect((await fetch(url, { method: "POST", headers: { "x-shoal-attempt": "1" }, body: "{}" })).status).toBe(401)
+  for (const body of ["nope", `{"id":"d3","cents":"500"}`]) {
+    const headers = { "x-signature": createHmac("sha256", "right-secret").update(body).digest("hex") }
+    expect((await fetch(url, { method: "POST", headers, body })).status).toBe(422)
+  }
   const unsigned = { method: "POST", body: `{"id":"d2","cents":1}` }
   const job = await fetch(url.replace("/function/", "/async-function/"), unsigned)
   await expect.poll(() => site.run("jobs", "show", job.headers.get("x-call-id") ?? "")).toMatch(/\b401\b/)
