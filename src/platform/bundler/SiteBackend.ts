@@ -31,6 +31,7 @@ const webAsset =
 const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
+const handlerInput = /\b(?:req|request|env|statusCode)\b/
 const comment = /(?<=^|[\s;])\/\/.*|^[ \t]*\/\*[^]{0,10000}?\*\//gm
 const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
 
@@ -130,7 +131,10 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
   if (kinds.size + code.length === 0) return []
   const { executed, guessed, mayCompute, named, offered } = SiteReferences.find(
     { ...files, paths: new Set(listed) },
-    (path) => kinds.has(path)
+    {
+      isServer: (path) => kinds.has(path),
+      isHandler: (path) => kinds.get(path) === "lookalike" ? handlerInput.test(files.read(path)) : kinds.has(path)
+    }
   )
   // A link to a PHP script usually downloads its output, so only an evident sample counts as text.
   const samples = new Set(

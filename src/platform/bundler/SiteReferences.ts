@@ -88,8 +88,12 @@ const mappingsIn = (text: string, base: string): ReadonlyArray<readonly [string,
 const applyMapping = ([name, path]: readonly [string, string], url: string): ReadonlyArray<string> =>
   name.endsWith("/") && url.startsWith(name) ? [resolve(path, url.slice(name.length))] : url === name ? [path] : []
 
-/** Follows the references of every page. `isServer` tells which scripts to follow only if they are executed. */
-export const find = (files: Files, isServer: (path: string) => boolean): References => {
+/** Follows the references of every page. `isServer` tells which scripts to follow only if they are executed, and
+ * `isHandler` which ones an import map does not execute just by listing them. */
+export const find = (
+  files: Files,
+  { isHandler, isServer }: Readonly<Record<"isHandler" | "isServer", (path: string) => boolean>>
+): References => {
   const executed = new Set<string>()
   const named = new Set<string>()
   const guessed = new Set<string>()
@@ -119,7 +123,8 @@ export const find = (files: Files, isServer: (path: string) => boolean): Referen
     if (!isScript) {
       for (const [name, path] of mappingsIn(text, base)) {
         mappings.set(`${name}\0${path}`, [name, path])
-        add(path, false, guessed)
+        // A page may import it by a computed specifier, so only evidence of a handler outweighs the map.
+        add(path, !isHandler(path), guessed)
       }
       for (const [, host = "", url = ""] of text.matchAll(installer)) {
         add(ownPathOf(files, host.toLowerCase() + url), false)

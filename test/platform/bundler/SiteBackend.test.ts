@@ -79,8 +79,10 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "js/bus.js": `import "events"`
   }, { "js/purge.js": purge }],
   ["an import map that nothing imports", {
-    "index.html": `<script type="importmap">{ "imports": { "mail": "./api/mail.js" } }</script>`
-  }, { "api/mail.js": handler }],
+    "index.html": `<script type="importmap">{ "imports": {
+      "mail": "./api/mail.js", "echo": "./api/echo.js", "client": "./api/client.js" } }</script>`,
+    "api/client.js": "export default (blob) => new Response(blob)"
+  }, { "api/mail.js": handler, "api/echo.js": "export default (request) => new Response(request.url)" }],
   ["a handler's files that a computed URL may stand for", {
     "index.html": "<script>fetch(`${API}/config.json`); fetch(API + '/settings.json'); fetch('data/' + name)</script>",
     "data/menu.json": "",
