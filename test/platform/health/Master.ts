@@ -27,9 +27,10 @@ export class Master {
       this.#now += roundMs
       const due = this.#quotas[this.format].admit(Incidents.due(this.state), this.#now)
       if (due.length === 0 || !this.isWebhookUp) continue
-      this.#quotas[this.format].spend(due, this.#now)
-      this.sent.push(AlertMessage.describe("m1", due))
-      this.state = Incidents.acknowledge(this.state, due)
+      const { covered, text } = AlertMessage.compose("m1", due)
+      this.#quotas[this.format].spend(covered, this.#now)
+      this.sent.push(text)
+      this.state = Incidents.acknowledge(this.state, covered)
     }
     return this
   }

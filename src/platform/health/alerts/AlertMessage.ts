@@ -21,7 +21,10 @@ const clean = (text: string): string =>
 const labelOf = ({ entry, phase }: Incident): "FAILED" | "WARNING" | "RECOVERED" =>
   phase !== "failed" ? "RECOVERED" : entry.isWarning === true ? "WARNING" : "FAILED"
 
-export const describe = (node: string, incidents: ReadonlyArray<Incident>): string => {
+const describe = (
+  node: string,
+  incidents: ReadonlyArray<Incident>
+): { readonly text: string; readonly omitted: ReadonlyArray<Incident> } => {
   const { FAILED = [], RECOVERED = [], WARNING = [] } = Object.groupBy(incidents, labelOf)
   const counts = [
     ...count(FAILED.length, "failure", "failures"),
@@ -41,10 +44,24 @@ export const describe = (node: string, incidents: ReadonlyArray<Incident>): stri
       : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}${
         phase === "missed" ? " (it ended before it could be announced)" : ""
       }`
-    if (!fits(text + lines)) return `${text}\nand ${ordered.length - at} more; run 'shoal doctor'`
+    if (!fits(text + lines)) {
+      const omitted = ordered.slice(at).map(([, each]) => each)
+      return { text: `${text}\nand ${omitted.length} more; run 'shoal doctor'`, omitted }
+    }
     text += lines
   }
-  return text
+  return { text, omitted: [] }
+}
+
+/** Returns a message, and the incidents that it covers. If the ones that it only counts fit into the next message, they
+ * stay due, so that they are named too. */
+export const compose = (
+  node: string,
+  due: ReadonlyArray<Incident>
+): { readonly text: string; readonly covered: ReadonlyArray<Incident> } => {
+  const { omitted, text } = describe(node, due)
+  const isDeferred = omitted.length < due.length && describe(node, omitted).omitted.length === 0
+  return { text, covered: isDeferred ? due.filter((each) => !omitted.includes(each)) : due }
 }
 
 export const test = (node: string): string =>

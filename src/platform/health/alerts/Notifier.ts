@@ -118,9 +118,10 @@ export const make = Effect.gen(function*() {
     const now = yield* monotonicTime
     const due = quotas[format].admit(Incidents.due(state), now)
     if (webhook !== null && due.length > 0) {
-      yield* send(webhook, AlertMessage.encode(format, AlertMessage.describe(self, due)))
-      quotas[format].spend(due, now)
-      state = Incidents.acknowledge(state, due)
+      const { covered, text } = AlertMessage.compose(self, due)
+      yield* send(webhook, AlertMessage.encode(format, text))
+      quotas[format].spend(covered, now)
+      state = Incidents.acknowledge(state, covered)
       yield* Metric.update(notifications, 1)
     }
   })

@@ -209,6 +209,12 @@ describe("AlertMessage", () => {
     expect(master.sent.length === 120).toBe(isPrompt)
   })
 
+  it("names in a second message the few incidents that did not fit", () => {
+    const problems = many(10).map((_) => ({ ..._, message: `${_.message} ${"x".repeat(200)}` }))
+    const master = new Master().watch(300, problems).watch(300, [])
+    expect([master.sent.length, master.lines.length, new Set(master.lines).size]).toEqual([4, 20, 20])
+  })
+
   it("fits ntfy's limit in any script", () => {
     const [message = ""] = new Master().watch(120, many(20).map((_) => ({ ..._, message: "错".repeat(300) }))).sent
     expect(message).toMatch(/错[^]*and \d+ more/)
