@@ -250,8 +250,8 @@ const bugs: ReadonlyArray<Bug> = [
   {
     name: "starts-ignore-memory",
     file: "src/runtime/executor/pool/MemoryBudget.ts",
-    original: "[this.#read(), this.#clock.now()]",
-    replacement: "[{ totalMb: 1e6, availableMb: 1e6 }, this.#clock.now()]",
+    original: "reading = this.#read()",
+    replacement: "reading = { totalMb: 1e6, availableMb: 1e6 }",
     violates: "memory",
     only: "conditions"
   },
