@@ -31,7 +31,6 @@ const webAsset =
 const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
-const handlerInput = /\b(?:req|request|env|statusCode)\b/
 const comment = /(?<=^|[\s;])\/\/.*|^[ \t]*\/\*[^]{0,10000}?\*\//gm
 const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
 
@@ -107,6 +106,14 @@ const usesOf = (files: SiteReferences.Files, program: string, kind: Kind | undef
   ]
 }
 
+/** Whether a file is evidently a handler, or wraps one. */
+const isHandler = (files: SiteReferences.Files, kinds: ReadonlyMap<string, Kind>, path: string): boolean => {
+  const kind = kinds.get(path)
+  if (kind !== "suspect" && kind !== "lookalike") return kind !== undefined
+  return [path, ...SiteReferences.importsOf(files, path)]
+    .some((each) => kinds.has(each) && ServerSource.answersRequests(files.read(each).replace(comment, "")))
+}
+
 /** The files of a published directory, by their paths in it. */
 interface Content extends Pick<PublicTree, "unlisted"> {
   readonly paths: ReadonlyArray<string>
@@ -131,10 +138,7 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
   if (kinds.size + code.length === 0) return []
   const { executed, guessed, mayCompute, named, offered } = SiteReferences.find(
     { ...files, paths: new Set(listed) },
-    {
-      isServer: (path) => kinds.has(path),
-      isHandler: (path) => kinds.get(path) === "lookalike" ? handlerInput.test(files.read(path)) : kinds.has(path)
-    }
+    { isServer: (path) => kinds.has(path), isHandler: (path) => isHandler(files, kinds, path) }
   )
   // A link to a PHP script usually downloads its output, so only an evident sample counts as text.
   const samples = new Set(

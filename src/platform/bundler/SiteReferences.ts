@@ -18,7 +18,7 @@ export interface References {
   readonly executed: ReadonlySet<string>
   /** The files that any attribute or string names, such as a link or the argument of a script loader. */
   readonly named: ReadonlySet<string>
-  /** The files that a template such as `${base}config.json` may stand for, or that an import map lists. */
+  /** The files that a template such as `${base}config.json` may stand for. */
   readonly guessed: ReadonlySet<string>
   /** The files that a page offers as text: by a link with `download`, or by Docsify's `:include` and `:ignore`. */
   readonly offered: ReadonlySet<string>
@@ -80,7 +80,7 @@ const matchesOf = ({ paths }: Files, directories: ReadonlyArray<string>, text: s
 
 /** Lists a page's import maps as pairs of a specifier and a path. Both end with a slash if they map a directory. */
 const mappingsIn = (text: string, base: string): ReadonlyArray<readonly [string, string]> =>
-  Array.from(text.matchAll(importMap), ([, json = ""]) => json)
+  Array.from(text.matchAll(importMap), ([, json = ""]) => json.replaceAll("\\/", "/"))
     .flatMap((json) =>
       Array.from(json.matchAll(mapping), ([, name = "", url = ""]) => [name, resolve(base, url)] as const)
     )
@@ -122,9 +122,11 @@ export const find = (
     }
     if (!isScript) {
       for (const [name, path] of mappingsIn(text, base)) {
-        mappings.set(`${name}\0${path}`, [name, path])
+        const key = `${name}\0${path}`
+        if (mappings.has(key)) continue
+        mappings.set(key, [name, path])
         // A page may import it by a computed specifier, so only evidence of a handler outweighs the map.
-        add(path, !isHandler(path), guessed)
+        if (!isHandler(path)) add(path, true)
       }
       for (const [, host = "", url = ""] of text.matchAll(installer)) {
         add(ownPathOf(files, host.toLowerCase() + url), false)

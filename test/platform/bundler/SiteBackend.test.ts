@@ -83,6 +83,27 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
       "mail": "./api/mail.js", "echo": "./api/echo.js", "client": "./api/client.js" } }</script>`,
     "api/client.js": "export default (blob) => new Response(blob)"
   }, { "api/mail.js": handler, "api/echo.js": "export default (request) => new Response(request.url)" }],
+  ["handlers that only an import map lists", {
+    "index.html": `<script type="importmap">{ "imports": {
+      "a": "/server/a.js", "b": "/api/b.js", "c": "/api/c.js" } }</script>`,
+    "vercel.json": "{}"
+  }, {
+    "server/a.js": `import "./keys.js"; ${handler}`,
+    "server/keys.js": "",
+    "api/b.js": "export function GET() { return Response.json({}) }",
+    "api/c.js": `export { default } from "../server/c.js"`,
+    "server/c.js": handler
+  }],
+  ["mapped modules that a page imports by a computed name", {
+    "index.html": `<script type="importmap">{ "imports": {
+      "a": "/api/client.js", "b": "/lib/shared.js", "c": "/js/bus.js", "d": "\\/api\\/escaped.js" } }</script>
+      <script type="module">import(name)</script>`,
+    "vercel.json": "{}",
+    "api/client.js": "// Sends a request.\nexport default (request) => fetch(request)",
+    "api/escaped.js": "export default 1",
+    "lib/shared.js": "",
+    "js/bus.js": `import "events"`
+  }, { "api/mail.js": `import "../lib/shared.js"; ${handler}` }],
   ["a handler's files that a computed URL may stand for", {
     "index.html": "<script>fetch(`${API}/config.json`); fetch(API + '/settings.json'); fetch('data/' + name)</script>",
     "data/menu.json": "",
