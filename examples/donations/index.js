@@ -6,6 +6,11 @@ const isSigned = (body, signature, secret) => {
   return given.length === expected.length && timingSafeEqual(given, expected)
 }
 
+// Accept only what the job can store: a key holds at most 512 bytes.
+const isValid = ({ cents, id, name }) =>
+  typeof id === "string" && /^[\w.:-]{1,200}$/.test(id) && Number.isSafeInteger(cents) && cents > 0 &&
+  typeof (name ?? "") === "string"
+
 // A job can run twice. Writing the same key again does no harm.
 const record = async ({ cents, id, name }, env) => {
   await env.DONATIONS.put(`donation/${id}`, name ?? "", { metadata: { cents } })
@@ -24,9 +29,7 @@ export default {
     if (!isSigned(body, signature, env.WEBHOOK_SECRET)) return new Response("Invalid signature\n", { status: 401 })
 
     const donation = await request.json().catch(() => null)
-    if (!donation?.id || !Number.isSafeInteger(donation.cents)) {
-      return new Response("Expected JSON with id and cents\n", { status: 422 })
-    }
+    if (!donation || !isValid(donation)) return new Response("Invalid id, cents or name\n", { status: 422 })
 
     // Only jobs have this header, because Shoal removes it from other requests.
     if (request.headers.has("x-shoal-attempt")) return record(donation, env)

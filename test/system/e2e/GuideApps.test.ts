@@ -41,7 +41,8 @@ it("counts each signed donation once", async () => {
     "Accepted"
   ])
   expect((await fetch(url, { method: "POST", headers: { "x-shoal-attempt": "1" }, body: "{}" })).status).toBe(401)
-  for (const body of ["nope", `{"id":"d3","cents":"500"}`]) {
+  const mistakes = [{ cents: "500" }, { cents: -1 }, { id: {} }, { id: 2 ** 53 }, { id: "d".repeat(600) }, { name: {} }]
+  for (const body of ["nope", ...mistakes.map((each) => JSON.stringify({ id: "d3", cents: 500, ...each }))]) {
     const headers = { "x-signature": createHmac("sha256", "right-secret").update(body).digest("hex") }
     expect((await fetch(url, { method: "POST", headers, body })).status).toBe(422)
   }
