@@ -68,11 +68,14 @@ const nodeName = (index: number): string => `n${index + 1}`
 
 /** Someone who has logged in could take another cluster's responses for this one's. */
 const warnAboutContext = Effect.gen(function*() {
-  const { printError } = yield* Session
+  const { env, printError } = yield* Session
+  const variables = ["SHOAL_SERVER", "SHOAL_CONTEXT"].filter((name) => (env[name] ?? "") !== "")
+  const unset = variables.length === 0 ? "" : `unset ${variables.join(" and ")}, then `
   const warning = yield* Effect.match(Contexts.select({ server: undefined }), {
     onFailure: ({ message }) => message,
     onSuccess: (context) =>
-      context && `other commands use the context ${context.name}; to reach these nodes, run \`shoal context use local\``
+      context &&
+      `other commands use the context ${context.name}; to reach these nodes, ${unset}run \`shoal context use local\``
   })
   if (warning !== undefined) yield* printError(`shoal: warning: ${warning}\n`)
 })

@@ -93,11 +93,11 @@ export default () => {
     await mkdir(Path.join(folder, "shoal"))
     await writeFile(Path.join(folder, "shoal/contexts.json"), JSON.stringify({ current: "production", contexts }))
     await writeFile(Path.join(folder, "hello.ts"), `export default () => new Response("hello")`)
-    const env = { ...process.env, XDG_CONFIG_HOME: folder }
+    const env = { ...process.env, XDG_CONFIG_HOME: folder, SHOAL_CONTEXT: "production" }
     const dev = start(["--nodes", "1", "--port", "0", Path.join(folder, "hello.ts")], env)
     try {
       await ready(dev)
-      assert.match(dev.said(), /the context production; .*shoal context use local/)
+      assert.match(dev.said(), /the context production; .*unset SHOAL_CONTEXT, .*shoal context use local/)
     } finally {
       dev.child.kill("SIGINT")
       await waitUntil("dev has ended", async () => dev.exited() !== undefined)
