@@ -28,11 +28,9 @@ export const hasExports = (text: string, path: string): boolean => {
     Syntax.freeVariables(program, ["module", "exports"]).length > 0
 }
 
-const response = /new Response\(|\b(?:Next)?Response\.(?:json|redirect)\(/
 const vocabulary = anyOf(
   /\(\s*_?req(?:uest)?\b[^(),]{0,80},\s*(?:res|response|reply)\b/,
-  response,
-  /\bstatusCode:|\bprocess\.env\b|\.status\(\d/
+  /new Response\(|\b(?:Next)?Response\.(?:json|redirect)\(|\bstatusCode:|\bprocess\.env\b|\.status\(\d/
 )
 
 /** Whether a module has the vocabulary of a handler. This is evidence only where handlers are expected. */
@@ -60,14 +58,10 @@ export const specifiersIn = (text: string): ReadonlyArray<string> =>
 /** A function that answers through the response object of Node.js or Express. */
 const responder =
   /\(\s*_?req(?:uest)?\b[^(),]{0,80},\s*(res|response)\b[^]{0,4000}?\b\1\.(?:json|send|status|end|writeHead)\([^)]/
-const fetchHandler = anyOf(
-  /\bexport default[\w\s(]{0,80}\(\s*_?req(?:uest)?\b|\bprocess\.env\.(?!NODE_ENV\b)/,
-  /\bexport\s+(?:async\s+)?(?:function|const)\s+(?:GET|POST|PUT|PATCH|DELETE|HEAD|OPTIONS)\b/
-)
 
-/** Whether a script responds to requests, as opposed to sending them or needing a polyfill for Node.js. */
+/** Whether a script has the signature of a handler or a server, as opposed to needing a polyfill for Node.js. */
 export const answersRequests = (text: string): boolean =>
-  handler.test(text) || responder.test(text) || startsServer(text) || (fetchHandler.test(text) && response.test(text))
+  handler.test(text) || responder.test(text) || startsServer(text)
 
 const libraryLength = 256 * 1024
 const conditional = /^(?:IfStatement|TryStatement|SwitchCase|ConditionalExpression|LogicalExpression)$/

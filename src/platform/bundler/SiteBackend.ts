@@ -31,6 +31,8 @@ const webAsset =
 const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
+const handlerVocabulary = /\b(?:req|request|env|statusCode|(?:function|const) (?:GET|POST|PUT|PATCH|DELETE))\b/
+const computedImport = /\bimport\((?!\s*["'][^"'\n]{1,500}["']\s*[,)])|\bimportShim\(/
 const comment = /(?<=^|[\s;])\/\/.*|^[ \t]*\/\*[^]{0,10000}?\*\//gm
 const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
 
@@ -93,25 +95,48 @@ const declaredWorkers = ({ paths, read }: SiteReferences.Files): ReadonlyArray<s
     return Array.from(values, ([, value = ""]) => Path.posix.join(file, "..", value)).filter((path) => paths.has(path))
   })
 
-/** Lists the files that a withheld program uses. A script that answers no requests, such as a build or a link check,
- * works on the pages' own content, so only its imports and settings count. */
-const usesOf = (files: SiteReferences.Files, program: string, kind: Kind | undefined): ReadonlyArray<string> => {
-  const isScript = ServerSource.isScript(program)
-  if (!isScript && kind !== "php" && !otherLanguage.test(program)) return []
-  const isTool = isScript && kind === "suspect" &&
-    !/\b(?:req|request|handler|listen|Response)\b/.test(files.read(program).replace(comment, ""))
-  return [
-    ...isScript ? SiteReferences.importsOf(files, program) : [],
-    ...ServerReferences.find(files, program).filter((path) => !webAsset.test(path) && (!isTool || settings.test(path)))
-  ]
+/** Finds the scripts that answer no requests, such as a build or a link check. A handler's modules are not tools. */
+const toolsAmong = (
+  files: SiteReferences.Files,
+  kinds: ReadonlyMap<string, Kind>,
+  withheld: ReadonlySet<string>
+): ReadonlySet<string> => {
+  const tools = new Set(
+    kinds.keys().filter((path) =>
+      ServerSource.isScript(path) && kinds.get(path) === "suspect" &&
+      !/\b(?:req|request|handler|listen|Response)\b/.test(files.read(path).replace(comment, ""))
+    )
+  )
+  const serving = withheld.difference(tools)
+  for (const script of serving.values().filter(ServerSource.isScript)) {
+    for (const path of SiteReferences.importsOf(files, script)) serving.add(path)
+  }
+  return tools.difference(serving)
 }
 
-/** Whether a file is evidently a handler, or wraps one. */
-const isHandler = (files: SiteReferences.Files, kinds: ReadonlyMap<string, Kind>, path: string): boolean => {
-  const kind = kinds.get(path)
-  if (kind !== "suspect" && kind !== "lookalike") return kind !== undefined
-  return [path, ...SiteReferences.importsOf(files, path)]
-    .some((each) => kinds.has(each) && ServerSource.answersRequests(files.read(each).replace(comment, "")))
+/** Lists the files that a withheld program uses. A tool works on the pages' own content, so only its imports and
+ * settings count. */
+const usesOf = (files: SiteReferences.Files, program: string, isTool: boolean): ReadonlyArray<string> => [
+  ...ServerSource.isScript(program) ? SiteReferences.importsOf(files, program) : [],
+  ...ServerReferences.find(files, program).filter((path) => !webAsset.test(path) && (!isTool || settings.test(path)))
+]
+
+/** Returns a test for the files that are handlers, or wrap one. A browser module may have a handler's vocabulary, so
+ * that is evidence only on a site that imports nothing by a computed specifier. */
+const handlerTest = (files: SiteReferences.Files, kinds: ReadonlyMap<string, Kind>): (path: string) => boolean => {
+  const codeOf = (path: string): string => files.read(path).replace(comment, "")
+  let hasComputedImport: boolean | undefined
+  return (path) => {
+    const kind = kinds.get(path)
+    if (kind !== "suspect" && kind !== "lookalike") return kind !== undefined
+    const modules = [path, ...SiteReferences.importsOf(files, path)].filter((each) => kinds.has(each))
+    if (modules.some((each) => ServerSource.answersRequests(codeOf(each)))) return true
+    if (kind === "suspect" || !handlerVocabulary.test(codeOf(path))) return false
+    hasComputedImport ??= files.paths.values().some((each) =>
+      /\.(?:html?|m?js)$/i.test(each) && !kinds.has(each) && computedImport.test(codeOf(each))
+    )
+    return !hasComputedImport
+  }
 }
 
 /** The files of a published directory, by their paths in it. */
@@ -138,7 +163,7 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
   if (kinds.size + code.length === 0) return []
   const { executed, guessed, mayCompute, named, offered } = SiteReferences.find(
     { ...files, paths: new Set(listed) },
-    { isServer: (path) => kinds.has(path), isHandler: (path) => isHandler(files, kinds, path) }
+    { isServer: (path) => kinds.has(path), isHandler: handlerTest(files, kinds) }
   )
   // A link to a PHP script usually downloads its output, so only an evident sample counts as text.
   const samples = new Set(
@@ -160,8 +185,10 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
     !mayBeLoaded(path)
   )
   const found = new Set([...servers, ...companions, ...code.filter((path) => files.paths.has(path))])
+  const tools = toolsAmong(files, kinds, found)
   for (const program of found) {
-    for (const path of usesOf(files, program, kinds.get(program))) if (!isLoaded(path)) found.add(path)
+    if (!ServerSource.isScript(program) && kinds.get(program) !== "php" && !otherLanguage.test(program)) continue
+    for (const path of usesOf(files, program, tools.has(program))) if (!isLoaded(path)) found.add(path)
   }
   return listed.filter((path) => found.has(path) || found.has(path.replace(copySuffix, ""))).sort()
 }

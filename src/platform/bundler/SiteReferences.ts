@@ -80,7 +80,7 @@ const matchesOf = ({ paths }: Files, directories: ReadonlyArray<string>, text: s
 
 /** Lists a page's import maps as pairs of a specifier and a path. Both end with a slash if they map a directory. */
 const mappingsIn = (text: string, base: string): ReadonlyArray<readonly [string, string]> =>
-  Array.from(text.matchAll(importMap), ([, json = ""]) => json.replaceAll("\\/", "/"))
+  Array.from(text.matchAll(importMap), ([, json = ""]) => json)
     .flatMap((json) =>
       Array.from(json.matchAll(mapping), ([, name = "", url = ""]) => [name, resolve(base, url)] as const)
     )

@@ -85,22 +85,30 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
   }, { "api/mail.js": handler, "api/echo.js": "export default (request) => new Response(request.url)" }],
   ["handlers that only an import map lists", {
     "index.html": `<script type="importmap">{ "imports": {
-      "a": "/server/a.js", "b": "/api/b.js", "c": "/api/c.js" } }</script>`,
+      "a": "/server/a.js", "b": "/api/b.js", "c": "/api/c.js", "d": "/api/d.js" } }</script>`,
     "vercel.json": "{}"
   }, {
     "server/a.js": `import "./keys.js"; ${handler}`,
     "server/keys.js": "",
     "api/b.js": "export function GET() { return Response.json({}) }",
     "api/c.js": `export { default } from "../server/c.js"`,
-    "server/c.js": handler
+    "server/c.js": handler,
+    "api/d.js": "export default (req) => fetch(process.env.UPSTREAM, req)"
+  }],
+  ["the data of a handler's module", { "posts.json": "" }, {
+    "api/users.js": `import "../lib/users.js"; ${handler}`,
+    "lib/users.js": `export * from "./db.js"`,
+    "lib/db.js": `import fs from "node:fs"; export const keys = fs.readFileSync("lib/keys.json")`,
+    "lib/keys.json": "",
+    "build.js": `import fs from "node:fs"; fs.readFileSync("posts.json")`
   }],
   ["mapped modules that a page imports by a computed name", {
     "index.html": `<script type="importmap">{ "imports": {
-      "a": "/api/client.js", "b": "/lib/shared.js", "c": "/js/bus.js", "d": "\\/api\\/escaped.js" } }</script>
+      "a": "/api/client.js", "b": "/lib/shared.js", "c": "/js/bus.js", "d": "/api/get.js" } }</script>
       <script type="module">import(name)</script>`,
     "vercel.json": "{}",
     "api/client.js": "// Sends a request.\nexport default (request) => fetch(request)",
-    "api/escaped.js": "export default 1",
+    "api/get.js": "export const GET = (url) => fetch(url).catch(() => new Response())",
     "lib/shared.js": "",
     "js/bus.js": `import "events"`
   }, { "api/mail.js": `import "../lib/shared.js"; ${handler}` }],
