@@ -161,7 +161,7 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
   }
   for (const path of declaredWorkers(files)) if (kinds.get(path) !== "server") kinds.set(path, "function")
   if (kinds.size + code.length === 0) return []
-  const { executed, guessed, mayCompute, named, offered } = SiteReferences.find(
+  const { executed, guessed, mayCompute, mayExecute, named, offered } = SiteReferences.find(
     { ...files, paths: new Set(listed) },
     { isServer: (path) => kinds.has(path), isHandler: handlerTest(files, kinds) }
   )
@@ -176,8 +176,9 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
     .filter(([path, kind]) => kind === "server" || !evidence[kind].has(path))
     .filter(([path, kind]) => kind !== "lookalike" || !mayCompute(path))
     .map(([path]) => path)
-  const isLoaded = (path: string): boolean => named.has(path) || /\.(?:html?|css)$/.test(path)
-  // A computed URL is weak evidence. It outweighs a file's location, but not its use by withheld code.
+  const isLoaded = (path: string): boolean =>
+    named.has(path) || (mayExecute(path) && !kinds.has(path)) || /\.(?:html?|css)$/.test(path)
+  // Any other computed URL is weak evidence. It outweighs a file's location, but not its use by withheld code.
   const mayBeLoaded = (path: string): boolean =>
     (guessed.has(path) || mayCompute(path)) && !servers.some((each) => files.read(each).includes(Path.basename(path)))
   const companions = paths.filter((path) =>

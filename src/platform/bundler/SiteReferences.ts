@@ -24,6 +24,8 @@ export interface References {
   readonly offered: ReadonlySet<string>
   /** Whether a computed URL, such as `./pages/${name}.js`, may refer to a file. */
   readonly mayCompute: (path: string) => boolean
+  /** Whether such a URL may load a file as a script. */
+  readonly mayExecute: (path: string) => boolean
 }
 
 /** Directories that hold functions in some sites, and browser scripts or documentation in others. */
@@ -88,6 +90,16 @@ const mappingsIn = (text: string, base: string): ReadonlyArray<readonly [string,
 const applyMapping = ([name, path]: readonly [string, string], url: string): ReadonlyArray<string> =>
   name.endsWith("/") && url.startsWith(name) ? [resolve(path, url.slice(name.length))] : url === name ? [path] : []
 
+const linksIn = (text: string, link: RegExp, directories: ReadonlyArray<string>): ReadonlyArray<string> =>
+  Array.from(text.matchAll(link), ([, url = ""]) => url).filter((url) => !url.includes("?"))
+    .flatMap((url) => directories.map((from) => resolve(from, url)))
+
+const inclusionsIn = ({ paths, read }: Files): ReadonlyArray<string> =>
+  [...paths].flatMap((page) => /\.md$/i.test(page) ? linksIn(read(page), inclusion, [Path.dirname(page), ""]) : [])
+
+const startsWithAny = (path: string, prefixes: ReadonlySet<string>): boolean =>
+  prefixes.values().some((prefix) => path.startsWith(prefix))
+
 /** Follows the references of every page. `isServer` tells which scripts to follow only if they are executed, and
  * `isHandler` which ones an import map does not execute just by listing them. */
 export const find = (
@@ -97,17 +109,13 @@ export const find = (
   const executed = new Set<string>()
   const named = new Set<string>()
   const guessed = new Set<string>()
-  const offered = new Set<string>()
-  const prefixes = new Set<string>()
+  const offered = new Set(inclusionsIn(files))
+  const prefixes = { all: new Set<string>(), executed: new Set<string>() }
   const pages = [...files.paths].filter((path) => /\.html?$/i.test(path))
   // Maps each file to the directory of the first page that leads to it. The map grows as it is read.
   const queue = new Map(pages.map((page) => [page, Path.dirname(page)]))
   const mappings = new Map<string, readonly [specifier: string, path: string]>()
   const templates = new Set<string>()
-  const offer = (text: string, link: RegExp, directories: ReadonlyArray<string>): void => {
-    const urls = Array.from(text.matchAll(link), ([, url = ""]) => url).filter((url) => !url.includes("?"))
-    for (const url of urls) for (const from of directories) offered.add(resolve(from, url))
-  }
   for (const [file, directory] of queue) {
     const isScript = ServerSource.isScript(file)
     const text = files.read(file).replace(comment, "")
@@ -131,7 +139,7 @@ export const find = (
       for (const [, host = "", url = ""] of text.matchAll(installer)) {
         add(ownPathOf(files, host.toLowerCase() + url), false)
       }
-      offer(text, download, [base])
+      for (const path of linksIn(text, download, [base])) offered.add(path)
     }
     const code = isScript ? text : text.replace(importMap, "")
     for (const { 1: quoted, 2: computed, 3: bare = "", index } of code.matchAll(reference)) {
@@ -143,8 +151,9 @@ export const find = (
       const isExecuted = isImport || executing.test(before)
       for (const path of mapped) add(path, true)
       const targets = [...mapped, ...(isImport ? [own] : [own, base]).map((from) => resolve(from, url))]
-      for (const target of computed === undefined ? [] : targets) {
-        if (target.includes("/") && (isExecuted || !functionDirectory.test(target))) prefixes.add(target)
+      for (const target of computed === undefined ? [] : targets.filter((each) => each.includes("/"))) {
+        if (isExecuted) prefixes.executed.add(target)
+        if (isExecuted || !functionDirectory.test(target)) prefixes.all.add(target)
       }
       add(targets.find((target) => files.paths.has(target)), isExecuted, /\+\s*$/.test(before) ? guessed : named)
     }
@@ -155,12 +164,12 @@ export const find = (
       templates.add(key)
     }
   }
-  for (const page of files.paths) if (/\.md$/i.test(page)) offer(files.read(page), inclusion, [Path.dirname(page), ""])
   return {
     executed,
     guessed,
     offered,
     named: named.union(offered),
-    mayCompute: (path) => prefixes.values().some((prefix) => path.startsWith(prefix))
+    mayCompute: (path) => startsWithAny(path, prefixes.all),
+    mayExecute: (path) => /\.m?js$/.test(path) && !confidential.test(path) && startsWithAny(path, prefixes.executed)
   }
 }

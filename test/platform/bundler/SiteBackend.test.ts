@@ -95,6 +95,14 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "server/c.js": handler,
     "api/d.js": "export default (req) => fetch(process.env.UPSTREAM, req)"
   }],
+  ["a handler's module in a directory that a page imports from", {
+    "index.html": "<script>import(`./locales/${language}.js`)</script>",
+    "locales/en.js": ""
+  }, {
+    "api/mail.js": `import "../locales/en.js"; import "../locales/token.js"; read("locales/smtp.json"); ${handler}`,
+    "locales/token.js": "",
+    "locales/smtp.json": ""
+  }],
   ["the data of a handler's module", { "posts.json": "" }, {
     "api/users.js": `import "../lib/users.js"; ${handler}`,
     "lib/users.js": `export * from "./db.js"`,
