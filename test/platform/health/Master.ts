@@ -12,8 +12,8 @@ export class Master {
   state: Incidents.State
   readonly sent: Array<string> = []
   isWebhookUp = true
-  readonly #quotas = makeQuotas()
-  format: "json" | "text" = "text"
+  webhook = "https://ntfy.sh/shop"
+  readonly #quotaOf = makeQuotas()
   #now = 0
 
   constructor(stored: ReadonlyArray<Announced> = []) {
@@ -25,10 +25,10 @@ export class Master {
     for (let at = 0; at < seconds * 1000; at += roundMs) {
       this.state = Incidents.observe(this.state, { problems: results.filter(Check.isProblem), isUnknown }, roundMs)
       this.#now += roundMs
-      const due = this.#quotas[this.format].admit(Incidents.due(this.state), this.#now)
+      const due = this.#quotaOf(this.webhook).admit(Incidents.due(this.state), this.#now)
       if (due.length === 0 || !this.isWebhookUp) continue
       const { covered, text } = AlertMessage.compose("m1", due)
-      this.#quotas[this.format].spend(covered, this.#now)
+      this.#quotaOf(this.webhook).spend(covered, this.#now)
       this.sent.push(text)
       this.state = Incidents.acknowledge(this.state, covered)
     }

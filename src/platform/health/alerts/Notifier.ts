@@ -67,10 +67,15 @@ const sendOverNetwork: Send = Effect.fnUntraced(function*(request) {
 /** Makes a request, and returns the body only if it is short. A simulation replaces the network. */
 export const Http = Context.Reference<Send>("shoal/health/alerts/Http", { defaultValue: () => sendOverNetwork })
 
+const decrypt = Effect.fnUntraced(function*(sealed: string) {
+  const failed = () => new NotDelivered({ message: "its URL cannot be decrypted" })
+  return yield* Effect.mapError((yield* Sealing).open(sealed), failed)
+})
+
 /** Posts `message` to an encrypted URL, or else sends a GET request. */
 export const send = Effect.fnUntraced(function*(sealed: string, message?: ReturnType<typeof AlertMessage.encode>) {
   const failed = (message: string) => new NotDelivered({ message })
-  const url = yield* Effect.mapError((yield* Sealing).open(sealed), () => failed("its URL cannot be decrypted"))
+  const url = yield* decrypt(sealed)
   const headers = { "user-agent": "shoal", ...message && { "content-type": message.contentType } }
   const request = {
     url: Redacted.value(url),
@@ -108,22 +113,23 @@ export const make = Effect.gen(function*() {
   const { self } = yield* (yield* ClusterManager).view
   const isDue = yield* Latch.make()
   const hasEvaluated = yield* Latch.make()
-  const quotas = makeQuotas()
+  const quotaOf = makeQuotas()
   let state = Incidents.restore(yield* readAnnounced)
   let observedAt = yield* monotonicTime
   let failures = 0
 
   const deliver = Effect.gen(function*() {
     const { format, webhook } = yield* readSettings
+    if (webhook === null || Incidents.due(state).length === 0) return
+    const quota = quotaOf(Redacted.value(yield* decrypt(webhook)))
     const now = yield* monotonicTime
-    const due = quotas[format].admit(Incidents.due(state), now)
-    if (webhook !== null && due.length > 0) {
-      const { covered, text } = AlertMessage.compose(self, due)
-      yield* send(webhook, AlertMessage.encode(format, text))
-      quotas[format].spend(covered, now)
-      state = Incidents.acknowledge(state, covered)
-      yield* Metric.update(notifications, 1)
-    }
+    const due = quota.admit(Incidents.due(state), now)
+    if (due.length === 0) return
+    const { covered, text } = AlertMessage.compose(self, due)
+    yield* send(webhook, AlertMessage.encode(format, text))
+    quota.spend(covered, now)
+    state = Incidents.acknowledge(state, covered)
+    yield* Metric.update(notifications, 1)
   })
   const hasUnsaved = Effect.map(readAnnounced, (stored) => {
     const keysOf = (list: ReadonlyArray<Announced>) =>
@@ -146,7 +152,7 @@ export const make = Effect.gen(function*() {
 
   const observe = Effect.fnUntraced(function*(observation: Incidents.Observation) {
     const now = yield* monotonicTime
-    const { format, warnings = false, webhook } = yield* readSettings
+    const { warnings = false, webhook } = yield* readSettings
     const problems = observation.problems.filter((each) =>
       each.check !== check && (warnings || each.isWarning !== true)
     )
@@ -155,8 +161,7 @@ export const make = Effect.gen(function*() {
     state = webhook === null ? new Map() : Incidents.observe(known, { ...observation, problems }, elapsedMs)
     observedAt = now
     yield* hasEvaluated.open
-    const due = quotas[format].admit(Incidents.due(state), now)
-    if (due.length > 0 || failures > 0 || (yield* hasUnsaved)) yield* isDue.open
+    if (Incidents.due(state).length > 0 || failures > 0 || (yield* hasUnsaved)) yield* isDue.open
     return Incidents.isImminent(state)
   }, Effect.provideService(Catalog, catalog))
   /** `observe` takes an evaluation's problems, and returns whether a notification is about to become due. */

@@ -3,7 +3,6 @@
  *
  * Invariants: M5 (the remembered subjects are bounded). */
 import * as Bounded from "../../../os/Bounded.ts"
-import type { Format } from "../../api/AlertSchemas.ts"
 import type { Incident } from "./Incidents.ts"
 
 const dayMs = 86_400_000
@@ -52,8 +51,12 @@ class Quota {
   }
 }
 
-/** Only the text format, which is ntfy's, is paced. Slack and Discord have no daily quota. */
-export const makeQuotas = (): Readonly<Record<Format, Pick<Quota, "admit" | "spend">>> => ({
-  text: new Quota(),
-  json: { admit: (due) => due, spend: () => {} }
-})
+type Pacing = Pick<Quota, "admit" | "spend">
+
+const unlimited: Pacing = { admit: (due) => due, spend: () => {} }
+
+/** Returns a lookup by webhook URL. Only ntfy.sh has a daily quota: Slack, Discord and self-hosted ntfy have none. */
+export const makeQuotas = (): (url: string) => Pacing => {
+  const ntfy = new Quota()
+  return (url) => new URL(url).hostname === "ntfy.sh" ? ntfy : unlimited
+}

@@ -203,8 +203,12 @@ describe("the incidents of 0.6.0", () => {
 })
 
 describe("AlertMessage", () => {
-  it.each([["json", true], ["text", false]] as const)("sends every recovery in %s at once: %s", (format, isPrompt) => {
-    const master = Object.assign(new Master(), { format })
+  it.each([
+    ["https://hooks.slack.com/services/T/B/x", true],
+    ["https://ntfy.example.com/shop", true],
+    ["https://ntfy.sh/shop", false]
+  ])("sends every recovery to %s at once: %s", (webhook, isPrompt) => {
+    const master = Object.assign(new Master(), { webhook })
     for (const problem of many(60)) master.watch(90, [problem]).watch(90, [])
     expect(master.sent.length === 120).toBe(isPrompt)
   })
