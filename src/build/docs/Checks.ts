@@ -79,7 +79,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "responses": { warns: "A function's responses [stall after their headers](function-health.md#other-work)." },
   "schedules": {
     fails: "A schedule cannot run, or [all its runs fail](function-health.md#other-work).",
-    warns: "It is stuck behind a retry."
+    warns: "One run keeps failing, or later ones are stuck behind its retry."
   },
   "secrets": { fails: "A secret that a function needs is missing or cannot be decrypted." },
   "settings": {

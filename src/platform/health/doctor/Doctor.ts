@@ -1,4 +1,5 @@
 /** Runs the evaluation at once for `shoal doctor`. Unlike `Watch`, it asks every node directly, and tests their links. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Problems from "../../../library/actor/Problems.ts"
@@ -56,6 +57,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
       Effect.timeoutOption(membership.ready, "2 seconds"),
       activity.read(readMs)
     ], { concurrency: "unbounded" })
+    const unixNow = yield* Clock.currentTimeMillis
     const hasJoined = Option.isSome(joined)
     const facts = { ...own.facts, ...roster, hasJoined, reports, requiresToken, replication }
     const problems = [...yield* Problems.list, ...own.problems]
@@ -89,7 +91,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
         ...yield* JobCheck.examine(jobs),
         ...listeners,
         ...ofCalls,
-        ...WorkCheck.examine(ledger, now, find),
+        ...WorkCheck.examine(ledger, { now, unixNow }, find),
         ...yield* RetryCheck.examine(ofCalls),
         ...nodes.flatMap(({ id, problems }) => Check.reportedBy(id, problems))
       ])

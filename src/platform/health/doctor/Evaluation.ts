@@ -107,12 +107,13 @@ export const make = Effect.gen(function*() {
     })
     activity.outbox.hasGap ||= silent.length > 0
     const { ledger, now } = yield* activity.settle
+    const unixNow = yield* Clock.currentTimeMillis
     const find = yield* VersionsInUse.read
     ledger.clearUnused(find)
-    const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), yield* Clock.currentTimeMillis)
+    const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), unixNow)
     const ofJobs = JobCheck.evaluate(queues).filter(Check.isProblem)
     const ofCalls = CallCheck.examine(ledger, now, find)
-    const ofWork = [...WorkCheck.examine(ledger, now, find), ...yield* RetryCheck.examine(ofCalls)]
+    const ofWork = [...WorkCheck.examine(ledger, { now, unixNow }, find), ...yield* RetryCheck.examine(ofCalls)]
     const ofCluster = [
       ...CoreChecks.ofCluster({ ...roster, hasJoined: true }, yield* catalog.redundancy),
       ...yield* ClusterCheck.examine(roster, nodes),

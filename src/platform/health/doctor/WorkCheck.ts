@@ -1,5 +1,7 @@
 /** Judges the work that a call's status does not cover: scheduled runs, `waitUntil` tasks and response bodies. PURE. */
 import * as Duration from "effect/Duration"
+import * as Result from "effect/Result"
+import * as Timetable from "../../../library/cluster/Timetable.ts"
 import * as Aliases from "../../catalog/Aliases.ts"
 import type { Schedule } from "../../functions/options/Schedules.ts"
 import * as Causes from "../../functions/protocol/Causes.ts"
@@ -15,7 +17,16 @@ import * as Check from "./Check.ts"
 
 type Subject = VersionRecord.VersionRecord
 type Found = ReadonlyArray<{ readonly kind: Work.Kind; readonly problem: Check.Problem }>
+type Streak = NonNullable<Work.Tally["streak"]>
 
+/** The present on the ledger's clock, and in milliseconds since the Unix epoch. */
+export interface Time {
+  readonly now: number
+  readonly unixNow: number
+}
+
+/** A run can appear to start this long before it is due, because another node's clock has started it. */
+const skewMs = 5000
 /** A call and its job's attempt are recorded within this time of each other. */
 const slackMs = 1000
 
@@ -25,21 +36,29 @@ export const formatMinutes = (ms: number): string =>
   Duration.format(Duration.minutes(Math.max(1, Math.round(ms / Minutes.minuteMs))))
 
 /** Ignores a streak that ended by `coveredUntil`, because the `calls` check has reported that fault. */
-const findLastingStreak = ({ streak }: Work.Tally, coveredUntil = -Infinity): Work.Tally["streak"] =>
+const findLastingStreak = ({ streak }: Work.Tally, coveredUntil = -Infinity): Streak | undefined =>
   streak !== undefined && streak.count >= VersionRecord.minStreak &&
     streak.until - streak.since >= VersionRecord.lastingMs && streak.until > coveredUntil + slackMs
     ? streak
     : undefined
 
-const judgeSchedule = (record: Subject, schedule: Schedule, now: number): Found => {
+/** Whether attempts still failed when a later run was due. Until then, a retry can get the work done in time. */
+const spansRuns = (schedule: Schedule, { since, until }: Streak, { now, unixNow }: Time): boolean =>
+  Result.match(Timetable.parse(schedule), {
+    onSuccess: (timetable) => Timetable.next(timetable, unixNow - (now - since) + skewMs) <= unixNow - (now - until),
+    onFailure: () => false
+  })
+
+const judgeSchedule = (record: Subject, schedule: Schedule, time: Time): Found => {
   const { failedUntil, name } = record
   const key = LiveSchedules.keyOf(schedule)
   const kind = `schedule ${key}` as const
   const work = VersionRecord.workOf(record, kind)
   const streak = work && findLastingStreak(work, schedule.command === undefined ? failedUntil : undefined)
   if (work === undefined || streak === undefined) return []
-  const age = formatMinutes(now - (work.succeededAt ?? streak.since))
-  const problem = Check.failure(
+  const age = formatMinutes(time.now - (work.succeededAt ?? streak.since))
+  const report = spansRuns(schedule, streak, time) ? Check.failure : Check.warning
+  const problem = report(
     "schedules",
     subjectOf(name, key),
     `the schedule "${schedule.cron}" of ${name} has not succeeded for ${age}, and its last ${streak.count} attempts failed`,
@@ -81,13 +100,13 @@ const warnings = {
     )
 }
 
-const judge = (record: Subject, { alias, options }: CallCheck.InUse, now: number): ReadonlyArray<Check.Problem> => {
+const judge = (record: Subject, { alias, options }: CallCheck.InUse, time: Time): ReadonlyArray<Check.Problem> => {
   const culprit = { name: record.name, version: record.version, alias }
   const schedules = alias === undefined || alias === Aliases.rollout ? options?.schedules ?? [] : []
   const found: Found = [
-    ...schedules.flatMap((schedule) => judgeSchedule(record, schedule, now)),
+    ...schedules.flatMap((schedule) => judgeSchedule(record, schedule, time)),
     ...(["task", "body"] as const).flatMap((kind) => {
-      const count = countFailures(record, kind, now)
+      const count = countFailures(record, kind, time.now)
       return count === undefined ? [] : { kind, problem: warnings[kind](record.name, count) }
     })
   ]
@@ -101,10 +120,10 @@ const judge = (record: Subject, { alias, options }: CallCheck.InUse, now: number
 }
 
 /** Judges the versions that are in use, in the order of their names. */
-export const examine = (ledger: Ledger, now: number, find: CallCheck.FindInUse): ReadonlyArray<Check.Problem> =>
+export const examine = (ledger: Ledger, time: Time, find: CallCheck.FindInUse): ReadonlyArray<Check.Problem> =>
   [...ledger.names()].sort().flatMap((name) => ledger.versionsOf(name)).flatMap((record) => {
     const manifest = record.work?.some(({ failed }) => failed > 0) === true ? find(record) : undefined
-    return manifest === undefined ? [] : judge(record, manifest, now)
+    return manifest === undefined ? [] : judge(record, manifest, time)
   })
 
 /** Whether the last attempt on record of the schedule with this subject succeeded. */
