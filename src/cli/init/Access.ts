@@ -3,13 +3,18 @@ import * as Config from "./Config.ts"
 import type { Setting } from "./Setting.ts"
 
 const restrictive =
-  /mutual.?tls|^mtls|truststore|(?:allow|white|deny|block|black).?list|(?:allowed|source).?ip|ip.?(?:range|filter|restrict)|web.?acl|^waf|basic.?auth|^(?:resource|access)?policy$|^mitigate$|^middleware/i
+  /mutual.?tls|^mtls|truststore|(?:allow|white|deny|block|black).?list|(?:allowed|source).?ip|ip.?(?:range|filter|restrict)|web.?acl|^waf|basic.?auth|^(?:resource|access)policy$|^mitigate$|^middleware/i
 
 /** The path of a list of CORS origins, which limits the pages that can read a response, and not the callers. */
 const corsList = /cors[._-]?(?:(?:origin|domain)s?[._-]?)?(?:allow|white).?list/gi
 
-const isRestrictive = (keys: ReadonlyArray<string | number>): boolean =>
-  keys.join(".").replace(corsList, "cors").split(".").some((key) => restrictive.test(key))
+/** The path of a policy that is attached to an API. Buckets, queues and roles have policies too. */
+const apiPolicy = /(?:^|(?:api|gateway|domain).*\.)policy(?:\.|$)/i
+
+const isRestrictive = (keys: ReadonlyArray<string | number>): boolean => {
+  const path = keys.join(".").replace(corsList, "cors")
+  return apiPolicy.test(path) || path.split(".").some((key) => restrictive.test(key))
+}
 
 /** Names the first value in `settings` that may restrict access. */
 export const restrictionIn = (settings: ReadonlyArray<Setting>): string | undefined => {

@@ -119,6 +119,16 @@ it.each([
   expect(settings.routes[0].blocked !== undefined).toBe(isBlocked)
 })
 
+it.each([
+  [{ deploymentBucket: { policy: { Statement: [{ Effect: "Deny" }] } } }, false],
+  [{ apiGateway: { policy: { Statement: [{ Effect: "Deny" }] } } }, true],
+  [{ gate: { resourcePolicy: [{ Effect: "Deny" }] } }, true],
+  [{ policy: "deny.json" }, true]
+])("tells the policy of an API from that of another resource: %j", async (custom, isBlocked) => {
+  const { settings } = await translate(serverless({ plugins: ["gate"], custom }))
+  expect(settings.routes[0].blocked !== undefined).toBe(isBlocked)
+})
+
 it("copies only the rules of .vercelignore that can match in the site", async () => {
   const directory = projects.write({
     "vercel.json": {},
