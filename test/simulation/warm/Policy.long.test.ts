@@ -164,6 +164,10 @@ describe.runIf(process.platform === "linux")("An optional stop", () => {
     await using cluster = await start(2, { functions: [timer] }, 2)
     await cluster.clock.advance(minute)
     stopFunction(cluster, "timer")
+    // `shoal stop` waits for as long as a node reports the function.
+    const loads = await Promise.all([...cluster.nodes.values()].map(({ connection }) => cluster.run(connection.load)))
+    expect(loads.map((load) => [...load?.stopping ?? [], ...load?.pools.map(({ name }) => name) ?? []]))
+      .toEqual([["timer"], ["timer"]])
     await cluster.clock.advance(2000)
     expect(cluster.warm.size).toBe(0)
   })

@@ -37,6 +37,12 @@ export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.Poo
     return outdated === 0 ? load : { ...load, outdated }
   })
 
+/** Returns the stopped functions that still have an instance outside the routing table. */
+const listStopping = ({ local, pools }: Dispatcher): ReadonlyArray<string> => {
+  const parked = pools.values().flatMap(({ manifest, parked }) => parked === undefined ? [] : [manifest.name])
+  return [...new Set([...local.exiting.values(), ...parked])].filter((name) => local.stopped.has(name))
+}
+
 export class Capacity {
   readonly #dispatcher: Dispatcher
   readonly #index: FunctionIndex.FunctionIndex
@@ -66,7 +72,7 @@ export class Capacity {
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     const unstarted = rotations.listUnstarted()
     const rotated = rotations.listRotated()
-    const stopping = [...new Set(local.exiting.values())].filter((name) => local.stopped.has(name))
+    const stopping = listStopping(this.#dispatcher)
     const { expired, spareMb = freeMb } = local.eviction
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
