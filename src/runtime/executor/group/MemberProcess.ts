@@ -58,7 +58,7 @@ const separateStreams = (): void => {
       const member = Member.current()
       if (member === undefined) return shared
       const write = Binding.bind(member, LogCapture.makeWrite(descriptor), undefined)
-      return Object.assign(new Writable({ write: (_chunk, _encoding, done) => done() }), { write })
+      return Object.assign(new Writable({ write: (_chunk, _encoding, done) => done() }), { write, fd: descriptor })
     })
     Object.defineProperty(process, name, { get })
     Object.defineProperty(console, `_${name}`, { get, set: () => {} })

@@ -67,6 +67,14 @@ describe("A member's code", () => {
     ], [false, null]])
   })
 
+  it("can use the descriptors of its standard streams", async () => {
+    const { a, log } = await openPair()
+    await evaluate(a, `require("fs").writeSync(process.stdout.fd, "direct\\n")`)
+    assert.strictEqual((await log.find("direct")).name, "a")
+    const stdio = "['ignore', process.stdout, process.stderr]"
+    assert.strictEqual(await evaluate(a, `require("child_process").spawnSync("true", { stdio: ${stdio} }).status`), 0)
+  })
+
   it("has its own locks, also after a version was unloaded while it held one", async () => {
     const { a, b, start } = await openPair()
     const refresh = `navigator.locks.request("refresh", ({ name }) => sleep(50).then(() => name + process.env.KEY))`
