@@ -32,6 +32,7 @@ const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
 const handlerVocabulary = /\b(?:req|request|env|statusCode|(?:function|const) (?:GET|POST|PUT|PATCH|DELETE))\b/
+const requestParameter = /[({,]\s*_?req(?:uest)?\s*[,:)}]|\breq(?:uest)?\s*=>|\.req(?:uest)?\b(?!\()/
 const computedImport = /\bimport\((?!\s*["'][^"'\n]{1,500}["']\s*[,)])|\bimportShim\(/
 const comment = /(?<=^|[\s;])\/\/.*|^[ \t]*\/\*[^]{0,10000}?\*\//gm
 const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
@@ -95,6 +96,11 @@ const declaredWorkers = ({ paths, read }: SiteReferences.Files): ReadonlyArray<s
     return Array.from(values, ([, value = ""]) => Path.posix.join(file, "..", value)).filter((path) => paths.has(path))
   })
 
+/** A client of `node:http` has a request too, but does not receive it as a parameter. */
+const mayServe = (code: string): boolean =>
+  /\b(?:handler|listen|Response)\b/.test(code) ||
+  (/\bhttps?\.(?:get|request)\(/.test(code) ? requestParameter : /\breq(?:uest)?\b/).test(code)
+
 /** Finds the scripts that answer no requests, such as a build or a link check. A handler's modules are not tools. */
 const toolsAmong = (
   files: SiteReferences.Files,
@@ -103,8 +109,7 @@ const toolsAmong = (
 ): ReadonlySet<string> => {
   const tools = new Set(
     kinds.keys().filter((path) =>
-      ServerSource.isScript(path) && kinds.get(path) === "suspect" &&
-      !/\b(?:req|request|handler|listen|Response)\b/.test(files.read(path).replace(comment, ""))
+      ServerSource.isScript(path) && kinds.get(path) === "suspect" && !mayServe(files.read(path).replace(comment, ""))
     )
   )
   const serving = withheld.difference(tools)

@@ -160,6 +160,17 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "build.js": `require("fs").writeFileSync("search.json", "")`,
     "check.js": `require("fs").globSync("*.md")`
   }],
+  ["the data that a script downloads", {
+    "index.html": "<script>fetch(`data/${year}.json`)</script>",
+    "data/2024.json": ""
+  }, {
+    "scripts/update.js": `const https = require("https"), fs = require("fs")
+      const req = https.get(url, (res) => res.pipe(fs.createWriteStream("data/2024.json")))
+      req.on("error", console.error)`,
+    "lib/relay.js": `const https = require("https")
+      module.exports = (req) => https.get(require("fs").readFileSync("data/upstream.json") + req.url)`,
+    "data/upstream.json": ""
+  }],
   ["examples", {
     "index.html": `<a href="examples/hello.php" download>a</a> <a href="download.php" title="download">b</a>
       <a href="export.php?format=csv" download>c</a> <a href="report.php" download="report.pdf">d</a>
