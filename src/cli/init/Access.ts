@@ -26,5 +26,6 @@ export const restrictionIn = (settings: ReadonlyArray<Setting>): string | undefi
   return found && `${found.path} in ${found.file} may restrict access`
 }
 
-/** Whether a plugin's name suggests an access check. */
-export const isGuard = (plugin: string): boolean => /auth|waf|password/i.test(plugin) || restrictive.test(plugin)
+/** Whether a plugin's name suggests an access check. Auth0's name does not, because its plugins manage the account. */
+export const isGuard = (plugin: string): boolean =>
+  /auth(?!0|ors?\b)|waf|password/i.test(plugin) || restrictive.test(plugin)

@@ -26,6 +26,12 @@ const nameOf = (source: Source): string => source instanceof Setting ? source.so
 export const ruleFor = (path: string): string =>
   Path.posix.join("/", path).replace(/[*[\]\\]/g, "\\$&").replace(/[\r\n]/g, "?")
 
+/** `.gitignore` has no braces, but `*.{psd,md}` is evidently meant to keep those files private. */
+const expandBraces = (rule: string): ReadonlyArray<string> => {
+  const [, before = "", choices, after = ""] = /^(?!!)([^{}]*)\{([^{}]*,[^{}]*)\}([^{}]*)$/.exec(rule) ?? []
+  return choices?.split(",").map((choice) => before + choice + after) ?? [rule]
+}
+
 const maxima = { timeoutMs: Manifest.longestCallMs, memoryMb: Manifest.maxMemoryMb, bodyBytes: 2 ** 30 }
 
 export class Draft {
@@ -239,7 +245,7 @@ export class Draft {
   /** Reads the rules of a file in the format of `.gitignore`, if it exists. */
   readRules(file: string): ReadonlyArray<string> {
     const text = FileTree.isFile(this.path(file)) ? Config.readText(this.path(file)) : ""
-    return text.split(/[\r\n]+/).filter((line) => !/^(?:#|\s*$)/.test(line))
+    return text.split(/[\r\n]+/).filter((line) => !/^(?:#|\s*$)/.test(line)).flatMap(expandBraces)
   }
 
   /** Reminds the user of a build command, which a deploy does not run. */

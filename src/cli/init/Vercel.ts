@@ -24,6 +24,8 @@ const presets = [
   ["parcel", "dist", false],
   ["vite", "dist", false]
 ] as const
+/** The files by which Vercel recognizes Hugo, Jekyll and Zola, which have no package. */
+const generatorSettings = "{hugo.{toml,yaml,json},config.{toml,yaml},_config.yml}"
 const servers = ["next", "nuxt", "@sveltejs/kit", "@remix-run/node", "@react-router/dev"]
 const backends = ["express", "hono", "fastify", "koa", "elysia", "h3", "@nestjs/core"]
 
@@ -65,6 +67,10 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
   config.ignore(because.runtime, "runtime")
 }
 
+const hasServer = (draft: Draft): boolean =>
+  draft.routes.length > 0 || draft.hasFile("Procfile") ||
+  Packages.manifestOf(draft.directory).scripts?.["start"] !== undefined
+
 /** With `builds`, Vercel deploys only what they list. */
 const addBuilds = (draft: Draft, builds: Setting): void => {
   const globs: Array<string> = []
@@ -93,9 +99,7 @@ const addBuilds = (draft: Draft, builds: Setting): void => {
   const [only, ...others] = new Set(globs.map((glob) => folder.exec(glob)?.[0] ?? "."))
   if (only !== undefined) draft.publish(builds, others.length === 0 ? only : ".")
   draft.fields.public = globs
-  const hasServer = draft.routes.length > 0 || draft.hasFile("Procfile") ||
-    Packages.manifestOf(draft.directory).scripts?.["start"] !== undefined
-  if (only === undefined && !hasServer && draft.hasFile("index.html")) {
+  if (only === undefined && !hasServer(draft) && draft.hasFile("index.html")) {
     draft.block(
       `${builds.source} lists no static files, but without a Procfile, the project would be published as a site`
     )
@@ -178,8 +182,9 @@ export const translate = (draft: Draft, marker: string, evaluated?: Config.Table
   const { dependencies, devDependencies, scripts = {} } = Packages.manifestOf(draft.directory)
   const hasBuild = ["buildCommand", "framework"].some((key) => config.at(key).exists) ||
     Object.keys(scripts).some((name) => name.endsWith("build")) ||
-    presets.some(([name]) => name in { ...dependencies, ...devDependencies })
-  VercelIgnore.hideFiles(draft, { hasBuild })
+    presets.some(([name]) => name in { ...dependencies, ...devDependencies }) ||
+    draft.glob(generatorSettings).length > 0
+  VercelIgnore.hideFiles(draft, { hasBuild, hasServer: hasServer(draft) })
   config.guard("routes redirects rewrites headers alias bulkRedirectsPath proxy")
   for (const rule of config.at("routes").list()) {
     const restriction = Access.restrictionIn(rule.except("headers has missing"))

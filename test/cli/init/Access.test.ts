@@ -103,6 +103,49 @@ it("applies .vercelignore to a site without vercel.json", async () => {
   expect((await projects.bundle(directory)).printed).toContain("not public: a.csv")
 })
 
+it.each([
+  ["a route", ".", { "api/a.js": "export default () => {}" }],
+  ["a route", "public", { "api/a.js": "export default () => {}" }],
+  ["a start script", ".", {
+    "package.json": { scripts: { start: "node serve.js" } },
+    "serve.js": `require("http").createServer().listen(process.env.PORT)`
+  }]
+])("keeps the ignored files from the server of a project with %s and a site in %s", async (_, site, server) => {
+  const ignored = ["data/customers.csv", "docs/internal/a.html"].map((path) => `${site}/${path}`)
+  const directory = projects.write({
+    ...server,
+    ...Object.fromEntries([...ignored, `${site}/index.html`, `${site}/data/menu.json`].map((path) => [path, ""])),
+    "vercel.json": {},
+    ".vercelignore": "*.csv\n**/docs/internal"
+  })
+  const { settings } = await projects.init(directory)
+  const prefix = site === "." ? "" : `${site}/`
+  expect(settings.files).toEqual(expect.arrayContaining([`!${prefix}data/customers.csv`, `!${prefix}docs/internal`]))
+  const uploaded = (await projects.bundle(directory)).assets?.listing.map(({ path }) => path).join() ?? ""
+  expect(uploaded).toContain("menu.json")
+  expect(uploaded).not.toMatch(/customers|internal/)
+})
+
+it.each([
+  ["the ignored output of Hugo", { ".vercelignore": "public", "hugo.toml": "" }, ["a.md", "b.psd", "index.html"]],
+  ["the files that a rule with braces leaves", { ".vercelignore": "*.{psd,md}" }, ["index.html"]]
+])("publishes %s", async (_, files, published) => {
+  const site = { "vercel.json": {}, "public/index.html": "", "public/a.md": "", "public/b.psd": "" }
+  const directory = projects.write({ ...site, ...files })
+  await projects.init(directory)
+  expect((await projects.bundle(directory)).plan?.public?.files.toSorted()).toEqual(published)
+})
+
+it.each([
+  ["netlify-plugin-auth0-patch-urls", false],
+  ["netlify-plugin-authors", false],
+  ["netlify-plugin-authorize", true],
+  ["netlify-plugin-password-protection", true]
+])("judges whether %s restricts access", async (name, isBlocked) => {
+  const { settings } = await translate({ "index.html": "", "netlify.toml": `[[plugins]]\npackage = "${name}"` })
+  expect(settings.blocked !== undefined).toBe(isBlocked)
+})
+
 it("does not publish a project whose builds have no static files", async () => {
   const builds = [{ src: "app.py", use: "@vercel/python" }]
   const { settings } = await translate({ "index.html": "", "app.py": "", "vercel.json": { builds } })
