@@ -182,7 +182,7 @@ describe("A version that was cleared of a leak", () => {
     ["is a suspect again after ten minutes", { otherMb: 30, totalMb: 100, now: 600_000 }, false]
   ])("%s", (_, { now, otherMb, totalMb }, isCleared) => {
     const suspects = new LeakSuspects()
-    suspects.clear("a", { now: 0, totalMb: 100 })
+    suspects.clear({ member: 1, version: "a" }, { now: 0, totalMb: 100 })
     suspects.review([{ version: "a", mb: 90 }, { version: "b", mb: otherMb }], { now, totalMb })
     assert.strictEqual(suspects.isCleared("a", now), isCleared)
   })

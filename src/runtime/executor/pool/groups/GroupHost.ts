@@ -249,7 +249,7 @@ export class GroupHost {
       this.#collected = Promise.withResolvers()
     }
     this.#weigh(report)
-    this.#findStranded([...report.sizes, ...report.guesses])
+    this.#findStranded([...report.sizes, ...report.guesses.filter(([id]) => !this.#leakSuspects.isMisjudged(id))])
     const now = performance.now()
     this.#leakSuspects.review(
       members.map(({ member, version }) => ({ version, mb: guesses.get(member) ?? 0 })),
@@ -302,7 +302,7 @@ export class GroupHost {
     if (weighed !== member.member) return
     this.#weighing = undefined
     if (weighing.peakMb - total < member.memoryMb / 2) {
-      return this.#leakSuspects.clear(member.version, { now: performance.now(), totalMb: total })
+      return this.#leakSuspects.clear(member, { now: performance.now(), totalMb: total })
     }
     this.#options.separate(member, "memory", detail)
     for (const copy of this.#listServing()) if (copy.version === member.version) copy.onSuperseded?.()

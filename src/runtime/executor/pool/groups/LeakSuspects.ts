@@ -9,6 +9,11 @@ const maxCleared = 256
 /** The members that are still suspects cannot explain a leak with less than this share of the guesses. */
 const minShare = 0.1
 
+export interface Suspect {
+  readonly member: number
+  readonly version: string
+}
+
 export interface Guess {
   readonly version: string
   readonly mb: number
@@ -24,16 +29,24 @@ const sum = (guesses: ReadonlyArray<Guess>): number => guesses.reduce((total, { 
 
 export class LeakSuspects {
   readonly #clearedAt = new Map<string, number>()
+  /** The members whose restart did not free the memory that was guessed to be theirs. */
+  readonly #restarted = new Set<number>()
   /** The size of the process when a version was last cleared. */
   #totalMb = Infinity
 
-  clear(version: string, { now, totalMb }: Measurement): void {
+  clear({ member, version }: Suspect, { now, totalMb }: Measurement): void {
+    Bounded.trim(this.#restarted.add(member), maxCleared)
     Bounded.set(this.#clearedAt, version, now, maxCleared)
     this.#totalMb = totalMb
   }
 
   isCleared(version: string, now: number): boolean {
     return now - (this.#clearedAt.get(version) ?? -Infinity) < clearedMs
+  }
+
+  /** Whether a member's guess has proved wrong. It stays on record until the real owner frees that memory. */
+  isMisjudged(member: number): boolean {
+    return this.#restarted.has(member)
   }
 
   /** Call it with the running members' guesses after each audit. */
