@@ -32,7 +32,7 @@ const sampleDirectory = /(?:^|\/)(?:examples?|samples?|snippets?)\//i
 const activePhp =
   /\$_[A-Z]{3}|\b(?:header|require|include|readfile|fopen|file_|getenv|curl_|PDO|mysql|pg_|sqlite)|pass|secret|token|key/i
 const handlerVocabulary = /\b(?:req|request|env|statusCode|(?:function|const) (?:GET|POST|PUT|PATCH|DELETE))\b/
-const requestParameter = /[({,]\s*_?req(?:uest)?\s*[,:)}]|\breq(?:uest)?\s*=>|\.req(?:uest)?\b(?!\()/
+const servingVocabulary = /\b(?:req|request|handler|listen|Response|statusCode)\b/
 const computedImport = /\bimport\((?!\s*["'][^"'\n]{1,500}["']\s*[,)])|\bimportShim\(/
 const comment = /(?<=^|[\s;])\/\/.*|^[ \t]*\/\*[^]{0,10000}?\*\//gm
 const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|-shm|-journal|~)+$/
@@ -96,16 +96,11 @@ const declaredWorkers = ({ paths, read }: SiteReferences.Files): ReadonlyArray<s
     return Array.from(values, ([, value = ""]) => Path.posix.join(file, "..", value)).filter((path) => paths.has(path))
   })
 
-/** A client of `node:http` has a request too, but does not receive it as a parameter. */
-const mayServe = (code: string): boolean =>
-  /\b(?:handler|listen|Response)\b/.test(code) ||
-  (/\bhttps?\.(?:get|request)\(/.test(code) ? requestParameter : /\breq(?:uest)?\b/).test(code)
-
 /** Finds the scripts that answer no requests, such as a build or a link check. A handler's modules are not tools. */
 const toolsAmong = (
   files: SiteReferences.Files,
   kinds: ReadonlyMap<string, Kind>,
-  withheld: ReadonlySet<string>
+  { mayServe, withheld }: { readonly withheld: ReadonlySet<string>; readonly mayServe: (code: string) => boolean }
 ): ReadonlySet<string> => {
   const tools = new Set(
     kinds.keys().filter((path) =>
@@ -191,10 +186,17 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
     !mayBeLoaded(path)
   )
   const found = new Set([...servers, ...companions, ...code.filter((path) => files.paths.has(path))])
-  const tools = toolsAmong(files, kinds, found)
+  const tools = toolsAmong(files, kinds, { withheld: found, mayServe: (text) => servingVocabulary.test(text) })
+  // An HTTP client has that vocabulary too, so it does not outweigh a computed URL.
+  const possibleTools = toolsAmong(files, kinds, { withheld: found, mayServe: ServerSource.answersRequests })
+  const mayBeContent = (path: string): boolean =>
+    (guessed.has(path) || mayCompute(path)) && !ServerSource.isScript(path) && !settings.test(path) &&
+    !SiteReferences.confidential.test(path)
   for (const program of found) {
     if (!ServerSource.isScript(program) && kinds.get(program) !== "php" && !otherLanguage.test(program)) continue
-    for (const path of usesOf(files, program, tools.has(program))) if (!isLoaded(path)) found.add(path)
+    for (const path of usesOf(files, program, tools.has(program))) {
+      if (!isLoaded(path) && !(possibleTools.has(program) && mayBeContent(path))) found.add(path)
+    }
   }
   return listed.filter((path) => found.has(path) || found.has(path.replace(copySuffix, ""))).sort()
 }

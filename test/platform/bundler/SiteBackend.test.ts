@@ -164,12 +164,15 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "index.html": "<script>fetch(`data/${year}.json`)</script>",
     "data/2024.json": ""
   }, {
-    "scripts/update.js": `const https = require("https"), fs = require("fs")
-      const req = https.get(url, (res) => res.pipe(fs.createWriteStream("data/2024.json")))
-      req.on("error", console.error)`,
-    "lib/relay.js": `const https = require("https")
-      module.exports = (req) => https.get(require("fs").readFileSync("data/upstream.json") + req.url)`,
-    "data/upstream.json": ""
+    "scripts/update.js": `const { get } = require("https"), fs = require("fs")
+      const req = get(read("data/token.json"), read("source.json"), (res) => res.pipe(write("data/2024.json")))
+      req.on("error", () => console.error("Response failed"))`,
+    "data/token.json": "",
+    "source.json": "",
+    "lib/relay.js": `module.exports = (req, res) => res.end(require("fs").readFileSync("data/upstream.json"))`,
+    "data/upstream.json": "",
+    "lib/action.js": `exports.main = () => ({ statusCode: 200, body: require("fs").readFileSync("store/a.json") })`,
+    "store/a.json": ""
   }],
   ["examples", {
     "index.html": `<a href="examples/hello.php" download>a</a> <a href="download.php" title="download">b</a>
