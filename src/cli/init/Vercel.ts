@@ -184,7 +184,8 @@ export const translate = (draft: Draft, marker: string, evaluated?: Config.Table
     Object.keys(scripts).some((name) => name.endsWith("build")) ||
     presets.some(([name]) => name in { ...dependencies, ...devDependencies }) ||
     draft.glob(generatorSettings).length > 0
-  VercelIgnore.hideFiles(draft, { hasBuild, hasServer: hasServer(draft) })
+  VercelIgnore.hideFiles(draft, { hasBuild })
+  if (hasServer(draft)) VercelIgnore.excludeFiles(draft, { hasBuild })
   config.guard("routes redirects rewrites headers alias bulkRedirectsPath proxy")
   for (const rule of config.at("routes").list()) {
     const restriction = Access.restrictionIn(rule.except("headers has missing"))

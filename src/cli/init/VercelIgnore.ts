@@ -2,22 +2,26 @@
 import ignore from "ignore"
 import * as Fs from "node:fs"
 import * as Path from "node:path/posix"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as Phrase from "../../os/Phrase.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 
 /** The rules that Vercel's client adds, apart from those for files that Shoal never publishes. */
 const defaults = ["npm-debug.log", "config.gypi", "__pycache__", "venv", "CVS"]
 
-const read = (draft: Draft): ReadonlyArray<string> => [
-  ...draft.hasFile("Cargo.toml") ? ["/target"] : [],
-  ...[".vercelignore", ".nowignore"].flatMap((file) => draft.readRules(file)).map((line) => line.replace(/^\.\//, ""))
-]
+const readOwn = (draft: Draft): ReadonlyArray<string> =>
+  [".vercelignore", ".nowignore"].flatMap((file) => draft.readRules(file)).map((line) => line.replace(/^\.\//, ""))
 
-/** Returns a test for a path in the project. The path of a directory ends with a slash. */
-export const makeTest = (draft: Draft): (path: string) => boolean => {
-  const rules = ignore().add([...defaults, ...read(draft)])
+const read = (
+  draft: Draft
+): ReadonlyArray<string> => [...draft.hasFile("Cargo.toml") ? ["/target"] : [], ...readOwn(draft)]
+
+const toTest = (lines: ReadonlyArray<string>): (path: string) => boolean => {
+  const rules = ignore().add(lines)
   return (path) => ignore.isPathValid(path) && rules.ignores(path)
 }
+
+/** Returns a test for a path in the project. The path of a directory ends with a slash. */
+export const makeTest = (draft: Draft): (path: string) => boolean => toTest([...defaults, ...read(draft)])
 
 /** Whether a rule can match in `site`. A deploy would mistake `/assets` for a misspelling of `/dist/assets`. */
 const reaches = (rule: string, site: string): boolean => {
@@ -29,7 +33,7 @@ const reaches = (rule: string, site: string): boolean => {
 
 /** Lists the topmost ignored paths in `folder`, apart from the packages and the files that a deploy never publishes. */
 const listIgnored = (draft: Draft, folder: string, isIgnored: (path: string) => boolean): ReadonlyArray<string> =>
-  (FileTree.isDirectory(draft.path(folder)) ? Fs.readdirSync(draft.path(folder), { withFileTypes: true }) : [])
+  Fs.readdirSync(draft.path(folder), { withFileTypes: true })
     .filter(({ name }) => !/^(?:\.|node_modules$|package\.json$)/.test(name))
     .flatMap((entry) => {
       const path = Path.join(folder, entry.name)
@@ -37,22 +41,43 @@ const listIgnored = (draft: Draft, folder: string, isIgnored: (path: string) => 
       return entry.isDirectory() ? listIgnored(draft, path, isIgnored) : []
     })
 
+/** Leaves the ignored files out of a server's upload, because it may serve them itself. Outside the site, a server that
+ * is built or that Vercel does not run may need them, so they are only named. */
+export const excludeFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boolean }): void => {
+  const { static: site } = draft.fields
+  const isIgnored = toTest(readOwn(draft))
+  const runsOnVercel = !hasBuild && draft.routes.length > 0 && !draft.routes.some(({ file = "" }) => isIgnored(file))
+  const isInSite = (path: string): boolean => site !== undefined && path.startsWith(`${site}/`)
+  const isOutput = (path: string): boolean =>
+    (site !== undefined && `${site}/`.startsWith(`${path}/`)) ||
+    (hasBuild && isInSite(path) && isIgnored(`${site}/any-file`))
+  const { kept = [], unused = [] } = Object.groupBy(
+    listIgnored(draft, ".", isIgnored).filter((path) => !isOutput(path)),
+    (path) => runsOnVercel || site === "." || isInSite(path) ? "unused" : "kept"
+  )
+  for (const path of unused) draft.excluded.push(path)
+  if (kept.length === 0) return
+  draft.note(
+    "todo",
+    ".vercelignore",
+    `lists files that are uploaded with the server: ${Phrase.abridge(kept, 5)}. ` +
+      `If it does not need one, add "!PATH" to "files"`
+  )
+}
+
 /** Copies the rules, so that they also cover files that are added later. */
-export const hideFiles = (
-  draft: Draft,
-  { hasBuild, hasServer }: { readonly hasBuild: boolean; readonly hasServer: boolean }
-): void => {
+export const hideFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boolean }): void => {
   const { static: site } = draft.fields
   if (site === undefined) return
   const isIgnored = makeTest(draft)
-  const isBuilt = hasBuild && site !== "."
+  // A project would not ignore the only thing that it has to serve, unless a build creates it.
+  const isOnlyContent = draft.routes.length === 0 && draft.glob("*.html").length === 0
+  const isBuilt = site !== "." && (hasBuild || (isOnlyContent && isIgnored(`${site}/`)))
   // If the output of a build is ignored, Vercel builds it again.
   if (!isBuilt || !isIgnored(`${site}/any-file`)) {
     const names = new Set(draft.glob(`${site}/**`).flatMap((path) => path.split("/")))
     const rules = read(draft).filter((rule) => reaches(rule, site))
     draft.hidden.unshift(...defaults.filter((name) => names.has(name)), ...rules)
-    // A server is uploaded with the files that are not public, and may serve them itself.
-    for (const path of hasServer ? listIgnored(draft, site, isIgnored) : []) draft.excluded.push(path)
   }
   // A local build also copies the assets that Vercel's build never sees.
   for (const folder of isBuilt ? ["public", "static"].filter((each) => each !== site) : []) {

@@ -127,7 +127,38 @@ it.each([
 })
 
 it.each([
-  ["the ignored output of Hugo", { ".vercelignore": "public", "hugo.toml": "" }, ["a.md", "b.psd", "index.html"]],
+  ["leaves out", { "api/a.js": "export default () => {}" }, ["!notes/a.txt"]],
+  ["names", { "package.json": { scripts: { start: "node notes/a.txt" } }, "venv/a.py": "" }, []]
+])("%s the ignored files beside the site of a server", async (_, server, excluded) => {
+  const files = { "vercel.json": {}, ".vercelignore": "*.txt", "public/index.html": "", "notes/a.txt": "" }
+  const { printed, settings } = await projects.init(projects.write({ ...files, ...server }))
+  expect((settings.files ?? []).filter((path: string) => path !== "!vercel.json")).toEqual(excluded)
+  expect(/uploaded with the\s+server:\s+notes\/a.txt\./.test(printed)).toBe(excluded.length === 0)
+})
+
+it("uploads the ignored output of a build beside a route", async () => {
+  const directory = projects.write({
+    "package.json": { scripts: { build: "make" } },
+    "vercel.json": { outputDirectory: "dist" },
+    ".vercelignore": "dist/*",
+    "api/a.js": "export default () => {}",
+    "dist/index.html": ""
+  })
+  await projects.init(directory)
+  expect((await projects.bundle(directory)).plan?.public?.files).toEqual(["index.html"])
+})
+
+it.each([
+  ["an ignored directory that is all there is to serve", { ".vercelignore": "public" }, [
+    "a.md",
+    "b.psd",
+    "index.html"
+  ]],
+  ["the ignored output of Hugo", { ".vercelignore": "public", "hugo.toml": "", "a.html": "" }, [
+    "a.md",
+    "b.psd",
+    "index.html"
+  ]],
   ["the files that a rule with braces leaves", { ".vercelignore": "*.{psd,md}" }, ["index.html"]]
 ])("publishes %s", async (_, files, published) => {
   const site = { "vercel.json": {}, "public/index.html": "", "public/a.md": "", "public/b.psd": "" }

@@ -14,6 +14,7 @@ const dueAt = Date.parse("2027-01-31T03:00:00Z")
 /** Judges a scheduled command whose attempts have failed at these seconds after its first run was due. */
 const judge = (cron: string, failures: ReadonlyArray<number>) => {
   const schedule = { cron, command: "./export" }
+  const options: Manifest.Manifest["options"] = { schedules: [schedule] }
   const sampler = new CallSampler()
   const ledger = new Ledger("", 0)
   let now = 0
@@ -22,7 +23,7 @@ const judge = (cron: string, failures: ReadonlyArray<number>) => {
     sampler.work({ name: "shop", version: "v1" }, `schedule ${LiveSchedules.keyOf(schedule)}`)?.fail(now)
     for (const sample of sampler.take([], now, (_, text) => text)) ledger.add(CallSample.shift(sample, now), now)
   }
-  const manifest = { limits: Manifest.defaults, options: { schedules: [schedule] } } as unknown as Manifest.Manifest
+  const manifest = { limits: Manifest.defaults, options } as Manifest.Manifest
   return WorkCheck.examine(ledger, { now, unixNow: dueAt - 60_000 + now }, () => manifest)
     .map((problem) => Check.isFailure(problem) ? "failure" : "warning")
 }
