@@ -167,6 +167,7 @@ if (isLong) {
           await trial.offer("1.1.0", Package.named("next"))
           const status = await trial.until("the step", isThere)
           const wasThere = await trial.kill(await find(trial, status))
+          await trial.until("the upgrade to end", isOver)
           await trial.settled()
           await load.stop()
           assert.deepStrictEqual(load.losses.filter((loss) => !wasThere(loss)), [])
