@@ -38,7 +38,7 @@ const executing = /(?:\bsrc\s*=|(?:Worker|importScripts|register|addModule)\((?:
 const template = /["'`]((?=[^"'`\n]{0,500}\$\{)(?:[\w./@%~-]|\$\{[^}\n]{1,100}\}){1,500})(?=[?#"'`])/g
 const concatenation = /["']\s{0,20}\+\s{0,20}[\w$.]{1,100}\s{0,20}\+\s{0,20}["']/g
 /** A template is weak evidence, so it never stands for such a file. */
-export const confidential = /secret|credential|passw|private|token/i
+export const confidential = /secret|credential|passw|private|token|api.?key|service.?account/i
 const placeholder = /\$\{[^}]*\}/
 /** An installation command, with the host and the path that it downloads. */
 const installer =

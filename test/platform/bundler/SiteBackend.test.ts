@@ -165,9 +165,10 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "data/2024.json": ""
   }, {
     "scripts/update.js": `const { get } = require("https"), fs = require("fs")
-      const req = get(read("data/token.json"), read("source.json"), (res) => res.pipe(write("data/2024.json")))
+      const req = get(read("data/token.json"), read("data/apikey.json"), read("source.json"), (res) => res.pipe(write("data/2024.json")))
       req.on("error", () => console.error("Response failed"))`,
     "data/token.json": "",
+    "data/apikey.json": "",
     "source.json": "",
     "lib/relay.js": `module.exports = (req, res) => res.end(require("fs").readFileSync("data/upstream.json"))`,
     "data/upstream.json": "",
