@@ -3,6 +3,8 @@ import ignore from "ignore"
 import * as Fs from "node:fs"
 import * as Path from "node:path/posix"
 import * as Phrase from "../../os/Phrase.ts"
+import * as Packages from "../../platform/bundler/Packages.ts"
+import * as Config from "./Config.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 
 /** The rules that Vercel's client adds, apart from those for files that Shoal never publishes. */
@@ -41,19 +43,25 @@ const listIgnored = (draft: Draft, folder: string, isIgnored: (path: string) => 
       return entry.isDirectory() ? listIgnored(draft, path, isIgnored) : []
     })
 
-/** Leaves the ignored files out of a server's upload, because it may serve them itself. Outside the site, a server that
- * is built or that Vercel does not run may need them, so they are only named. */
+/** Leaves the ignored files out of a server's upload, because it may serve them itself. Those that a build may have
+ * generated for it, or that a start command may need, are only named. */
 export const excludeFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boolean }): void => {
   const { static: site } = draft.fields
   const isIgnored = toTest(readOwn(draft))
-  const runsOnVercel = !hasBuild && draft.routes.length > 0 && !draft.routes.some(({ file = "" }) => isIgnored(file))
+  const { scripts = {} } = Packages.manifestOf(draft.directory)
+  const generates = hasBuild || ["install", "postinstall", "prepare"].some((name) => name in scripts)
+  const commands = [scripts["start"], draft.hasFile("Procfile") ? Config.readText(draft.path("Procfile")) : ""].join()
+  const mayBeStarted = (path: string): boolean =>
+    draft.routes.length === 0 &&
+    (generates || path === "Procfile" || defaults.includes(path) || commands.includes(path))
+  const runsOnVercel = !generates && draft.routes.length > 0 && !draft.routes.some(({ file = "" }) => isIgnored(file))
   const isInSite = (path: string): boolean => site !== undefined && path.startsWith(`${site}/`)
   const isOutput = (path: string): boolean =>
     (site !== undefined && `${site}/`.startsWith(`${path}/`)) ||
     (hasBuild && isInSite(path) && isIgnored(`${site}/any-file`))
   const { kept = [], unused = [] } = Object.groupBy(
     listIgnored(draft, ".", isIgnored).filter((path) => !isOutput(path)),
-    (path) => runsOnVercel || site === "." || isInSite(path) ? "unused" : "kept"
+    (path) => runsOnVercel || (site === "." && !mayBeStarted(path)) || isInSite(path) ? "unused" : "kept"
   )
   for (const path of unused) draft.excluded.push(path)
   if (kept.length === 0) return

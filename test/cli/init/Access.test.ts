@@ -136,6 +136,22 @@ it.each([
   expect(/uploaded with the\s+server:\s+notes\/a.txt\./.test(printed)).toBe(excluded.length === 0)
 })
 
+it.each([
+  ["dist", { "index.html": "", "package.json": { scripts: { build: "tsc", start: "node ." } } }],
+  ["backend", { "index.html": "", "package.json": { scripts: { start: "node backend/a.js" } } }],
+  ["venv", { "index.html": "", "Procfile": "web: gunicorn app:app" }],
+  ["generated", {
+    "public/index.html": "",
+    "api/a.js": "export default () => {}",
+    "package.json": { scripts: { postinstall: "node generate.js" } }
+  }]
+])("only names the ignored directory %s, which the server may need", async (folder, server) => {
+  const files = { "vercel.json": {}, ".vercelignore": folder, [`${folder}/a.js`]: "" }
+  const { printed, settings } = await projects.init(projects.write({ ...files, ...server }))
+  expect(settings.files ?? []).not.toContain(`!${folder}`)
+  expect(printed).toMatch(new RegExp(`uploaded with the\\s+server:\\s+${folder}\\.`))
+})
+
 it("uploads the ignored output of a build beside a route", async () => {
   const directory = projects.write({
     "package.json": { scripts: { build: "make" } },
