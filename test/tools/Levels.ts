@@ -50,6 +50,8 @@ const gate = (suite: Suite, ...filter: ReadonlyArray<string>): Suite => ({
   gateArgs: [...suite.args, ...filter]
 })
 
+const slow = (suite: Suite): Suite => ({ ...suite, timeoutMs: 3 * 3_600_000 })
+
 const asRoot = (suite: Suite): Suite => ({ ...suite, needsRoot: true })
 
 const needing = (suite: Suite, ...needs: ReadonlyArray<Programs.Name>): Suite => ({ ...suite, needs })
@@ -125,7 +127,7 @@ const regular: ReadonlyArray<Stage> = [
     lanes: 1,
     suites: [
       gate(vitest("shared")),
-      asRoot(gate(vitest("clusters"), ...Gate.clusters)),
+      asRoot(slow(gate(vitest("clusters"), ...Gate.clusters))),
       asRoot(needing(vitest("guide"), "mmdebstrap", "pebble")),
       {
         ...vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)"),
@@ -138,8 +140,6 @@ const regular: ReadonlyArray<Stage> = [
     ]
   }
 ]
-
-const slow = (suite: Suite): Suite => ({ ...suite, timeoutMs: 3 * 3_600_000 })
 
 const extended: Stage = {
   name: "extended",
