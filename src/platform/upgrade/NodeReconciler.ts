@@ -72,6 +72,13 @@ const recordFailure = (store: UpgradeStore, id: string, detail: string): Effect.
     Effect.ignore
   )
 
+/** Returns why a launched node exited, or undefined if it has not. */
+const findExit = (infrastructure: Infrastructure["Service"], id: string) =>
+  Effect.map(infrastructure.list, (launches): string | undefined => {
+    const found = launches.find((one) => one.id === id)
+    return found?.state === "ended" ? found.detail ?? "it exited with no output" : undefined
+  })
+
 /** Keeps a launch from timing out until this node exits, which waits for jobs of up to an hour. */
 const reportDraining = (store: UpgradeStore, id: string): Effect.Effect<never> =>
   Effect.sleep("30 seconds").pipe(
@@ -97,9 +104,9 @@ const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
   const follow = Effect.fnUntraced(function*({ id }: Upgrade.Launch) {
     const launch = (yield* store.read).upgrade?.launches.find((one) => one.id === id)
     if (launch === undefined || launch.state === "serving" || launch.state === "failed") return true
-    const found = (yield* infrastructure.list).find((one) => one.id === id)
-    if (found?.state !== "ended") return false
-    yield* recordFailure(store, id, found.detail ?? "it exited with no output")
+    const exit = yield* findExit(infrastructure, id)
+    if (exit === undefined) return false
+    yield* recordFailure(store, id, exit)
     return true
   })
 
@@ -144,6 +151,16 @@ export const start = Effect.fnUntraced(function*(store: UpgradeStore) {
       Effect.catch(() => Effect.sleep(pollInterval))
     )
 
+  /** Whether this node's replacement has exited, which the driver knows seconds before gossip tells the master. */
+  const isReplacementLost = Effect.fnUntraced(function*(id: string) {
+    const exit = yield* Effect.catch(findExit(infrastructure, id), ({ message }) => {
+      const log = Effect.logWarning("could not confirm that this node's replacement is still running")
+      return Effect.as(Effect.annotateLogs(log, { cause: message }), undefined)
+    })
+    if (exit !== undefined) yield* Effect.ignore(recordState(store, id, "failed", exit))
+    return exit !== undefined
+  })
+
   const execute = Effect.fnUntraced(function*(duty: NodeTasks.Task) {
     switch (duty._tag) {
       case "Launch":
@@ -161,6 +178,7 @@ export const start = Effect.fnUntraced(function*(store: UpgradeStore) {
         memory = { ...memory, hasAddress: true }
         return yield* Effect.ignore(recordState(store, duty.id, "serving"))
       case "Leave":
+        if (duty.replacedBy !== undefined && (yield* isReplacementLost(duty.replacedBy))) return
         yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster as part of an upgrade"), { why: duty.why })
         return yield* Effect.andThen(own.leave, Effect.never)
     }

@@ -46,7 +46,9 @@ export type Task =
   | { readonly _tag: "Serve"; readonly id: string }
   /** Stop the node that this launch started, if the node is still running. */
   | { readonly _tag: "End"; readonly id: string }
-  | { readonly _tag: "Leave"; readonly why: string }
+  /** Leave the cluster, unless the driver reports that the launch `replacedBy` has ended. In that case, mark the launch
+   * as `failed`. */
+  | { readonly _tag: "Leave"; readonly why: string; readonly replacedBy: string | undefined }
 
 /** How long a launched node waits for its launch to appear in the upgrade record before it gives up and leaves. */
 export const orphanTimeoutMs = 10_000
@@ -111,6 +113,16 @@ const reasonToLeave = (
   return launch.state === "failed" && !isNeeded ? "this node's launch was canceled" : undefined
 }
 
+/** Returns the ID of the serving replacement that this node launched. */
+const replacementOf = (
+  { upgrade }: UpgradeRecord.UpgradeRecord,
+  own: LocalState,
+  { by }: Observation
+): string | undefined =>
+  by === "node" && !own.isInPlace
+    ? upgrade?.launches.findLast(({ replaces, state }) => replaces === own.name && state === "serving")?.id
+    : undefined
+
 const launchTasks = (
   { upgrade }: UpgradeRecord.UpgradeRecord,
   own: LocalState,
@@ -146,7 +158,7 @@ const isLate = (upgrade: Upgrade.Upgrade, { name, replaces, state, version }: Up
 /** Returns this node's current tasks. */
 export const of = (record: UpgradeRecord.UpgradeRecord, own: LocalState, view: Observation): ReadonlyArray<Task> => {
   const why = reasonToLeave(record, own, view)
-  if (why !== undefined) return [{ _tag: "Leave", why }]
+  if (why !== undefined) return [{ _tag: "Leave", why, replacedBy: replacementOf(record, own, view) }]
   const { upgrade } = record
   const launch = launchOf(record, own)
   const tasks = launchTasks(record, own, view)
@@ -158,7 +170,8 @@ export const of = (record: UpgradeRecord.UpgradeRecord, own: LocalState, view: O
 
 const order = ["asked", "ready", "serving", "failed"] as const
 
-/** Records a launch's new state. Fails with `known` if the launch is not listed or has already reached that state. */
+/** Records a launch's new state. A failure also withdraws the replaced node's permission to leave. Fails with `known` if
+ * the launch is not listed or has already reached that state. */
 export const recordLaunchState = (
   record: UpgradeRecord.UpgradeRecord,
   news: Pick<Upgrade.Launch, "id" | "state" | "at" | "detail">
@@ -176,7 +189,9 @@ export const recordLaunchState = (
   }
   const { detail: _, ...rest } = launch
   const launches = upgrade.launches.map((one) => one === launch ? { ...rest, ...news } : one)
-  const next = { ...upgrade, launches, release: isRevived ? resume(upgrade.release, launch, news.at) : upgrade.release }
+  const leaving = upgrade.leaving.filter(({ name }) => news.state !== "failed" || name !== launch.replaces)
+  const release = isRevived ? resume(upgrade.release, launch, news.at) : upgrade.release
+  const next = { ...upgrade, launches, leaving, release }
   return Result.succeed({ ...record, upgrade: Upgrade.addStep(next, news.at, `${launch.name} ${texts[news.state]}`) })
 }
 

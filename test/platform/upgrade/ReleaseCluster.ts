@@ -100,8 +100,8 @@ export class ReleaseCluster {
     return id === id.toLowerCase() ? id.toUpperCase() : id.toLowerCase()
   }
 
-  /** Kills a node and notifies the others. */
-  end(id: string): void {
+  /** Kills a node. The others notice after `unnoticedMs`. */
+  end(id: string, unnoticedMs = 0): void {
     if (!this.cluster.nodes.has(id)) return
     for (const begun of this.launches.values()) {
       if (begun.launch.name === id && begun.isStarted) begun.ended ??= "it was ended"
@@ -111,7 +111,8 @@ export class ReleaseCluster {
     this.leastServing = Math.min(this.leastServing, this.serving.size)
     this.services.delete(id)
     this.cluster.kill(id)
-    this.settle()
+    if (unnoticedMs === 0) this.settle()
+    else this.cluster.world.after(unnoticedMs, () => this.settle())
   }
 
   /** Updates every member list and makes the oldest eligible node master. */

@@ -171,6 +171,22 @@ describe("a cluster with a release source", () => {
     assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
   })
 
+  for (
+    const [whose, nodes, name] of [["a canary", ids, "B"], ["the last", ids, "A"], ["the only", ["a"], "A"]] as const
+  ) {
+    it(`keeps a node until it is replaced again if ${whose} replacement crashes before gossip notices`, () => {
+      const cluster = new ReleaseCluster(nodes)
+      cluster.offered = next
+      const isServing = () => cluster.steps.some((step) => step.includes(`${name} is serving`))
+      while (!isServing()) cluster.runFor(5)
+      cluster.end(name, 5000)
+      cluster.runFor(60_000)
+      assert.deepStrictEqual(cluster.alive, nodes.map((id) => `${id.toUpperCase()} 0.3.0`), cluster.steps.join("\n"))
+      assert.isAtLeast(cluster.leastServing, nodes.length)
+      assert.isTrue(cluster.steps.some((step) => step.endsWith(`${name} failed: it was ended`)))
+    })
+  }
+
   it("rolls back in place", () => {
     const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
     cluster.errors = 0.3

@@ -91,9 +91,9 @@ export class Trial {
     return Package.pack(Path.join(this.#folder, "releases"), version, changes)
   }
 
-  async #ask<A>(path: string, body?: unknown): Promise<A> {
+  async #ask<A>(path: string, body?: unknown, urls = this.urls): Promise<A> {
     let last: unknown
-    for (const url of this.urls) {
+    for (const url of urls) {
       const options = body === undefined ? {} : { method: "POST", headers: json, body: JSON.stringify(body) }
       const answer = await request(`${url}${path}`, options).catch((error: unknown) => void (last = error))
       if (answer?.status === 200) return JSON.parse(answer.body) as A
@@ -166,6 +166,17 @@ export class Trial {
     return reign?.master ?? ""
   }
 
+  /** Whether a node has learned that it may leave. Other nodes answer for it once it has closed its listener. */
+  async #mayLeave(name: string, url: string): Promise<boolean> {
+    const { release } = await this.#ask<Release>("/system/release", undefined, [url, ...this.urls])
+    return release?.steps.some(({ text }) => /^(.+) may leave/.exec(text)?.[1]?.split(", ").includes(name)) === true
+  }
+
+  #takeOutOfRotation(url: string): void {
+    this.load.leave(url)
+    this.urls = this.urls.filter((one) => one !== url)
+  }
+
   /** Kills a node and takes it out of rotation. Returns a predicate for the lost calls that the kill explains. */
   async kill(name: string): Promise<(loss: Load.Loss) => boolean> {
     const found = this.running().find((one) => one.name === name)
@@ -176,13 +187,18 @@ export class Trial {
     }))
     const killedAt = performance.now()
     process.kill(found.pid, "SIGKILL")
-    for (const url of addresses) if (url !== undefined) this.load.leave(url)
-    this.urls = this.urls.filter((url) => !addresses.includes(url))
+    for (const url of addresses) if (url !== undefined) this.#takeOutOfRotation(url)
     await waitUntil(`the end of ${name}`, () => isGone(found.pid))
-    const endedAt = performance.now()
-    const place = `${this.#places.get(name.replace(/\.b$/, ""))}/`
+    let endedAt = performance.now()
+    const original = name.replace(/\.b$/, "")
+    const place = this.#places.get(original) ?? ""
+    // A node shares its address with its replacement, so it may have answered above although it was already leaving.
+    if (name !== original && this.urls.includes(place) && await this.#mayLeave(original, place)) {
+      this.#takeOutOfRotation(place)
+      endedAt = performance.now()
+    }
     return (loss) =>
-      loss.startedAt <= endedAt && loss.endedAt >= killedAt && (loss.node === name || loss.url.startsWith(place))
+      loss.startedAt <= endedAt && loss.endedAt >= killedAt && (loss.node === name || loss.url.startsWith(`${place}/`))
   }
 
   /** Simulates a power failure by killing all nodes and rerunning their original commands. */
