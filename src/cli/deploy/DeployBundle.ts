@@ -183,7 +183,8 @@ const noticesOf = ({ build: { routing }, flags, options, path, settings }: Recip
     ...routing?.spa === true && !isServed ? [`"spa" has no effect because ${path} is not a static site`] : [],
     ...settings.build?.visibility !== undefined && sent.runtime !== "static" && settings.fields.static === undefined
       ? [
-        `"public" and "private" do not limit the files that ${path} serves itself. To have Shoal serve them, set "static"`
+        `"public" and "private" do not limit the files that ${path} serves itself. ` +
+        `Exclude private files under "files", or have Shoal serve a "static" subdirectory`
       ] :
       [],
     ...idle.map((name) => `"${name}" has no effect because ${path} is not a static site and has no "routes" or "type"`)

@@ -185,7 +185,9 @@ export const translate = (draft: Draft, marker: string, evaluated?: Config.Table
     presets.some(([name]) => name in { ...dependencies, ...devDependencies }) ||
     draft.glob(generatorSettings).length > 0
   VercelIgnore.hideFiles(draft, { hasBuild })
-  if (hasServer(draft)) VercelIgnore.excludeFiles(draft, { hasBuild })
+  const hasInstaller = config.at("installCommand").exists ||
+    Object.keys(scripts).some((name) => /^(?:(?:pre|post)?install|prepare)$/.test(name))
+  if (hasServer(draft)) VercelIgnore.excludeFiles(draft, { hasBuild, hasInstaller })
   config.guard("routes redirects rewrites headers alias bulkRedirectsPath proxy")
   for (const rule of config.at("routes").list()) {
     const restriction = Access.restrictionIn(rule.except("headers has missing"))

@@ -3,12 +3,13 @@ import ignore from "ignore"
 import * as Fs from "node:fs"
 import * as Path from "node:path/posix"
 import * as Phrase from "../../os/Phrase.ts"
-import * as Packages from "../../platform/bundler/Packages.ts"
-import * as Config from "./Config.ts"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as VirtualEnv from "../../platform/bundler/VirtualEnv.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 
 /** The rules that Vercel's client adds, apart from those for files that Shoal never publishes. */
 const defaults = ["npm-debug.log", "config.gypi", "__pycache__", "venv", "CVS"]
+const maxNamed = 20
 
 const readOwn = (draft: Draft): ReadonlyArray<string> =>
   [".vercelignore", ".nowignore"].flatMap((file) => draft.readRules(file)).map((line) => line.replace(/^\.\//, ""))
@@ -33,44 +34,71 @@ const reaches = (rule: string, site: string): boolean => {
   return ignore({ allowRelativePaths: true }).add(`/${first}`).ignores(`${site.split("/")[0]}/`)
 }
 
+const isEnvironment = (draft: Draft, path: string): boolean => VirtualEnv.isVirtualEnv(draft.path(path))
+
 /** Lists the topmost ignored paths in `folder`, apart from the packages and the files that a deploy never publishes. */
 const listIgnored = (draft: Draft, folder: string, isIgnored: (path: string) => boolean): ReadonlyArray<string> =>
   Fs.readdirSync(draft.path(folder), { withFileTypes: true })
     .filter(({ name }) => !/^(?:\.|node_modules$|package\.json$)/.test(name))
     .flatMap((entry) => {
       const path = Path.join(folder, entry.name)
+      if (entry.isDirectory() && isEnvironment(draft, path)) return []
       if (isIgnored(entry.isDirectory() ? `${path}/` : path)) return [path]
       return entry.isDirectory() ? listIgnored(draft, path, isIgnored) : []
     })
 
-/** Leaves the ignored files out of a server's upload, because it may serve them itself. Those that a build may have
- * generated for it, or that a start command may need, are only named. */
-export const excludeFiles = (draft: Draft, { hasBuild }: { readonly hasBuild: boolean }): void => {
+/** Turns a directory's path into a glob. A path would exclude everything in it, whereas a glob leaves the files in it
+ * that code imports or names. */
+const toGlob = (draft: Draft, path: string): string =>
+  FileTree.isDirectory(draft.path(path)) && /^[\w /-]+$/.test(path) ? path.replace(/[^/]+$/, "@($&)") : path
+
+/** Translates rules without exceptions into globs that spare the installed packages, as Vercel does. */
+const toGlobs = (draft: Draft, rules: ReadonlyArray<string>): ReadonlyArray<string> => {
+  const installed = ["node_modules", ...draft.glob("{,.}*/pyvenv.cfg").map((file) => Path.dirname(file))]
+  const anywhere = `{,!(${installed.filter((name) => !name.startsWith(".")).join("|")})/**/}`
+  return rules.flatMap((rule) => {
+    const pattern = rule.trim().replace(/\/$/, "")
+    const path = pattern.replace(/^(?:\*\*)?\//, "")
+    if (installed.includes(path.split("/")[0] ?? "")) return []
+    return pattern.startsWith("**/") || !pattern.includes("/") ? anywhere + path : toGlob(draft, path)
+  })
+}
+
+/** Leaves the ignored files out of a server's upload, because it may serve them itself. Outside the site, they are only
+ * named if a build may have generated them, or if Vercel does not run the server. */
+export const excludeFiles = (
+  draft: Draft,
+  { hasBuild, hasInstaller }: Record<"hasBuild" | "hasInstaller", boolean>
+): void => {
   const { static: site } = draft.fields
-  const isIgnored = toTest(readOwn(draft))
-  const { scripts = {} } = Packages.manifestOf(draft.directory)
-  const generates = hasBuild || ["install", "postinstall", "prepare"].some((name) => name in scripts)
-  const commands = [scripts["start"], draft.hasFile("Procfile") ? Config.readText(draft.path("Procfile")) : ""].join()
-  const mayBeStarted = (path: string): boolean =>
-    draft.routes.length === 0 &&
-    (generates || path === "Procfile" || defaults.includes(path) || commands.includes(path))
-  const runsOnVercel = !generates && draft.routes.length > 0 && !draft.routes.some(({ file = "" }) => isIgnored(file))
-  const isInSite = (path: string): boolean => site !== undefined && path.startsWith(`${site}/`)
+  const rules = readOwn(draft)
+  const isIgnored = toTest(rules)
+  const runsOnVercel = !hasBuild && !hasInstaller && draft.routes.length > 0 &&
+    !draft.routes.some(({ file = "" }) => isIgnored(file))
+  const isInSite = (path: string): boolean => site === "." || (site !== undefined && path.startsWith(`${site}/`))
   const isOutput = (path: string): boolean =>
-    (site !== undefined && `${site}/`.startsWith(`${path}/`)) ||
-    (hasBuild && isInSite(path) && isIgnored(`${site}/any-file`))
-  const { kept = [], unused = [] } = Object.groupBy(
+    site !== undefined && site !== "." &&
+    (`${site}/`.startsWith(`${path}/`) || (hasBuild && isInSite(path) && isIgnored(`${site}/any-file`)))
+  const { excluded = [], kept = [] } = Object.groupBy(
     listIgnored(draft, ".", isIgnored).filter((path) => !isOutput(path)),
-    (path) => runsOnVercel || (site === "." && !mayBeStarted(path)) || isInSite(path) ? "unused" : "kept"
+    (path) => runsOnVercel || isInSite(path) ? "excluded" : "kept"
   )
-  for (const path of unused) draft.excluded.push(path)
-  if (kept.length === 0) return
-  draft.note(
-    "todo",
-    ".vercelignore",
-    `lists files that are uploaded with the server: ${Phrase.abridge(kept, 5)}. ` +
+  // The rules also cover files that are added later, but "files" has no exceptions.
+  const globs = site === "." && !rules.some((rule) => rule.startsWith("!")) ? toGlobs(draft, rules) : []
+  draft.excluded.push(...globs)
+  for (const path of excluded) {
+    if (!globs.some((glob) => Path.matchesGlob(path, glob))) draft.excluded.push(toGlob(draft, path))
+  }
+  if (excluded.length > 0) {
+    const message = `lists files that are left out of the deploy: ${Phrase.abridge(excluded, maxNamed)}. ` +
+      `If the server fails to find one, remove its exclusion from "files"`
+    draft.note("changed", ".vercelignore", message)
+  }
+  if (kept.length > 0) {
+    const message = `lists files that are uploaded with the server: ${Phrase.abridge(kept, maxNamed)}. ` +
       `If it does not need one, add "!PATH" to "files"`
-  )
+    draft.note("todo", ".vercelignore", message)
+  }
 }
 
 /** Copies the rules, so that they also cover files that are added later. */

@@ -1,5 +1,7 @@
 /** The notes and blocks that keep a translation from losing an access check or an app. */
 import { afterAll, expect, it } from "@effect/vitest"
+import * as Path from "node:path"
+import * as Project from "../../platform/bundler/Project.ts"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()
@@ -118,9 +120,9 @@ it.each([
     "vercel.json": {},
     ".vercelignore": "*.csv\n**/docs/internal"
   })
-  const { settings } = await projects.init(directory)
-  const prefix = site === "." ? "" : `${site}/`
-  expect(settings.files).toEqual(expect.arrayContaining([`!${prefix}data/customers.csv`, `!${prefix}docs/internal`]))
+  expect((await projects.init(directory)).printed).toMatch(
+    /left out of the\s+deploy:[^]*customers\.csv,\s+\S*internal\./
+  )
   const uploaded = (await projects.bundle(directory)).assets?.listing.map(({ path }) => path).join() ?? ""
   expect(uploaded).toContain("menu.json")
   expect(uploaded).not.toMatch(/customers|internal/)
@@ -136,20 +138,74 @@ it.each([
   expect(/uploaded with the\s+server:\s+notes\/a.txt\./.test(printed)).toBe(excluded.length === 0)
 })
 
+const uploadOf = async (directory: string) =>
+  (await projects.bundle(directory)).assets?.listing.map(({ path }) => path) ?? []
+
+const serverOf = (module: string) => `require("${module}"); require("http").createServer().listen(process.env.PORT)`
+const handler = { "api/a.js": `module.exports = () => require("../out/a.js")` }
+
 it.each([
-  ["dist", { "index.html": "", "package.json": { scripts: { build: "tsc", start: "node ." } } }],
-  ["backend", { "index.html": "", "package.json": { scripts: { start: "node backend/a.js" } } }],
-  ["venv", { "index.html": "", "Procfile": "web: gunicorn app:app" }],
-  ["generated", {
-    "public/index.html": "",
-    "api/a.js": "export default () => {}",
-    "package.json": { scripts: { postinstall: "node generate.js" } }
-  }]
-])("only names the ignored directory %s, which the server may need", async (folder, server) => {
-  const files = { "vercel.json": {}, ".vercelignore": folder, [`${folder}/a.js`]: "" }
-  const { printed, settings } = await projects.init(projects.write({ ...files, ...server }))
-  expect(settings.files ?? []).not.toContain(`!${folder}`)
-  expect(printed).toMatch(new RegExp(`uploaded with the\\s+server:\\s+${folder}\\.`))
+  ["its start script", { "package.json": { scripts: { start: "node out/a.js" } } }],
+  ["a nested script", { "package.json": { scripts: { start: "npm run serve", serve: "node out/a.js" } } }],
+  ["its main field", { "package.json": { main: "out/a.js", scripts: { start: "node ." } } }],
+  ["an import", { "package.json": { scripts: { start: "node outer.js" } }, "outer.js": serverOf("./out/a.js") }],
+  ["a handler", { "package.json": { scripts: { postinstall: "node generate.js" } }, ...handler }]
+].flatMap(([how, server]) => ["out", "/out/", "OUT", "out\n!kept.txt"].map((rule) => [how, rule, server])))(
+  "deploys only the ignored code that a server reaches through %s, with the rule %j",
+  async (_, rule, server) => {
+    const directory = projects.write({
+      ...server as Projects.Files,
+      "vercel.json": {},
+      ".vercelignore": `${rule as string}\n*.csv`,
+      "index.html": "",
+      "users.csv": "",
+      "out/a.js": serverOf("./b.js"),
+      "out/b.js": "",
+      "out/notes.txt": ""
+    })
+    await projects.init(directory)
+    expect((await uploadOf(directory)).filter((path) => /^out\/|csv$/.test(path))).toEqual(["out/a.js", "out/b.js"])
+  }
+)
+
+it("applies a server's ignore rules to later files, but not to its packages", async () => {
+  const directory = projects.write({
+    "vercel.json": {},
+    ".vercelignore": "node_modules\ndist\n*.csv",
+    "index.html": "",
+    "package.json": { scripts: { start: "node serve.js" }, dependencies: { zones: "1" } },
+    "serve.js": serverOf("zones")
+  })
+  await projects.init(directory)
+  const installed = ["dist/index.js", "package.json", "zones.csv"].map((path) => `node_modules/zones/${path}`)
+  Project.write(directory, {
+    ...Object.fromEntries([...installed, "users.csv", "a/b/users.csv", "a/dist/c.txt"].map((path) => [path, ""])),
+    "node_modules/zones/package.json": `{ "name": "zones", "main": "dist/index.js" }`
+  })
+  expect((await uploadOf(directory)).filter((path) => /zones|dist|csv/.test(path))).toEqual(installed)
+})
+
+it.each(["venv", "env", ".venv"])("does not exclude the virtual environment %s, or anything in it", async (name) => {
+  const { settings } = await projects.init(projects.write({
+    "vercel.json": {},
+    ".vercelignore": `${name}/\ntests`,
+    "index.html": "",
+    Procfile: "web: gunicorn app:app",
+    [`${name}/pyvenv.cfg`]: ""
+  }))
+  const isExcluded = (path: string) =>
+    settings.files.some((glob: string) => Path.matchesGlob(`/${path}`, `/${glob.slice(1)}`))
+  expect([name, `${name}/lib/tests`, "app/tests"].filter(isExcluded)).toEqual(["app/tests"])
+})
+
+it.each([
+  ["a script", { "package.json": { scripts: { postinstall: "node generate.js" } } }],
+  ["installCommand", { "vercel.json": { installCommand: "node generate.js" } }]
+])("only names an ignored directory beside the site, which %s may generate", async (_, generator) => {
+  const files = { "vercel.json": {}, ".vercelignore": "out", "out/a.js": "", "public/index.html": "" }
+  const { printed, settings } = await projects.init(projects.write({ ...files, ...handler, ...generator }))
+  expect(settings.files).toBeUndefined()
+  expect(printed).toMatch(/uploaded with the\s+server:\s+out\./)
 })
 
 it("uploads the ignored output of a build beside a route", async () => {
