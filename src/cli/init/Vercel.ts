@@ -67,9 +67,11 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
   config.ignore(because.runtime, "runtime")
 }
 
+/** Whether a deploy may run a server. It does so for an entry file that listens, even without a start script. */
 const hasServer = (draft: Draft): boolean =>
   draft.routes.length > 0 || draft.hasFile("Procfile") ||
-  Packages.manifestOf(draft.directory).scripts?.["start"] !== undefined
+  Entry.startScriptOf(draft.directory) !== undefined ||
+  (Entry.findIn(draft.directory) ?? Entry.findNested(draft.directory)) !== undefined
 
 /** With `builds`, Vercel deploys only what they list. */
 const addBuilds = (draft: Draft, builds: Setting): void => {

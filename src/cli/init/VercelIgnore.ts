@@ -12,7 +12,8 @@ const defaults = ["npm-debug.log", "config.gypi", "__pycache__", "venv", "CVS"]
 const maxNamed = 20
 
 const readOwn = (draft: Draft): ReadonlyArray<string> =>
-  [".vercelignore", ".nowignore"].flatMap((file) => draft.readRules(file)).map((line) => line.replace(/^\.\//, ""))
+  [".vercelignore", ".nowignore"].flatMap((file) => draft.readRules(file))
+    .map((line) => line.replace(/^\s*(?:\.\/)?|(?<![\\\s])\s+$/g, "")).filter((line) => !line.startsWith("#"))
 
 const read = (
   draft: Draft
@@ -36,10 +37,10 @@ const reaches = (rule: string, site: string): boolean => {
 
 const isEnvironment = (draft: Draft, path: string): boolean => VirtualEnv.isVirtualEnv(draft.path(path))
 
-/** Lists the topmost ignored paths in `folder`, apart from the packages and the files that a deploy never publishes. */
+/** Lists the topmost ignored paths in `folder`, apart from packages and version control. */
 const listIgnored = (draft: Draft, folder: string, isIgnored: (path: string) => boolean): ReadonlyArray<string> =>
   Fs.readdirSync(draft.path(folder), { withFileTypes: true })
-    .filter(({ name }) => !/^(?:\.|node_modules$|package\.json$)/.test(name))
+    .filter(({ name }) => name !== "node_modules" && !FileTree.isToolDirectory(name))
     .flatMap((entry) => {
       const path = Path.join(folder, entry.name)
       if (entry.isDirectory() && isEnvironment(draft, path)) return []
@@ -47,20 +48,19 @@ const listIgnored = (draft: Draft, folder: string, isIgnored: (path: string) => 
       return entry.isDirectory() ? listIgnored(draft, path, isIgnored) : []
     })
 
-/** Turns a directory's path into a glob. A path would exclude everything in it, whereas a glob leaves the files in it
- * that code imports or names. */
-const toGlob = (draft: Draft, path: string): string =>
-  FileTree.isDirectory(draft.path(path)) && /^[\w /-]+$/.test(path) ? path.replace(/[^/]+$/, "@($&)") : path
+/** Matches the files of tools, which a server may need for itself. */
+const toolFile = /(?:^|\/)(?:\.|package\.json$)/
 
-/** Translates rules without exceptions into globs that spare the installed packages, as Vercel does. */
+/** Translates rules without exceptions into globs that spare the installed packages, as Vercel does. Unlike a path, a
+ * glob that matches a directory leaves the files in it that code imports or names. */
 const toGlobs = (draft: Draft, rules: ReadonlyArray<string>): ReadonlyArray<string> => {
   const installed = ["node_modules", ...draft.glob("{,.}*/pyvenv.cfg").map((file) => Path.dirname(file))]
   const anywhere = `{,!(${installed.filter((name) => !name.startsWith(".")).join("|")})/**/}`
   return rules.flatMap((rule) => {
-    const pattern = rule.trim().replace(/\/$/, "")
+    const pattern = rule.replace(/\/$/, "")
     const path = pattern.replace(/^(?:\*\*)?\//, "")
     if (installed.includes(path.split("/")[0] ?? "")) return []
-    return pattern.startsWith("**/") || !pattern.includes("/") ? anywhere + path : toGlob(draft, path)
+    return pattern.startsWith("**/") || !pattern.includes("/") ? anywhere + path : path
   })
 }
 
@@ -80,14 +80,15 @@ export const excludeFiles = (
     site !== undefined && site !== "." &&
     (`${site}/`.startsWith(`${path}/`) || (hasBuild && isInSite(path) && isIgnored(`${site}/any-file`)))
   const { excluded = [], kept = [] } = Object.groupBy(
-    listIgnored(draft, ".", isIgnored).filter((path) => !isOutput(path)),
+    listIgnored(draft, ".", isIgnored)
+      .filter((path) => path !== "package.json" && !isOutput(path) && (isInSite(path) || !toolFile.test(path))),
     (path) => runsOnVercel || isInSite(path) ? "excluded" : "kept"
   )
   // The rules also cover files that are added later, but "files" has no exceptions.
   const globs = site === "." && !rules.some((rule) => rule.startsWith("!")) ? toGlobs(draft, rules) : []
   draft.excluded.push(...globs)
   for (const path of excluded) {
-    if (!globs.some((glob) => Path.matchesGlob(path, glob))) draft.excluded.push(toGlob(draft, path))
+    if (!globs.some((glob) => Path.matchesGlob(path, glob))) draft.excluded.push(path.replace(/[[*?]/g, "[$&]"))
   }
   if (excluded.length > 0) {
     const message = `lists files that are left out of the deploy: ${Phrase.abridge(excluded, maxNamed)}. ` +

@@ -87,6 +87,19 @@ const targetOf = (link: string, isAllowed: (target: string) => boolean): string 
   )
 }
 
+/** Returns a test for an absolute path or glob. The directories that exist at its start are literal, because a project's
+ * own path may contain brackets. */
+const toExclusion = (glob: string): (path: string) => boolean => {
+  const base = Packages.ancestors(Path.dirname(glob)).find(isDirectory) ?? ""
+  const pattern = glob.slice(base.length)
+  // Globs are slow, so test their literal ends first.
+  const [prefix = "", suffix = ""] = [/^[^*?[{(!+@]*/, /[^*?\]})/]*$/].map((part) => part.exec(pattern)?.[0])
+  const start = base + prefix
+  return (path) =>
+    isInside(glob, path) ||
+    (path.startsWith(start) && path.endsWith(suffix) && Path.matchesGlob(path.slice(base.length), pattern))
+}
+
 export class FileTree {
   /** Maps each symlink to its target. */
   readonly links = new Map<string, string>()
@@ -105,12 +118,7 @@ export class FileTree {
 
   constructor(options: Options) {
     this.#options = options
-    this.#exclusions = options.excluded.map((glob) => {
-      // Globs are slow, so test their literal ends first.
-      const [prefix = "", suffix = ""] = [/^[^*?[{(!+@]*/, /[^*?\]})/]*$/].map((part) => part.exec(glob)?.[0])
-      return (path) =>
-        isInside(glob, path) || (path.startsWith(prefix) && path.endsWith(suffix) && Path.matchesGlob(path, glob))
-    })
+    this.#exclusions = options.excluded.map(toExclusion)
   }
 
   /** The local files that the tree copies. */

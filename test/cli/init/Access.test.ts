@@ -108,6 +108,11 @@ it("applies .vercelignore to a site without vercel.json", async () => {
 it.each([
   ["a route", ".", { "api/a.js": "export default () => {}" }],
   ["a route", "public", { "api/a.js": "export default () => {}" }],
+  ["an entry file", ".", { "server.js": `require("http").createServer().listen(process.env.PORT)` }],
+  ["an entry file", "public", {
+    "vercel.json": { outputDirectory: "public" },
+    "server.js": `require("http").createServer().listen(process.env.PORT)`
+  }],
   ["a start script", ".", {
     "package.json": { scripts: { start: "node serve.js" } },
     "serve.js": `require("http").createServer().listen(process.env.PORT)`
@@ -115,9 +120,9 @@ it.each([
 ])("keeps the ignored files from the server of a project with %s and a site in %s", async (_, site, server) => {
   const ignored = ["data/customers.csv", "docs/internal/a.html"].map((path) => `${site}/${path}`)
   const directory = projects.write({
+    "vercel.json": {},
     ...server,
     ...Object.fromEntries([...ignored, `${site}/index.html`, `${site}/data/menu.json`].map((path) => [path, ""])),
-    "vercel.json": {},
     ".vercelignore": "*.csv\n**/docs/internal"
   })
   expect((await projects.init(directory)).printed).toMatch(
@@ -150,7 +155,7 @@ it.each([
   ["its main field", { "package.json": { main: "out/a.js", scripts: { start: "node ." } } }],
   ["an import", { "package.json": { scripts: { start: "node outer.js" } }, "outer.js": serverOf("./out/a.js") }],
   ["a handler", { "package.json": { scripts: { postinstall: "node generate.js" } }, ...handler }]
-].flatMap(([how, server]) => ["out", "/out/", "OUT", "out\n!kept.txt"].map((rule) => [how, rule, server])))(
+].flatMap(([how, server]) => ["out", "**/out/", " out\t"].map((rule) => [how, rule, server])))(
   "deploys only the ignored code that a server reaches through %s, with the rule %j",
   async (_, rule, server) => {
     const directory = projects.write({
@@ -167,6 +172,38 @@ it.each([
     expect((await uploadOf(directory)).filter((path) => /^out\/|csv$/.test(path))).toEqual(["out/a.js", "out/b.js"])
   }
 )
+
+it.each([
+  [".", "/uploads\n.internal\ntool/package.json\n\\[draft\\].html\n!kept.txt"],
+  ["public", "public/uploads\n.internal\npublic/tool/package.json\n\\[draft\\].html"]
+])("excludes exactly the ignored paths of a site in %s, even one that its server names", async (site, rules) => {
+  const ignored = ["uploads/invoices/1.txt", ".internal/plan.txt", "tool/package.json", "[draft].html"]
+  const directory = projects.write({
+    ...Object.fromEntries([...ignored, "index.html", "d.html"].map((path) => [`${site}/${path}`, "{}"])),
+    "vercel.json": {},
+    ".vercelignore": rules,
+    "api/a.js": `module.exports = () => require("fs").readdirSync(__dirname + "/../${site}/uploads/invoices")`
+  })
+  await projects.init(directory)
+  const uploaded = await uploadOf(directory)
+  expect(uploaded.filter((path) => ignored.some((each) => path.endsWith(each)))).toEqual([])
+  expect(uploaded).toContain(Path.posix.join(site, "d.html"))
+})
+
+it("excludes ignored files from a project whose own path has brackets", async () => {
+  const files = {
+    "vercel.json": {},
+    ".vercelignore": "*.csv",
+    "index.html": "",
+    "a.csv": "",
+    "server.js": serverOf("os")
+  }
+  const parent = projects.write(
+    Object.fromEntries(Object.entries(files).map(([path, text]) => [`[a] b/shop/${path}`, text]))
+  )
+  await projects.init(`${parent}/[a] b/shop`)
+  expect((await uploadOf(`${parent}/[a] b/shop`)).filter((path) => /csv|html/.test(path))).toEqual(["index.html"])
+})
 
 it("applies a server's ignore rules to later files, but not to its packages", async () => {
   const directory = projects.write({
