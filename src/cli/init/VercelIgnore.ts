@@ -64,8 +64,8 @@ const toGlobs = (draft: Draft, rules: ReadonlyArray<string>): ReadonlyArray<stri
   })
 }
 
-/** Leaves the ignored files out of a server's upload, because it may serve them itself. Outside the site, they are only
- * named if a build may have generated them, or if Vercel does not run the server. */
+/** Leaves the ignored files out of a server's upload, because it may serve them itself. Outside the site, that
+ * applies only to an app that answers every URL, and that Vercel runs without them. Otherwise, they are only named. */
 export const excludeFiles = (
   draft: Draft,
   { hasBuild, hasInstaller }: Record<"hasBuild" | "hasInstaller", boolean>
@@ -73,7 +73,7 @@ export const excludeFiles = (
   const { static: site } = draft.fields
   const rules = readOwn(draft)
   const isIgnored = toTest(rules)
-  const runsOnVercel = !hasBuild && !hasInstaller && draft.routes.length > 0 &&
+  const isAppOnVercel = !hasBuild && !hasInstaller && draft.routes.some(({ path }) => path === "/*") &&
     !draft.routes.some(({ file = "" }) => isIgnored(file))
   const isInSite = (path: string): boolean => site === "." || (site !== undefined && path.startsWith(`${site}/`))
   const isOutput = (path: string): boolean =>
@@ -82,7 +82,7 @@ export const excludeFiles = (
   const { excluded = [], kept = [] } = Object.groupBy(
     listIgnored(draft, ".", isIgnored)
       .filter((path) => path !== "package.json" && !isOutput(path) && (isInSite(path) || !toolFile.test(path))),
-    (path) => runsOnVercel || isInSite(path) ? "excluded" : "kept"
+    (path) => isAppOnVercel || isInSite(path) ? "excluded" : "kept"
   )
   // The rules also cover files that are added later, but "files" has no exceptions.
   const globs = site === "." && !rules.some((rule) => rule.startsWith("!")) ? toGlobs(draft, rules) : []

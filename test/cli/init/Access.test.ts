@@ -133,8 +133,14 @@ it.each([
   expect(uploaded).not.toMatch(/customers|internal/)
 })
 
+const app = {
+  "package.json": { dependencies: { express: "4" } },
+  "server.js": `const express = require("express"); module.exports = express()`
+}
+
 it.each([
-  ["leaves out", { "api/a.js": "export default () => {}" }, ["!notes/a.txt"]],
+  ["leaves out", app, ["!notes/a.txt"]],
+  ["names", { "api/a.js": "export default () => {}" }, []],
   ["names", { "package.json": { scripts: { start: "node notes/a.txt" } }, "venv/a.py": "" }, []]
 ])("%s the ignored files beside the site of a server", async (_, server, excluded) => {
   const files = { "vercel.json": {}, ".vercelignore": "*.txt", "public/index.html": "", "notes/a.txt": "" }
@@ -236,11 +242,11 @@ it.each(["venv", "env", ".venv"])("does not exclude the virtual environment %s, 
 })
 
 it.each([
-  ["a script", { "package.json": { scripts: { postinstall: "node generate.js" } } }],
+  ["a script", { "package.json": { ...app["package.json"], scripts: { postinstall: "node generate.js" } } }],
   ["installCommand", { "vercel.json": { installCommand: "node generate.js" } }]
 ])("only names an ignored directory beside the site, which %s may generate", async (_, generator) => {
   const files = { "vercel.json": {}, ".vercelignore": "out", "out/a.js": "", "public/index.html": "" }
-  const { printed, settings } = await projects.init(projects.write({ ...files, ...handler, ...generator }))
+  const { printed, settings } = await projects.init(projects.write({ ...files, ...app, ...generator }))
   expect(settings.files).toBeUndefined()
   expect(printed).toMatch(/uploaded with the\s+server:\s+out\./)
 })
