@@ -317,6 +317,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Check the master and its disk. The upgrade may pause until this node has restarted."
     ],
     [
+      "could not confirm that this node's replacement is still running",
+      "The node leaves anyway. Check `shoal members` for its replacement. The `cause` field has the driver's error."
+    ],
+    [
       "timed out handing over the master role",
       "could not hand over the master role",
       "The remaining members elect a master. The `reason` field names the cause."
