@@ -119,7 +119,8 @@ const regular: ReadonlyArray<Stage> = [
       compatEarlier("0.5.0", "cli", "backup"),
       compatEarlier("0.6.0", "members", "cli", "backup"),
       gate(compat("compat-0.7.0", "0.7.0", "api", "members", "cli", "data", "backup")),
-      compat("compat-0.7.0-warnings", "0.7.0", "warnings")
+      compat("compat-0.7.0-warnings", "0.7.0", "warnings"),
+      gate(compat("compat-0.8.0", "0.8.0", "api", "cli", "data", "backup", "postgres", "workerd"))
     ]
   },
   {
@@ -136,7 +137,8 @@ const regular: ReadonlyArray<Stage> = [
       },
       grouped("packages-grouped", vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)")),
       asRoot(sim("mutants-real", "mutants", "real")),
-      gate(compat("upgrade-0.7.0", "0.7.0", "upgrade"))
+      gate(compat("upgrade-0.7.0", "0.7.0", "upgrade")),
+      gate(compat("upgrade-0.8.0", "0.8.0", "upgrade"))
     ]
   }
 ]
