@@ -185,7 +185,7 @@ const pass = Effect.fnUntraced(function*(
       })
     }
     const failures = [...responses.values()].flatMap((each) => Result.isSuccess(each) ? each.success.failure ?? [] : [])
-    const repairs = failures.length === 0 ? undefined : `${failures.join("; ")}; free some space, or repair the disk`
+    const repairs = failures.length === 0 ? undefined : failures.join("; ")
     return KvStatus.make(survey, plan._tag === "Wait" ? repairs ?? plan.obstacle : undefined)
   }
   return yield* stale()

@@ -61,7 +61,7 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
     maxBytes,
     conflicts,
     room: local.room,
-    failure: local.failure,
+    failure: local.obstacle,
     isLeaving: isLeaving(),
     isStalled: holder.primary?.hasEnded === true && holder.primary.layout.id === local.layout?.id,
     exited: watch.contacts.exited(),

@@ -16,7 +16,7 @@ export class LocalCopy {
   state: CopyState | undefined
   room = 0
   onChange: () => void = () => {}
-  #failure: { readonly message: string; readonly until: number } | undefined
+  #failure: { readonly message: string; readonly isDiskFault: boolean; readonly until: number } | undefined
   readonly #site: Site
   readonly #disk: KvDisk["Service"]
 
@@ -27,6 +27,16 @@ export class LocalCopy {
 
   get failure(): string | undefined {
     return this.#site.now() < (this.#failure?.until ?? -Infinity) ? this.#failure?.message : undefined
+  }
+
+  /** The failure with its remedy, as the store's callers see it. */
+  get obstacle(): string | undefined {
+    const { failure } = this
+    return failure !== undefined && this.#blamesDisk ? `${failure}; free some space, or repair the disk` : failure
+  }
+
+  get #blamesDisk(): boolean {
+    return this.failure === undefined || this.#failure?.isDiskFault === true
   }
 
   /** The term in which this copy is active, unless the node knows that it has ended. */
@@ -47,9 +57,11 @@ export class LocalCopy {
       this.room = reply.room ?? this.room
       if ("value" in reply) return Effect.succeed(reply.value as ReturnType<Commands[Name]>)
       if (reply.reason === "stale") return Effect.fail(stale(reply.message || undefined))
-      if (reply.reason !== "disk") return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
+      if (reply.reason === "mismatch" || reply.reason === "closed") {
+        return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
+      }
       const message = `${this.#site.self} ${reply.message}`
-      this.#failure = { message, until: this.#site.now() + failureMs }
+      this.#failure = { message, isDiskFault: reply.reason === "disk", until: this.#site.now() + failureMs }
       this.#site.nudge()
       return Effect.fail(new KvError({ reason: "disk", message }))
     })
@@ -77,7 +89,8 @@ export class LocalCopy {
     const isFull = this.state !== undefined && this.room <= 0
     const message = this.failure ?? (isFull ? "its disk is too full for the key-value store" : undefined)
     if (message !== undefined) {
-      problems.push({ check: "kv", subject: "disk", message, remedy: "Free some space, or repair the disk." })
+      const remedy = this.#blamesDisk ? "Free some space, or repair the disk." : "Fix the cause, and keep the file."
+      problems.push({ check: "kv", subject: "disk", message, remedy })
     }
     yield* Problems.replace("kv disk", problems, { isListed: true })
     return found

@@ -5,6 +5,7 @@ import process from "node:process"
 import type { DatabaseSync } from "node:sqlite"
 import { parentPort, workerData } from "node:worker_threads"
 import { Channel, type Handlers } from "../../../os/Channel.ts"
+import * as SqliteError from "../../../os/SqliteError.ts"
 import * as Ledger from "../store/Ledger.ts"
 import type { DatabaseApi, Rebuild, Reply, Settings } from "./JobDatabase.ts"
 import * as Salvage from "./Salvage.ts"
@@ -16,7 +17,6 @@ const Sqlite = process.getBuiltinModule("node:sqlite")
 
 const { file, self } = workerData as Settings
 const dir = Path.dirname(file)
-const fullCode = 13
 /** Each rebuild keeps a copy of the database, so a disk that keeps damaging files must not cause many. */
 const maxRebuilds = 3
 
@@ -73,12 +73,8 @@ const handle = (commands: ReadonlyArray<Ledger.Command>, isDamaged = false): Rep
     close() // the ledger's totals may include changes that were rolled back
     if (SqliteTable.isDamage(cause) && !isDamaged && rebuilds < maxRebuilds) return handle(commands, true)
     // The message of a `SyntaxError` would quote the job's request.
-    const error = cause instanceof SyntaxError
-      ? "the file is damaged"
-      : cause instanceof Error
-      ? cause.message
-      : String(cause)
-    return { error, isFull: SqliteTable.codeOf(cause) === fullCode, rebuilt }
+    const error = cause instanceof SyntaxError ? "the file is damaged" : SqliteError.explain(cause)
+    return { error, isFull: SqliteError.is(cause, "full"), rebuilt }
   }
 }
 

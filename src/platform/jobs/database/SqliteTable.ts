@@ -4,6 +4,7 @@
  * payload. */
 import * as Fs from "node:fs"
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
+import * as SqliteError from "../../../os/SqliteError.ts"
 import type * as Job from "../store/Job.ts"
 import * as JobRecord from "../store/JobRecord.ts"
 import type { JobTable } from "../store/JobTable.ts"
@@ -91,11 +92,9 @@ const toElement = (row: Record<number, SQLOutputValue> | undefined): string | un
   return element
 }
 
-export const codeOf = (cause: unknown): number =>
-  cause instanceof Error ? Number(Reflect.get(cause, "errcode")) & 0xff : 0
-
 /** Whether an error means that the file is damaged: SQLITE_CORRUPT, SQLITE_NOTADB, or stored JSON that is invalid. */
-export const isDamage = (cause: unknown): boolean => cause instanceof SyntaxError || [11, 26].includes(codeOf(cause))
+export const isDamage = (cause: unknown): boolean =>
+  cause instanceof SyntaxError || SqliteError.is(cause, "corrupt", "notADatabase")
 
 /** Reads single rows without using an index. */
 export const makeRowReader = (database: DatabaseSync) => {

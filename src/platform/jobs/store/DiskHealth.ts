@@ -35,7 +35,7 @@ const checkInMs = 10 * 60_000
 
 const remedies = {
   full: "Free some space. Until then, new jobs are stored on the other nodes, with fewer copies if necessary.",
-  broken: "Fix the cause, such as a full or read-only disk. Until then, any other nodes store and run this node's jobs."
+  broken: "Fix the cause. Until then, any other nodes store and run this node's jobs."
 }
 
 export const make = Effect.fnUntraced(function*({ disk: raw, isTrusted, onDamage, roster }: Options) {

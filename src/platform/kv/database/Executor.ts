@@ -1,13 +1,14 @@
 /** Runs commands on a node's copy. It opens the file on demand, and sets a damaged one aside whole: a copy that kept its
  * history without all its rows would delete those rows everywhere. Invariants: K3. */
 import type { DatabaseSync } from "node:sqlite"
+import * as SqliteError from "../../../os/SqliteError.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as CopyState from "../CopyState.ts"
 import type { Payload } from "../KvRpc.ts"
 import { Copy, defaultLimits, type Limits } from "./Copy.ts"
 import { Closed, Mismatch, Stale } from "./Refusals.ts"
 import * as Rows from "./Rows.ts"
-import { Table } from "./Table.ts"
+import { hasSchema, Table } from "./Table.ts"
 
 /** The file of a copy. Simulations keep it in memory. */
 export interface CopyFile {
@@ -56,18 +57,27 @@ export type Command = readonly [name: keyof Commands, input: unknown]
 export type Reply =
   & { readonly room: number | undefined }
   & ({ readonly value: unknown } | {
-    readonly reason: "stale" | "disk" | "mismatch" | "closed"
+    /** `failed` means that the copy is unusable for a reason other than its disk. */
+    readonly reason: "stale" | "disk" | "failed" | "mismatch" | "closed"
     readonly message: string
   })
 
-const codes = { error: 1, corrupt: 11, full: 13, notADatabase: 26, shortRead: 522 }
+const isSchemaDamaged = (file: CopyFile): boolean => {
+  try {
+    return !hasSchema(file.open())
+  } catch (cause) {
+    return SqliteError.is(cause, "error", "corrupt", "notADatabase", "shortRead")
+  } finally {
+    file.close()
+  }
+}
 
-const codeOf = (cause: unknown): number => cause instanceof Error && "errcode" in cause ? Number(cause.errcode) : 0
-
-/** The statements are fixed, so a general error means that the schema has changed. */
-const isDamage = (cause: unknown): boolean =>
+/** A wrong statement and a damaged schema cause the same general error, so the schema decides. Otherwise, one bug would
+ * set every node's copy aside. Node.js reports a stored integer that no write could have produced as out of range. */
+const isDamage = (cause: unknown, file: CopyFile): boolean =>
   cause instanceof Rows.Damage || SystemError.codeOf(cause) === "ERR_OUT_OF_RANGE" ||
-  [codes.error, codes.corrupt, codes.notADatabase].includes(codeOf(cause) & 0xff) || codeOf(cause) === codes.shortRead
+  SqliteError.is(cause, "corrupt", "notADatabase", "shortRead") ||
+  (SqliteError.is(cause, "error") && isSchemaDamaged(file))
 
 const replaces = (a: CopyState.CopyState | undefined, b: CopyState.CopyState | undefined): boolean =>
   a?.history !== undefined &&
@@ -150,7 +160,7 @@ export const make = (
       return Reflect.apply(Reflect.get(target, name), target, [input])
     } catch (cause) {
       // After any other failure, a transaction may or may not have reached the disk.
-      if (!(cause instanceof Stale) && codeOf(cause) !== codes.full) close()
+      if (!(cause instanceof Stale) && !SqliteError.is(cause, "full")) close()
       throw cause
     }
   }
@@ -160,7 +170,7 @@ export const make = (
       return run(command)
     } catch (cause) {
       if (copy === undefined) close()
-      if (!isDamage(cause)) throw cause
+      if (!isDamage(cause, file)) throw cause
       file.setAside()
       if (command[0] === "inspect") return own.inspect()
       throw new Stale(`${file.path} is damaged: ${SystemError.messageOf(cause)}`)
@@ -177,7 +187,8 @@ export const make = (
       if (cause instanceof Mismatch) return { reason: "mismatch", message: "its copies disagree", room: undefined }
       if (cause instanceof Closed) return { reason: "closed", message: "its engine is changing", room: undefined }
       if (cause instanceof Stale) return { reason: "stale", message: cause.message, room: undefined }
-      return { reason: "disk", message: `cannot use ${file.path}: ${SystemError.messageOf(cause)}`, room: undefined }
+      const reason = SqliteError.isDiskFault(cause) ? "disk" : "failed"
+      return { reason, message: `cannot use ${file.path}: ${SqliteError.explain(cause)}`, room: undefined }
     }
   }
 }

@@ -5,6 +5,7 @@ import { Worker } from "node:worker_threads"
 import { Channel, type Notification, type Request } from "../../../os/Channel.ts"
 import * as IdleHeap from "../../../os/IdleHeap.ts"
 import * as PackageFile from "../../../os/PackageFile.ts"
+import * as SqliteError from "../../../os/SqliteError.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { KvDisk } from "../KvDisk.ts"
 import type { Command, Inspection, Reply } from "./Executor.ts"
@@ -21,7 +22,7 @@ const maxPending = 256
 
 const main = () => new URL("./KvMain.ts", import.meta.url)
 
-const failed = (message: string): Reply => ({ reason: "disk", message, room: undefined })
+const failed = (reason: "disk" | "failed", message: string): Reply => ({ reason, message, room: undefined })
 
 const start = (dataDir: string) => {
   const worker = new Worker(PackageFile.find("platform/kv/database/KvMain", main), {
@@ -40,11 +41,11 @@ const start = (dataDir: string) => {
   return {
     isRunning: () => worker.threadId >= 0,
     run: (command: Command, done: (reply: Reply) => void): void => {
-      if (pending >= maxPending) return done(failed("the disk is not responding"))
+      if (pending >= maxPending) return done(failed("disk", "the disk is not responding"))
       pending++
       channel.request("run", command, {}, (reply) => {
         pending--
-        done(reply ?? failed(failure))
+        done(reply ?? failed("failed", failure))
       })
     },
     close: Effect.promise(() => (channel.notify("close", undefined), exited)).pipe(
@@ -74,7 +75,8 @@ export const layer = (dataDir: string): Layer.Layer<KvDisk> =>
           try {
             send(command, (reply) => resume(Effect.succeed(reply)))
           } catch (cause) {
-            resume(Effect.succeed(failed(SystemError.explainFile(cause, file.path))))
+            const reason = SqliteError.isDiskFault(cause) ? "disk" : "failed"
+            resume(Effect.succeed(failed(reason, SystemError.explainFile(cause, file.path))))
           }
         })
     }

@@ -1,7 +1,10 @@
-/** The SQLite tables of a copy. Every read verifies its checksum, and the totals reveal rows that have vanished. */
+/** The SQLite tables of a copy. Every read verifies its checksum, and the totals reveal rows that have vanished.
+ *
+ * Parameters are anonymous or named, because Node.js 22.19 and 24.0 cannot bind numbered ones by position. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
 import { deserialize, serialize } from "node:v8"
 import { crc32 } from "node:zlib"
+import * as SqliteError from "../../../os/SqliteError.ts"
 import type { Blob, Changes, Part, Row, Totals } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as Rows from "./Rows.ts"
@@ -26,9 +29,10 @@ const schema = `
   CREATE TABLE preserved (scan TEXT, ${columns.replace("path", "path TEXT")}, PRIMARY KEY (scan, path));
   PRAGMA user_version = ${format};`
 
-const upsert = `INSERT INTO rows (${columns}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, coalesce(?10, x''))
-  ON CONFLICT DO UPDATE SET writer = ?2, sequence = ?3, expiresAt = ?4, size = ?5, blob = ?6, digest = ?7,
-    checksum = ?8, metadata = ?9, value = excluded.value`
+const upsert = `INSERT INTO rows (${columns}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce(?, x''))
+  ON CONFLICT DO UPDATE SET ${columns.split(", ").slice(1).map((name) => `${name} = excluded.${name}`).join()}`
+const upsertRecord = `INSERT INTO records VALUES (?, ?, ?)
+  ON CONFLICT DO UPDATE SET checksum = excluded.checksum, json = excluded.json`
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
 const selectAround = (column: string): ReadonlyArray<string> => [
@@ -38,6 +42,7 @@ const selectAround = (column: string): ReadonlyArray<string> => [
 const neighbors = { path: selectAround("path"), blob: selectAround("blob") }
 /** No text contains the byte FF, so it sorts after every path with a given prefix. */
 const beyond = "CAST(x'ff' AS TEXT)"
+const range = `path >= max(:prefix, :after) AND path < :prefix || ${beyond} AND path != :after`
 
 export interface Identified {
   readonly path: string
@@ -64,6 +69,14 @@ const verifyOrder = (rows: ReadonlyArray<Partial<Rows.Header>>, index: keyof typ
   if (!isSorted || new Set(rows.map(({ path }) => path)).size < rows.length) {
     throw new Rows.Damage("an index is out of order")
   }
+}
+
+/** Whether a file has the format number, the tables and the indexes that it was created with. */
+export const hasSchema = (database: DatabaseSync): boolean => {
+  const stored = database.prepare("SELECT sql FROM sqlite_schema").all().map(({ sql }) => sql)
+  const expected = schema.match(/CREATE[^;]+/g) ?? []
+  const version = database.prepare("PRAGMA user_version").get()?.["user_version"]
+  return version === format && expected.every((sql) => stored.includes(sql))
 }
 
 export class Table {
@@ -116,8 +129,17 @@ export class Table {
       for (const each of this.#pending.list()) this.usage.add(each)
     } catch (cause) {
       this.totals = before
-      if (this.#database.isTransaction) this.#database.exec("ROLLBACK")
+      this.#rollBack()
       throw cause
+    }
+  }
+
+  /** Some errors end the transaction themselves, and Node.js 23 has no `isTransaction` to tell. */
+  #rollBack(): void {
+    try {
+      this.#database.exec("ROLLBACK")
+    } catch (cause) {
+      if (!SqliteError.is(cause, "error")) throw cause
     }
   }
 
@@ -130,8 +152,7 @@ export class Table {
 
   setRecord(name: string, value: unknown): void {
     const json = JSON.stringify(value)
-    this.#prepare("INSERT INTO records VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET checksum = ?2, json = ?3")
-      .run(name, crc32(`${name} ${json}`), json)
+    this.#prepare(upsertRecord).run(name, crc32(`${name} ${json}`), json)
   }
 
   get(path: string): Row | undefined {
@@ -197,9 +218,9 @@ export class Table {
 
   /** Lists the rows under a prefix. It includes tombstones, because a row that a query skips is not verified. */
   list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
-    const sql = `SELECT ${header} FROM rows WHERE path >= max(?1, ?2) AND path < ?1 || ${beyond} AND path != ?2
-      ORDER BY path LIMIT ?3`
-    const rows = this.#all<Rows.Header>(sql, prefix, after, limit).map(Rows.verify)
+    const sql = `SELECT ${header} FROM rows WHERE ${range} ORDER BY path LIMIT :limit`
+    const found: ReadonlyArray<unknown> = this.#prepare(sql).all({ prefix, after, limit })
+    const rows = (found as ReadonlyArray<Rows.Header>).map(Rows.verify)
     verifyOrder(rows, "path")
     for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) this.#verifyGap(path)
     return rows
@@ -225,12 +246,11 @@ export class Table {
 
   /** Reads the rows under a prefix in order, with the preserved ones in place of the current ones. */
   withPreserved(scan: string, { after, prefix }: Cursor): Iterable<Row> {
-    const range = `path >= max(?2, ?3) AND path < ?2 || ${beyond} AND path != ?3`
     const rows: Iterable<unknown> = this.#prepare(
       `SELECT ${columns} FROM rows WHERE ${range}
-        AND NOT EXISTS (SELECT 1 FROM preserved WHERE scan = ?1 AND path = rows.path)
-      UNION ALL SELECT ${columns} FROM preserved WHERE scan = ?1 AND ${range} ORDER BY path`
-    ).iterate(scan, prefix, after)
+        AND NOT EXISTS (SELECT 1 FROM preserved WHERE scan = :scan AND path = rows.path)
+      UNION ALL SELECT ${columns} FROM preserved WHERE scan = :scan AND ${range} ORDER BY path`
+    ).iterate({ scan, prefix, after })
     return rows as Iterable<Row>
   }
 

@@ -3,6 +3,7 @@ import * as Result from "effect/Result"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
+import type { DatabaseSync } from "node:sqlite"
 import { onTestFinished } from "vitest"
 import * as CopyState from "../../../../src/platform/kv/CopyState.ts"
 import * as Executor from "../../../../src/platform/kv/database/Executor.ts"
@@ -126,7 +127,12 @@ describe("a copy's file", () => {
     expect(copy.read(["a"])).toEqual([null])
   })
 
-  it.each(["DELETE FROM parts", "UPDATE OR REPLACE parts SET blob = 'b' WHERE blob = 'c'"])(
+  it.each([
+    "DELETE FROM parts",
+    "ALTER TABLE rows RENAME digest TO digesu",
+    "PRAGMA user_version = 0",
+    "UPDATE OR REPLACE parts SET blob = 'b' WHERE blob = 'c'"
+  ])(
     "is set aside after %s",
     (damage) => {
       const copy = open()
@@ -195,6 +201,24 @@ describe("a copy's file", () => {
     copy.close()
     expect(() => copy.run("inspect")).toThrow("a newer release")
     expect(Fs.readdirSync(Path.dirname(copy.file.path))).toEqual(["store.db"])
+  })
+
+  it.each<[string, (database: DatabaseSync) => unknown, RegExp]>([
+    ["a wrong statement", (database) => database.exec("SELECT nope FROM rows"), /^failed: .*no such column/],
+    ["a wrong binding", (database) => database.prepare("SELECT 1").get(1), /^failed: .*a bug in Shoal on Node/],
+    ["a missing method", (database) => Reflect.get(database, "nope")(), /^failed: .*a bug in Shoal on Node/],
+    ["a refused write", (database) => database.exec("PRAGMA query_only = ON; DELETE FROM rows"), /^disk: /]
+  ])("stays in place after %s, and names the cause", (_, fail, expected) => {
+    const { file, run } = filled()
+    const faults = [fail]
+    const open = (): DatabaseSync => {
+      const database = file.open()
+      faults.pop()?.(database)
+      return database
+    }
+    const reply = Executor.make({ ...file, open }, SqliteFile.make)(["inspect", undefined])
+    expect("reason" in reply ? `${reply.reason}: ${reply.message}` : "no failure").toMatch(expected)
+    expect(run("inspect")).toMatchObject({ state: { copy: "a" }, damaged: [] })
   })
 
   it("accepts only writes that add nothing once the store is full", () => {
