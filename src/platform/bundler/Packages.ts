@@ -7,6 +7,7 @@ import * as TextFile from "../../os/TextFile.ts"
 type Versions = Readonly<Record<string, string>>
 
 export interface Manifest {
+  readonly name?: unknown
   readonly type?: unknown
   readonly main?: unknown
   readonly exports?: unknown
@@ -56,6 +57,13 @@ export const findUp = (folder: string, ...names: ReadonlyArray<string>): string 
 
 /** Finds the enclosing package or repository. */
 export const projectOf = (folder: string): string => findUp(folder, "package.json", ".git") ?? folder
+
+/** Whether a directory is part of Shoal. The manifest decides, because an alias or a link can put it at any path. A
+ * user's project may have the same name, but not the command. */
+export const isInShoal = (folder: string): boolean => {
+  const { bin, name } = manifestOf(projectOf(folder))
+  return name === "shoal" && Object.hasOwn(Object(bin), "shoal")
+}
 
 /** Lists the members of the npm, pnpm or Yarn workspace at `root`. */
 export const membersOf = (root: string): ReadonlyArray<string> => {

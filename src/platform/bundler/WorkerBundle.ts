@@ -167,6 +167,15 @@ const modulesOf = ({ modules }: OutputChunk): WorkerBundle["modules"] =>
     ) => [withoutQuery(id), code ?? ""])
   )
 
+/** Matches an import as Rolldown prints it. A chunk's own lists of imports leave out `require` calls. */
+const importPattern = /(?:from|import|require)[ (]\s*"([^"\n]+)"/g
+
+/** Whether only Shoal's unused code imports a package. Other packages' imports count even if they were dropped, because
+ * deployed functions may rely on the runtime that those have selected. */
+const isDropped = ({ from, name }: Unbundled, { code }: OutputChunk): boolean =>
+  Packages.isInShoal(from) && !Path.isAbsolute(name) &&
+  !code.matchAll(importPattern).some(([, specifier = ""]) => Packages.nameOf(specifier) === name)
+
 /** Throws if the code does not compile or a required import is missing. */
 export const make = async (entry: string, options: Options): Promise<WorkerBundle> => {
   const { external = [], generated, keepsLocations } = options
@@ -209,7 +218,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       code: new TextEncoder().encode(SourceMap.attach(chunk)),
       exports: chunk.exports,
       modules: new Map([...modulesOf(chunk)].filter(([file]) => isOnDisk(file))),
-      unbundled: unbundled.sort((a, b) => a.name < b.name ? -1 : 1),
+      unbundled: unbundled.filter((each) => !isDropped(each, chunk)).sort((a, b) => a.name < b.name ? -1 : 1),
       inputs: [...new Set((await build.watchFiles).filter(isOnDisk).map(withoutQuery))],
       warnings: unresolved.map((log) => fromDiagnostic(entry, log))
     }
