@@ -116,6 +116,7 @@ export class Drain {
     } else {
       const searchedMs = now() - this.#search.since
       if (this.#search.departure === "before-drain") await this.#announce()
+      await this.#useLocalListener()
       await this.#stopEarly(() => true)
       if (listeners.isShared) await this.#servers.outlast()
       if (!await this.#awaitQuiet(now() - Math.min(searchedMs, searchMs / 2))) this.#logBusy()
@@ -160,6 +161,7 @@ export class Drain {
   async #closeListeners(lingerMs: number): Promise<void> {
     const { dispatcher, listeners, now } = this.#parts
     listeners.public?.stop()
+    await this.#useLocalListener()
     if (!listeners.isShared) {
       this.#lateAt = Math.min(this.#lateAt, now())
       if (dispatcher.hasLeft) await this.#stopEarly(({ hasEventLoop }) => !hasEventLoop)
@@ -168,6 +170,13 @@ export class Drain {
     listeners.stop()
     const sharedMs = listeners.isYielded ? handoverIdleMs : QuietMoment.requestMs
     this.#idleMs = listeners.isShared ? sharedMs : Math.min(lingerMs, QuietMoment.requestMs)
+  }
+
+  /** Makes the Node.js instances independent of the HTTP listener. This comes as late as possible, because a firewall
+   * may block the local one. */
+  async #useLocalListener(): Promise<void> {
+    const ports = await this.#parts.dispatcher.local.executor.useLocalListener?.() ?? new Set()
+    for (const client of this.#work.listClients()) client.adopt?.(ports)
   }
 
   #isLate(call: Call): boolean {

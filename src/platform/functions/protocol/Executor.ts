@@ -282,6 +282,9 @@ export interface Executor {
   readonly members?: number
   onWork?: ((from: Pick<StartSpec, "name" | "version">, report: WorkReport) => void) | undefined
   groupListener?: Group.Listener | undefined
+  /** Makes all present and future Node.js instances reach `SHOAL_SERVER` through the local listener. Resolves to the
+   * client ports of their open connections to the HTTP listener. */
+  useLocalListener?(): Promise<ReadonlySet<number>>
   /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>
 }

@@ -167,6 +167,8 @@ export const isIdle = "{\"isIdle\":true}"
 /** Like `isIdle`, but the worker must also have nothing that could wake it. */
 export const isDormant = "{\"isDormant\":true}"
 export const idle = "idle"
+/** The head of a stream that calls `LocalServer.activate`, and ends with its result. It may precede the `StartHead`. */
+export const useLocalListener = "{\"useLocalListener\":true}"
 
 /** Sent by a worker to its host. */
 export type FromWorker =

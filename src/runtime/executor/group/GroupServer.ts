@@ -87,6 +87,7 @@ export class GroupServer implements Member.Group {
   }
 
   #onRequest(stream: Mux.MuxStream, text: string): void {
+    if (text === Control.useLocalListener) return stream.end(LocalServer.activate())
     const request: GroupControl.Request<Control.StartHead> = JSON.parse(text)
     const member = this.members.get(request.member)
     switch (request._tag) {

@@ -83,6 +83,7 @@ export class InstanceServer {
 
   #onOpen(stream: Mux.MuxStream, text: string): void {
     const { hasBackgroundWork, isDormant } = this.#options
+    if (text === Control.useLocalListener) return stream.end(LocalServer.activate())
     if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
     if (text === Control.isDormant) {
       return stream.end(Buffer.from(!hasBackgroundWork() && isDormant?.() === true ? Control.idle : ""))

@@ -24,6 +24,7 @@ import * as HostEnvironment from "./HostEnvironment.ts"
 import { Hosts } from "./Hosts.ts"
 import { InstanceLimit, type System } from "./InstanceLimit.ts"
 import type * as Launcher from "./Launcher.ts"
+import { LocalSwitch } from "./LocalSwitch.ts"
 import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import { Quarantine } from "./Quarantine.ts"
@@ -104,6 +105,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
   readonly #cpu = new CpuWatch(Clock.system)
+  readonly #localSwitch = new LocalSwitch()
   #compileCache: CompileCache | undefined
   #groups: Groups | undefined
   /** The number of starts that have no worker yet. */
@@ -229,6 +231,7 @@ export class ExecutorPool implements Executor.Executor {
       ...this.#settings,
       clock: this.#clock,
       hosts: this.#hosts,
+      localSwitch: this.#localSwitch,
       memory: this.memory,
       locate: (name, path) => this.#locate(name, path),
       hasGrant: (name) => this.#sandboxes?.hasGrant(name) === true,
@@ -267,6 +270,10 @@ export class ExecutorPool implements Executor.Executor {
     return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor })
   }
 
+  useLocalListener(): Promise<ReadonlySet<number>> {
+    return this.#localSwitch.turnOn()
+  }
+
   async close(): Promise<void> {
     this.#closed = true
     this.#queue.close()
@@ -291,6 +298,7 @@ export class ExecutorPool implements Executor.Executor {
     slot.measure = () => worker.host.activityOf(worker)
     const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start, cpu: this.#cpu })
     this.#instances.set(worker, instance)
+    this.#localSwitch.add(worker)
     void worker.exited.then(() => {
       this.#instances.delete(worker)
       this.#spares.noteExit()

@@ -112,6 +112,12 @@ export class Connection implements ClientConnection {
     return known[key]
   }
 
+  adopt(ports: ReadonlySet<number>): void {
+    const { localAddress, remoteAddress, remotePort = 0 } = this.#options.socket
+    const isFromHere = remoteAddress === localAddress || this.peer.startsWith("127.")
+    this.isLocal ||= this.ingress === undefined && isFromHere && ports.has(remotePort)
+  }
+
   /** Returns when the connection was first seen idle, or Infinity while it is in use. On a public listener, the
    * connection counts as idle once a completed response has gone unread for `unreadMs`. */
   idleSince(now: number): number {

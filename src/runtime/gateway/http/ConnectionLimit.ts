@@ -46,8 +46,10 @@ export interface Options {
 export interface Client {
   /** Set if the client was accepted beyond the limit, and its requests must be rejected. */
   surplus: boolean
-  /** True if it arrived on the local listener. */
+  /** True if it arrived on the local listener, or has been adopted. */
   readonly isLocal?: boolean
+  /** Sets `isLocal` if it came to the HTTP listener from one of these ports on this machine. */
+  adopt?(ports: ReadonlySet<number>): void
   /** Returns when the client was first seen idle, or Infinity while it is busy. */
   idleSince(now: number): number
   close(): void

@@ -121,7 +121,7 @@ export interface Ingress {
 
 /** The members of `Connection` that an exchange uses. */
 export interface ClientConnection {
-  /** True if it arrived on the local listener. */
+  /** True if it is known to come from one of the node's own instances. */
   readonly isLocal?: boolean
   readonly peer: string
   /** Set if the connection arrived on a public listener. */
