@@ -27,12 +27,7 @@ export const addressOf = async (node: Running): Promise<string> => {
   return find() ?? Assert.fail(node.output)
 }
 
-export const check = async (
-  app: Project,
-  bin: string,
-  mode: typeof modes[number],
-  nodeJs = process.execPath
-): Promise<void> => {
+export const check = async (app: Project, bin: string, mode: typeof modes[number]): Promise<void> => {
   const HOME = Fs.mkdtempSync(Path.join(app.folder, "../home-"))
   const env = { HOME, ...mode === "isolated" && { SHOAL_KEY: Buffer.alloc(32, 7).toString("base64") } }
   const up = ["up", "--name", "a", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]
@@ -41,11 +36,11 @@ export const check = async (
     "isolated": [...up, "--isolation", "required"],
     "shoal dev": ["dev", "--nodes", "1", "--port", "0", "--json", "--data-dir", `${HOME}/.dev`, ".", "handler"]
   }
-  const node = app.start(nodeJs, [bin, ...args[mode]], env)
+  const node = app.start(process.execPath, [bin, ...args[mode]], env)
   try {
     const server = await addressOf(node)
     const shoal = (command: string, ...args: Array<string>) =>
-      app.run(nodeJs, [bin, command, "--server", server, ...args], env)
+      app.run(process.execPath, [bin, command, "--server", server, ...args], env)
     if (mode !== "shoal dev") await shoal("deploy", ".", "handler")
     Assert.equal(await text(`${server}/function/site/`), "200 <h1>Home</h1>")
     Assert.equal(await text(`${server}/function/site/download`), "200 <h1>Home</h1>")

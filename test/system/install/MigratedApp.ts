@@ -2,6 +2,7 @@
 import * as Assert from "node:assert/strict"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import process from "node:process"
 import { addressOf, text } from "./ExpressApp.ts"
 import { Project } from "./Project.ts"
 
@@ -28,10 +29,8 @@ export const main = async () => ({ statusCode: 200, body: path.join("tables", pr
   "pages/data/one.json": "1"
 }
 
-export const check = async (
-  folder: string,
-  { bin, nodeJs }: { readonly bin: string; readonly nodeJs: string }
-): Promise<void> => {
+export const check = async (folder: string, bin: string): Promise<void> => {
+  const nodeJs = process.execPath
   for (const [name, content] of Object.entries(files)) {
     Fs.mkdirSync(Path.dirname(Path.join(folder, name)), { recursive: true })
     Fs.writeFileSync(Path.join(folder, name), content)
