@@ -75,7 +75,7 @@ export default defineConfig({
       project("slow", 0, { include: [...Slow.files], setupFiles: ["test/tools/NoIo.ts"] }),
       project("smoke", 1, { include: smoke }),
       project("long", 2, { include: long, isolate: true }),
-      project("io", 3, { include: io }),
+      project("io", 3, { include: io, setupFiles: ["test/tools/InstalledPrograms.ts"] }),
       project("browser", 4, { include: browser, fileParallelism: false }),
       project("shared", 5, { include: shared, fileParallelism: false }),
       project("clusters", 6, { include: clusters, exclude: [...smoke, ...shared], fileParallelism: false }),

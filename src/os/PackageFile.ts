@@ -5,6 +5,7 @@ import * as Module from "node:module"
 import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
+import * as EntryPoint from "./EntryPoint.ts"
 
 /** Converts a path under `src` to its path in the built package: `runtime/gateway` becomes `gateway`. Entry points have
  * the same path in every release. */
@@ -41,7 +42,7 @@ export const find = (name: string, beside: () => URL): URL => {
   let own: URL | undefined
   try {
     own = beside()
-    if (Fs.existsSync(own)) return own
+    if (Fs.existsSync(own)) return EntryPoint.url(own)
   } catch {
     // CommonJS bundles have no `import.meta.url`.
   }

@@ -4,14 +4,14 @@ import { once } from "node:events"
 import * as Fs from "node:fs/promises"
 import process from "node:process"
 import { text } from "node:stream/consumers"
-import { fileURLToPath } from "node:url"
 import * as Directory from "../../os/Directory.ts"
+import * as EntryPoint from "../../os/EntryPoint.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import { type Profile, Sandbox } from "../../runtime/executor/sandbox/Sandbox.ts"
 import type { Input, Output, Report } from "../../runtime/executor/ScanMessages.ts"
 import * as VolumePause from "./VolumePause.ts"
 
-const scanMain = fileURLToPath(new URL("../../runtime/executor/ScanMain.ts", import.meta.url))
+const scanMain = EntryPoint.path(new URL("../../runtime/executor/ScanMain.ts", import.meta.url))
 
 const invalid = (): Error => new Error("the process that reads the volume sent invalid data")
 

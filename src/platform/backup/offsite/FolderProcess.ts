@@ -7,12 +7,12 @@ import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
 import process from "node:process"
-import { fileURLToPath } from "node:url"
+import * as EntryPoint from "../../../os/EntryPoint.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { OffsiteError } from "./Destination.ts"
 import type { Operations, Reply, Request } from "./FolderMessages.ts"
 
-const main = fileURLToPath(new URL("./FolderMain.ts", import.meta.url))
+const main = EntryPoint.path(new URL("./FolderMain.ts", import.meta.url))
 
 export const deadlineMs = 60_000
 /** The limit for each directory. The kernel can keep a killed process until its share returns. */

@@ -9,6 +9,7 @@ import process from "node:process"
 import * as Clock from "../../../os/Clock.ts"
 import { CpuClock } from "../../../os/CpuClock.ts"
 import * as CpuWait from "../../../os/CpuWait.ts"
+import * as EntryPoint from "../../../os/EntryPoint.ts"
 import * as Memory from "../../../os/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -96,7 +97,8 @@ export class ExecutorHost implements Host {
     this.#options = options
     const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
     this.exited = promise
-    const program = runtimes[options.runtime]
+    const { flags, main } = runtimes[options.runtime]
+    const program = { flags, main: EntryPoint.url(main) }
     const { child, drain, send } = options.launcher.launch(program, options.env, (message) => this.#receive(message))
     this.#child = child
     this.#send = send

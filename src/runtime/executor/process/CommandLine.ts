@@ -6,7 +6,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
-import { fileURLToPath } from "node:url"
+import * as EntryPoint from "../../../os/EntryPoint.ts"
 import * as Scripts from "../../../platform/functions/Scripts.ts"
 import * as MemoryWatch from "../host/MemoryWatch.ts"
 import * as LaunchFile from "./LaunchFile.ts"
@@ -66,9 +66,9 @@ done
 const writeStandIns = ({ memoryMb, root }: Options, nodePath: string): string => {
   const directory = Path.join(root, ".shoal-bin")
   const { quote } = Scripts
-  const resolver = [process.execPath, fileURLToPath(scriptMain), root, nodePath].map(quote).join(" ")
+  const resolver = [process.execPath, EntryPoint.path(scriptMain), root, nodePath].map(quote).join(" ")
   const resolve = `program=$(NODE_OPTIONS= ${resolver} "\${0##*/}" "$@") || exit; eval "$program"; exit`
-  const flags = quote([...nodeFlags(memoryMb), `--import=${preload.href}`].join(" "))
+  const flags = quote([...nodeFlags(memoryMb), `--import=${EntryPoint.url(preload).href}`].join(" "))
   Fs.rmSync(directory, { recursive: true, force: true })
   Fs.mkdirSync(directory)
   const write = (name: string, text: string): void =>

@@ -3,7 +3,7 @@
 import type { ChildProcess } from "node:child_process"
 import type { Duplex } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"
-import { fileURLToPath } from "node:url"
+import * as EntryPoint from "../../../os/EntryPoint.ts"
 import * as KernelFiles from "../../../os/KernelFiles.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
@@ -15,7 +15,7 @@ import * as Output from "../process/Output.ts"
 import { MemoryMonitor } from "./MemoryMonitor.ts"
 import type { Sandbox } from "./Sandbox.ts"
 
-const main = fileURLToPath(new URL("../SandboxMain.ts", import.meta.url))
+const main = new URL("../SandboxMain.ts", import.meta.url)
 const systemStackKb = Number(/^Max stack size +(\d+)/m.exec(KernelFiles.read("/proc/self/limits"))?.[1] ?? Infinity) /
   1024
 
@@ -43,7 +43,7 @@ export const argumentsOf = (
   ...flags,
   ...data.group === undefined ? [] : ["--experimental-vm-modules"],
   ...Limits.toFlags(memoryMb, systemStackKb, data.group && groupYoungForMb),
-  main,
+  EntryPoint.path(main),
   JSON.stringify(data)
 ]
 

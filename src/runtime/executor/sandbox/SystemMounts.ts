@@ -4,7 +4,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import { fileURLToPath } from "node:url"
+import * as EntryPoint from "../../../os/EntryPoint.ts"
 
 const programs = "/usr /bin /sbin /lib /lib32 /lib64 /nix/store /sys/devices/system/cpu /var/lib/gems".split(" ")
 
@@ -41,7 +41,7 @@ export const temporary = (): ReadonlyArray<
 /** Lists the files of Node.js and of the executor. They are named individually, because they may be installed beside
  * private files, in a home directory or in the data directory. */
 const installation = (): ReadonlyArray<string> => {
-  const host = fileURLToPath(new URL("../HostMain.ts", import.meta.url))
+  const host = EntryPoint.path(new URL("../HostMain.ts", import.meta.url))
   const code = Path.resolve(host, host.endsWith(".ts") ? "../../.." : "..")
   const root = Path.dirname(code)
   Object.assign(process.report, { excludeNetwork: true })
