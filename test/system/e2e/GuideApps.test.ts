@@ -1,36 +1,244 @@
-/** Runs the functions in the README and in the guides to data, as they are printed. */
-import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+/** Deploys every function in the README and the manual, as it is printed, from a project that has installed the
+ * tarball. Each deploy checks the function's runtime and size. */
+import { afterAll, beforeAll, expect, it, onTestFinished } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import { createHmac } from "node:crypto"
+import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
-import { root } from "../../../src/build/docs/Repository.ts"
-import { blockOf } from "../../docs/CodeBlocks.ts"
+import { pages, read, root } from "../../../src/build/docs/Repository.ts"
+import { type Block, blockOf, blocksOf } from "../../docs/CodeBlocks.ts"
+import { LocalPostgres } from "../../platform/jobs/store/LocalPostgres.ts"
+import * as Installed from "../../tools/Installed.ts"
+import { Project } from "../install/Project.ts"
 import * as Site from "./Site.ts"
 
+type Files = Record<string, string>
+
+interface Expected {
+  readonly runtime: "worker" | "process" | "static"
+  /** Limits the upload, in which base64 makes a bundle a third larger. */
+  readonly maxKb: number
+}
+
+const tiny: Expected = { runtime: "worker", maxKb: 5 }
+const tinyApp: Expected = { runtime: "process", maxKb: 5 }
+const routed: Expected = { runtime: "worker", maxKb: 250 }
+const withEffect: Expected = { runtime: "worker", maxKb: 1800 }
+
+const guide = (name: string, text: string): string => blockOf(`docs/functions/${name}.md`, text)
+
+/** The code of every test in this file, and the examples that other files run. */
+const covered = new Set([
+  // `Templates.extended.test.ts` has the toolchains for these.
+  guide("python-and-go", "functions_framework"),
+  guide("python-and-go", "package main"),
+  // This server embeds a member, and `install/main.ts` runs it.
+  blockOf("docs/library/express.md", "// server.js")
+])
+
 let site: Site.Site
-beforeAll(async () => void (site = await Site.start(3, { args: ["--isolation=required"] })))
+let project: Project
+
+beforeAll(async () => {
+  const { bin, tarball } = Installed.get()
+  site = await Site.start(3, { entry: bin, args: ["--isolation=required"] })
+  project = new Project(Path.join(site.cluster.folder, "projects"))
+  await project.install(tarball, Path.join(root, "test/system/install/newest"))
+  Fs.symlinkSync(Path.join(root, "node_modules/pg"), Path.join(project.folder, "node_modules/pg"))
+})
 afterAll(() => site?.cluster.stop())
 
-it.each([
-  ["readme", "README.md", "// visits.js", "--kv=STATS"],
-  ["store", "docs/functions/data.md", "--kv STATS", "--kv=STATS"],
-  ["volume", "docs/functions/data.md", "--volume data", "--volume=data"]
-])("counts visits through every node, with the %s example", async (name, page, text, flag) => {
-  await site.run(
-    "deploy",
-    `${site.write(name, { "visits.js": blockOf(page, text) })}/visits.js`,
-    `--name=${name}`,
-    flag
-  )
-  for (const [at, node] of site.cluster.nodes.entries()) {
-    expect((await node.call(`/function/${name}`)).body).toMatch(new RegExp(`^(Visit )?${at + 1}\n?$`))
+interface Example {
+  readonly write: (files: Files) => void
+  /** Runs commands with the project's own CLI, and checks each deploy among them. */
+  readonly deploy: (commands: string, ...expected: ReadonlyArray<Expected>) => Promise<void>
+}
+
+const deployIn = (directory: string): Example["deploy"] => async (commands, ...expected) => {
+  const server = site.cluster.node("n1").http
+  const results = Fs.mkdtempSync(Path.join(site.cluster.folder, "results-"))
+  const script = `cd ${directory}; shoal() { n=$((n + 1)); command shoal "$@" --json > "${results}/$n"; }
+    ${commands.replaceAll("http://127.0.0.1:8080", server)}`
+  await project.run("sh", ["-ec", script], { ...site.env, SHOAL_SERVER: server, no_proxy: "*" })
+
+  expect(Fs.readdirSync(results)).toHaveLength(expected.length)
+  for (const [index, { maxKb, runtime }] of expected.entries()) {
+    const deployed = JSON.parse(read(`${results}/${index + 1}`))
+    expect(deployed.runtime, deployed.runtimeReason).toBe(runtime)
+    expect(deployed.uploadedBytes, deployed.name).toBeLessThan(maxKb * 1000)
   }
+}
+
+/** Declares a test that starts with `files` in a directory of its own. */
+const example = (title: string, files: Files, run: (example: Example) => Promise<void>): void => {
+  for (const code of Object.values(files)) covered.add(code)
+  it(title, () => {
+    const directory = title.replace(/\W+/g, "-")
+    site.write(directory, files)
+    return run({ write: (changes) => void site.write(directory, changes), deploy: deployIn(directory) })
+  })
+}
+
+const get = async (path: string): Promise<string> => (await site.cluster.node("n1").call(`/function/${path}`)).body
+
+const post = async (path: string, body: string): Promise<string> =>
+  (await site.cluster.node("n1").call(`/function/${path}`, { method: "POST", body })).body
+
+const output = (): string => site.cluster.nodes.map(({ stderr }) => stderr).join("")
+
+/** A guide to functions counts every export, because a route can name any of them. */
+const isFunction = ({ code, language, page }: Block): boolean =>
+  !["sh", "text"].includes(language) &&
+  (/^\s*export (?:default|(?:const|(?:async )?function) (?:handler|scheduled|GET|POST)\b)/m.test(code) ||
+    /\bmodule\.exports\b|^exports\.|\.listen\(|^func main\(|^@\w+\./m.test(code) ||
+    (/^README|\/(?:functions|getting-started)\//.test(page) && /^\s*export /m.test(code)))
+
+it("has a test for every function in the manual", () => {
+  expect(pages.flatMap(blocksOf).filter((block) => isFunction(block) && !covered.has(block.code))).toEqual([])
 })
 
-it("counts each signed donation once", async () => {
+const counters = [
+  { name: "readme", code: blockOf("README.md", "// visits.js"), flag: "--kv STATS", expected: tiny },
+  { name: "store", code: guide("data", "--kv STATS"), flag: "--kv STATS", expected: tiny },
+  { name: "volume", code: guide("data", "--volume data"), flag: "--volume data", expected: tinyApp }
+]
+
+for (const { code, expected, flag, name } of counters) {
+  example(`counts visits through every node, with the ${name} example`, { "visits.js": code }, async ({ deploy }) => {
+    await deploy(`shoal deploy visits.js --name ${name} ${flag}`, expected)
+    for (const [at, node] of site.cluster.nodes.entries()) {
+      expect((await node.call(`/function/${name}`)).body).toMatch(new RegExp(`^(Visit )?${at + 1}\n?$`))
+    }
+  })
+}
+
+example("greets by name", { "greet.ts": blockOf("docs/package.md", "// hello.ts") }, async ({ deploy }) => {
+  await deploy("shoal deploy greet.ts", tiny)
+  expect(await get("greet?name=Ada")).toBe("Hello, Ada!\n")
+})
+
+example("passes the path and the call ID", { "call.ts": guide("writing", "context.callId") }, async ({ deploy }) => {
+  await deploy("shoal deploy call.ts", tiny)
+  const { body, headers } = await site.cluster.node("n1").call("/function/call/a")
+  expect(JSON.parse(body)).toEqual({ path: "/a", callId: headers["x-call-id"] })
+})
+
+example("serves an Effect HttpApi to its typed client", {
+  "orders.ts": guide("writing", "Functions.serve"),
+  "client.ts": `import { Effect } from "effect"
+    import { Functions } from "shoal"
+    import { OrdersApi } from "./orders.ts"
+    export default () => Effect.runPromise(Effect.scoped(Effect.gen(function*() {
+      ${guide("writing", "Functions.client")}
+      return new Response(order)
+    })))`
+}, async ({ deploy }) => {
+  await deploy("shoal deploy orders.ts; shoal deploy client.ts", withEffect, withEffect)
+  expect(await get("orders/7")).toBe(`"order 7"`)
+  expect(await get("client")).toBe("order 7")
+})
+
+example("serves an Effect RpcGroup", {
+  "rpc.ts": blockOf("docs/api/Functions.md", "export default")
+}, async ({ deploy }) => {
+  await deploy("shoal deploy rpc.ts", withEffect)
+  const request = { _tag: "Request", id: "1", tag: "Count", payload: null, headers: [] }
+  expect(await post("rpc", `${JSON.stringify(request)}\n`)).toContain(`{"_tag":"Success","value":3}`)
+})
+
+example("stores a session through a binding and through an import", {
+  "session.js": guide("kv", "export default"),
+  "imported.js": `${guide("kv", "shoal/kv")}export default async () => Response.json(await sessions.increment("n"))`
+}, async ({ deploy }) => {
+  await deploy("shoal deploy session.js --kv SESSIONS", tiny)
+  await deploy("shoal deploy imported.js --kv SESSIONS", { runtime: "worker", maxKb: 50 })
+  expect(await get("session")).toBe(`{"theme":"dark"}`)
+  expect(await get("imported")).toBe("1")
+})
+
+example("queries PostgreSQL", { "clock.js": guide("data", "pg.Pool") }, async ({ deploy }) => {
+  const postgres = new LocalPostgres()
+  onTestFinished(() => postgres.remove())
+  await postgres.start()
+  await site.attempt(["secret", "set", "DATABASE_URL"], { input: postgres.url })
+
+  await deploy("shoal deploy clock.js --secret DATABASE_URL", { runtime: "worker", maxKb: 350 })
+  expect(JSON.parse(await get("clock"))).toEqual([{ now: expect.any(String) }])
+})
+
+example("enqueues a job", {
+  "checkout.js": guide("jobs", "context.enqueue"),
+  "mailer.js": `export default async (request) => new Response(console.log("mailed " + (await request.json()).to))`
+}, async ({ deploy }) => {
+  await deploy("shoal deploy mailer.js; shoal deploy checkout.js", tiny, tiny)
+  expect(JSON.parse(await post("checkout", `{"id":"1","email":"ada"}`))).toEqual({ callId: expect.any(String) })
+  await expect.poll(output).toContain("mailed ada")
+})
+
+example("runs a scheduled report", { "report.js": guide("schedules", "// report.js") }, async ({ deploy }) => {
+  await deploy(guide("schedules", "shoal deploy report.js").split("\n")[0] ?? "", tiny)
+  await site.run("schedules", "run", "report")
+  await expect.poll(output).toMatch(/sending the report for \d{4}-/)
+})
+
+const handlers = (names: ReadonlyArray<string>): Files =>
+  Object.fromEntries(names.map((name) => [`${name}.js`, guide("routes", `// ${name}.js`)]))
+
+example("stores a to-do, and then adds static files and a scheduled cleanup", {
+  "function.json": guide("routes", "/todos/:id"),
+  ...handlers(["todos", "cleanup"])
+}, async ({ deploy, write }) => {
+  await deploy(guide("routes", "Buy milk"), routed)
+  expect(await get("api/todos/1")).toBe("Buy milk")
+
+  const config = { ...JSON.parse(guide("routes", "/todos/:id")), ...JSON.parse(guide("routes", `"static"`)) }
+  config.routes.push(JSON.parse(guide("routes", `"schedule"`)))
+  write({ "function.json": JSON.stringify(config), "public/index.html": "To-dos" })
+  await deploy("shoal deploy . --name api", { ...routed, runtime: "process" })
+  expect(await get("api/")).toBe("To-dos")
+  expect(await get("api/todos")).toBe(`[{"name":"1"}]`)
+  await site.run("schedules", "run", "api")
+  await expect.poll(() => get("api/todos")).toBe("[]")
+})
+
+const types = ["node", "vercel", "lambda", "netlify"]
+
+example("passes a path parameter to each type of handler", {
+  "function.json": guide("routes", "/node/:name"),
+  ...handlers(types)
+}, async ({ deploy }) => {
+  await deploy("shoal deploy . --name types", routed)
+  for (const type of types) expect(await get(`types/${type}/Ada`), type).toBe("Hello, Ada")
+})
+
+example("deploys to each runtime", {
+  "hello.js": `export default () => new Response("Hello")`,
+  "shop/package.json": guide("runtimes", `"scripts"`),
+  "shop/server.js": guide("runtimes", "// server.js"),
+  "site/index.html": "Hello"
+}, async ({ deploy }) => {
+  await deploy(guide("runtimes", "--runtime process"), tiny, tinyApp, { runtime: "static", maxKb: 5 }, tinyApp)
+  for (const name of ["hello", "shop", "site"]) expect(await get(`${name}/`), name).toBe("Hello")
+})
+
+example("keeps the state of grouped functions apart", {
+  "function.json": guide("groups", `"group"`),
+  "index.js": guide("groups", "let calls")
+}, async ({ deploy }) => {
+  await deploy("shoal deploy . --name cart; shoal deploy . --name stock", tiny, tiny)
+  expect(await site.run("functions", "cart")).toContain("shop")
+  expect(await get("cart")).toBe(`{"calls":1}`)
+  expect(await get("cart")).toBe(`{"calls":2}`)
+  expect(await get("stock")).toBe(`{"calls":1}`)
+})
+
+example("counts each signed donation once", {
+  "function.json": read("examples/donations/function.json"),
+  "index.js": read("examples/donations/index.js")
+}, async ({ deploy }) => {
   await site.attempt(["secret", "set", "WEBHOOK_SECRET"], { input: "right-secret" })
-  await site.run("deploy", Path.join(root, "examples/donations"), "--domain=donations.site.test")
+  await deploy("shoal deploy . --domain=donations.site.test", { runtime: "worker", maxKb: 10 })
   const url = `${site.cluster.node("n1").http}/function/donations`
   const script = blockOf("docs/getting-started/first-app.md", "openssl dgst")
   const send = async (secret: string) =>
