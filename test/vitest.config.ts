@@ -1,50 +1,30 @@
-/** The test projects. A file's path selects its project:
- *
- * - `extended` (`*.extended.test.ts`) has the slow matrices and soaks, which only `npm run test:extended` runs.
- * - `smoke` deploys and calls apps on real nodes. `npm test` runs it along with `unit`.
- * - `clusters` (`test/system/e2e`) starts real nodes, and `shared` (`*.shared.test.ts`) starts one cluster for all its files.
- * - `browser` opens the dashboard in Chromium.
- * - `guide` follows the going-live guide, and `hosting` has the other tests with systemd, containers and proxies.
- * - `trials` tests full upgrades on those platforms with `npm run test:extended -- release`.
- * - `packages` deploys popular npm packages, and `apps` builds real web frameworks.
- * - Elsewhere, `io` (`*.io.test.ts`) starts processes or opens sockets, `long` (`*.long.test.ts`) runs long
- *   simulations, `slow` has the files that `tools/Slow.ts` lists, and `unit` has the rest.
+/** Configures the test projects, whose files `tools/Projects.ts` selects.
  *
  * Files in a worker share their modules, so tests must undo any global changes. Each long test file gets its own
  * process, because hundreds of simulated clusters would exhaust the memory of one. */
+import * as Os from "node:os"
 import * as Path from "node:path"
+import process from "node:process"
 import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
-import * as Slow from "./tools/Slow.ts"
+import * as Projects from "./tools/Projects.ts"
+import * as FileReporter from "./tools/queue/FileReporter.ts"
 
 const root = Path.resolve(import.meta.dirname, "..")
 
 /** Catches hung tests only. Wall time is too unreliable on a busy machine to enforce speed. */
 const hangs = 1_200_000
 
-const smoke = ["test/system/e2e/Deploy.test.ts"]
-const extended = ["test/**/*.extended.test.ts"]
-const shared = ["test/system/e2e/*.shared.test.ts"]
-const guide = ["test/system/hosting/GoingLive.test.ts"]
-const clusters = ["test/system/e2e/**/*.test.ts"]
-const browser = ["test/system/browser/**/*.test.ts"]
-const hosting = ["test/system/hosting/**/*.test.ts"]
-const packages = ["test/system/packages/**/*.test.ts"]
-const apps = ["test/system/apps/*.test.ts"]
-const trials = ["test/system/hosting/releases/*.trial.ts"]
-const io = ["test/**/*.io.test.ts"]
-const long = ["test/**/*.long.test.ts"]
-
-/** The projects that `npm test` runs. */
-export const quick = ["unit", "smoke"]
+const report = process.env[FileReporter.variable]
 
 const project = (
-  name: string,
+  name: Projects.Name,
   groupOrder: number,
-  test: TestProjectInlineConfiguration["test"]
+  test: TestProjectInlineConfiguration["test"] = {}
 ): TestProjectInlineConfiguration => ({
   root,
   test: {
     name,
+    include: [...Projects.filesOf(name)],
     isolate: false,
     // The simulations allocate heavily, and a larger young generation makes them about 20% faster.
     execArgv: ["--max-semi-space-size=64"],
@@ -54,41 +34,40 @@ const project = (
     hookTimeout: hangs,
     expect: { poll: { timeout: 60_000 } },
     sequence: { groupOrder },
-    ...test,
-    setupFiles: ["test/tools/FileCost.ts", test?.setupFiles ?? []].flat(),
-    exclude: [...test?.exclude ?? [], ...name === "extended" ? [] : extended]
+    ...test
   }
 })
+
+const noIo = "test/tools/NoIo.ts"
+const lowPriority = "test/tools/LowPriority.ts"
+const serial = { fileParallelism: false }
 
 export default defineConfig({
   root,
   test: {
-    reporters: ["default", Path.join(import.meta.dirname, "tools/SummaryReporter.ts")],
+    // A job's log keeps everything. Elsewhere, only a test that fails shows its output.
+    silent: report === undefined && "passed-only",
+    reporters: [
+      ...report === undefined ? [process.stdout.isTTY ? "default" : "dot"] : ["default", FileReporter.make(report)],
+      Path.join(import.meta.dirname, "tools/SummaryReporter.ts")
+    ],
     globalSetup: Path.join(import.meta.dirname, "tools/TestRun.ts"),
-    maxWorkers: 2,
+    maxWorkers: Os.availableParallelism(),
     projects: [
-      project("unit", 0, {
-        include: ["test/**/*.test.ts"],
-        exclude: [...clusters, ...browser, ...hosting, ...io, ...long, ...packages, ...apps, ...Slow.files],
-        setupFiles: ["test/tools/NoIo.ts"]
-      }),
-      project("slow", 0, { include: [...Slow.files], setupFiles: ["test/tools/NoIo.ts"] }),
-      project("smoke", 1, { include: smoke }),
-      project("long", 2, { include: long, isolate: true }),
-      project("io", 3, { include: io, setupFiles: ["test/tools/InstalledPrograms.ts"] }),
-      project("browser", 4, { include: browser, fileParallelism: false }),
-      project("shared", 5, { include: shared, fileParallelism: false }),
-      project("clusters", 6, { include: clusters, exclude: [...smoke, ...shared], fileParallelism: false }),
-      project("guide", 7, { include: guide }),
-      project("packages", 8, {
-        include: packages,
-        fileParallelism: false,
-        globalSetup: "test/system/packages/Corpus.ts"
-      }),
-      project("hosting", 9, { include: hosting, exclude: guide, fileParallelism: false }),
-      project("apps", 10, { include: apps, fileParallelism: false }),
-      project("extended", 11, { include: extended, fileParallelism: false, maxConcurrency: 2 }),
-      project("trials", 12, { include: trials, fileParallelism: false })
+      project("smoke", 0),
+      project("unit", 0, { setupFiles: [noIo] }),
+      project("slow", 0, { setupFiles: [noIo, lowPriority] }),
+      project("long", 1, { setupFiles: [lowPriority], isolate: true }),
+      project("io", 2, { setupFiles: ["test/tools/InstalledPrograms.ts"] }),
+      project("browser", 3, serial),
+      project("shared", 4, serial),
+      project("clusters", 5, serial),
+      project("guide", 6),
+      project("packages", 7, { ...serial, globalSetup: "test/system/packages/Corpus.ts" }),
+      project("hosting", 8, serial),
+      project("apps", 9, serial),
+      project("extended", 10, { ...serial, maxConcurrency: 2 }),
+      project("trials", 11, serial)
     ]
   }
 })

@@ -1,7 +1,7 @@
 /** The package as users get it: packed with `npm pack`, and installed globally outside the checkout.
  *
- * A run that covers several suites installs it once and names the directory in `SHOAL_TEST_INSTALLATION`. Otherwise,
- * it is installed on first use, and reused until a packed source file changes. */
+ * It is installed on first use, and reused until a packed source file changes. `SHOAL_TEST_INSTALLATION` names the
+ * directory for the jobs of a CI run. */
 import { execFileSync } from "node:child_process"
 import { createHash } from "node:crypto"
 import * as Fs from "node:fs"
@@ -66,13 +66,17 @@ export const install = (prefix: string, changes: ReadonlyMap<string, string> = n
 /** Installs the checkout's last commit, as the manual describes. */
 export const installFromGit = (prefix: string): Installation => packAndInstall(prefix, prefix, `git+file://${root}`)
 
+/** Where this checkout's installation is kept. A test run's own temporary directory would not outlive it. */
+export const cachedPrefix = (): string => {
+  const temporary = Fs.realpathSync(Fs.existsSync("/tmp") ? "/tmp" : Os.tmpdir())
+  return Path.join(temporary, `shoal-installed-${createHash("sha256").update(root).digest("hex").slice(0, 8)}`)
+}
+
 const installIfChanged = (): Installation => {
   const hash = createHash("sha256")
   for (const file of sources()) hash.update(file).update(Fs.readFileSync(Path.join(root, file)))
   const digest = hash.digest("hex")
-  // A test run's own temporary directory would not outlive it.
-  const temporary = Fs.realpathSync(Fs.existsSync("/tmp") ? "/tmp" : Os.tmpdir())
-  const prefix = Path.join(temporary, `shoal-installed-${createHash("sha256").update(root).digest("hex").slice(0, 8)}`)
+  const prefix = cachedPrefix()
   const stamp = Path.join(prefix, "sources.sha256")
   if (Fs.existsSync(stamp) && Fs.readFileSync(stamp, "utf8") === digest) return at(prefix)
   Fs.rmSync(prefix, { recursive: true, force: true })

@@ -6,6 +6,9 @@ export interface Counts {
   readonly skipped: number
 }
 
+export const none: Counts = { passed: 0, failed: 0, skipped: 0 }
+export const failure: Counts = { ...none, failed: 1 }
+
 export const render = ({ failed, passed, skipped }: Counts): string =>
   `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}`
 

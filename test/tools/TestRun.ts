@@ -1,6 +1,7 @@
 /** Gives a test run its own TMPDIR and a guard process that cleans up afterward. Used as vitest's `globalSetup` and
- * by `suites.ts`. */
+ * by the queue. */
 import { spawn } from "node:child_process"
+import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -14,8 +15,10 @@ export interface TestRun {
   readonly folder: string
   /** A process that is started with these variables belongs to the run. */
   readonly env: Record<string, string>
-  /** Kills and returns the processes that do not exit on their own. */
-  readonly leftovers: () => Promise<ReadonlyArray<Leftovers.Process>>
+  /** Kills and returns the processes that do not exit on their own, apart from the children of `supervisor`. */
+  readonly leftovers: (supervisor?: number) => Promise<ReadonlyArray<Leftovers.Process>>
+  /** Cleans up without waiting for this process to exit. */
+  readonly end: () => Promise<void>
 }
 
 export const begin = (): TestRun => {
@@ -25,6 +28,7 @@ export const begin = (): TestRun => {
     stdio: ["pipe", "ignore", "inherit"]
   })
   guard.unref()
+  const swept = once(guard, "exit")
   // keep the compile cache between runs
   const compileCache = process.env["NODE_COMPILE_CACHE"] ?? Path.join(root, "node_modules/.cache/compiled")
   // vitest's workers are children of this process and exit later
@@ -32,10 +36,15 @@ export const begin = (): TestRun => {
   return {
     folder,
     env: { TMPDIR: folder, NODE_COMPILE_CACHE: compileCache },
-    leftovers: async () => {
-      const left = await Leftovers.wait(folder, isExpected)
+    leftovers: async (supervisor) => {
+      const left = await Leftovers.wait(folder, (one) => isExpected(one) || one.parent === supervisor)
       Leftovers.end(left)
       return left
+    },
+    end: async () => {
+      guard.ref()
+      guard.stdin.destroy()
+      await swept
     }
   }
 }

@@ -1,9 +1,21 @@
 #!/usr/bin/env bash
-# Runs one of the 0.1.0 compatibility scripts against the packed package: compat.sh api|cli|data|old-node
-#
-# The scripts test the package in the current directory, so this one gives them a project that contains no sources.
+# Runs one of a release's compatibility checks against the packed package: compat.sh RELEASE CHECK
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
+release=$1
+shift
+# Only a hang reaches the scripts' timeouts.
+export SHOAL_COMPAT_PATIENCE=10
+
+if [ "$release" != 0.1.0 ]; then
+  SHOAL_COMPAT_PACKAGE=${SHOAL_TEST_INSTALLATION:+$SHOAL_TEST_INSTALLATION/shoal.tgz}
+  # The runner of 0.2.0 takes no arguments, so this calls each release's library.
+  . "$root/test/compat/$release/lib.sh"
+  try "$1"
+  exit
+fi
+
+# The scripts of 0.1.0 test the package in the current directory, so they get a project that contains no sources.
 project=$(mktemp -d "${TMPDIR:-/tmp}/shoal-project.XXXXXX")
 trap 'rm -rf "$project"' EXIT
 cd "$project"

@@ -3,19 +3,15 @@ import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import config, { quick } from "../vitest.config.ts"
+import { quick } from "./Projects.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const args = process.argv.slice(2)
 const hasPath = args.some((argument) => argument.startsWith("test/") || Fs.existsSync(argument))
 
 if (!hasPath) {
-  const projects = (config.test?.projects ?? []).map((project) => (project as { test: { name: string } }).test.name)
   console.log(
-    `Running the suites ${quick.join(" and ")}.\n` +
-      `Left out: ${projects.filter((name) => !quick.includes(name)).join(", ")}, install, lifecycle and compat.\n` +
-      "Use `npm test -- PATH` for every test under a path, `npm run test:all` for CI's full level, " +
-      "and `npm run test:extended` for the rest."
+    "Running the quick tests. Use `npm test -- PATH` for every test under a path, and `.ci/run` for the gate."
   )
 }
 const projects = hasPath ? [] : quick.map((name) => `--project=${name}`)

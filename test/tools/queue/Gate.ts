@@ -1,4 +1,4 @@
-/** The files that CI's gate runs from the two projects that are too slow to run whole. `FileCost.ts` measures them. */
+/** The gate's files from the two projects that are too slow to run whole, and the tasks that every change needs. */
 
 /** All but the seed sweeps of the control plane and of leader election, which cost more than the rest together. */
 export const long: ReadonlyArray<string> = [
@@ -45,3 +45,13 @@ export const clusters: ReadonlyArray<string> = [
   // Projects written for earlier releases
   "EarlierProjects"
 ].map((name) => `test/system/e2e/${name}.test.ts`)
+
+/** The suites and tasks that `--changed` runs after any change. */
+export const always: ReadonlyArray<string> = [
+  "static",
+  "test",
+  "test/system/e2e/Features.test.ts",
+  "test/system/e2e/PausedMaster.test.ts",
+  "compat-0.8.0:data",
+  "upgrade-0.8.0"
+]

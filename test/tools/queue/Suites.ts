@@ -1,0 +1,238 @@
+/** Declares every task that CI can run, suite by suite. */
+import process from "node:process"
+import * as NodeVersions from "../../system/install/NodeVersions.ts"
+import type { CommandLine } from "../Privileges.ts"
+import type * as Programs from "../Programs.ts"
+import * as Projects from "../Projects.ts"
+import * as Gate from "./Gate.ts"
+import type { Task } from "./Task.ts"
+
+type Options = Partial<Task> & Pick<Task, "levels">
+
+const gate = { levels: ["gate", "full"] } as const
+/** For the short form of a task that `full` runs whole. */
+const gateOnly = { levels: ["gate"] } as const
+const full = { levels: ["full"] } as const
+const alone = { kind: "exclusive", access: "host", timeoutMs: 3 * 3_600_000 } as const
+const extended = { ...alone, levels: ["extended"] } as const
+const onRequest = { ...alone, levels: [] } as const
+
+const compute = { kind: "compute", needs: [] } as const
+const online = { access: "online" } as const
+
+/** The programs that any test with real processes may start. */
+const basics: ReadonlyArray<Programs.Name> = [
+  "bwrap",
+  "curl",
+  "openssl",
+  "pg_ctlcluster",
+  "ssh",
+  "systemctl",
+  "/usr/bin/php",
+  "/usr/bin/python3"
+]
+
+const needing = (...needs: ReadonlyArray<Programs.Name>) => ({ needs: [...basics, ...needs] })
+
+const containers = ["mmdebstrap", "podman", "runc", "docker-registry", "iptables", "pebble"] as const
+const podmanNetwork = ["/usr/lib/podman/netavark", "/usr/lib/podman/aardvark-dns"] as const
+const kubernetes = ["kubelet", "etcd", "coredns", "containerd", "/usr/lib/cni"] as const
+const proxies = ["nginx", "haproxy", "caddy"] as const
+const languages = ["gunicorn", "uvicorn", "go", "cc", "pip3"] as const
+const stores = ["/usr/bin/redis-server", "weed", "minio", "litestream"] as const
+
+const defaults = { kind: "processes", access: "offline", needs: basics } as const
+
+/** A command, which counts as one test unless it ends with a summary. `id` is `SUITE` or `SUITE:PART`. */
+const command = (id: string, line: CommandLine, options: Options): Task => ({
+  ...defaults,
+  id,
+  suite: id.replace(/:.*/, ""),
+  command: () => options.kind === "compute" ? ["nice", "-n", "19", ...line] : line,
+  ...options
+})
+
+const script = (id: string, [entry, ...args]: CommandLine, options: Options): Task =>
+  command(id, [process.execPath, entry, ...args], { entry, ...options })
+
+const sim = (id: string, args: string, options: Options): Task =>
+  script(id, ["test/simulation/main.ts", ...args.split(" ")], options)
+
+const vitest = (...flags: ReadonlyArray<string>): Task["command"] => (files) => [
+  process.execPath,
+  "node_modules/vitest/vitest.mjs",
+  "run",
+  "--config=test/vitest.config.ts",
+  ...flags,
+  ...files
+]
+
+/** The files that differ from the rest of their project. */
+const exceptions: Readonly<Record<string, Partial<Task>>> = {
+  "test/runtime/executor/group/Misbehavior.io.test.ts": { kind: "exclusive" },
+  "test/runtime/executor/LoadMeter.io.test.ts": { kind: "exclusive" },
+  "test/runtime/executor/Priority.io.test.ts": { kind: "exclusive" },
+  "test/system/e2e/Certificates.test.ts": needing("pebble"),
+  "test/system/e2e/Renewals.test.ts": needing("pebble"),
+  "test/system/e2e/Features.test.ts": online,
+  "test/system/e2e/Workerd.test.ts": online,
+  "test/system/e2e/WorkersKv.test.ts": online
+}
+
+/** Every file that a list in this directory names. */
+export const listedFiles: ReadonlyArray<string> = [...Object.keys(exceptions), ...Gate.long, ...Gate.clusters]
+
+const project = (name: Projects.Name, options: Options): ReadonlyArray<Task> =>
+  Projects.filesOf(name).map((file) => ({
+    ...defaults,
+    id: file,
+    suite: name,
+    file,
+    command: vitest(`--project=${name}`),
+    ...options,
+    ...Gate.long.includes(file) || Gate.clusters.includes(file) ? gate : {},
+    ...exceptions[file]
+  }))
+
+/** Runs files of other suites again, with different settings. */
+const variant = (suite: string, files: ReadonlyArray<string>, options: Options): ReadonlyArray<Task> =>
+  files.map((file) => ({
+    ...defaults,
+    id: `${suite}:${file}`,
+    suite,
+    file,
+    command: vitest(),
+    isIndivisible: true,
+    ...options
+  }))
+
+/** Checks from a release's compatibility suite, which creates namespaces. Without root, it needs a user namespace. */
+const compat = (suite: string, checks: string, options: Options): ReadonlyArray<Task> =>
+  checks.split(" ").map((check) => {
+    const line = ["bash", "test/tools/compat.sh", suite.replace(/.*-/, ""), check] as const
+    const asRoot = process.getuid?.() === 0 ? line : ["unshare", "--user", "--map-root-user", ...line] as const
+    return command(`${suite}:${check}`, asRoot, options)
+  })
+
+const staticCheck = (name: string, ...args: ReadonlyArray<string>): Task =>
+  command(`static:${name}`, ["npm", "run", name, "--", ...args], { ...gate, ...compute, isUrgent: true })
+
+/** The README's command, unless only some of its files are selected. */
+const npmTest: Task["command"] = (files) =>
+  files.length === Projects.quick.flatMap(Projects.filesOf).length ? ["npm", "test"] : ["npm", "test", "--", ...files]
+
+const grouped = { SHOAL_TEST_GROUP: "1" }
+const isolated = { SHOAL_TEST_ISOLATION: "1" }
+
+/** The executor's tests for everything that a handler can observe. */
+const handlerFiles = [
+  "adapters/CallSocket adapters/Vercel CallDepth Conformance FetchedResponse Handler HandlerDetection HandlerStyles",
+  "HealthCheck LogCapture Process ScheduledHandler StackTraces"
+].flatMap((line) => line.split(" ")).map((name) => `test/runtime/executor/${name}.io.test.ts`)
+
+const packageFiles = ["test/system/packages/Differential.test.ts", "test/system/packages/Packages.test.ts"]
+const packageVariant = { ...full, ...online, command: vitest("-t", "^(?!differs from)") }
+
+const lifecycle = { ...compute, entry: "test/simulation/lifecycle/main.ts" }
+
+const regular = [
+  staticCheck("lint"),
+  staticCheck("check", "--checkers", "1"),
+  staticCheck("unused"),
+  Projects.quick.flatMap((name) =>
+    project(name, { ...gate, suite: "test", command: npmTest, isIndivisible: true, isUrgent: true })
+  ),
+  project("slow", { ...gate, ...compute }),
+  project("long", { ...full, ...compute }),
+  sim("lifecycle:short", "lifecycle --seeds=3", { ...gateOnly, ...lifecycle }),
+  sim("lifecycle", "lifecycle", { ...full, ...lifecycle }),
+  sim("mutants", "mutants", { ...full, ...compute }),
+
+  project("io", gate),
+  variant("handlers-grouped", handlerFiles, {
+    ...full,
+    env: grouped,
+    command: vitest("-t", "^(?!.*(process|command) runtime)")
+  }),
+  project("browser", { ...full, ...alone, ...needing("chromium") }),
+  script("install:short", ["test/system/install/main.ts", "--gate"], { ...gateOnly, ...online }),
+  script("install", ["test/system/install/main.ts"], { ...full, ...online }),
+  NodeVersions.versions.map((version, index) =>
+    script(`journey:${version}`, ["test/system/install/JourneyMain.ts", version], {
+      ...index === 0 ? gate : full,
+      ...online
+    })
+  ),
+
+  project("shared", { ...gate, isIndivisible: true }),
+  project("clusters", full),
+  project("guide", { ...full, ...alone, ...needing("mmdebstrap", "pebble") }),
+  variant("packages-isolated", packageFiles, { ...packageVariant, env: isolated }),
+  variant("packages-grouped", packageFiles, { ...packageVariant, env: grouped }),
+  sim("mutants-real", "mutants real", { ...full, ...alone })
+]
+
+const compatibility = [
+  compat("compat-0.1.0", "api data", gate),
+  compat("compat-0.1.0", "cli", full),
+  compat("compat-0.2.0", "api data", gate),
+  compat("compat-0.2.0", "cli", full),
+  compat("compat-0.3.0", "api data", gate),
+  compat("compat-0.3.0", "cli jobs/embedded jobs/postgres backup", full),
+  compat("compat-0.4.0", "api data", gate),
+  compat("compat-0.4.0", "cli backup", full),
+  compat("compat-0.5.0", "api data", gate),
+  compat("compat-0.5.0", "cli backup", full),
+  compat("compat-0.6.0", "api data", gate),
+  compat("compat-0.6.0", "members cli backup", full),
+  compat("compat-0.7.0", "api members cli data backup", gate),
+  compat("compat-0.7.0", "warnings", full),
+  compat("compat-0.8.0", "api cli data backup postgres", gate),
+  compat("compat-0.8.0", "workerd", { ...gate, ...online }),
+
+  compat("upgrade-0.1.0", "old-node", extended),
+  compat("upgrade-0.2.0", "upgrade/processes upgrade/in-place", extended),
+  compat("upgrade-0.3.0", "upgrade/processes upgrade/in-place", extended),
+  compat("upgrade-0.4.0", "upgrade", extended),
+  compat("upgrade-0.5.0", "upgrade", extended),
+  compat("upgrade-0.6.0", "upgrade", extended),
+  compat("upgrade-0.7.0", "upgrade", gate),
+  compat("upgrade-0.8.0", "upgrade", gate)
+]
+
+const sweep = { ...extended, needs: [] }
+
+const slowest = [
+  project("extended", {
+    ...extended,
+    ...needing("chromium", "qemu-system-x86_64", "mke2fs", ...containers, ...proxies, ...languages, ...stores)
+  }),
+  project("hosting", { ...extended, ...needing("promtool", "pip3", "kubernetes-validate", ...containers, ...proxies) }),
+  project("packages", { ...extended, isIndivisible: true }),
+  project("apps", { ...extended, ...needing("chromium"), isIndivisible: true }),
+  script("install-extended", ["test/system/install/main.ts", "--extended"], extended),
+  sim("lifecycle-real", "lifecycle --real", extended),
+
+  // Every node stores every function, so one process cannot have both the most nodes and the most functions.
+  sim("fleet:nodes", "large 1000 100", sweep),
+  sim("fleet:functions", "large 100 10000", sweep),
+  sim("sweeps:warm-set", "warm", sweep),
+  sim("sweeps:kv-histories", "kv", sweep),
+  sim("sweeps:replicated-contract", "replicated --seeds=2000", sweep),
+  sim("sweeps:replicated-maps", "replicated --maps --seeds=2000", sweep)
+]
+
+const releaseFiles = ["test/system/e2e/Releases.shared.test.ts", "test/system/e2e/Upgrade.test.ts"]
+const allApps = { ...onRequest, ...needing("chromium") }
+
+const longerForms = [
+  variant("release", [...releaseFiles, ...Projects.filesOf("trials")], {
+    ...onRequest,
+    ...needing(...containers, ...podmanNetwork, ...kubernetes, "haproxy"),
+    env: { SHOAL_RELEASE_ROUNDS: process.env["SHOAL_RELEASE_ROUNDS"] ?? "100" }
+  }),
+  variant("apps-all", Projects.filesOf("apps"), { ...allApps, env: { SHOAL_APPS: "all" } }),
+  variant("apps-isolated", Projects.filesOf("apps"), { ...allApps, env: { SHOAL_APPS: "all", ...isolated } })
+]
+
+export const tasks: ReadonlyArray<Task> = [regular, compatibility, slowest, longerForms].flat(2)
