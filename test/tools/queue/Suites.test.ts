@@ -1,38 +1,27 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import config, { quick } from "../vitest.config.ts"
+import * as Yaml from "yaml"
+import * as Projects from "../Projects.ts"
 import * as Gate from "./Gate.ts"
-import * as Levels from "./Levels.ts"
-import * as Slow from "./Slow.ts"
+import * as Selection from "./Selection.ts"
+import * as Suites from "./Suites.ts"
 
-const root = Path.resolve(import.meta.dirname, "../..")
+const root = Path.resolve(import.meta.dirname, "../../..")
 const files = Fs.globSync("{src,test}/**/*.test.{ts,js,mjs}", { cwd: root, exclude: ["**/node_modules"] })
 
-const suitesOf = (...levels: Array<Levels.Level>) =>
-  levels.flatMap((level) => Levels.stages[level]).flatMap(({ suites }) => suites)
-
-const projects = (config.test?.projects ?? []) as Array<
-  { test: { name: string; include: Array<string>; exclude: Array<string> } }
->
-
-const filesOf = (project: string) =>
-  projects.filter(({ test }) => test.name === project).flatMap(({ test }) =>
-    files.filter((file) => {
-      const matches = (pattern: string) => Path.matchesGlob(file, pattern)
-      return test.include.some(matches) && !test.exclude.some(matches)
-    })
-  )
-
-/** The vitest projects that a suite runs without a filter. */
-const projectsOf = ({ args, name }: Levels.Suite) =>
-  name === "test" ? quick : /--project (\w+)(?: --shard=\S+)?$/.exec(args.join(" "))?.slice(1) ?? []
+const tasksOf = (args: string, history = {}) =>
+  Selection.select(args.split(" ").filter(Boolean), history).jobs.flatMap(({ tasks }) => tasks)
+const idsOf = (args: string, history = {}) => tasksOf(args, history).map(({ id }) => id).sort()
 
 describe("CI levels", () => {
   it("run every test file in the full or the extended level", () => {
     assert.isNotEmpty(files)
-    const covered = new Set(suitesOf("full", "extended").flatMap(projectsOf).flatMap(filesOf))
-    assert.deepStrictEqual(files.filter((file) => !covered.has(file)), [])
+    assert.isEmpty(new Set(files).difference(new Set(idsOf("--full --extended"))))
+  })
+
+  it("give each task its own ID", () => {
+    assert.lengthOf(Suites.tasks, new Set(Suites.tasks.map(({ id }) => id)).size)
   })
 
   it("run the examples' tests, through the files that import them", () => {
@@ -43,26 +32,67 @@ describe("CI levels", () => {
     assert.deepStrictEqual(examples.filter((file) => !importers.includes(`import "../../${file}"`)), [])
   })
 
-  it("name only existing files in the gate, because vitest ignores a filter that matches nothing", () => {
-    for (const [project, listed] of Object.entries(Gate)) assert.includeMembers(filesOf(project), [...listed])
+  it("name only existing files, so that renaming one cannot take it out of the gate", () => {
+    assert.includeMembers(files, [...Suites.listedFiles])
+    for (const name of Gate.always) assert.isNotEmpty(idsOf(`--gate ${name}`))
   })
 
-  it("run the slow unit tests in the gate", () => {
-    assert.includeMembers(suitesOf("gate").flatMap(projectsOf).flatMap(filesOf), [...Slow.files])
+  it("run `npm test`, and every slow and io test, in the gate", () => {
+    assert.includeMembers(idsOf(""), (["unit", "smoke", "slow", "io", "shared"] as const).flatMap(Projects.filesOf))
+    const { tasks } = Selection.select([], {}).jobs.find(({ name }) => name === "test") ?? assert.fail()
+    assert.deepStrictEqual(tasks[0].command(tasks.map(({ id }) => id)), ["npm", "test"])
   })
 
   it("check every release's API and data in the gate, and upgrade from each", () => {
-    const argsOf = (prefix: string, ...levels: Array<Levels.Level>) =>
-      suitesOf(...levels).filter(({ name }) => name.startsWith(prefix)).flatMap(({ args }) => args)
     const releases = Fs.readdirSync(Path.join(root, "test/compat")).filter((name) => /^\d/.test(name))
     for (const release of ["0.1.0", ...releases]) {
-      assert.includeMembers(argsOf(`compat-${release}`, "gate"), ["api", "data"], release)
+      assert.includeMembers(idsOf(""), [`compat-${release}:api`, `compat-${release}:data`])
+      assert.isNotEmpty(idsOf(`--full --extended upgrade-${release}`))
     }
-    for (const release of releases) assert.isNotEmpty(argsOf(`upgrade-${release}`, "full", "extended"), release)
   })
 
-  it("have every stage in the hosted workflow", () => {
-    const listed = /^ +stages: \[(.*)\]$/m.exec(Fs.readFileSync(Path.join(root, ".github/workflows/ci.yml"), "utf8"))
-    assert.sameMembers(listed?.[1]?.split(/,? /) ?? [], Levels.stages.full.map(({ name }) => name))
+  it("are each run whole by the hosted workflow", () => {
+    const { jobs } = Yaml.parse(Fs.readFileSync(Path.join(root, ".github/workflows/ci.yml"), "utf8"))
+    const ranBy = (name: string): Array<string> =>
+      (jobs[name].strategy?.matrix.shard ?? [""]).flatMap((shard: string) =>
+        idsOf(jobs[name].steps.at(-1).with.arguments.replace("${{ matrix.shard }}", shard))
+      )
+    assert.deepStrictEqual(ranBy("gate").sort(), idsOf(""))
+    assert.deepStrictEqual(ranBy("full").sort(), idsOf("--full"))
+    assert.deepStrictEqual([...ranBy("extended"), ...ranBy("fleet")].sort(), idsOf("--extended"))
+    assert.deepStrictEqual(ranBy("release"), idsOf("release"))
   })
+})
+
+describe("a selection", () => {
+  it("finds suites, tasks and directories in any level", () => {
+    assert.deepStrictEqual(idsOf("lifecycle sweeps:warm-set"), ["lifecycle", "sweeps:warm-set"])
+    assert.deepStrictEqual(idsOf("--gate lifecycle"), ["lifecycle:short"])
+    assert.deepStrictEqual(idsOf("./test/os/"), files.filter((file) => file.startsWith("test/os/")).sort())
+    assert.deepStrictEqual(idsOf("test"), Projects.quick.flatMap(Projects.filesOf).sort())
+  })
+
+  it("needs only the programs of its own tasks", () => {
+    assert.isEmpty(tasksOf("static long").flatMap(({ needs }) => needs))
+    assert.notInclude(tasksOf("").flatMap(({ needs }) => needs), "chromium")
+    assert.include(tasksOf("browser").flatMap(({ needs }) => needs), "chromium")
+  })
+
+  it("reruns the tasks that did not pass, in any level", () => {
+    const unfinished = ["lifecycle:short", "mutants", "test/architecture.test.ts"]
+    assert.deepStrictEqual(idsOf("--failed", { unfinished }), unfinished)
+  })
+
+  it("runs the whole gate for --changed until a run has passed", () => {
+    assert.deepStrictEqual(idsOf("--changed"), idsOf(""))
+  })
+
+  it.each(["io", "--shard 1/2", "--failed", "--extended", "--except io"])("is no base for --changed: %s", (args) => {
+    assert.isFalse(Selection.select(args.split(" "), { unfinished: [] }).isBase)
+  })
+
+  it.each(["typo", "--gate browser", "--shard 0/3", "--shard 4/3", "--shard 2", "--lanes 0", "--failed", "--typo"])(
+    "rejects %s",
+    (args) => assert.throws(() => idsOf(args), Selection.UsageError)
+  )
 })
