@@ -30,6 +30,8 @@ export const clusters: ReadonlyArray<string> = [
   "Isolation",
   "Groups",
   "KvBindings",
+  // The manual's functions
+  "GuideApps",
   // Failover
   "Cluster",
   "PausedMaster",

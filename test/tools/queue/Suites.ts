@@ -75,6 +75,7 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/Certificates.test.ts": needing("pebble"),
   "test/system/e2e/Renewals.test.ts": needing("pebble"),
   "test/system/e2e/Features.test.ts": online,
+  "test/system/e2e/GuideApps.test.ts": online,
   "test/system/e2e/Workerd.test.ts": online,
   "test/system/e2e/WorkersKv.test.ts": online
 }
