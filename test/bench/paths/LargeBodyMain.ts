@@ -11,7 +11,7 @@ import { pipeline } from "node:stream/promises"
 import { setTimeout as sleep } from "node:timers/promises"
 import { crc32 } from "node:zlib"
 import * as Bodies from "../../system/e2e/Bodies.ts"
-import * as TwoNodes from "../../system/e2e/TwoNodes.ts"
+import * as Site from "../../system/e2e/Site.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 
@@ -38,9 +38,9 @@ const readMb = (pid: number, field: "VmRSS" | "VmHWM"): number =>
   Number(new RegExp(`${field}:\\s+(\\d+)`).exec(Fs.readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024 / 1e6
 
 for (const kind of Bodies.kinds.filter((kind) => process.argv.length === 2 || process.argv.includes(kind))) {
-  const { cluster, deploy } = await TwoNodes.start([kind], { entry: Builds.current() })
+  const { cluster, deploySingle } = await Site.start(2, { entry: Builds.current() })
   try {
-    const { forwarded } = await deploy(kind, Bodies.write(cluster.folder, kind), ["--body=1GiB", "--timeout=5m"])
+    const { forwarded } = await deploySingle(kind, Bodies.write(cluster.folder, kind), ["--body=1GiB", "--timeout=5m"])
     const pids = cluster.nodes.flatMap((node) => ProcessTree.pids(node.process.pid ?? 0))
     const before = pids.map((pid) => readMb(pid, "VmRSS"))
     for (const pid of pids) Fs.writeFileSync(`/proc/${pid}/clear_refs`, "5") // resets the peak

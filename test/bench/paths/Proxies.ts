@@ -4,13 +4,13 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import * as TestCertificates from "../../platform/certificates/TestCertificates.ts"
-import * as TwoNodes from "../../system/e2e/TwoNodes.ts"
+import * as Site from "../../system/e2e/Site.ts"
 import { call, freePort } from "../../system/hosting/Calls.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import type { Target } from "./Workloads.ts"
 
 export type Server = "worker" | "app" | "command" | "go"
-export type Route = keyof TwoNodes.Routes
+export type Route = keyof Site.Routes
 
 export interface Contestant {
   readonly name: string
@@ -51,11 +51,11 @@ export const shoal = async (
   entry: string,
   env: Readonly<Record<string, string>> = {}
 ): Promise<Contestant> => {
-  const { cluster, deploy } = await TwoNodes.start(servers, { entry, env })
+  const { cluster, deploySingle } = await Site.start(2, { entry, env, hosts: servers.map(Site.tlsHost) })
   stack.defer(() => cluster.stop())
-  const routes = new Map<Server, TwoNodes.Routes>()
+  const routes = new Map<Server, Site.Routes>()
   for (const server of servers) {
-    routes.set(server, await deploy(server, Path.join(folder, server, server === "worker" ? "index.mjs" : "")))
+    routes.set(server, await deploySingle(server, Path.join(folder, server, server === "worker" ? "index.mjs" : "")))
   }
   return {
     name,
@@ -78,7 +78,7 @@ const launch = async ({ folder, stack }: Context, port: number, command: string,
   return child.pid ?? 0
 }
 
-interface Hop extends TwoNodes.Ports {
+interface Hop extends Site.Ports {
   readonly to: number
 }
 

@@ -4,7 +4,7 @@ import * as Http from "node:http"
 import type { Duplex } from "node:stream"
 import { promisify } from "node:util"
 import { request } from "../../system/e2e/LocalCluster.ts"
-import type { Ports } from "../../system/e2e/TwoNodes.ts"
+import type { Ports } from "../../system/e2e/Site.ts"
 
 export interface Target extends Ports {
   readonly host: string

@@ -5,13 +5,13 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
-import * as PublicSite from "../../system/e2e/PublicSite.ts"
+import * as Site from "../../system/e2e/Site.ts"
 import { call, freePort } from "../../system/hosting/Calls.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import type { Row } from "../Row.ts"
 import { type Benchmark, compare, type Side } from "./Comparison.ts"
 
-const { host } = PublicSite
+const host = "shop.site.test"
 const functions = Path.resolve(import.meta.dirname, "../functions")
 
 /** Both modes keep 32 requests in flight. */
@@ -53,8 +53,10 @@ https://${host}:${port} {
 
 export const run: Benchmark = async (settings) => {
   await using stack = new AsyncDisposableStack()
-  const { cluster, files, tlsPort } = await PublicSite.start(Fs.readFileSync(`${functions}/hello.js`, "utf8"))
+  const { cluster, deployCode, files } = await Site.start(1, { hosts: [host] })
   stack.defer(() => cluster.stop())
+  await deployCode("shop", Fs.readFileSync(`${functions}/hello.js`, "utf8"))
+  const { tls: tlsPort } = await Site.portsOf(cluster.node("n1"))
   const start = async (port: number, command: string, args: ReadonlyArray<string>) => {
     const child = spawn(command, args, { env: { PATH: process.env["PATH"], HOME: cluster.folder }, stdio: "ignore" })
     stack.defer(() => void child.kill("SIGKILL"))

@@ -7,7 +7,7 @@ import * as Project from "../../platform/bundler/Project.ts"
 import { bundled } from "../../tools/Command.ts"
 import * as Installed from "../../tools/Installed.ts"
 import * as Ledger from "./Ledger.ts"
-import { ended, LocalCluster, shoal, type StartOptions } from "./LocalCluster.ts"
+import { adminHeaders, ended, LocalCluster, shoal, type StartOptions } from "./LocalCluster.ts"
 
 const env = { SHOAL_KEY: btoa("k".repeat(32)) }
 
@@ -24,7 +24,7 @@ export class BackupSite {
 
   /** Prepares a site, whose node starts with `up`. */
   static async make(options: StartOptions = {}): Promise<BackupSite> {
-    const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+    const headers = adminHeaders(env.SHOAL_KEY)
     const entries = {}
     const site = new BackupSite(await LocalCluster.empty({ env, headers, entries, ...options }), entries)
     Fs.writeFileSync(site.at("passphrase"), "correct horse battery")

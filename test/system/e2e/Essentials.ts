@@ -1,5 +1,5 @@
 /** Tests for what most deployments use: an app, a server in another language and a background process, over HTTPS. */
-import { expect, it } from "@effect/vitest"
+import { it } from "@effect/vitest"
 import type { Site } from "./Site.ts"
 
 const python = `import os
@@ -16,7 +16,7 @@ HTTPServer((os.environ["HOST"], int(os.environ["PORT"])), Handler).serve_forever
 
 export const suite = (site: () => Site): void => {
   it("serves a Node.js app, and runs its release command and background process", async () => {
-    const { deploy, expectEverywhere, run } = site()
+    const { deploy, expectEverywhere, expectLogged } = site()
     await deploy(
       "app",
       {
@@ -31,7 +31,7 @@ export const suite = (site: () => Site): void => {
       "--process=worker=node worker.js"
     )
     await expectEverywhere("app", "/", "https")
-    await expect.poll(() => run("logs", "app"), { interval: 500 }).toMatch(/the release ran[^]*the worker runs/)
+    await expectLogged("app", /the release ran[^]*the worker runs/)
   })
 
   it("serves a Python server from its Procfile", async () => {

@@ -41,13 +41,17 @@ describe.each(Object.entries(setups))("a cluster with %s", (_, options) => {
     site = await Site.start(2, { ...options, args: [...handlers, ..."args" in options ? options.args : []] })
   })
   afterAll(() => site?.cluster.stop())
-  const expectLogged = (name: string, text: string) =>
-    expect.poll(() => site.run("logs", name), { interval: 500 }).toContain(text)
 
   Essentials.suite(() => site)
 
+  it("prints the admin token, and adds a certificate", async () => {
+    expect(`Bearer ${await site.run("key", "token")}`).toBe(site.headers.authorization)
+    expect(await site.run("cert", "add", site.files.chain, site.files.key)).toContain("*.site.test")
+  })
+
   it("serves an Express app that sends its own files, with a variable and a secret", async () => {
-    Corpus.addTo(site.write("notes", express), ["express", "ws"])
+    const packages = ["express", "ws"]
+    Corpus.addTo(site.write("notes", express), packages, Corpus.subset(packages))
     const set = await site.attempt(["secret", "set", "PASSWORD"], { input: "hunter2!" })
     expect(set.code, set.stderr).toBe(0)
     await site.deploy("notes", {}, "--health=/", "--secret=PASSWORD", "--env=LEVEL=info", "--single-instance")
@@ -94,9 +98,10 @@ describe.each(Object.entries(setups))("a cluster with %s", (_, options) => {
   it("runs jobs and schedules", async () => {
     await site.deploy("report", handler("done"), "--schedule=0 3 1 1 *", "--schedule-path=/yearly")
     await site.run("invoke", "report", "--async", "--data=a job")
-    await expectLogged("report", "with a job")
+    await site.expectLogged("report", "with a job")
     await site.run("schedules", "run", "report")
-    await expectLogged("report", "called /yearly")
+    await site.expectLogged("report", "called /yearly")
+    expect(await site.run("logs", "report")).toContain("with a job")
   })
 
   it("translates another platform's project, and runs its routes and schedule beside its files", async () => {
@@ -120,7 +125,7 @@ describe.each(Object.entries(setups))("a cluster with %s", (_, options) => {
     })
     expect((await once(forged, "response"))[0].resume().statusCode).toBe(404)
     await site.run("schedules", "run", "moved")
-    await expectLogged("moved", "ticked")
+    await site.expectLogged("moved", "ticked")
   })
 
   it("limits a token to its function", async () => {

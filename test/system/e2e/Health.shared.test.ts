@@ -52,6 +52,7 @@ it("reports a crash loop", async () => {
   expect(await get()).toBe("live")
   await waitUntil("doctor reports the crash loop", async () => {
     await get("/crash")
+    if (!(await cluster.node("n1").call("/system/doctor")).body.includes("shop is in a crash loop")) return false
     const { code, stdout } = await run("doctor")
     return code === 1 && stdout.includes("shop is in a crash loop")
   })

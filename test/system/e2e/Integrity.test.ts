@@ -13,23 +13,26 @@ import * as Zlib from "node:zlib"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as Builds from "../../bench/Builds.ts"
 import * as Bodies from "./Bodies.ts"
-import * as TwoNodes from "./TwoNodes.ts"
+import * as Site from "./Site.ts"
 
 const seed = Number(process.env["SHOAL_SEED"] ?? 1)
 const { pattern } = Bodies
 
-let nodes: Awaited<ReturnType<typeof TwoNodes.start>> | undefined
+let nodes: Site.Site | undefined
 let secureContext: Tls.SecureContext
-const routes = new Map<Bodies.Kind, TwoNodes.Routes>()
+const routes = new Map<Bodies.Kind, Site.Routes>()
 const agents = { plain: new Http.Agent({ keepAlive: true }), tls: new Https.Agent({ keepAlive: true }) }
 const sessions = new Map<string, Http2.ClientHttp2Session>()
 
 const start = async (entries: Readonly<Record<string, string>>): Promise<void> => {
-  const { cluster, deploy, files } = nodes = await TwoNodes.start(Bodies.kinds, { entries })
+  const { cluster, deploySingle, files } = nodes = await Site.start(2, {
+    entries,
+    hosts: Bodies.kinds.map(Site.tlsHost)
+  })
   secureContext = Tls.createSecureContext({ ca: Fs.readFileSync(files.chain) })
   const flags = ["--concurrency=1000", "--memory=1024", "--timeout=5m"]
   await Promise.all(Bodies.kinds.map(async (kind) => {
-    routes.set(kind, await deploy(kind, Bodies.write(cluster.folder, kind), flags))
+    routes.set(kind, await deploySingle(kind, Bodies.write(cluster.folder, kind), flags))
   }))
 }
 
@@ -60,7 +63,7 @@ const makePlan = (random: Prng.Prng, kind: Bodies.Kind) => {
   return {
     kind,
     protocol,
-    route: pick<keyof TwoNodes.Routes>("local", "forwarded"),
+    route: pick<keyof Site.Routes>("local", "forwarded"),
     download,
     upload: protocol === "WebSocket" ? download : chance(0.5) ? slice() : undefined,
     acceptsGzip: chance(0.5),

@@ -37,7 +37,7 @@ describe.each(["off", "required"])("key-value bindings with isolation %s", (isol
 
   it("masks the token, and serves waitUntil while the node drains", async () => {
     const token = await text("one/late")
-    await expect.poll(() => site.run("logs", "one"), { interval: 500 }).toContain("the token is")
+    await site.expectLogged("one", "the token is")
     expect(await site.run("logs", "one")).not.toContain(token)
     const node = site.cluster.node(String((await call("alone/late")).headers["x-shoal-node"]))
     node.kill("SIGTERM")

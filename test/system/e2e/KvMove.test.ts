@@ -3,7 +3,7 @@ import { expect, it } from "@effect/vitest"
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Engine } from "../../../src/platform/api/KvSchemas.ts"
 import { LocalPostgres, password } from "../../platform/jobs/store/LocalPostgres.ts"
-import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
+import { adminHeaders, ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 const keys = 20_000
 const handler = `export default { async fetch(request, { KV }) {
@@ -22,7 +22,7 @@ it("keeps a counter exact, and reads fresh", async () => {
     SHOAL_KEY: Buffer.alloc(32, postgres.url).toString("base64"),
     NODE_PATH: postgres.env["NODE_PATH"] ?? ""
   }
-  const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+  const headers = adminHeaders(env.SHOAL_KEY)
   const cluster = stack.adopt(await LocalCluster.start(2, { env, headers }), (_) => _.stop())
   // The youngest node never becomes the master that is crashed.
   const node = await cluster.add("n3")

@@ -10,22 +10,22 @@ import * as Nodes from "../../runtime/gateway/Nodes.ts"
 import { bundled } from "../../tools/Command.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import { shoal } from "./LocalCluster.ts"
+import * as Site from "./Site.ts"
 import * as Tus from "./Tus.ts"
-import * as TwoNodes from "./TwoNodes.ts"
 
 describe.each(["0.4.0", "this release"])("%s", (release) => {
-  let nodes: Awaited<ReturnType<typeof TwoNodes.start>>
-  const routes = new Map<string, TwoNodes.Routes>()
+  let nodes: Site.Site
+  const routes = new Map<string, Site.Routes>()
   const old = Builds.recorded("0.4.0")
 
   beforeAll(async () => {
     const runtimes = ["worker", "process"]
-    nodes = await TwoNodes.start(runtimes, { entry: release === "0.4.0" ? old : await bundled() })
+    nodes = await Site.start(2, { entry: release === "0.4.0" ? old : await bundled() })
     const file = Path.join(nodes.cluster.folder, "app", "index.mjs")
     Fs.cpSync(Path.join(import.meta.dirname, "servers/streams-node/index.mjs"), file)
     for (const runtime of runtimes) {
       const port = runtime === "worker" ? ["--env=PORT=3000"] : []
-      routes.set(runtime, await nodes.deploy(runtime, file, [`--runtime=${runtime}`, ...port]))
+      routes.set(runtime, await nodes.deploySingle(runtime, file, [`--runtime=${runtime}`, ...port]))
     }
   })
   afterAll(() => nodes?.cluster.stop())

@@ -1,10 +1,15 @@
 /** Runs real node processes on loopback for tests and benchmarks, using only the CLI and HTTP API. Stops only the
  * PIDs it started. Nodes run without root's privileges, as they do for users. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
 import { type ChildProcess, spawn } from "node:child_process"
 import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
+import { Cipher } from "../../../src/library/membership/Cipher.ts"
+import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import * as Directory from "../../../src/os/Directory.ts"
 import { bundled } from "../../tools/Command.ts"
 import * as Isolation from "../../tools/Isolation.ts"
@@ -23,6 +28,12 @@ const patience = "VITEST" in process.env ? { SHOAL_MASTER_TIMEOUT: "30s" } : und
 /** A host for nodes that release an ephemeral port under load and bind it again. Outgoing connections come from
  * 127.0.0.1, where one of them could take the port in the meantime. */
 export const restartHost = "127.0.0.2"
+
+/** Derives the admin API's headers from a cluster key, as `shoal key token` does. */
+export const adminHeaders = (key: string): { readonly authorization: string } => {
+  const cipher = Effect.runSync(Effect.provide(Effect.service(Cipher), NodeCipher.layer))
+  return { authorization: `Bearer ${ClusterKey.token(cipher, Result.getOrThrow(ClusterKey.parse(key)))}` }
+}
 
 export interface Answer {
   readonly status: number
@@ -86,8 +97,9 @@ export class Node {
     return request(`${this.http}${path}`, { ...options, headers, agent: this.agent })
   }
 
-  async json<A>(path: string): Promise<A> {
-    const answer = await this.call(path)
+  /** Makes a request that must succeed. With a payload, it is a POST. */
+  async json<A>(path: string, payload?: object): Promise<A> {
+    const answer = await this.call(path, payload && { method: "POST", body: JSON.stringify(payload) })
     if (answer.status !== 200) throw new Error(`${this.name}${path}: ${answer.status} ${answer.body}`)
     return JSON.parse(answer.body) as A
   }

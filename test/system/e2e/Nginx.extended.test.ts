@@ -9,7 +9,7 @@ import * as Zlib from "node:zlib"
 import { waitUntil } from "../../tools/Waiting.ts"
 import { call, freePort } from "../hosting/Calls.ts"
 import * as Bodies from "./Bodies.ts"
-import * as TwoNodes from "./TwoNodes.ts"
+import * as Site from "./Site.ts"
 
 const servers = {
   gunicorn: ["python", "gunicorn --bind 127.0.0.1:$PORT main:wsgi"],
@@ -97,9 +97,9 @@ const differences: ReadonlyArray<readonly [cases: RegExp, outcome: RegExp, reaso
   [/two lengths/, /^failed$/, "Shoal refuses conflicting lengths, while nginx uses the last"]
 ]
 
-let nodes: Awaited<ReturnType<typeof TwoNodes.start>>
+let nodes: Site.Site
 const children: Array<ChildProcess> = []
-const ports = new Map<Server, TwoNodes.Routes & { readonly nginx: number }>()
+const ports = new Map<Server, Site.Routes & { readonly nginx: number }>()
 
 const launch = async (port: number, command: string, cwd: string): Promise<void> => {
   const env = { PATH: `${process.env["PATH"]}:/usr/sbin`, PORT: String(port) }
@@ -108,7 +108,7 @@ const launch = async (port: number, command: string, cwd: string): Promise<void>
 }
 
 beforeAll(async () => {
-  const { cluster: { folder }, deploy } = nodes = await TwoNodes.start(Object.keys(servers))
+  const { cluster: { folder }, deploySingle } = nodes = await Site.start(2)
   const [nginx, sites] = [await freePort(), Array.of<string>()]
   Fs.writeFileSync(Path.join(folder, "upload"), Bodies.pattern)
   for (const [name, [source, command]] of Object.entries(servers)) {
@@ -117,7 +117,7 @@ beforeAll(async () => {
     if (name === "go") execFileSync("go", ["build", "-o", "server", "main.go"], { cwd: directory })
     const settings = name === "node" ? { runtime: "process" } : { command: ["sh", "-c", `exec ${command}`] }
     Fs.writeFileSync(Path.join(directory, "function.json"), JSON.stringify(settings))
-    ports.set(name as Server, { ...await deploy(name, directory, ["--startup-timeout=2m"]), nginx })
+    ports.set(name as Server, { ...await deploySingle(name, directory, ["--startup-timeout=2m"]), nginx })
     await launch(port, command, directory)
     sites.push(`server { listen 127.0.0.1:${nginx}; server_name ${name}.test;
       location / { proxy_pass http://127.0.0.1:${port}; proxy_http_version 1.1; proxy_set_header Host $host; } }`)

@@ -7,7 +7,7 @@ import * as Path from "node:path"
 import * as Project from "../../platform/bundler/Project.ts"
 import * as Leftovers from "../../tools/Leftovers.ts"
 import * as Ledger from "./Ledger.ts"
-import { LocalCluster, shoal } from "./LocalCluster.ts"
+import { adminHeaders, LocalCluster, shoal } from "./LocalCluster.ts"
 import * as S3Server from "./S3Server.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-offsite-"))
@@ -40,7 +40,7 @@ const run = async (args: ReadonlyArray<string>, code = 0, { env = {}, input = ""
 
 const startCluster = async (size: number) => {
   const env = { SHOAL_KEY: key = randomBytes(32).toString("base64") }
-  const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+  const headers = adminHeaders(env.SHOAL_KEY)
   cluster = await LocalCluster.start(size, { env, headers, args: ["--isolation=required"] })
 }
 

@@ -9,7 +9,7 @@ import * as Project from "../../platform/bundler/Project.ts"
 import * as Leftovers from "../../tools/Leftovers.ts"
 import * as Privileges from "../../tools/Privileges.ts"
 import * as Ledger from "./Ledger.ts"
-import { LocalCluster, shoal } from "./LocalCluster.ts"
+import { adminHeaders, LocalCluster, shoal } from "./LocalCluster.ts"
 
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-offsite-plan-"))
@@ -19,7 +19,7 @@ const passphrase = `--passphrase-file=${at("passphrase")}`
 const clusters: Array<LocalCluster> = []
 
 const start = async (command: Privileges.CommandLine = ["env"]) => {
-  const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+  const headers = adminHeaders(env.SHOAL_KEY)
   const cluster = await LocalCluster.start(1, {
     env,
     headers,

@@ -11,14 +11,15 @@ import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Leftovers from "../../tools/Leftovers.ts"
 import { request, restartHost, waitUntil } from "./LocalCluster.ts"
-import * as PublicSite from "./PublicSite.ts"
+import * as Site from "./Site.ts"
 import * as Package from "./UpgradePackage.ts"
 
-const { host } = PublicSite
+const host = "shop.site.test"
+const handler = `export default () => new Response("hello")`
 const quick = ["--release-hold=200ms", "--release-calls=0", "--release-shares=50%", "--linger=200ms"]
 
 /** Each client returns the ID of a successful call, whose prefix identifies the run of the node. */
-const makeClients = ({ chain: ca, port, tlsPort }: Awaited<ReturnType<typeof PublicSite.start>>) => {
+const makeClients = (ca: string, { plain: port, tls: tlsPort }: Site.Ports) => {
   const tls = { host: "127.0.0.1", port: tlsPort, servername: host, ca }
   const https = (agent: Https.Agent | false) => async () => {
     const [response] = await once(Https.request({ ...tls, agent, method: "POST", headers: { host } }).end(), "response")
@@ -50,16 +51,19 @@ describe("the public listeners", () => {
     const folder = stack.adopt(Fs.mkdtempSync(Path.join(tmpdir(), "shoal-public-")), Leftovers.sweep)
     const releases = Path.join(folder, "releases")
     Fs.mkdirSync(releases)
-    const site = await PublicSite.start(`export default () => new Response("hello")`, {
+    const site = await Site.start(1, {
       entry: await Package.install(folder, "1.0.0"),
       host: restartHost,
       args: [`--releases=${releases}`, `--infrastructure=${driver}`, ...quick]
     })
     stack.defer(() => site.cluster.stop())
     stack.defer(() => Leftovers.sweep(site.cluster.folder))
+    const node = site.cluster.node("n1")
+    const ports = await Site.portsOf(node)
+    await site.deployCode("shop", handler)
     let isRunning = true
     const losses: Array<string> = []
-    const clients = Object.entries(makeClients(site)).map(([name, call]) => {
+    const clients = Object.entries(makeClients(site.chain, ports)).map(([name, call]) => {
       const runs = new Set<string | undefined>()
       const loop = async () => {
         for (; isRunning; await sleep(10)) {
@@ -72,7 +76,7 @@ describe("the public listeners", () => {
       await waitUntil("calls to reach the old release", () => clients.every(({ runs }) => runs.size === 1))
       await Package.pack(releases, "1.1.0")
       await waitUntil("the upgrade", async () => {
-        const { body } = await request(`${site.node.http}/system/release`, { headers: site.headers })
+        const { body } = await request(`${node.http}/system/release`, { headers: site.headers })
         const { release, running } = JSON.parse(body)
         return running === "1.1.0" && release?.phase === "over"
       })
@@ -82,6 +86,6 @@ describe("the public listeners", () => {
       await Promise.all(clients.map(({ done }) => done))
     }
     expect(losses).toEqual([])
-    expect((await site.deploy()).urls).toEqual([`https://${host}:${site.tlsPort}/`])
+    expect((await site.deployCode("shop", handler)).urls).toEqual([`https://${host}:${ports.tls}/`])
   })
 })

@@ -14,14 +14,14 @@ import { bundled } from "../../tools/Command.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import { call, freePort } from "../hosting/Calls.ts"
 
+import * as Site from "./Site.ts"
 import * as Tus from "./Tus.ts"
-import * as TwoNodes from "./TwoNodes.ts"
 
 const servers = { node: `${process.execPath} index.mjs`, python: "python3 main.py" }
 type Server = keyof typeof servers
 const names = Object.keys(servers) as Array<Server>
 
-let nodes: Awaited<ReturnType<typeof TwoNodes.start>>
+let nodes: Site.Site
 const children: Array<ChildProcess> = []
 const ports = new Map<Server, Readonly<Record<"local" | "forwarded" | "nginx" | "caddy", number>>>()
 const portsOf = (server: Server) => ports.get(server) ?? expect.unreachable()
@@ -33,10 +33,10 @@ const launch = async (port: number, command: string, cwd: string): Promise<void>
 }
 
 const deploy = (name: Server, ...flags: ReadonlyArray<string>) =>
-  nodes.deploy(name, Path.join(nodes.cluster.folder, name), ["--startup-timeout=2m", "--volume=data", ...flags])
+  nodes.deploySingle(name, Path.join(nodes.cluster.folder, name), ["--startup-timeout=2m", "--volume=data", ...flags])
 
 beforeAll(async () => {
-  const { cluster: { folder } } = nodes = await TwoNodes.start(names, { env: { SHOAL_ISOLATION: "required" } })
+  const { cluster: { folder } } = nodes = await Site.start(2, { env: { SHOAL_ISOLATION: "required" } })
   await Promise.all(names.map(async (name) => {
     const directory = Path.join(folder, name)
     const [port, nginx, caddy] = [await freePort(), await freePort(), await freePort()]

@@ -7,7 +7,7 @@ import * as Path from "node:path"
 import * as Project from "../../platform/bundler/Project.ts"
 import * as Leftovers from "../../tools/Leftovers.ts"
 import * as Ledger from "./Ledger.ts"
-import { ended, LocalCluster, type Node, request, shoal } from "./LocalCluster.ts"
+import { adminHeaders, ended, LocalCluster, type Node, request, shoal } from "./LocalCluster.ts"
 
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-volume-backup-"))
@@ -35,7 +35,7 @@ const restore = async () => {
 }
 
 beforeAll(async () => {
-  const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+  const headers = adminHeaders(env.SHOAL_KEY)
   cluster = await LocalCluster.start(2, { env, headers, args: ["--isolation=required"] })
   entry = cluster.node("n1")
   Project.write(Path.join(folder, "ledger"), Ledger.project("v1"))

@@ -8,7 +8,7 @@ import type * as VolumeSchemas from "../../../src/platform/api/VolumeSchemas.ts"
 import * as Project from "../../platform/bundler/Project.ts"
 import * as Privileges from "../../tools/Privileges.ts"
 import * as Ledger from "./Ledger.ts"
-import { ended, LocalCluster, type Node, restartHost, shoal } from "./LocalCluster.ts"
+import { adminHeaders, ended, LocalCluster, type Node, restartHost, shoal } from "./LocalCluster.ts"
 
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const MiB = 2 ** 20
@@ -36,7 +36,7 @@ const mount = `mkdir -p "$0" && mount -t tmpfs -o size=200m,mode=700 tmpfs "$0" 
 
 describe.runIf(Privileges.canMount())("a volume", () => {
   beforeAll(async () => {
-    const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+    const headers = adminHeaders(env.SHOAL_KEY)
     cluster = await LocalCluster.empty({
       env,
       headers,

@@ -7,7 +7,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
 import * as Project from "../../platform/bundler/Project.ts"
-import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
+import { adminHeaders, LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 import * as Stores from "./stores/Stores.ts"
 
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
@@ -24,7 +24,7 @@ const run = async (...args: ReadonlyArray<string>) => {
 }
 
 beforeAll(async () => {
-  const headers = { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` }
+  const headers = adminHeaders(env.SHOAL_KEY)
   cluster = await LocalCluster.start(1, { env, headers, args: ["--isolation=required"] })
   node = cluster.node("n1")
   project = process.env["SHOAL_STORES_CACHE"] ?? Path.join(cluster.folder, "project")

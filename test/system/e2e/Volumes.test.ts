@@ -9,7 +9,7 @@ import type * as VolumeSchemas from "../../../src/platform/api/VolumeSchemas.ts"
 import * as Project from "../../platform/bundler/Project.ts"
 import * as Leftovers from "../../tools/Leftovers.ts"
 import * as Ledger from "./Ledger.ts"
-import { ended, LocalCluster, type Node, request, restartHost, shoal, waitUntil } from "./LocalCluster.ts"
+import { adminHeaders, ended, LocalCluster, type Node, request, restartHost, shoal, waitUntil } from "./LocalCluster.ts"
 import * as Package from "./UpgradePackage.ts"
 
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
@@ -60,7 +60,7 @@ beforeAll(async () => {
   Fs.mkdirSync(releases)
   cluster = await LocalCluster.start(3, {
     env,
-    headers: { authorization: `Bearer ${(await shoal(["key", "token"], { env })).stdout.trim()}` },
+    headers: adminHeaders(env.SHOAL_KEY),
     entry: await Package.install(folder, "1.0.0"),
     host: restartHost,
     realFailover: true,
@@ -202,14 +202,18 @@ describe("an app with a volume", () => {
     const owner = cluster.node("n4")
     await stop(owner, "SIGKILL")
     await writer.stop()
-    await expect.poll(describeVolume, { interval: 1000 }).toMatchObject({ isAvailable: false })
+    await expect.poll(() => entries[0]?.json("/system/volumes/ledger"), { interval: 250 }).toMatchObject({
+      isAvailable: false
+    })
     expect(await run("volume", "restore", "ledger", "--to=n5")).toMatch(/on n5 from snapshot .* ago/)
     const restored = await writer.read()
     expect(saved.difference(restored).size).toBe(0)
     writer.acknowledged.splice(0, Infinity, ...restored)
     writer.start()
     entries = [...entries, await cluster.again(owner)]
-    await expect.poll(async () => (await attempt(["doctor"])).stdout, { interval: 1000 }).toContain("was set aside")
+    await expect.poll(async () => (await entries[0]?.call("/system/doctor"))?.body, { interval: 1000 }).toContain(
+      "was set aside"
+    )
     await writer.verify()
   })
 

@@ -52,8 +52,10 @@ it("provides variables, storage, alarms, WebSockets, assets and cron triggers", 
   await site.expectEverywhere("board", "/gzip", "some text")
   await site.run("schedules", "run", "board")
   for (const [key, value] of Object.entries({ alarm: "rang", cron: "0 3 * * 1" })) {
-    await expect.poll(async () => (await site.attempt(["kv", "get", "board/KV", key])).stdout).toBe(value)
+    const path = `/system/kv/value?namespace=board/KV&key=${key}`
+    await expect.poll(() => site.cluster.node("n2").json(path)).toMatchObject({ value })
   }
+  expect((await site.attempt(["kv", "get", "board/KV", "alarm"])).stdout).toBe("rang")
 })
 
 it("exposes no development endpoint, development secret or error", async () => {
@@ -77,7 +79,8 @@ it("exposes no development endpoint, development secret or error", async () => {
   expect(await site.run("run", "board", "--", "grep -rlE 'local-only|cdn-cgi/local' modules site plan.json; echo $?"))
     .toBe("1")
   expect(await site.visit("board", "/fail")).toMatchObject({ status: 500, body: "Internal Server Error" })
-  await expect.poll(() => site.run("logs", "board")).toMatch(/error .*failed later[^]*index\.js/)
+  await site.expectLogged("board", /failed later[^]*index\.js/)
+  expect(await site.run("logs", "board")).toMatch(/error .*failed later[^]*index\.js/)
 })
 
 it("lets only one process open the data", async () => {
