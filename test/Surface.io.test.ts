@@ -46,7 +46,7 @@ describe("The package", () => {
 
   beforeAll(() => {
     const files: Files = new Map(
-      Declarations.compile(folder).map((file) => [Path.relative(folder, file), Fs.readFileSync(file, "utf8")])
+      Declarations.compileIfChanged(folder).map((file) => [Path.relative(folder, file), Fs.readFileSync(file, "utf8")])
     )
     surface = new Surface(files, entries)
     reference = ApiReference.render(files)

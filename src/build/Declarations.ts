@@ -3,6 +3,7 @@
  *
  * References are found by name, so the result may keep too much but never too little. */
 import { spawnSync } from "node:child_process"
+import { createHash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -86,20 +87,64 @@ const needed = (entries: ReadonlyArray<string>, modules: Modules, part: "code" |
   return kept
 }
 
+const root = Path.resolve(import.meta.dirname, "../..")
+
+/** The latest compilation, before pruning: a digest of its inputs, and the text of each file. */
+const saved = Path.join(root, "node_modules/.cache/shoal-declarations.json")
+
+type Texts = ReadonlyArray<readonly [name: string, text: string]>
+
+const digestInputs = (): string => {
+  const inputs = Fs.globSync(["src/**/*.{ts,json}", "tsconfig.json", "package-lock.json"], { cwd: root })
+  const hash = createHash("sha256")
+  for (const file of inputs.toSorted()) hash.update(file).update(Fs.readFileSync(Path.join(root, file)))
+  return hash.digest("hex")
+}
+
+const save = (digest: string, texts: Texts): void => {
+  try {
+    Fs.mkdirSync(Path.dirname(saved), { recursive: true })
+    Fs.writeFileSync(saved, JSON.stringify({ digest, texts }))
+  } catch {
+    // A build must also work with read-only dependencies.
+  }
+}
+
+const load = (): Texts | undefined => {
+  try {
+    const { digest, texts }: { digest: string; texts: Texts } = JSON.parse(Fs.readFileSync(saved, "utf8"))
+    return digest === digestInputs() ? texts : undefined
+  } catch {
+    return undefined // It is missing, or still being written.
+  }
+}
+
+/** Leaves out the file headers, which are meant for contributors. */
+const emit = (dist: string, texts: Texts): ReadonlyArray<string> =>
+  texts.map(([name, text]) =>
+    Published.emit(dist, `src/${name}`, ".d.ts", text.replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, ""))
+  )
+
 /** Writes the library's declarations to `dist`, in the package's layout, and returns their paths. */
 export const compile = (dist: string): ReadonlyArray<string> => {
-  const tsc = Path.resolve(import.meta.dirname, "../../node_modules/typescript/bin/tsc")
+  const digest = digestInputs()
+  const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
   const project = Path.join(import.meta.dirname, "tsconfig.build.json")
   const compiled = Path.join(dist, ".declarations")
   const { status } = spawnSync(process.execPath, [tsc, "-p", project, "--outDir", compiled], { stdio: "inherit" })
   if (status !== 0) throw new Error("the declarations do not compile")
-  const files = Fs.globSync("**/*.d.ts", { cwd: compiled }).map((name) => {
-    // File headers are meant for contributors.
-    const text = Fs.readFileSync(Path.join(compiled, name), "utf8")
-    return Published.emit(dist, `src/${name}`, ".d.ts", text.replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, ""))
-  })
+
+  const texts: Texts = Fs.globSync("**/*.d.ts", { cwd: compiled })
+    .map((name) => [name, Fs.readFileSync(Path.join(compiled, name), "utf8")])
   Fs.rmSync(compiled, { recursive: true })
-  return files
+  save(digest, texts)
+  return emit(dist, texts)
+}
+
+/** Like `compile`, but reuses the latest compilation if its inputs are unchanged. The package never uses this. */
+export const compileIfChanged = (dist: string): ReadonlyArray<string> => {
+  const texts = load()
+  return texts === undefined ? compile(dist) : emit(dist, texts)
 }
 
 /** Rewrites `files` in place, and deletes those that `entries` do not need. */

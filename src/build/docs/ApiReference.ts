@@ -209,7 +209,9 @@ export const render = (
 export const generate = (): ReadonlyMap<string, string> => {
   const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-api-"))
   try {
-    return render(new Map(Declarations.compile(folder).map((file) => [Path.relative(folder, file), read(file)])))
+    return render(
+      new Map(Declarations.compileIfChanged(folder).map((file) => [Path.relative(folder, file), read(file)]))
+    )
   } finally {
     Fs.rmSync(folder, { recursive: true })
   }
