@@ -7,6 +7,7 @@ import * as Path from "node:path"
 import { text } from "node:stream/consumers"
 import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
 import * as Calls from "./Calls.ts"
 
 const log = Calls.lines()
@@ -246,7 +247,7 @@ describe("Functions that misbehave", () => {
     // Wait until the earlier messages have arrived.
     await log.until((line) => line.instance === instance.id && line.text === "children started")
     await instance.stop("tested")
-    for (const pid of pids) while (isRunning(pid)) await new Promise((resolve) => setImmediate(resolve))
+    await waitUntil("the processes exit", () => !pids.some(isRunning))
   })
 
   it.each([["a moment", []], ["ever", ["ever"]]])("wait while no file can be opened, for %s", async (_, args) => {
@@ -277,6 +278,6 @@ describe("Functions that misbehave", () => {
         return true
       }
     }
-    while (!gone()) await new Promise((resolve) => setImmediate(resolve))
+    await waitUntil("the executor exits", gone)
   })
 })

@@ -4,6 +4,7 @@ import * as Fs from "node:fs"
 import * as Https from "node:https"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
 import * as Calls from "./Calls.ts"
 
 const log = Calls.lines()
@@ -67,7 +68,7 @@ describe("Variables that are read when a process starts", () => {
     assert.strictEqual(pids[0], pids[1])
     assert.notStrictEqual(pids[0], pids[2])
     await Promise.all(instances.map((instance) => instance.stop("tested")))
-    while (pool.pids.includes(Number(pids[0]))) await new Promise((resolve) => setImmediate(resolve))
+    await waitUntil("the process exits", () => !pool.pids.includes(Number(pids[0])))
   })
 
   it("are ignored with a warning when they cannot take effect", async () => {
