@@ -5,8 +5,9 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
+import { LocalCluster } from "../system/e2e/LocalCluster.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
-import { entries, type Node, start } from "./Many.ts"
+import { entries } from "./Many.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const size = 5
@@ -17,11 +18,11 @@ const measuredMs = 15_000
 
 /** Returns each node's CPU usage as a percentage of one core. */
 const measure = async (entry: string, restMs: number): Promise<ReadonlyArray<number>> => {
-  const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-idle-"))
-  const nodes: Array<Node> = []
+  const cluster = await LocalCluster.empty({ entry, plainEnv: true })
+  const { nodes } = cluster
   try {
     for (let i = 1; i <= size; i++) {
-      nodes.push(await start(entry, Path.join(folder, `n${i}`), nodes.slice(0, 1).map(({ gossip }) => gossip)))
+      await cluster.add(`n${i}`, { join: nodes.slice(0, 1).map(({ gossip }) => gossip) })
     }
     await sleep(restMs)
     const before = nodes.map(({ pid }) => ProcessTree.threadTime(pid))
@@ -30,8 +31,7 @@ const measure = async (entry: string, restMs: number): Promise<ReadonlyArray<num
     const took = performance.now() - began
     return nodes.map(({ pid }, i) => (ProcessTree.threadTime(pid) - (before[i] ?? 0)) / took / 10)
   } finally {
-    await Promise.all(nodes.map(({ kill }) => kill()))
-    Fs.rmSync(folder, { recursive: true, force: true })
+    await cluster.stop()
   }
 }
 

@@ -2,7 +2,7 @@
  *
  * `--part restart` skips the join, and `SHOAL_MANY` sets the number of functions. Each function has its own bundle.
  * CPU time covers all threads, including the executor's, until a few seconds after the catalog has loaded. */
-import { execFileSync, spawn } from "node:child_process"
+import { execFileSync } from "node:child_process"
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -11,6 +11,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { seal } from "../../src/library/cluster/Store.ts"
 import * as Manifest from "../../src/platform/functions/Manifest.ts"
+import { LocalCluster, type Node } from "../system/e2e/LocalCluster.ts"
 import { bundled } from "../tools/Command.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
 import { median, type Row, row } from "./Row.ts"
@@ -46,38 +47,6 @@ const fill = (folder: string): void => {
   }
 }
 
-export interface Node {
-  readonly pid: number
-  readonly http: string
-  readonly gossip: string
-  readonly kill: () => Promise<void>
-}
-
-/** Starts a node. The two releases report their addresses in different events. */
-export const start = async (entry: string, dataDir: string, join: ReadonlyArray<string>): Promise<Node> => {
-  const listening = ["--bind", "--http", "--rpc", "--data"].flatMap((flag) => [flag, "127.0.0.1:0"])
-  const args = ["up", "--json", "--name", Path.basename(dataDir), "--data-dir", dataDir, ...listening]
-  const child = spawn(process.execPath, [entry, ...args, ...join.flatMap((seed) => ["--join", seed])], {
-    env: { ...process.env, TMPDIR: Path.dirname(dataDir) },
-    stdio: ["ignore", "pipe", "inherit"]
-  })
-  const ended = new Promise<void>((resolve) => child.once("exit", () => resolve()))
-  let said = ""
-  const line = await new Promise<string>((resolve, reject) => {
-    child.stdout.setEncoding("utf8").on("data", (text: string) => {
-      said += text
-      if (said.includes("\n")) resolve(said.slice(0, said.indexOf("\n")))
-    })
-    child.once("exit", () => reject(new Error(`the node exited: ${said}`)))
-  })
-  const { gossip, http } = JSON.parse(line) as { readonly gossip: string; readonly http: string }
-  const kill = (): Promise<void> => {
-    child.kill("SIGKILL")
-    return ended
-  }
-  return { pid: child.pid ?? 0, http: `http://${http}`, gossip, kill }
-}
-
 const known = async ({ http }: Node): Promise<number> => {
   const response = await fetch(`${http}/system/status`)
   return response.ok ? (await response.json() as { readonly functions: number }).functions : 0
@@ -105,24 +74,18 @@ interface Result {
 }
 
 const measure = async (entry: string, part: string | undefined): Promise<Partial<Result>> => {
-  const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-many-"))
-  const nodes: Array<Node> = []
-  const add = async (name: string, join: ReadonlyArray<string> = []): Promise<Node> => {
-    const node = await start(entry, Path.join(folder, name), join)
-    nodes.push(node)
-    return node
-  }
+  const cluster = await LocalCluster.empty({ entry, plainEnv: true })
   try {
-    fill(Path.join(folder, "n1"))
+    fill(Path.join(cluster.folder, "n1"))
     const began = performance.now()
-    const first = await add("n1")
+    const first = await cluster.add("n1")
     const { took: whole } = await learning(first, began)
     await sleep(settleMs)
     const restart = ProcessTree.processTime(first.pid)
     await answers(first)
     if (part === "restart") return { restart, whole }
     const joined = performance.now()
-    const second = await add("n2", [first.gossip])
+    const second = await cluster.add("n2")
     const newcomer = await learning(second, joined)
     if (newcomer.functions === size) {
       await sleep(settleMs)
@@ -130,8 +93,7 @@ const measure = async (entry: string, part: string | undefined): Promise<Partial
     }
     return { restart, whole, newcomer: { ...newcomer, processor: ProcessTree.processTime(second.pid) } }
   } finally {
-    await Promise.all(nodes.map(({ kill }) => kill()))
-    Fs.rmSync(folder, { recursive: true, force: true })
+    await cluster.stop()
   }
 }
 

@@ -1,9 +1,10 @@
 /** Runs each server under comparison in its own process and directory. */
-import { type ChildProcess, spawn } from "node:child_process"
+import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import { ended, LocalCluster, Node } from "../../system/e2e/LocalCluster.ts"
 import * as Isolation from "../../tools/Isolation.ts"
 import type { Target } from "./Client.ts"
 import * as ProcessTree from "./ProcessTree.ts"
@@ -25,6 +26,7 @@ export interface Server extends Target {
 }
 
 const limitMs = 60_000
+const bareFile = Path.join(import.meta.dirname, "BareMain.js")
 const functionFile = Path.join(import.meta.dirname, "hello.js")
 
 const answers = async ({ path, port }: Target): Promise<boolean> => {
@@ -36,79 +38,69 @@ const answers = async ({ path, port }: Target): Promise<boolean> => {
   }
 }
 
-const until = async (target: Target, child: ChildProcess): Promise<void> => {
+/** Polls more often than `waitUntil`, because the wait is what is measured. */
+const until = async (target: Target, nodes: ReadonlyArray<Node>): Promise<void> => {
   const end = performance.now() + limitMs
   while (!await answers(target)) {
-    if (child.exitCode !== null || performance.now() > end) throw new Error(`no response from ${target.path}`)
+    if (nodes.some(({ alive }) => !alive) || performance.now() > end) throw new Error(`no response from ${target.path}`)
     await sleep(2)
   }
 }
 
-const deploy = async (folder: string, port: number): Promise<void> => {
-  const response = await fetch(`http://127.0.0.1:${port}/system/functions`, {
-    method: "POST",
-    headers: { "content-type": "application/json", ...Isolation.headersFor(Path.join(folder, "data")) },
-    body: JSON.stringify({ service: "hello", bundle: Fs.readFileSync(functionFile).toString("base64") })
-  })
-  if (response.status !== 200) throw new Error(`the function was not deployed: ${await response.text()}`)
+/** A graceful shutdown would take seconds. */
+const kill = async (node: Node): Promise<void> => {
+  for (const pid of node.alive ? ProcessTree.pids(node.pid) : []) {
+    try {
+      process.kill(pid, "SIGKILL")
+    } catch {
+      // The process has already exited.
+    }
+  }
+  await ended(node)
 }
 
-const argumentsOf = (folder: string, port: number): ReadonlyArray<string> => [
-  "up",
-  "--name",
-  "n1",
-  "--http",
-  `127.0.0.1:${port}`,
-  "--bind",
-  "127.0.0.1:0",
-  "--data-dir",
-  Path.join(folder, "data"),
-  "--log-level",
-  "warn"
-]
+const leave = (node: Node): Promise<void> => {
+  node.kill("SIGTERM")
+  return ended(node)
+}
 
 /** Starts the server in `folder`, which keeps the deployed function across restarts. */
 export const start = async ({ main, name }: Contestant, folder: string, port: number): Promise<Server> => {
-  const home = Path.join(folder, "home")
-  const isFirst = !Fs.existsSync(home)
-  Fs.mkdirSync(home, { recursive: true })
-  const env = { PATH: process.env["PATH"], HOME: home, TMPDIR: home, NODE_ENV: "production", ...Isolation.env }
-  const began = performance.now()
-  const child = spawn(
-    process.execPath,
-    main === undefined
-      ? [Path.join(import.meta.dirname, "BareMain.js"), String(port)]
-      : [main, ...argumentsOf(folder, port)],
-    { env, stdio: ["ignore", "ignore", "inherit"] }
-  )
-  const { pid } = child
-  if (pid === undefined) throw new Error(`${name} could not be started`)
-  const exited = new Promise((resolve) => child.once("exit", resolve))
-  const stop = async (): Promise<void> => {
-    // A graceful shutdown would take seconds.
-    for (const each of ProcessTree.pids(pid)) {
-      try {
-        process.kill(each, "SIGKILL")
-      } catch {
-        // The process has already exited.
-      }
-    }
-    await exited
-  }
-  const leave = async (): Promise<void> => {
-    child.kill("SIGTERM")
-    await exited
-  }
+  const isFirst = Fs.mkdirSync(folder, { recursive: true }) !== undefined
+  const env = { HOME: folder, NODE_ENV: "production", ...Isolation.env }
+  // Dropping root's privileges would add to the measured start.
+  const cluster = new LocalCluster(folder, {
+    ...main !== undefined && { entry: main },
+    env,
+    plainEnv: true,
+    privileged: true
+  })
   const target = { port, path: main === undefined ? "/" : "/function/hello" }
-  try {
-    if (main !== undefined && isFirst) {
-      await until({ port, path: "/readyz" }, child)
-      await deploy(folder, port)
+
+  const launch = async (): Promise<Node> => {
+    if (main === undefined) {
+      const bare = new Node(name, folder, spawn(process.execPath, [bareFile, String(port)], { env }))
+      cluster.nodes.push(bare)
+      return bare
     }
-    await until(target, child)
-    return { ...target, name, pid, startMs: performance.now() - began, stop, leave }
+    const node = await cluster.add("n1", { http: `127.0.0.1:${port}`, args: ["--log-level", "warn"] })
+    if (isFirst) {
+      await until({ port, path: "/readyz" }, cluster.nodes)
+      await node.json("/system/functions", { service: "hello", bundle: Fs.readFileSync(functionFile, "base64") })
+    }
+    return node
+  }
+
+  try {
+    const began = performance.now()
+    const [node, startMs] = await Promise.all([
+      launch(),
+      until(target, cluster.nodes).then(() => performance.now() - began)
+    ])
+    return { ...target, name, pid: node.pid, startMs, stop: () => kill(node), leave: () => leave(node) }
   } catch (error) {
-    await stop()
+    for (const { stderr } of cluster.nodes) process.stderr.write(stderr)
+    await Promise.all(cluster.nodes.map(kill))
     throw error
   }
 }

@@ -2,6 +2,7 @@
  * PIDs it started. Nodes run without root's privileges, as they do for users. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import assert from "node:assert/strict"
 import { type ChildProcess, spawn } from "node:child_process"
 import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
@@ -73,6 +74,10 @@ export class Node {
       this.exit = code ?? (signal === null ? null : -1)
       this.agent.destroy()
     })
+  }
+
+  get pid(): number {
+    return this.process.pid ?? assert.fail(`${this.name} could not be started`)
   }
 
   get alive(): boolean {
@@ -189,18 +194,30 @@ export interface StartOptions {
   readonly defaultDataDir?: boolean
   /** Lets the nodes keep root's privileges, if the test has them. */
   readonly privileged?: boolean
+  /** Starts nodes as an operator would, without the tests' compile cache, short linger and inherited variables. */
+  readonly plainEnv?: boolean
   /** Node.js flags, such as `--cpu-prof`. */
   readonly execArgv?: ReadonlyArray<string>
   /** Gives a node its own listen address and command prefix. */
   readonly placeOf?: (name: string) => { readonly host: string; readonly command: readonly [string, ...Array<string>] }
 }
 
+const baseEnv = ({ plainEnv = false, realFailover = false }: StartOptions): NodeJS.ProcessEnv =>
+  plainEnv ? { PATH: process.env["PATH"] } : {
+    NODE_COMPILE_CACHE: compiled,
+    SHOAL_LINGER: "1s", // Most tests have no load balancer to wait for.
+    ...Isolation.env,
+    ...!realFailover && patience,
+    ...process.env
+  }
+
 export class LocalCluster {
   readonly nodes: Array<Node> = []
   readonly folder: string
   private readonly options: StartOptions
 
-  private constructor(folder: string, options: StartOptions) {
+  /** Uses an existing directory, which may hold the data of earlier nodes. */
+  constructor(folder: string, options: StartOptions) {
     this.folder = folder
     this.options = options
   }
@@ -230,6 +247,7 @@ export class LocalCluster {
     options: {
       readonly join?: ReadonlyArray<string>
       readonly bind?: string
+      readonly http?: string
       readonly host?: string
       readonly args?: ReadonlyArray<string>
       readonly env?: Readonly<Record<string, string>>
@@ -249,7 +267,7 @@ export class LocalCluster {
       "--bind",
       options.bind ?? `${host}:0`,
       "--http",
-      `${host}:0`,
+      options.http ?? `${host}:0`,
       "--rpc",
       `${host}:0`,
       "--data",
@@ -262,11 +280,7 @@ export class LocalCluster {
     const [command, ...rest] = [...place?.command ?? [], ...privileged ? whole : Privileges.drop(whole)]
     const child = spawn(command ?? process.execPath, rest, {
       env: {
-        NODE_COMPILE_CACHE: compiled,
-        SHOAL_LINGER: "1s", // Most tests have no load balancer to wait for.
-        ...Isolation.env,
-        ...this.options.realFailover !== true && patience,
-        ...process.env,
+        ...baseEnv(this.options),
         ...home !== undefined && { HOME: home },
         TMPDIR: this.folder,
         ...env,
@@ -281,8 +295,9 @@ export class LocalCluster {
       if (!node.alive) return true
       for (const line of node.stdout.split("\n")) {
         if (!line.startsWith("{")) continue
-        const said = JSON.parse(line) as { readonly event?: string; readonly http?: string; readonly gossip?: string }
-        if (said.event !== "listening" || said.http === undefined || said.gossip === undefined) continue
+        const said = JSON.parse(line) as { readonly http?: string; readonly gossip?: string }
+        // The name of this event differs in release 0.1.0.
+        if (said.http === undefined || said.gossip === undefined) continue
         node.http = said.http.startsWith("http") ? said.http : `http://${said.http}`
         node.gossip = said.gossip
         return true
