@@ -1,10 +1,51 @@
-/** A group identifies the member that is busy or misbehaves, and its neighbors carry on. */
-import { assert, describe, it } from "@effect/vitest"
+/** A group identifies the member that is busy or misbehaves, and its neighbors carry on.
+ *
+ * `Policies.test.ts` has the thresholds, and `GroupHost.test.ts` has the node's reaction to each verdict. */
+import { once } from "node:events"
+import * as Net from "node:net"
+import { assert, beforeEach, describe, it, onTestFinished, vi } from "vitest"
 import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
+import { GroupHost } from "../../../../src/runtime/executor/pool/groups/GroupHost.ts"
 import { waitUntil } from "../../../tools/Waiting.ts"
 import { evaluate, evaluator, makeFixture, modes, send } from "./Members.ts"
 
 const open = makeFixture()
+
+// A failure prints what the watchdog concluded from its samples.
+beforeEach(({ onTestFailed }) => {
+  const lines: Array<string> = []
+  const tapped = new Set<GroupHost>()
+  const add: GroupHost["add"] = Reflect.get(GroupHost.prototype, "add")
+  const spy = vi.spyOn(GroupHost.prototype, "add").mockImplementation(function(this: GroupHost, options) {
+    const { onReport } = this.worker
+    if (!tapped.has(this)) {
+      const number = tapped.add(this).size
+      this.worker.onReport = (report) => {
+        lines.push(`process ${number}: ${JSON.stringify(report)}`)
+        onReport?.(report)
+      }
+    }
+    return add.call(this, options)
+  })
+  onTestFailed(() => void process.stderr.write(`The watchdog's reports:\n${lines.join("\n")}\n`))
+  return () => spy.mockRestore()
+})
+
+/** Provides a shell command that runs until the test releases it. It uses a socket, which also works from a sandbox. */
+const makeLatch = async (): Promise<{ readonly command: string; readonly release: () => void }> => {
+  const { promise, resolve: release } = Promise.withResolvers<void>()
+  const server = Net.createServer((socket) => {
+    socket.on("error", () => {})
+    void promise.then(() => socket.destroy())
+  })
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  onTestFinished(() => {
+    release()
+    server.close()
+  })
+  const { port } = server.address() as Net.AddressInfo
+  return { command: `bash -c 'cat < /dev/tcp/127.0.0.1/${port}'`, release }
+}
 
 describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
   it.each([
@@ -62,19 +103,6 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     }
   })
 
-  it("is named once the native code that stalled the process returns", async () => {
-    const { causes, start } = await open(mode)
-    const member = await start()
-    // The watchdog begins with a memory audit, and a stall during one passes for a garbage collection.
-    await waitUntil("the watchdog has sampled it", async () => {
-      await send(member, "spin(10), sleep(60)")
-      return Reflect.get(member, "share") > 0
-    })
-    await send(member, `require("child_process").execSync("sleep 8"), spin(20)`, "POST")
-    await waitUntil("the verdict", () => causes().length > 0)
-    assert.deepStrictEqual(causes(), [[member.version, "blocking"]])
-  })
-
   it("hands back its neighbors' calls when it loops", async () => {
     const { causes, failures, log, pool, start, write } = await open(mode)
     const spec = write()
@@ -92,17 +120,6 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     // The gateway ends the remaining calls at their deadlines.
     await Promise.all([neighbor.stop("timeout"), member.stop("timeout"), own])
     await waitUntil("the process exits", () => pool.pids.length === 1)
-  })
-
-  it("finishes a long call, and never starts the calls that it handed back", async () => {
-    const { log, start } = await open(mode)
-    const [neighbor, member] = [await start(), await start()]
-    const started = send(neighbor, "sleep(500).then(() => 'finished')", "POST")
-    const own = send(member, `console.log("blocking"), spin(8000), "done"`)
-    await log.find("blocking")
-    assert.strictEqual((await send(neighbor, `console.log("ran")`, "POST")).error?.code, Executor.unread)
-    assert.deepStrictEqual([(await own).body, (await started).body], [`"done"`, `"finished"`])
-    assert.deepStrictEqual(log.seen.map(({ text }) => text), ["blocking"])
   })
 
   it("is identified when it fills the heap in one go", async () => {
@@ -125,31 +142,6 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     while (asked.length === 0) await Promise.all([evaluate(member, code), evaluate(neighbor, "0")])
     assert.deepStrictEqual([asked[0] === member, causes()], [true, [[spec.version, cause]]])
     assert.isUndefined((await pool.start(spec)).isShared)
-  })
-
-  it("does not reset its neighbors when it loops forever while loading", async () => {
-    const { causes, failures, pool, start, write } = await open(mode)
-    const neighbor = await start()
-    // A loop that waited for a core would run again with a longer timeout, which the watchdog's limit can precede.
-    const code = "for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500)"
-    const spec = write(code, { options: { group: "g", startupMs: 6000 } })
-    const error = await pool.start(spec).catch((error: Executor.StartError) => error.reason)
-    assert.deepStrictEqual([error, causes()], ["init-timeout", [[spec.version, "blocking"]]])
-    assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [1, []])
-  })
-
-  it("is identified when its time to load expires during a sample", async () => {
-    const { causes, failures, pool, start, write } = await open(mode)
-    await start()
-    const code = `const [began, { nodeTiming }] = [Date.now(), performance]
-      const get = () => { while (Date.now() > began + 500 && Date.now() < began + 3500); return nodeTiming }
-      Object.defineProperty(performance, "nodeTiming", { get })
-      for (;;);`
-    const spec = write(code, { options: { group: "g", startupMs: 20_000 } })
-    void pool.start(spec).catch(() => {})
-    await waitUntil("the verdict", () => causes().length > 0)
-    assert.deepStrictEqual(causes(), [[spec.version, "blocking"]])
-    assert.deepStrictEqual(failures.map(({ cause }) => cause), ["its event loop was blocked"])
   })
 
   it.each([
@@ -192,5 +184,69 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     process.kill(pool.pids[0] ?? assert.fail(), "SIGKILL")
     assert.strictEqual((await running).error?.code, Executor.displaced)
     assert.deepStrictEqual([causes(), failures.length, (await start()).isShared], [[], 1, true])
+  })
+})
+
+// These take seconds each, and vary only what happens inside the process. The cases above stall it in both modes.
+describe.each(modes.slice(-1))("A member that stalls its group, %s isolation", (mode) => {
+  it("is named once the native code that stalled the process returns", async () => {
+    const { causes, failures, start } = await open(mode)
+    const { command, release } = await makeLatch()
+    const member = await start()
+    // The watchdog begins with a memory audit, and a stall during one passes for a garbage collection.
+    await waitUntil("the watchdog has sampled it", async () => {
+      await send(member, "spin(10), sleep(60)")
+      return Reflect.get(member, "share") > 0
+    })
+    // The watchdog measures the stall again when it ends, so it must not end right at the threshold.
+    const own = send(member, `require("child_process").execSync("${command}; sleep 2"), spin(20)`, "POST")
+    await waitUntil("the stall", () => failures.length > 0)
+    release()
+    await own
+    await waitUntil("the verdict", () => causes().length > 0)
+    assert.deepStrictEqual(causes(), [[member.version, "blocking"]])
+  })
+
+  it("finishes a long call, and never starts the calls that it handed back", async () => {
+    const { log, start } = await open(mode)
+    const { command, release } = await makeLatch()
+    const [neighbor, member] = [await start(), await start()]
+    const started = send(neighbor, "sleep(500).then(() => 'finished')", "POST")
+    const code = `const held = require("fs").mkdtempSync(require("os").tmpdir() + "/held-")
+      require("child_process").exec("${command}; rmdir " + held)
+      console.log("blocking")
+      while (require("fs").existsSync(held)) spin(10)
+      "done"`
+    const own = send(member, code)
+    await log.find("blocking")
+    assert.strictEqual((await send(neighbor, `console.log("ran")`, "POST")).error?.code, Executor.unread)
+    release()
+    assert.deepStrictEqual([(await own).body, (await started).body], [`"done"`, `"finished"`])
+    assert.deepStrictEqual(log.seen.map(({ text }) => text), ["blocking"])
+  })
+
+  it("does not reset its neighbors when it loops forever while loading", async () => {
+    const { causes, failures, pool, start, write } = await open(mode)
+    const neighbor = await start()
+    // A loop that waited for a core would run again with a longer timeout, which the watchdog's limit can precede.
+    const code = "for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500)"
+    const spec = write(code, { options: { group: "g", startupMs: 6000 } })
+    const error = await pool.start(spec).catch((error: Executor.StartError) => error.reason)
+    assert.deepStrictEqual([error, causes()], ["init-timeout", [[spec.version, "blocking"]]])
+    assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [1, []])
+  })
+
+  it("is identified when its time to load expires during a sample", async () => {
+    const { causes, failures, pool, start, write } = await open(mode)
+    await start()
+    const code = `const [began, { nodeTiming }] = [Date.now(), performance]
+      const get = () => { while (Date.now() > began + 500 && Date.now() < began + 3500); return nodeTiming }
+      Object.defineProperty(performance, "nodeTiming", { get })
+      for (;;);`
+    const spec = write(code, { options: { group: "g", startupMs: 20_000 } })
+    void pool.start(spec).catch(() => {})
+    await waitUntil("the verdict", () => causes().length > 0)
+    assert.deepStrictEqual(causes(), [[spec.version, "blocking"]])
+    assert.deepStrictEqual(failures.map(({ cause }) => cause), ["its event loop was blocked"])
   })
 })
