@@ -323,7 +323,49 @@ describe("upgrades", () => {
   })
 })
 
+describe("no alert", () => {
+  it("follows a brief outage, bad requests or abandoned long polls", () => {
+    using fleet = new Watched(3, ["blip", "parser", "poll"])
+    fleet.command("/system/alerts", { warnings: true }, "PUT")
+    fleet.traffic(3, 1, "blip/crashed")
+    fleet.traffic(6, 0.3, "blip/502")
+    fleet.traffic(1, 1, ...Array<string>(6).fill("parser/500"), "parser/ok")
+    for (let turn = 0; turn < 360; turn++) {
+      const poll = turn % 10 === 0 ? "ok/12000" : `abandoned/${3000 + turn % 8 * 1000}`
+      fleet.traffic(1, 1, "blip/ok", `poll/${poll}`)
+    }
+    expect(fleet.take()).toEqual([])
+    expect(fleet.doctor()).not.toMatch(/blip|parser|poll/)
+  })
+
+  it("follows deploys, a secret's rotation, a new node and a restart of every node", () => {
+    using fleet = new Watched(3)
+    for (const value of ["first-value", "second-value"]) {
+      fleet.command("/system/secrets/KEY", { value }, "PUT")
+      fleet.deploy(1, "shop", value, { options: { secrets: { KEY: "KEY" } } })
+      fleet.traffic(5, 1, "shop/ok")
+    }
+    fleet.growTo(4)
+    for (const machine of [1, 3, 2]) {
+      fleet.restart(machine)
+      fleet.traffic(5, 1, "shop/ok")
+    }
+    fleet.traffic(300, 2, "shop/ok")
+    expect(fleet.take()).toEqual([])
+  })
+})
+
 describe("warnings", () => {
+  it("compare a function's latency with that of its first 75 seconds", () => {
+    using fleet = new Watched(3, ["search"])
+    fleet.command("/system/alerts", { warnings: true }, "PUT")
+    fleet.traffic(75, 1, "search/ok")
+    fleet.traffic(360, 1, "search/ok/2000")
+    expect(fleet.take()).toEqual([
+      expect.stringMatching(/^WARNING latency: calls to search take 2\.0 s instead of 5 ms, mostly in the function/)
+    ])
+  })
+
   it("are not sent unless the operator asks, and neither fail a check nor count as a problem", () => {
     using fleet = new Watched(3, functions)
     fleet.traffic(60, 2, "shop/ok")

@@ -1,9 +1,12 @@
-/** Follows real faults on three nodes to a real webhook. The faults run side by side, because alerts take minutes. */
+/** Follows real faults on three nodes to a real webhook. The faults run side by side, because alerts take minutes.
+ *
+ * Rules that need time to pass without an alert are in `test/simulation/fleet/Alerts.long.test.ts`. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import type * as ActivitySchemas from "../../../src/platform/api/ActivitySchemas.ts"
+import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import { Webhook } from "../../tools/Webhook.ts"
 import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
@@ -56,6 +59,8 @@ const visit = (path: string, everyMs: number, patienceMs = (_turn: number) => 30
 
 const activityOf = (name: string) =>
   cluster.node("n3").json<ActivitySchemas.History>(`/system/functions/${name}/activity`)
+
+const harmless = ["canary", "blip", "parser", "poll", "events"]
 
 const positive: unknown = expect.toSatisfy((count: number) => count > 0)
 
@@ -145,20 +150,20 @@ describe("a fault", { concurrent: true }, () => {
     const { isBroken, set } = makeFault("search")
     await deploy(
       "search",
-      `export default () => new Promise((done) => setTimeout(done, ${isBroken} ? 2000 : 0, new Response("ok")))`
+      `export default () => new Promise((done) => setTimeout(done, ${isBroken} ? 25_000 : 0, new Response("ok")))`
     )
-    using _ = visit("search", 1000)
-    await sleep(75_000)
+    // Calls that nearly time out are slow even before the function's usual latency is known.
     set(true)
+    using _ = visit("search", 1000)
     await webhook.announced(
-      "^WARNING latency: calls to search take 2\\.\\d s instead of \\d+ ms, mostly in the function"
+      "^WARNING latency: calls to search take 2\\d\\.\\d s.* time out after 30\\.0 s"
     )
     const table = await succeed("functions --filter slow")
     expect(table).toMatch(
       /HEALTH +CALLS +ERRORS +ABANDONED +MEDIAN +P99 +START +QUEUE +EXEC +MEMORY\nsearch .* slow +\d+ +0 +0 .* \d+MiB\n$/
     )
     expect(await succeed("functions search")).toMatch(
-      /calls to search take[^]*median +.*max 2\.\ds[^]*LAST CALLS[^]*2\.\ds +ok/
+      /calls to search take[^]*median +.*max 2\d(?:\.\d)?s[^]*LAST CALLS[^]*2\d(?:\.\d)?s +ok/
     )
     const { body } = await cluster.node("n1").call("/metrics")
     expect(body).toMatch(/^shoal_function_duration_seconds_total\{function="search",phase="execution"\} \d\d/m)
@@ -328,16 +333,25 @@ describe("a fault", { concurrent: true }, () => {
     database.set(false)
     const post = (body: string) => cluster.node("n1").call("/function/parser", { method: "POST", body }).catch(() => {})
     for (const body of [...Array(6).fill("{"), "{}"]) await post(body)
-    for (let turn = 0; turn < 100; turn++) await Promise.all([post("x".repeat(2000)), sleep(2000)])
-    expect(["canary", "blip", "parser", "poll", "events"].flatMap((name) => webhook.about(name))).toEqual([])
+    for (let turn = 0; turn < 100; turn++) await post("x".repeat(2000))
+    await expect.poll(async () => (await activityOf("poll")).abandoned, { interval: 1000, timeout: 200_000 })
+      .toBeGreaterThan(100)
+    expect(harmless.flatMap((name) => webhook.about(name))).toEqual([])
     expect((await run("doctor")).stdout).not.toMatch(/canary|blip|parser|poll|events/)
-    const [poll, events] = [await activityOf("poll"), await activityOf("events")]
-    expect(poll.abandoned).toBeGreaterThan(100)
-    expect(events).toMatchObject({ abandoned: 0, errors: 0, p50Ms: expect.toSatisfy((ms) => ms < 4000) })
+    expect(await activityOf("parser")).toMatchObject({ errors: 6 })
+    expect(await activityOf("events")).toMatchObject({
+      abandoned: 0,
+      errors: 0,
+      p50Ms: expect.toSatisfy((ms) => ms < 4000)
+    })
   })
 })
 
 describe("alerts", () => {
+  it("have not mentioned the harmless functions while the faults ran their course", () => {
+    expect(harmless.flatMap((name) => webhook.about(name))).toEqual([])
+  })
+
   it("stay quiet through deploys, a secret's rotation, a new node and a restart of every node", async () => {
     await succeed("alerts warnings --off")
     await waitUntil("no alert is open", async () => !/^(?:failing|warning) /m.test(await succeed("alerts")))
@@ -353,7 +367,9 @@ describe("alerts", () => {
       await cluster.again(node)
       await cluster.settled(4)
     }
-    await sleep(100_000)
+    // With no failure left, none can be announced later.
+    await expect.poll(() => cluster.node("n2").json<Schemas.Checkup>("/system/doctor"), { interval: 1000 })
+      .toSatisfy(({ findings }: Schemas.Checkup) => findings.every(({ isWell }) => isWell))
     expect(webhook.lines).toEqual([])
     const { lastCalls, partial } = await activityOf("job1")
     expect([lastCalls.map(({ result }) => result), partial]).toEqual([
