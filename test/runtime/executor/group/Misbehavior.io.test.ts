@@ -187,8 +187,7 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
   })
 })
 
-// These take seconds each, and vary only what happens inside the process. The cases above stall it in both modes.
-describe.each(modes.slice(-1))("A member that stalls its group, %s isolation", (mode) => {
+describe.each(modes)("A member that stalls its group, %s isolation", (mode) => {
   it("is named once the native code that stalled the process returns", async () => {
     const { causes, failures, start } = await open(mode)
     const { command, release } = await makeLatch()
