@@ -38,6 +38,8 @@ export const searchMs = 60_000
 const volumeSearchMs = 5000
 /** An app that has had no call for this long is unlikely to get one while it stops. */
 const unusedMs = 5000
+/** How long an instance without a call has to switch to the local listener. */
+const switchMs = 5000
 const pollMs = 20
 const maxNamed = 10
 
@@ -89,6 +91,8 @@ export class Drain {
     if (!listeners.isShared) dispatcher.closingUntil = this.#lateAt = now()
     this.#logPending()
     if (!listeners.isShared) await this.#closeListeners(lingerMs)
+    // Idle connections are about to be closed. Behind a firewall, instances keep the HTTP listener while it is open.
+    else if (await listeners.isLocalReachable()) await this.#useLocalListener()
     await this.#finishClosing()
     const since = now()
     this.#search = { since, departure: hasVolumes ? "after-drain" : "before-drain" }
@@ -172,11 +176,22 @@ export class Drain {
     this.#idleMs = listeners.isShared ? sharedMs : Math.min(lingerMs, QuietMoment.requestMs)
   }
 
-  /** Makes the Node.js instances independent of the HTTP listener. This comes as late as possible, because a firewall
-   * may block the local one. */
+  /** Makes the Node.js instances independent of the HTTP listener. One that is in a long synchronous step would continue
+   * its call before it reads the message, so this waits for its reply while any earlier call is running. */
   async #useLocalListener(): Promise<void> {
-    const ports = await this.#parts.dispatcher.local.executor.useLocalListener?.() ?? new Set()
-    for (const client of this.#work.listClients()) client.adopt?.(ports)
+    const { dispatcher, now } = this.#parts
+    const began = now()
+    const replies = dispatcher.local.executor.useLocalListener?.() ?? []
+
+    let unanswered = replies.length
+    const adopt = (ports: ReadonlySet<number>): void => {
+      unanswered--
+      if (ports.size > 0) this.#work.listClients().forEach((client) => client.adopt?.(ports))
+    }
+    for (const reply of replies) void reply.then((ports) => adopt(new Set(ports)))
+
+    const isEarlier = (call: Call): boolean => call.arrivedAt <= began && !this.#work.isSubscription(call)
+    await this.#until(() => unanswered === 0 || (now() > began + switchMs && !this.#work.listCalls().some(isEarlier)))
   }
 
   #isLate(call: Call): boolean {

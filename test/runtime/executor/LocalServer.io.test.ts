@@ -23,7 +23,7 @@ it.each(modes)("switches running and later instances to the local listener, %s i
   const startBoth = (group: string) => Promise.all([{}, { group }].map((options) => start(code, { env, options })))
 
   const running = await startBoth("running")
-  await pool.useLocalListener()
+  await Promise.all(pool.useLocalListener())
   const later = await startBoth("later")
 
   const seen = [...running, ...later].map((each) => evaluate(each, "ask().then((now) => atLoad + ' ' + now)"))

@@ -64,4 +64,26 @@ describe("A stopping node", () => {
     await expect.poll(() => [...new Set(next.stderr.match(/(?<=received )\w+ \w+/g))].sort())
       .toEqual(names.flatMap((name) => [`${name} call`, `${name} exit`]).sort())
   })
+
+  it("accepts a job from a call that was in a long synchronous step", async ({ onTestFinished }) => {
+    const cluster = await LocalCluster.empty({ env: { SHOAL_LINGER: "0s" } })
+    onTestFinished(() => cluster.stop())
+    const node = await cluster.add("n1")
+    const marker = Path.join(cluster.folder, "blocked")
+    const blocked = `import { execSync } from "node:child_process"
+      export default { async fetch(_, env, context) {
+        await context.enqueue("sink", "before")
+        execSync("touch ${marker}; sleep 9")
+        await context.enqueue("sink", "after")
+        return new Response("queued")
+      } }`
+    for (const [service, code] of Object.entries({ sink, blocked })) {
+      await node.json("/system/functions", { service, bundle: btoa(code) })
+    }
+
+    const call = request(`${node.http}/function/blocked`)
+    await waitUntil("the step to begin", () => Fs.existsSync(marker))
+    node.kill("SIGTERM")
+    expect((await call).body).toBe("queued")
+  })
 })

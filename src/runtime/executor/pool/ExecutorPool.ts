@@ -270,7 +270,7 @@ export class ExecutorPool implements Executor.Executor {
     return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor })
   }
 
-  useLocalListener(): Promise<ReadonlySet<number>> {
+  useLocalListener(): ReadonlyArray<Promise<ReadonlyArray<number>>> {
     return this.#localSwitch.turnOn()
   }
 

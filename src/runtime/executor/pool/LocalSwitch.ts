@@ -2,8 +2,8 @@
 import * as Control from "../channel/Control.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
 
-/** How long a blocked instance can keep the HTTP listener open. It still switches once it reads the message. */
-const withinMs = 5000
+/** An instance can be blocked for as long as the longest call. The caller decides how long to wait. */
+const withinMs = 3_600_000
 
 const notify = async (worker: ExecutorWorker): Promise<ReadonlyArray<number>> => {
   if (worker.upstream !== undefined) return []
@@ -22,11 +22,11 @@ export class LocalSwitch {
     void worker.exited.then(() => this.#workers.delete(worker))
   }
 
-  /** Resolves to the client ports of the instances' connections to the HTTP listener. */
-  async turnOn(): Promise<ReadonlySet<number>> {
+  /** Returns each instance's reply: the client ports of its connections to the HTTP listener. */
+  turnOn(): ReadonlyArray<Promise<ReadonlyArray<number>>> {
     this.#isOn = true
     const replies = [...this.#workers].map(notify)
     this.#workers.clear()
-    return new Set((await Promise.all(replies)).flat())
+    return replies
   }
 }

@@ -105,6 +105,15 @@ export const listen = (
     })
   })
 
+const canConnect = ({ host, port }: Address): Promise<boolean> =>
+  new Promise((resolve) => {
+    const socket = Net.connect({ host, port, timeout: 1000 }, () => {
+      resolve(true)
+      socket.destroy()
+    })
+    socket.on("timeout", () => socket.destroy()).on("error", () => resolve(false)).on("close", () => resolve(false))
+  })
+
 export interface Options {
   readonly server: HttpServer.Server
   /** Applies the connection limit to an additional listener. */
@@ -153,6 +162,16 @@ export class Listeners {
     const address = (this.#options.listen ?? listen)(server, "http", { host, port: 0 })
     this.#local.set(host, { server, address })
     return address
+  }
+
+  /** False if a firewall allows only the configured ports. */
+  async isLocalReachable(): Promise<boolean> {
+    // A custom `listen` opens no real port.
+    if (this.#options.listen !== undefined) return true
+    for (const { address } of this.#local.values()) {
+      if (!await canConnect(await address)) return false
+    }
+    return true
   }
 
   /** Starts accepting connections on an inherited socket as well. Safe to call more than once. Rejects with
