@@ -5,7 +5,7 @@ import * as Path from "node:path"
 export const directory: string = Path.resolve(import.meta.dirname, "../../../.ci/results")
 
 export interface History {
-  /** The tasks of the last run that have not passed, including those that it never reached. */
+  /** The tasks that have not passed since a run selected them, including those that it never reached. */
   readonly unfinished?: ReadonlyArray<string>
   /** The Git tree on which the gate or `--changed` last passed. */
   readonly passedTree?: string

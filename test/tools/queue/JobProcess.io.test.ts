@@ -45,10 +45,10 @@ it.each([
   expect(await run(task)).toMatchObject({ counts: { failed: 1 }, passed: [] })
 })
 
-it("fails a file that vitest did not run, and passes the others", async () => {
+it("fails a job with a file that vitest did not run", async () => {
   const task = Suites.tasks.find(({ id }) => id === "test/tools/queue/Queue.test.ts") ?? expect.fail()
   const { counts, output, passed } = await run(task, { ...task, id: "gone", file: "test/Gone.test.ts" })
-  expect([counts.failed, passed]).toEqual([1, [task.id]])
+  expect([counts.passed > 0, counts.failed, passed]).toEqual([true, 1, []])
   expect(output).toContain("test/Gone.test.ts has no result")
 })
 

@@ -26,7 +26,7 @@ export interface Result {
   readonly counts: Summary.Counts
   /** The CPU time is 0 for a job without a PID namespace. */
   readonly cost: Costs.Cost
-  /** The tasks that passed, with their costs. */
+  /** The costs of its tasks, if the job passed. */
   readonly passed: Costs.Costs
 }
 
@@ -114,13 +114,13 @@ const judgeFiles = (job: Plan.Job, exit: Exit, entries: ReadonlyArray<FileReport
     const entry = entries.find((entry) => entry.file === file)
     counts = Summary.add(counts, entry?.counts ?? Summary.failure)
     if (entry === undefined) problems.push(`${file} has no result`)
-    else if (entry.counts.failed === 0) passed[id] = exit.cost.cpu > 0 ? entry.cost : { ...entry.cost, cpu: 0 }
+    else passed[id] = exit.cost.cpu > 0 ? entry.cost : { ...entry.cost, cpu: 0 }
   }
 
-  // A leak or an unhandled error belongs to no file, so all of them must run again.
-  const isUnexplained = exit.code !== 0 && counts.failed === 0
-  if (isUnexplained) problems.push(`vitest exited with ${exit.code}`)
-  if (!isUnexplained && exit.problems.length === 0) return { counts, passed, problems }
+  if (exit.code !== 0 && counts.failed === 0) problems.push(`vitest exited with ${exit.code}`)
+
+  // A leak or an unhandled error belongs to no file, and a failed test can hide one. So the whole job must run again.
+  if (counts.failed === 0 && problems.length === 0) return { counts, passed, problems }
   return { counts: { ...counts, failed: Math.max(1, counts.failed) }, passed: {}, problems }
 }
 

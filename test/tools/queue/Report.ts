@@ -9,7 +9,7 @@ import type * as Plan from "./Plan.ts"
 import type { Task } from "./Task.ts"
 
 const failureLines = 80
-const failureStart = /^ FAIL |^FAILED/
+const failureStart = /^ FAIL |^FAILED|left behind: /
 const mostNamed = 5
 const mostExpensive = 20
 

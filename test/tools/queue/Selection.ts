@@ -18,7 +18,7 @@ Runs the gate, or else the named suites, tasks and directories in full.
   --except NAME               Leave out a suite, a task or a directory
   --changed                   Run the tests that the changes since the last passing run can affect
   --since COMMIT              The same, for the changes since a commit
-  --failed                    Run the tasks that did not pass in the last run
+  --failed                    Run the jobs that failed or were interrupted, until they pass
   --shard I/N                 Run one of N parts of about equal cost
   --lanes N                   Run N jobs of each kind at once (default: the number of cores)
   --record                    Save the measured costs in test/costs.json
@@ -32,8 +32,6 @@ export interface Selection {
   readonly jobs: ReadonlyArray<Plan.Job>
   readonly lanes: number
   readonly shouldRecord: boolean
-  /** Whether this continues the last run, whose other failures then stay on record. */
-  readonly isRerun: boolean
   /** Whether a pass makes this working tree the base of the next `--changed`. */
   readonly isBase: boolean
   /** Explains the choice of `--changed`. */
@@ -76,7 +74,7 @@ const parseShard = (text: string): Plan.Shard => {
 
 const isNamed = ({ id, suite }: Task, names: ReadonlyArray<string>): boolean =>
   names.some((name) => {
-    const path = Path.normalize(name)
+    const path = Path.relative(root, Path.resolve(root, name))
     // Without a slash, `test` is the suite and not the directory.
     return name === suite || path === id || (name.includes("/") && id.startsWith(Path.join(path, "/")))
   })
@@ -90,6 +88,10 @@ const checkNames = (tasks: ReadonlyArray<Task>, names: ReadonlyArray<string>): v
 
 const unfinishedOf = ({ unfinished }: History.History): ReadonlyArray<Task> => {
   if (unfinished === undefined) throw new UsageError("--failed needs an earlier run, and this checkout has had none")
+  const gone = unfinished.filter((id) => !Suites.tasks.some((task) => task.id === id))
+  if (gone.length > 0) {
+    throw new UsageError(`${gone.join(", ")} failed, and no longer exists; run its successor by name`)
+  }
   return Suites.tasks.filter(({ id }) => unfinished.includes(id))
 }
 
@@ -141,8 +143,8 @@ export const select = (args: ReadonlyArray<string>, history: History.History): S
     jobs: Plan.shardOf(Plan.jobsOf(tasks, Costs.recorded), shard),
     lanes,
     shouldRecord: values.record === true,
-    isRerun: failed,
-    isBase: isWhole && levels.some((level) => level !== "extended"),
+    // No run may have covered the commit that `--since` names.
+    isBase: isWhole && values.since === undefined && levels.some((level) => level !== "extended"),
     note: changed?.note
   }
 }

@@ -81,15 +81,19 @@ describe("a selection", () => {
   it("reruns the tasks that did not pass, in any level", () => {
     const unfinished = ["lifecycle:short", "mutants", "test/architecture.test.ts"]
     assert.deepStrictEqual(idsOf("--failed", { unfinished }), unfinished)
+    assert.throws(() => idsOf("--failed", { unfinished: ["test/Renamed.test.ts"] }), "no longer exists")
   })
 
   it("runs the whole gate for --changed until a run has passed", () => {
     assert.deepStrictEqual(idsOf("--changed"), idsOf(""))
   })
 
-  it.each(["io", "--shard 1/2", "--failed", "--extended", "--except io"])("is no base for --changed: %s", (args) => {
-    assert.isFalse(Selection.select(args.split(" "), { unfinished: [] }).isBase)
-  })
+  it.each(["io", "--shard 1/2", "--failed", "--extended", "--except io", "--since HEAD --programs"])(
+    "is no base for --changed: %s",
+    (args) => {
+      assert.isFalse(Selection.select(args.split(" "), { unfinished: [] }).isBase)
+    }
+  )
 
   it.each(["typo", "--gate browser", "--shard 0/3", "--shard 4/3", "--shard 2", "--lanes 0", "--failed", "--typo"])(
     "rejects %s",

@@ -35,7 +35,7 @@ const programsOf = (jobs: ReadonlyArray<Plan.Job>): ReadonlyArray<Programs.Name>
   return needed.length > 0 ? ["ip", "unshare", ...needed] : []
 }
 
-const run = async ({ isBase, isRerun, jobs, lanes, shouldRecord }: Selection.Selection): Promise<void> => {
+const run = async ({ isBase, jobs, lanes, shouldRecord }: Selection.Selection): Promise<void> => {
   const hasNamespaces = JobProcess.canUseNamespaces()
   if (!hasNamespaces) {
     if (shouldRecord) throw new Selection.UsageError("--record measures CPU time in PID namespaces, which needs root")
@@ -47,9 +47,12 @@ const run = async ({ isBase, isRerun, jobs, lanes, shouldRecord }: Selection.Sel
   // A package from elsewhere says nothing about this working tree.
   const tree = isBase && !Installed.isShared() ? Changes.snapshot(Installed.root) : undefined
   const logs = History.beginRun()
-  const unfinished = new Set(
-    isRerun ? History.read().unfinished : jobs.flatMap(({ tasks }) => tasks.map(({ id }) => id))
-  )
+  // Running one test by name must not drop the other failures.
+  const listed = new Set([
+    ...History.read().unfinished ?? [],
+    ...jobs.flatMap(({ tasks }) => tasks.map(({ id }) => id))
+  ])
+  const unfinished = listed.intersection(new Set(Suites.tasks.map(({ id }) => id)))
   History.update({ unfinished: [...unfinished] })
   console.log(`Jobs: ${jobs.length}. Lanes: ${lanes}. Logs: ${Path.relative(".", logs)}`)
 
