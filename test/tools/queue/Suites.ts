@@ -76,8 +76,7 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/Renewals.test.ts": needing("pebble"),
   "test/system/e2e/Features.test.ts": online,
   "test/system/e2e/GuideApps.test.ts": online,
-  "test/system/e2e/Workerd.test.ts": online,
-  "test/system/e2e/WorkersKv.test.ts": online
+  "test/system/e2e/Workerd.test.ts": online
 }
 
 /** Every file that a list in this directory names. */
@@ -91,7 +90,7 @@ const project = (name: Projects.Name, options: Options): ReadonlyArray<Task> =>
     file,
     command: vitest(`--project=${name}`),
     ...options,
-    ...Gate.long.includes(file) || Gate.clusters.includes(file) ? gate : {},
+    ...Gate.long.includes(file) || Gate.clusters.includes(file) ? { ...gate, access: defaults.access } : {},
     ...exceptions[file]
   }))
 
@@ -166,7 +165,8 @@ const regular = [
   ),
 
   project("shared", { ...gate, isIndivisible: true }),
-  project("clusters", full),
+  // Outside the gate, several files install packages or need an address other than loopback.
+  project("clusters", { ...full, ...online }),
   project("guide", { ...full, ...alone, ...needing("mmdebstrap", "pebble") }),
   variant("packages-isolated", packageFiles, { ...packageVariant, env: isolated }),
   variant("packages-grouped", packageFiles, { ...packageVariant, env: grouped }),
