@@ -71,6 +71,8 @@ export type Report =
     readonly guesses: Amounts
     readonly total: number
     readonly weighed: number
+    /** True for the second measurement after that unload. */
+    readonly isRecheck?: boolean
   }
 
 /** The most members that a report lists. */
@@ -92,7 +94,7 @@ export const parse = (value: unknown, maxMessage: number): Report | undefined =>
   const { _tag, code, guesses, isOutOfMemory, member, message, ms, shares, sizes, started, total, weighed } = fields
   if (_tag === "Usage" && isAmounts(shares) && isAmount(total) && isAmount(ms)) return { _tag, shares, total, ms }
   if (_tag === "Sizes" && isAmounts(sizes) && isAmounts(guesses) && isAmount(total) && isAmount(weighed)) {
-    return { _tag, sizes, guesses, total, weighed }
+    return { _tag, sizes, guesses, total, weighed, ...fields["isRecheck"] === true && { isRecheck: true } }
   }
   if (!isInteger(member)) return undefined
   if (_tag === "Running" || _tag === "Blocking" || _tag === "Outdated") return { _tag, member }

@@ -11,7 +11,7 @@ const troughSamples = 20
 /** Audits take at most this share of the time. */
 const maxShare = 0.1
 /** Unexplained growth of this size is worth measuring every callback for a while. */
-const suspiciousMb = 16
+export const suspiciousMb = 16
 export const meterMs = 60_000
 
 interface Amounts {

@@ -17,6 +17,8 @@ const quietIntervalMs = 200
 /** The time allowed for a full garbage collection. */
 const collectionMs = 10_000
 const timeoutMarginMs = 1500
+/** When to measure again, if an unloaded member still seems to hold memory. */
+const recheckMs = 1000
 const samplingBytes = 512 * 1024
 
 export interface Data extends GroupControl.Settings {
@@ -53,6 +55,7 @@ export class Watchdog {
   readonly #meter: (isMetering: boolean) => void
   readonly #parent = process.ppid
   #weighed = GroupControl.noMember
+  #recheckAt: number | undefined
   /** The member in the latest sample. */
   #running = GroupControl.noMember
   #meterTimer: NodeJS.Timeout | undefined
@@ -89,7 +92,10 @@ export class Watchdog {
         this.#act({ _tag: "Stalled", member: sample.member, isOutOfMemory: false })
       }
       for (const verdict of this.#stalls.record(sample, timing)) this.#act(verdict)
-      if (this.#ledger.record(sample, now) || sample.weighed !== this.#weighed) await this.#audit(sample.weighed)
+      const isRecheckDue = this.#recheckAt !== undefined && now >= this.#recheckAt
+      if (this.#ledger.record(sample, now) || isRecheckDue || sample.weighed !== this.#weighed) {
+        await this.#audit(sample.weighed)
+      }
       sampledAt = performance.now()
       await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
     }
@@ -150,8 +156,10 @@ export class Watchdog {
 
   async #audit(weighed: number): Promise<void> {
     const began = performance.now()
+    const isWeighing = weighed !== this.#weighed
+    const isRecheck = !isWeighing && this.#recheckAt !== undefined
     // Only this slower collection returns memory to the system, which the node may be waiting for.
-    if (weighed !== this.#weighed) {
+    if (isWeighing || isRecheck) {
       await this.#await(this.#session.post("HeapProfiler.collectGarbage"), collectionMs)
     }
     this.#weighed = weighed
@@ -162,7 +170,10 @@ export class Watchdog {
     const audit = { ...census, sampled: attribute(profile.head, new Map()) }
     const { guesses, isSuspicious } = this.#ledger.audit(audit, { now, tookMs: now - began })
     const total = census.heapMb + census.buffersMb
-    report({ _tag: "Sizes", sizes: largest(audit.sampled), guesses: largest(guesses), total, weighed })
+    report({ _tag: "Sizes", sizes: largest(audit.sampled), guesses: largest(guesses), total, weighed, isRecheck })
+
+    const isInDoubt = isWeighing && (guesses.get(weighed) ?? 0) >= MemoryLedger.suspiciousMb
+    this.#recheckAt = isInDoubt ? now + recheckMs : undefined
     if (!isSuspicious) return
     this.#meter(true)
     clearTimeout(this.#meterTimer)

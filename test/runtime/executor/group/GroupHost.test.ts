@@ -69,6 +69,25 @@ it("does not count the guesses that a member's restart for a suspected leak has 
   expect(await restartTwice(200)).toEqual([])
 })
 
+it.each([
+  ["blames a suspect whose memory is free at the second measurement", { total: 20 }, ["s: memory"]],
+  ["clears a suspect if the memory is still in use then", {}, []],
+  ["does not blame it for memory that a routine audit finds free", { total: 20, isRecheck: false }, []],
+  ["does not blame it if another member has been unloaded meanwhile", { total: 20, unloadsOther: true }, []]
+])("%s", async (_, second, expected) => {
+  const { blamed, start, worker } = makeHost()
+  const [suspect, other] = [start("shop", "s"), start("other", "o"), start("neighbor", "n")]
+  const report = { _tag: "Sizes", sizes: [], guesses: [[suspect.member, 200]], total: 220, weighed: suspect.member }
+  worker.onReport({ ...report, weighed: 0 })
+  await vi.advanceTimersByTimeAsync(100)
+  worker.onReport(report)
+  expect(blamed).toEqual([])
+
+  if ("unloadsOther" in second) await other.stop("idle")
+  worker.onReport({ ...report, isRecheck: true, ...second })
+  expect(blamed).toEqual(expected)
+})
+
 describe("A stalled process", () => {
   const post = { callId: "1", method: "POST", url: "/", headers: [] } as never
 

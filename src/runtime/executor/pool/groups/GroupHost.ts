@@ -29,6 +29,12 @@ const stalledNice = 19
 const releaseMb = 8
 const collectMs = 3000
 
+interface Weighing {
+  readonly member: MemberInstance
+  readonly detail: string
+  peakMb: number
+}
+
 export interface Options {
   readonly worker: ExecutorWorker
   readonly softMb: number
@@ -74,7 +80,9 @@ export class GroupHost {
   readonly #unloaded = new Map<number, MemberInstance>()
   readonly #leakSuspects = new LeakSuspects()
   /** The member that is being restarted to see how much memory that frees. */
-  #weighing: { readonly member: MemberInstance; readonly detail: string; peakMb: number } | undefined
+  #weighing: Weighing | undefined
+  /** The last weighing, if it cleared its member, until the next report or unload. */
+  #acquittal: Weighing | undefined
   #lastId = 0
   #suspect = GroupControl.noMember
   #liveMb = 0
@@ -161,6 +169,7 @@ export class GroupHost {
   async #unload(member: MemberInstance, graceMs: number): Promise<void> {
     const { member: id } = member
     const withinMs = graceMs + (this.#isOpen ? unloadMarginMs : 0) + overLimitMs
+    this.#acquittal = undefined
     this.#releasedMb += member.memoryMb
     const isNeeded = this.#isOpen && this.#releasedMb >= releaseMb && this.#options.isShort()
     const isWeighed = this.#weighing === undefined ? isNeeded : member === this.#weighing.member
@@ -293,15 +302,19 @@ export class GroupHost {
     void member.retire({ kind: "out-of-memory", message: detail }, overLimitMs)
   }
 
-  /** Blames the member that was restarted only if that has freed at least half of its estimated size. */
-  #weigh({ total, weighed }: { readonly total: number; readonly weighed: number }): void {
-    const weighing = this.#weighing
+  /** Blames the member that was restarted only if that has freed at least half of its estimated size. Its memory can
+   * outlive the unload by a moment, so the watchdog's second measurement counts too. */
+  #weigh({ isRecheck = false, total, weighed }: GroupControl.Report & { readonly _tag: "Sizes" }): void {
+    const weighing = this.#weighing ?? (isRecheck ? this.#acquittal : undefined)
+    this.#acquittal = undefined
     if (weighing === undefined) return
     const { detail, member } = weighing
     weighing.peakMb = Math.max(weighing.peakMb, total)
     if (weighed !== member.member) return
     this.#weighing = undefined
     if (weighing.peakMb - total < member.memoryMb / 2) {
+      if (isRecheck) return
+      this.#acquittal = weighing
       return this.#leakSuspects.clear(member, { now: performance.now(), totalMb: total })
     }
     this.#options.separate(member, "memory", detail)
