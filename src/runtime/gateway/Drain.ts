@@ -190,7 +190,7 @@ export class Drain {
     }
     for (const reply of replies) void reply.then((ports) => adopt(new Set(ports)))
 
-    const isEarlier = (call: Call): boolean => call.arrivedAt <= began && !this.#work.isSubscription(call)
+    const isEarlier = (call: Call): boolean => call.arrivedAt <= began && !this.#isLate(call)
     await this.#until(() => unanswered === 0 || (now() > began + switchMs && !this.#work.listCalls().some(isEarlier)))
   }
 
