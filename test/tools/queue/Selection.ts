@@ -95,7 +95,7 @@ const unfinishedOf = ({ unfinished }: History.History): ReadonlyArray<Task> => {
   return Suites.tasks.filter(({ id }) => unfinished.includes(id))
 }
 
-const changedOf = (since: string | undefined, { passedTree }: History.History) => {
+const changedOf = (since: string | undefined, { passedTree, unfinished = [] }: History.History) => {
   const base = since ?? passedTree
   const changed = base === undefined ? undefined : Changes.since(root, base)
   if (changed === undefined) {
@@ -108,7 +108,10 @@ const changedOf = (since: string | undefined, { passedTree }: History.History) =
   const note = global === undefined
     ? `Files changed since ${since ?? "the last passing run"}: ${changed.length}.`
     : `Any test may depend on ${global}, so every test runs.`
-  return { tasks: [...tasks, ...Suites.tasks.filter((task) => isNamed(task, Gate.always))], note }
+  return {
+    tasks: [...tasks, ...Suites.tasks.filter((task) => isNamed(task, Gate.always) || unfinished.includes(task.id))],
+    note
+  }
 }
 
 export const select = (args: ReadonlyArray<string>, history: History.History): Selection => {
@@ -130,6 +133,8 @@ export const select = (args: ReadonlyArray<string>, history: History.History): S
 
   const wantsChanged = values.changed === true || values.since !== undefined
   if (wantsChanged && failed) throw new UsageError("use either --changed or --failed")
+  // The list shrinks with each shard, so the shards would not agree on it.
+  if (failed && shard.count > 1) throw new UsageError("--failed cannot be divided into shards")
   // Tracing the imports takes seconds, and would save few packages.
   const changed = wantsChanged && action !== "programs" ? changedOf(values.since, history) : undefined
   const wanted = new Set(failed ? unfinishedOf(history) : changed?.tasks ?? Suites.tasks)
