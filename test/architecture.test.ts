@@ -165,6 +165,7 @@ const examples: ReadonlyArray<Example> = [
     holds: "files and functions stay short",
     bad: [
       { "src/library/swim/Swim.ts": lines(601) },
+      { "src/library/swim/Swim.ts": lines(601, "/* é */ x() // how") },
       { "test/library/swim/Swim.test.ts": lines(601) },
       { "src/library/swim/Swim.ts": `const step = () => {\n${lines(68)}}` },
       { "src/library/swim/Swim.ts": `class Swim {\n  step() {\n${lines(68)}}\n}` },
@@ -172,6 +173,8 @@ const examples: ReadonlyArray<Example> = [
     ],
     good: [
       { "src/library/swim/Swim.ts": lines(600) },
+      { "src/library/swim/Swim.ts": lines(600, "/** Why,\n * and é. */\nx() // how\n") },
+      { "src/library/swim/Swim.ts": `const step = () => {\n${lines(67, "// Why\nx()\n")}}` },
       { "test/compat/api.ts": lines(601) },
       { "src/library/swim/Swim.ts": `const step = () => {\n${lines(67)}}` },
       { "src/library/swim/Swim.ts": `const step = () => {\n${lines(40)}const inner = () => {\n${lines(60)}}\n}` },

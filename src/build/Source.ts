@@ -16,11 +16,12 @@ export interface Import {
 
 export interface FunctionSize {
   readonly line: number
-  /** The function's line count, excluding nested functions. */
+  /** The function's lines of code, excluding nested functions. */
   readonly ownLines: number
 }
 
 export interface Source {
+  /** The lines of code, without comments and blank lines. */
   readonly lines: number
   /** The comment the file opens with, or an empty string. */
   readonly header: string
@@ -76,6 +77,19 @@ const lineFinder = (text: string): (offset: number) => number => {
   return (offset) => starts.findLastIndex((start) => start <= offset) + 1
 }
 
+/** Returns the number of code lines up to each line, counted from 1. */
+const countCode = (text: string, comments: ReadonlyArray<Pick<Node, "end" | "start">>): ReadonlyArray<number> => {
+  let code = ""
+  let offset = 0
+  for (const { end, start } of comments) {
+    code += text.slice(offset, start) + text.slice(start, end).replace(/[^\n]+/g, "")
+    offset = end
+  }
+
+  let count = 0
+  return [0, ...(code + text.slice(offset)).split("\n").map((line) => line.trim() === "" ? count : ++count)]
+}
+
 const parsed = new Map<string, Source>()
 
 export const parse = (text: string): Source => {
@@ -84,6 +98,8 @@ export const parse = (text: string): Source => {
   const body = text.replace(/^#!.*/, (line) => " ".repeat(line.length))
   const result = parseSync("source.ts", body)
   const lineAt = lineFinder(text)
+  const codeLines = countCode(body, result.comments)
+  const codeLineAt = (offset: number): number => codeLines[lineAt(offset)] ?? 0
   const nodes: Array<Node> = []
   const functions: Array<FunctionSize> = []
   const visit = (node: Node): number => {
@@ -91,7 +107,7 @@ export const parse = (text: string): Source => {
     let nested = 0
     for (const child of childrenOf(node)) nested += visit(child)
     if (!isFunction(node)) return nested
-    const span = lineAt(node.end - 1) - lineAt(node.start)
+    const span = codeLineAt(node.end - 1) - codeLineAt(node.start)
     functions.push({ line: lineAt(node.start), ownLines: span + 1 - nested })
     return span
   }
@@ -100,7 +116,7 @@ export const parse = (text: string): Source => {
   if (isNode(program)) visit(program)
   const comment = result.comments[0]
   const source: Source = {
-    lines: text.trimEnd().split("\n").length,
+    lines: codeLines.at(-1) ?? 0,
     header: comment !== undefined && body.slice(0, comment.start).trim() === "" ? comment.value : "",
     errors: result.errors.map((error) => error.message),
     imports: nodes.flatMap((node) => importOf(node) ?? []),
