@@ -16,7 +16,7 @@ import * as Supervisor from "../kv/engine/Supervisor.ts"
 import { Kv } from "../kv/Kv.ts"
 import type { Payload } from "../kv/KvRpc.ts"
 import * as Paths from "../kv/Paths.ts"
-import * as Site from "../kv/Site.ts"
+import * as StoreView from "../kv/StoreView.ts"
 import { Sealing } from "../secrets/Sealing.ts"
 
 const pruneMs = 10_000
@@ -35,10 +35,10 @@ const load = Effect.gen(function*() {
 const requireIdle = ({ move }: EngineRecord): Effect.Effect<void, AdminError.AdminError> =>
   move === undefined ? Effect.void : refuse("a move is under way; wait for it, or run `shoal kv move --cancel`")
 
-const probeAll = ({ site }: Engines.Engines, payload: Payload<"KvProbe">) =>
+const probeAll = ({ store }: Engines.Engines, payload: Payload<"KvProbe">) =>
   orUnavailable(Effect.forEach(
-    Site.candidates(site.view),
-    ({ id: node }) => Effect.map(site.call(node, (_) => _.KvProbe(payload)), (cause) => ({ node, cause })),
+    StoreView.candidates(store.view),
+    ({ id: node }) => Effect.map(store.call(node, (peer) => peer.KvProbe(payload)), (cause) => ({ node, cause })),
     { concurrency: 32 }
   ))
 
@@ -66,7 +66,7 @@ const preparePostgres = Effect.fnUntraced(function*(engines: Engines.Engines, { 
 
 /** A missing holder could have writes that the move would leave behind. */
 const requireHolders = Effect.fnUntraced(function*(engines: Engines.Engines, record: EngineRecord) {
-  const { holders, maxBytes, obstacle } = yield* orUnavailable(engines.site.review({ creates: true }))
+  const { holders, maxBytes, obstacle } = yield* orUnavailable(engines.store.review({ creates: true }))
   if (obstacle !== undefined) return yield* refuse(`the embedded engine is unavailable: ${obstacle}`)
   const missing = holders.filter(({ state }) => state === "missing" || state === "diverged").map(({ node }) => node)
   if (missing.length > 0) {
@@ -88,12 +88,12 @@ const abandon = Effect.fnUntraced(function*(engines: Engines.Engines, record: En
   const witness = engine === "postgres" && database !== undefined
     ? (yield* probeAll(engines, { database, pass })).find(({ cause }) => cause === null)?.node
     : (yield* Effect.isSuccess(engines.embedded.usage(pass)))
-    ? engines.site.self
+    ? engines.store.self
     : undefined
   if (witness !== undefined) {
     return yield* refuse(`the store's data is still available through ${witness}, so nothing is lost`)
   }
-  const side = yield* orUnavailable(Side.open(engines.site, engines.embedded))
+  const side = yield* orUnavailable(Side.open(engines.store, engines.embedded))
   const next = { generation: Math.max(record.generation, side.gate.generation) + 1, pass: yield* Side.randomId }
   yield* orUnavailable(side.set({ ...next, state: "open", mover: undefined }))
   const rest = { move: undefined, failure: undefined, database: undefined, hasLeftover: false }
@@ -134,8 +134,8 @@ export const cancel = Effect.flatMap(load, ({ engines, record }) =>
     : orUnavailable(engines.update(record, { failure: record.failure ?? "it was canceled" })))
 
 /** Closes the embedded engine, unless it has keys. */
-const retireEmpty = Effect.fnUntraced(function*({ embedded, site }: Engines.Engines) {
-  const side = yield* Side.open(site, embedded)
+const retireEmpty = Effect.fnUntraced(function*({ embedded, store }: Engines.Engines) {
+  const side = yield* Side.open(store, embedded)
   const hasKeys = Effect.map(side.usage, (all) => all.some(({ namespace }) => !Paths.isInternal(namespace)))
   yield* side.set({})
   if (yield* hasKeys) return false
@@ -176,7 +176,7 @@ export const connect = Effect.fnUntraced(function*(url: string, acceptLoss = fal
   }
   if (record.engine === "postgres" && !isOwn) return yield* refuse(`${database.label} has another cluster's store`)
   // This proves that the database accepts writes, and undoes a move that a lost cluster had begun.
-  const side = yield* orUnavailable(Side.open(engines.site, postgres))
+  const side = yield* orUnavailable(Side.open(engines.store, postgres))
   if (!side.isInUse) return yield* refuse(`the store has just been moved out of ${database.label}`)
   yield* orUnavailable(side.set({ state: "open" }))
   if (record.engine === "postgres" && !acceptLoss && (yield* isRival(engines, record, side.gate))) {
@@ -199,7 +199,7 @@ export const prune = Effect.gen(function*() {
   if (!record.hasLeftover) return { deleted, isDone: true }
   yield* Effect.mapError((yield* Kv).namespaces, ({ message }) => refuse(`the old copy may be needed, as ${message}`))
   const engine = yield* orUnavailable(Engines.get(engines, record, other(record.engine)))
-  const side = yield* orUnavailable(Side.open(engines.site, engine))
+  const side = yield* orUnavailable(Side.open(engines.store, engine))
   const isForeign = record.engine === "embedded" && ![record.store, ""].includes(side.gate.store)
   if (side.isInUse || isForeign || side.gate.generation > record.generation) {
     return yield* refuse("the old copy is in use")

@@ -10,7 +10,7 @@ import { download, type Request, type Route, unavailable } from "./engine/Engine
 import type * as S from "./KvSchemas.ts"
 import * as Paths from "./Paths.ts"
 import * as Primary from "./Primary.ts"
-import type { Site } from "./Site.ts"
+import type { StoreView } from "./StoreView.ts"
 
 /** Calls `done` exactly once. */
 export type Client = (operation: KvLink.Operation, done: (result: Outcome) => void) => void
@@ -40,7 +40,7 @@ const getLarge = Effect.fnUntraced(
       if (result._tag !== "Found" || result.blob === undefined) return result
       if (result.blob.size > maxBytes) return { _tag: "Oversized", size: result.blob.size }
       const value = yield* download(
-        (blob, index) => send("read", () => (_) => _.KvDownload({ hops: 1, blob, index })),
+        (blob, index) => send("read", () => (peer) => peer.KvDownload({ hops: 1, blob, index })),
         result.blob
       )
       if (value !== undefined) return { ...result, value }
@@ -61,25 +61,25 @@ const putLarge = Effect.fnUntraced(function*(
     if (result._tag !== "Missing") return result
     for (const index of Paths.partsOf(value.length)) {
       const data = new Uint8Array(value.subarray(index * Paths.partBytes, (index + 1) * Paths.partBytes))
-      yield* send("write", (term) => (_) => _.KvUpload({ term, hops: 1, part: { blob, index, data } }))
+      yield* send("write", (term) => (peer) => peer.KvUpload({ term, hops: 1, part: { blob, index, data } }))
     }
   }
   return unavailable("its holders keep changing")
 })
 
 /** `session` must be unique. */
-export const make = (site: Pick<Site, "fork" | "now">, route: Route, session: string): Client => {
-  const send: Send = (kind, request, since = site.now()) =>
+export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, session: string): Client => {
+  const send: Send = (kind, request, since = store.now()) =>
     route(kind, (engine, pass) => engine.send({ kind, since }, (term) => request(term, pass)))
   const counts = { submissions: 0, attempts: 0, blobs: 0 }
-  const shared = { fork: site.fork, overflow: () => KvLink.failure("overloaded", "too many operations are waiting") }
+  const shared = { fork: store.fork, overflow: () => KvLink.failure("overloaded", "too many operations are waiting") }
   const makeReads = (): Queue<KvLink.Read> =>
     Batcher.make({
       ...shared,
       sizeOf: ({ operation }) => Paths.maxInlineBytes / 4 + (operation._tag === "List" ? 1024 * operation.limit : 0),
       run: (items) => {
         const reads = items.map(({ operation }) => operation)
-        return send("read", (_, pass) => (_) => _.KvRead({ hops: 1, pass, reads }), items[0]?.since)
+        return send("read", (_, pass) => (peer) => peer.KvRead({ hops: 1, pass, reads }), items[0]?.since)
       }
     })
   // Listings are costly, so they do not queue ahead of single keys.
@@ -91,33 +91,35 @@ export const make = (site: Pick<Site, "fork" | "now">, route: Route, session: st
       const batch = { session, number: ++counts.submissions, writes: items.map(({ operation }) => operation) }
       return send("write", (term, pass) => {
         const submission = { ...batch, pass, attempt: ++counts.attempts }
-        return (_) => _.KvWrite({ term, hops: 1, submission })
+        return (peer) => peer.KvWrite({ term, hops: 1, submission })
       }, items[0]?.since)
     }
   })
   const toResult = <A>(exit: Exit.Exit<A, KvLink.Failure>): A | KvLink.Failure =>
     Exit.isSuccess(exit) ? exit.value : Option.getOrElse(Cause.findErrorOption(exit.cause), () => {
-      if (!Cause.hasInterruptsOnly(exit.cause)) site.fork(Effect.logError("a key-value operation failed", exit.cause))
+      if (!Cause.hasInterruptsOnly(exit.cause)) store.fork(Effect.logError("a key-value operation failed", exit.cause))
       return unavailable("the operation was aborted; see the node's log")
     })
   const submit = <A>(queue: Queue<A>, operation: A) =>
-    Effect.suspend(() => queue.submit({ operation, since: site.now() }))
+    Effect.suspend(() => queue.submit({ operation, since: store.now() }))
   return (operation, done) => {
     const finish = (exit: Exit.Exit<Outcome, KvLink.Failure>): void => done(toResult(exit))
     if (operation._tag === "Get" || operation._tag === "List") {
-      return reads[operation._tag].post({ operation, since: site.now() }, (exit) => {
+      return reads[operation._tag].post({ operation, since: store.now() }, (exit) => {
         const result = toResult(exit)
         if (result._tag !== "Found" || result.blob === undefined || operation._tag === "List") done(result)
-        else site.fork(Effect.map(Effect.exit(getLarge(send, operation, result, submit(reads.Get, operation))), finish))
+        else {store.fork(
+            Effect.map(Effect.exit(getLarge(send, operation, result, submit(reads.Get, operation))), finish)
+          )}
       })
     }
     if (
       operation._tag !== "Put" || operation.value.length <= Paths.maxInlineBytes ||
       operation.namespace === Paths.receipts
     ) {
-      return writes.post({ operation, since: site.now() }, finish)
+      return writes.post({ operation, since: store.now() }, finish)
     }
     const put = putLarge(send, operation, `${session}.${++counts.blobs}`, (write) => submit(writes, write))
-    site.fork(Effect.map(Effect.exit(put), finish))
+    store.fork(Effect.map(Effect.exit(put), finish))
   }
 }

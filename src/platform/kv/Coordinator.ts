@@ -13,7 +13,7 @@ import * as KvStatus from "./KvStatus.ts"
 import * as Layout from "./Layout.ts"
 import * as Planner from "./Planner.ts"
 import * as Quorum from "./Quorum.ts"
-import * as Site from "./Site.ts"
+import * as StoreView from "./StoreView.ts"
 import * as TermChange from "./TermChange.ts"
 
 /** A report's times are converted to offsets from this node's monotonic clock. */
@@ -38,23 +38,27 @@ const maxChanges = 3
 const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => number.toString(36))
 
 /** Gossip or the election may already have waited for the node. */
-const timeoutOf = ({ view }: Site.Site, node: string): number =>
-  node === view.lost || !Site.isAlive(view, node) ? suspectTimeoutMs : surveyTimeoutMs
+const timeoutOf = ({ view }: StoreView.StoreView, node: string): number =>
+  node === view.lost || !StoreView.isAlive(view, node) ? suspectTimeoutMs : surveyTimeoutMs
 
-const ask = (site: Site.Site, responses: Responses, node: string, began: number): Effect.Effect<unknown> =>
-  site.call(node, (_) => _.KvReport({}), { timeoutMs: timeoutOf(site, node) }).pipe(
+const ask = (store: StoreView.StoreView, responses: Responses, node: string, began: number): Effect.Effect<unknown> =>
+  store.call(node, (peer) => peer.KvReport({}), { timeoutMs: timeoutOf(store, node) }).pipe(
     // A crash first closes the connection. Only a refused one proves the exit, and spares the wait for a lease.
-    Effect.retry({ times: 2, while: ({ reason }) => reason === "unreachable" && site.now() < began + redialMs }),
+    Effect.retry({ times: 2, while: ({ reason }) => reason === "unreachable" && store.now() < began + redialMs }),
     Effect.map(({ storeTime, wallTime, ...report }) => {
-      site.learn(report.known)
-      return { ...report, wallTime: wallTime - site.now(), storeTime: storeTime && storeTime - site.now() }
+      store.learn(report.known)
+      return { ...report, wallTime: wallTime - store.now(), storeTime: storeTime && storeTime - store.now() }
     }),
     Effect.result,
     Effect.map((response) => responses.set(node, response))
   )
 
 /** If two nodes have the same copy, one is a clone, and gets a new ID. */
-const toPeers = ({ known, view }: Site.Site, responses: Responses, nonce: string): ReadonlyArray<Quorum.Peer> => {
+const toPeers = (
+  { known, view }: StoreView.StoreView,
+  responses: Responses,
+  nonce: string
+): ReadonlyArray<Quorum.Peer> => {
   const reports = [...responses].flatMap(([node, response]) =>
     Result.isSuccess(response) && response.success.failure === undefined ? [{ ...response.success, node }] : []
   )
@@ -67,7 +71,11 @@ const toPeers = ({ known, view }: Site.Site, responses: Responses, nonce: string
 }
 
 /** The nodes that may have a copy, apart from those that would only time out. */
-const holdersToAsk = ({ self, view }: Site.Site, survey: Quorum.Survey, { callers }: Memory): ReadonlyArray<string> => {
+const holdersToAsk = (
+  { self, view }: StoreView.StoreView,
+  survey: Quorum.Survey,
+  { callers }: Memory
+): ReadonlyArray<string> => {
   const layouts = Quorum.layouts(survey)
   const named = (seats: ReadonlyArray<Layout.Seat>, id: string): boolean => seats.some(({ node }) => node === id)
   const needed = layouts.flatMap(({ active, diverged }) => [...active, ...diverged])
@@ -79,74 +87,90 @@ const holdersToAsk = ({ self, view }: Site.Site, survey: Quorum.Survey, { caller
 
 /** Lists one node of each new machine first. */
 const candidatesToAsk = (
-  { view }: Site.Site,
+  { view }: StoreView.StoreView,
   { peers }: Quorum.Survey,
   responses: Responses
 ): ReadonlyArray<string> => {
   const hosts = new Set(peers.filter(({ isLeaving }) => !isLeaving).map(({ host }) => host))
-  const nodes = Site.candidates(view).filter(({ id }) => !responses.has(id))
+  const nodes = StoreView.candidates(view).filter(({ id }) => !responses.has(id))
   const distinct = nodes.filter(({ address: { host } }) => !hosts.has(host) && hosts.add(host))
   return [...new Set([...distinct, ...nodes])].slice(0, candidatesPerRound).map(({ id }) => id)
 }
 
 /** A minority must not create the store, because the other side may have one. */
-const mayCreate = ({ view }: Site.Site, responses: Responses): boolean => {
+const mayCreate = ({ view }: StoreView.StoreView, responses: Responses): boolean => {
   const nodes = view.members.filter(({ meta, status }) => meta !== undefined && status !== "left")
   const reached = nodes.filter(({ id, status }) => status === "alive" && responses.get(id)?._tag !== "Failure")
   return 2 * reached.length >= nodes.length
 }
 
-const decide = Effect.fnUntraced(function*(site: Site.Site, memory: Memory, recovers: boolean) {
+/** Asks more nodes until the plan needs no others. Each response can reveal a later layout, with other holders. */
+const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: Memory, recovers: boolean) {
   const responses: Responses = new Map()
   const nonce = yield* randomId
   while (true) {
-    const survey = { latest: site.known, peers: toPeers(site, responses, nonce), forgotten: memory.forgotten, recovers }
-    const plan = site.known !== undefined || recovers || mayCreate(site, responses)
+    const survey = {
+      latest: store.known,
+      peers: toPeers(store, responses, nonce),
+      forgotten: memory.forgotten,
+      recovers
+    }
+    const plan = store.known !== undefined || recovers || mayCreate(store, responses)
       ? Planner.plan(survey, nonce)
       : Planner.wait("most nodes are unreachable; if a node is gone for good, run `shoal forget NAME`")
-    const holders = holdersToAsk(site, survey, memory).filter((node) => !responses.has(node))
+
+    const holders = holdersToAsk(store, survey, memory).filter((node) => !responses.has(node))
     const wantsCandidates = holders.length === 0 && plan.wantsMore && responses.size < maxSurveyed
-    const nodes = wantsCandidates ? candidatesToAsk(site, survey, responses) : holders
+    const nodes = wantsCandidates ? candidatesToAsk(store, survey, responses) : holders
     if (nodes.length === 0) return { plan, survey, responses }
-    const began = site.now()
-    yield* Effect.forEach(nodes, (node) => ask(site, responses, node, began), {
+
+    const began = store.now()
+    yield* Effect.forEach(nodes, (node) => ask(store, responses, node, began), {
       concurrency: "unbounded",
       discard: true
     })
-    if (site.now() > began + 1.25 * surveyTimeoutMs) return yield* stale("the master was paused")
+    // A pause makes healthy nodes time out, and outdates the other responses.
+    if (store.now() > began + 1.25 * surveyTimeoutMs) return yield* stale("the master was paused")
   }
 })
 
 /** The store's time continues if a holder has kept running. Otherwise, a clock that is behind the last write loses a tie. */
-const clockOf = (site: Site.Site, { current }: Planner.Change, peers: ReadonlyArray<Quorum.Peer>): number => {
+const clockOf = (
+  store: StoreView.StoreView,
+  { current }: Planner.Change,
+  peers: ReadonlyArray<Quorum.Peer>
+): number => {
   const clocks = peers.map(({ wallTime }) => wallTime)
-  const plausible = clocks.filter((offset) => sequenceAt(site.now() + offset) >= (current[0]?.state.sequence ?? 0))
+  const plausible = clocks.filter((offset) => sequenceAt(store.now() + offset) >= (current[0]?.state.sequence ?? 0))
   return median(current.flatMap(({ storeTime }) => storeTime ?? [])) ??
     median(clocks.length === 2 && plausible.length === 1 ? plausible : clocks) ?? 0
 }
 
 /** Has the holders that set their files aside rescue the intact rows. */
-const salvage = (site: Site.Site): Effect.Effect<unknown, KvError> =>
+const salvage = (store: StoreView.StoreView): Effect.Effect<unknown, KvError> =>
   Effect.forEach(
-    site.known?.active.filter(({ node }) => Site.isAlive(site.view, node)) ?? [],
+    store.known?.active.filter(({ node }) => StoreView.isAlive(store.view, node)) ?? [],
     ({ node }) =>
       Effect.flatMap(
         randomId,
-        (copy) => site.call(node, (_) => _.KvSalvage({ copy }), { timeoutMs: salvageTimeoutMs })
+        (copy) => store.call(node, (peer) => peer.KvSalvage({ copy }), { timeoutMs: salvageTimeoutMs })
       ),
     { concurrency: "unbounded" }
   )
 
 const change = Effect.fnUntraced(
-  function*(site: Site.Site, plan: Planner.Change, survey: Quorum.Survey, responses: Responses) {
+  function*(store: StoreView.StoreView, plan: Planner.Change, survey: Quorum.Survey, responses: Responses) {
     const { latest, peers } = survey
+
+    // A silent holder may still be serving reads, so the new term must outwait its lease.
     const unfenced = (latest?.active ?? []).filter((seat) => {
       const response = responses.get(seat.node)
       const hasExited = response?._tag === "Failure" && response.failure.reason === "exited"
       return !hasExited && !Layout.includes(peers, seat.copy) && !Quorum.isLost(survey, seat)
     }).map(({ copy }) => copy)
-    const layout = yield* TermChange.run(site, plan, { unfenced, offset: clockOf(site, plan, peers) })
-    site.learn(layout)
+    const layout = yield* TermChange.run(store, plan, { unfenced, offset: clockOf(store, plan, peers) })
+    store.learn(layout)
+
     const isContinued = latest === undefined || Quorum.activeIn(survey).some(({ state }) => isComplete(state))
     yield* Effect.annotateLogs(
       isContinued
@@ -158,32 +182,38 @@ const change = Effect.fnUntraced(
 )
 
 const pass = Effect.fnUntraced(function*(
-  site: Site.Site,
+  store: StoreView.StoreView,
   memory: Memory,
   reviews: ReadonlyArray<Review>
 ): Effect.fn.Return<Status, KvError> {
   const creates = reviews.some((review) => review.creates)
   const recovers = reviews.some((review) => review.recovers)
-  const rescue = recovers ? yield* Effect.result(salvage(site)) : undefined
+  const rescue = recovers ? yield* Effect.result(salvage(store)) : undefined
   if (rescue?._tag === "Failure") {
     return { ...KvStatus.unused, obstacle: `${rescue.failure.message}; fix that or stop the node, and try again` }
   }
-  for (let changes = 0; changes < maxChanges && Site.isCoordinator(site.view); changes++) {
-    if (site.known === undefined && !creates && memory.callers.size === 0) return KvStatus.unused
-    const { plan, responses, survey } = yield* decide(site, memory, recovers)
+
+  // Each change is followed by another survey, so that the status describes the new term.
+  for (let changes = 0; changes < maxChanges && StoreView.isCoordinator(store.view); changes++) {
+    if (store.known === undefined && !creates && memory.callers.size === 0) return KvStatus.unused
+    const { plan, responses, survey } = yield* decide(store, memory, recovers)
     for (const node of responses.keys()) {
       if (!survey.peers.some((peer) => peer.node === node && peer.state !== undefined)) memory.callers.delete(node)
     }
     if (plan._tag === "Change") {
-      yield* change(site, plan, survey, responses)
+      yield* change(store, plan, survey, responses)
       continue
     }
+
+    // A forgotten node that responds is a holder like any other.
     for (const { node } of survey.peers) memory.forgotten.delete(node)
     for (const { node, state } of plan._tag === "Keep" ? plan.surplus : []) {
-      yield* site.call(node, (_) => _.KvDiscard({ copy: state.copy, over: state.promised }), {
+      yield* store.call(node, (peer) => peer.KvDiscard({ copy: state.copy, over: state.promised }), {
         timeoutMs: surveyTimeoutMs
       })
     }
+
+    // A failed disk is the cause of any wait, and the better thing to report.
     const failures = [...responses.values()].flatMap((each) => Result.isSuccess(each) ? each.success.failure ?? [] : [])
     const repairs = failures.length === 0 ? undefined : failures.join("; ")
     return KvStatus.make(survey, plan._tag === "Wait" ? repairs ?? plan.obstacle : undefined)
@@ -192,11 +222,14 @@ const pass = Effect.fnUntraced(function*(
 })
 
 /** Each response comes from a pass that began after the request. */
-export const make = (site: Site.Site, publish: (status: Status) => Effect.Effect<void>): Handlers["KvReview"] => {
+export const make = (
+  store: StoreView.StoreView,
+  publish: (status: Status) => Effect.Effect<void>
+): Handlers["KvReview"] => {
   const memory: Memory = { forgotten: new Set(), callers: new Set() }
   const passes = Batcher.make({
     run: (reviews: ReadonlyArray<Review>) =>
-      pass(site, memory, reviews).pipe(
+      pass(store, memory, reviews).pipe(
         Effect.tap(publish),
         Effect.tapError(({ message: cause }) =>
           Effect.annotateLogs(Effect.logDebug("a key-value review failed"), { cause })
@@ -206,18 +239,20 @@ export const make = (site: Site.Site, publish: (status: Status) => Effect.Effect
       ),
     sizeOf: () => 1024,
     overflow: stale,
-    fork: site.fork
+    fork: store.fork
   })
   return ({ after, review }) =>
     Effect.suspend(() => {
-      if (!Site.isCoordinator(site.view)) return stale(`${site.self} is not the master`)
+      if (!StoreView.isCoordinator(store.view)) return stale(`${store.self} is not the master`)
       if (review.from !== undefined) Bounded.trim(memory.callers.add(review.from), maxRemembered)
       if (review.forget !== undefined) Bounded.trim(memory.forgotten.add(review.forget), maxRemembered)
       if (after === undefined) return passes.submit(review)
-      const isLater = (site.known?.term ?? 0) > after
+
+      // The caller only needs a later layout, which may come before the pass ends.
+      const isLater = (store.known?.term ?? 0) > after
       const redirect = Effect.flatMap(
-        isLater ? Effect.void : site.superseded(site.known),
-        () => new KvError({ reason: "stale", message: "its holders have changed", layout: site.known })
+        isLater ? Effect.void : store.superseded(store.known),
+        () => new KvError({ reason: "stale", message: "its holders have changed", layout: store.known })
       )
       return Effect.raceFirst(passes.submit(review), redirect)
     })

@@ -24,8 +24,8 @@ export const CopyState = Schema.Struct({
   /** The history before this term. An incomplete copy has none, so a key that it lacks never counts as deleted. */
   history: Schema.optional(History),
   /** Whether the file has been open since the term began. It then has every write that the term acknowledged. */
-  isWarm: Schema.Boolean
-})
+  isOpenSinceTerm: Schema.Boolean
+}).pipe(Schema.encodeKeys({ isOpenSinceTerm: "isWarm" }))
 export type CopyState = typeof CopyState.Type
 
 export const noHistory: History = { version: { ...Version.initial, origin: 0 }, marks: [] }

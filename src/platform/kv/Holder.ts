@@ -6,7 +6,7 @@ import type { Reader } from "./database/Copy.ts"
 import type { Handlers } from "./KvRpc.ts"
 import { KvError, type Report } from "./KvSchemas.ts"
 import { type Parts, Primary } from "./Primary.ts"
-import * as Site from "./Site.ts"
+import * as StoreView from "./StoreView.ts"
 import * as Transfer from "./Transfer.ts"
 import { Watch } from "./Watch.ts"
 
@@ -24,19 +24,19 @@ interface Holder extends Options {
 
 const maintenanceIntervalMs = 1000
 
-const refuse = ({ known }: Site.Site): Effect.Effect<never, KvError> =>
+const refuse = ({ known }: StoreView.StoreView): Effect.Effect<never, KvError> =>
   Effect.fail(new KvError({ reason: "stale", message: "its holders are changing", layout: known }))
 
 /** Starts or ends the primary to match the copy's state. */
 const assignPrimary = (holder: Holder): void => {
-  const { local: { isFenced, layout, state }, site, watch } = holder
+  const { local: { isFenced, layout, state }, store, watch } = holder
   const wanted = !isFenced && layout?.active[0]?.copy === state?.copy ? layout : undefined
   if (wanted?.id === holder.primary?.layout.id) return
   holder.primary?.end()
   if (wanted === undefined) return
   const primary = holder.primary = new Primary(wanted, { ...holder, now: watch.now })
-  site.fork(
-    Effect.raceFirst(Transfer.run(primary), site.superseded(wanted)).pipe(
+  store.fork(
+    Effect.raceFirst(Transfer.run(primary), store.superseded(wanted)).pipe(
       Effect.catch(({ message: cause, reason }) =>
         Effect.annotateLogs((reason === "stale" ? Effect.logDebug : Effect.logInfo)("a key-value term ended"), {
           cause
@@ -49,14 +49,14 @@ const assignPrimary = (holder: Holder): void => {
 }
 
 const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Report> {
-  const { isLeaving, local, maxBytes, site, watch } = holder
-  const silent = watch.contacts.silent(site.now())
+  const { isLeaving, local, maxBytes, store, watch } = holder
+  const silent = watch.contacts.silent(store.now())
   // A partition may just have healed.
   if (local.layout?.active.some(({ copy }) => silent.includes(copy))) yield* watch.pingAll
   const { bytes = 0, conflicts = 0 } = (yield* local.inspect) ?? {}
   return {
     state: local.state,
-    known: site.known,
+    known: store.known,
     bytes,
     maxBytes,
     conflicts,
@@ -65,72 +65,92 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
     isLeaving: isLeaving(),
     isStalled: holder.primary?.hasEnded === true && holder.primary.layout.id === local.layout?.id,
     exited: watch.contacts.exited(),
-    silent: watch.contacts.silent(site.now()),
-    wallTime: site.wallTime(),
+    silent: watch.contacts.silent(store.now()),
+    wallTime: store.wallTime(),
     storeTime: local.layout && watch.now()
   }
 })
 
-const maintain = Effect.fnUntraced(function*({ local, site }: Holder) {
+const maintain = Effect.fnUntraced(function*({ local, store }: Holder) {
   for (let round = 1;; round++) {
     yield* Effect.sleep(maintenanceIntervalMs)
     // The inspection reports a failure. Without a copy, it only has problems to resolve.
-    if (site.hasCopy) yield* Effect.ignore(local.run("maintain"))
-    if (site.hasCopy || round % 30 === 0) yield* local.inspect
+    if (store.hasCopy) yield* Effect.ignore(local.run("maintain"))
+    if (store.hasCopy || round % 30 === 0) yield* local.inspect
   }
 })
 
 type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload" | "KvUsage" | "KvOpenScan"
 
+/** How this node serves a request, and how it passes one on. */
+interface Ways<Server, A> {
+  readonly serve: (server: Server) => Effect.Effect<A, KvError>
+  readonly forward: StoreView.Request<A>
+}
+
 /** Serves callers, or passes their requests on. */
 const route = (holder: Holder): Pick<Handlers, Routed> => {
-  const { local, site, watch } = holder
-  const toHolder = <A>(hops: number, request: Site.Request<A>, options?: Site.CallOptions) => {
-    const others = (site.known?.active ?? []).map(({ node }) => node).filter((node) => node !== site.self)
-    const alive = others.filter((node) => Site.isAlive(site.view, node))
+  const { local, store, watch } = holder
+  const toHolder = <A>(hops: number, request: StoreView.Request<A>, options?: StoreView.CallOptions) => {
+    const others = (store.known?.active ?? []).map(({ node }) => node).filter((node) => node !== store.self)
+    const alive = others.filter((node) => StoreView.isAlive(store.view, node))
     const { turn } = holder
     const node = alive[turn % alive.length] ?? others[turn % others.length]
-    if (hops <= 0 || node === undefined) return refuse(site)
-    return Effect.onError(site.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
+    if (hops <= 0 || node === undefined) return refuse(store)
+    return Effect.onError(store.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
   }
   const toPrimary = <A>(
     { hops, term }: { readonly hops: number; readonly term: string },
-    serve: (primary: Primary) => Effect.Effect<A, KvError>,
-    request: Site.Request<A>,
-    options?: Site.CallOptions
+    { forward, serve }: Ways<Primary, A>,
+    options?: StoreView.CallOptions
   ) => {
-    const node = site.known?.id === term ? site.known.active[0]?.node : undefined
-    if (node === undefined) return refuse(site)
+    const node = store.known?.id === term ? store.known.active[0]?.node : undefined
+    if (node === undefined) return refuse(store)
     if (holder.primary?.layout.id === term) return serve(holder.primary)
-    return hops <= 0 ? refuse(site) : site.call(node, request, options)
+    return hops <= 0 ? refuse(store) : store.call(node, forward, options)
   }
   const read = <A>(
     { hops, pass }: { readonly hops: number; readonly pass: string },
-    serve: (reader: Reader) => Effect.Effect<A, KvError>,
-    request: Site.Request<A>
+    { forward, serve }: Ways<Reader, A>
   ) => {
     const term = watch.readable?.id
-    return term === undefined ? toHolder(hops, request) : serve({ term, pass, now: watch.now() })
+    return term === undefined ? toHolder(hops, forward) : serve({ term, pass, now: watch.now() })
   }
   const openScan = (reader: Reader, namespace: string) => {
-    const scan = `${site.view.bootId}.${++holder.scans}`
-    return Effect.as(local.run("openScan", { ...reader, namespace, scan }), { node: site.self, scan })
+    const scan = `${store.view.bootId}.${++holder.scans}`
+    return Effect.as(local.run("openScan", { ...reader, namespace, scan }), { node: store.self, scan })
   }
   const bulk = { isBulk: true }
   return {
     KvRead: (payload) =>
-      read(payload, (_) => local.run("read", { ..._, reads: payload.reads }), (_) => _.KvRead({ ...payload, hops: 0 })),
-    KvUsage: (payload) => read(payload, (_) => local.run("usage", _), (_) => _.KvUsage({ ...payload, hops: 0 })),
+      read(payload, {
+        serve: (reader) => local.run("read", { ...reader, reads: payload.reads }),
+        forward: (peer) => peer.KvRead({ ...payload, hops: 0 })
+      }),
+    KvUsage: (payload) =>
+      read(payload, {
+        serve: (reader) => local.run("usage", reader),
+        forward: (peer) => peer.KvUsage({ ...payload, hops: 0 })
+      }),
     KvOpenScan: (payload) =>
-      read(payload, (_) => openScan(_, payload.namespace), (_) => _.KvOpenScan({ ...payload, hops: 0 })),
+      read(payload, {
+        serve: (reader) => openScan(reader, payload.namespace),
+        forward: (peer) => peer.KvOpenScan({ ...payload, hops: 0 })
+      }),
     KvDownload: (payload) =>
       watch.readable === undefined
-        ? toHolder(payload.hops, (_) => _.KvDownload({ ...payload, hops: 0 }), bulk)
+        ? toHolder(payload.hops, (peer) => peer.KvDownload({ ...payload, hops: 0 }), bulk)
         : local.run("getPart", payload),
     KvWrite: (payload) =>
-      toPrimary(payload, (_) => _.submit(payload.submission), (_) => _.KvWrite({ ...payload, hops: 0 })),
+      toPrimary(payload, {
+        serve: (primary) => primary.submit(payload.submission),
+        forward: (peer) => peer.KvWrite({ ...payload, hops: 0 })
+      }),
     KvUpload: (payload) =>
-      toPrimary(payload, (_) => _.upload(payload.part), (_) => _.KvUpload({ ...payload, hops: 0 }), bulk)
+      toPrimary(payload, {
+        serve: (primary) => primary.upload(payload.part),
+        forward: (peer) => peer.KvUpload({ ...payload, hops: 0 })
+      }, bulk)
   }
 }
 
@@ -155,14 +175,14 @@ const passThrough = (local: Options["local"]) =>
 export const make = Effect.fnUntraced(function*(
   options: Options
 ): Effect.fn.Return<Omit<Handlers, "KvReview" | "KvProbe">, never, Scope.Scope> {
-  const { local, site } = options
-  const watch = new Watch(site, local)
+  const { local, store } = options
+  const watch = new Watch(store, local)
   const { contacts } = watch
-  const holder: Holder = { ...options, watch, primary: undefined, turn: site.view.bootId % 6, scans: 0 }
+  const holder: Holder = { ...options, watch, primary: undefined, turn: store.view.bootId % 6, scans: 0 }
   local.onChange = () => assignPrimary(holder)
   // Verifying a large file takes seconds. Calls wait for that only if no other holder could serve them.
-  const hasOthers = site.known?.active.some(({ node }) => node !== site.self) === true
-  if (hasOthers) site.fork(Effect.andThen(local.inspect, watch.wake.open))
+  const hasOthers = store.known?.active.some(({ node }) => node !== store.self) === true
+  if (hasOthers) store.fork(Effect.andThen(local.inspect, watch.wake.open))
   else yield* local.inspect
   yield* Background.fork("key-value pings", watch.run)
   yield* Background.fork("key-value maintenance", maintain(holder))
@@ -170,19 +190,19 @@ export const make = Effect.fnUntraced(function*(
     ...route(holder),
     KvPing: ({ copy }) =>
       Effect.sync(() => {
-        contacts.grant(copy, site.now())
+        contacts.grant(copy, store.now())
         const { state } = local
-        return { copy: state?.copy, promised: state?.promised ?? 0, known: site.known, wallTime: site.wallTime() }
+        return { copy: state?.copy, promised: state?.promised ?? 0, known: store.known, wallTime: store.wallTime() }
       }),
     KvReport: () => report(holder),
     KvPrepare: (payload) =>
       Effect.tap(
         Effect.map(local.run("prepare", payload), local.update),
-        () => Effect.sleep(Math.max(0, contacts.leasedUntil(payload.unfenced) - site.now()))
+        () => Effect.sleep(Math.max(0, contacts.leasedUntil(payload.unfenced) - store.now()))
       ),
     KvInstall: (payload) =>
       Effect.suspend(() => {
-        contacts.setClock(payload.now - site.now(), site.wallTime() - site.now())
+        contacts.setClock(payload.now - store.now(), store.wallTime() - store.now())
         contacts.admit(payload.layout)
         return Effect.andThen(Effect.map(local.run("install", payload), local.update), Effect.asVoid(watch.wake.open))
       }),

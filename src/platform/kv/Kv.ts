@@ -53,7 +53,7 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
       Effect.map(withNode(({ make }) => make({ maxBytes, isLeaving: () => isLeaving })), (made) => loaded = made)
     )
     const post: KvNode["post"] = (operation, done) =>
-      loaded ? loaded.post(operation, done) : void fork(Effect.map(node.get, (_) => _.post(operation, done)))
+      loaded ? loaded.post(operation, done) : void fork(Effect.map(node.get, (found) => found.post(operation, done)))
     link.handle({ kv: (operation, { end }) => post(operation, end) })
     if (hasCopy()) node.start()
     const isRecorded = Effect.map(catalog.value(Layout.kind, Layout.recordName), Option.isSome)
@@ -63,16 +63,18 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
     return {
       run: (operation) => Effect.callback((resume) => post(operation, (result) => resume(Effect.succeed(result)))),
       exists,
-      namespaces: ifExists((_) => _.namespaces, []),
-      scan: (namespace) => Stream.unwrap(ifExists((_) => Effect.succeed(_.scan(namespace)), Stream.empty)),
+      namespaces: ifExists((found) => found.namespaces, []),
+      scan: (namespace) => Stream.unwrap(ifExists((found) => Effect.succeed(found.scan(namespace)), Stream.empty)),
       engines: Effect.map(node.get, ({ engines }) => engines),
-      review: (review) => ifExists<Status | undefined, KvError>((_) => _.review(review), undefined),
+      review: (review) => ifExists<Status | undefined, KvError>((found) => found.review(review), undefined),
       handOver: Effect.suspend(() => {
         isLeaving = true
-        return node.isStarted() ? Effect.flatMap(node.get, (_) => _.handOver) : Effect.void
+        return node.isStarted() ? Effect.flatMap(node.get, (found) => found.handOver) : Effect.void
       }),
       adopt: (dataDir) =>
-        Effect.suspend(() => hasCopy(dataDir) ? Effect.flatMap(node.get, (_) => _.adopt(dataDir)) : Effect.void),
+        Effect.suspend(() =>
+          hasCopy(dataDir) ? Effect.flatMap(node.get, (found) => found.adopt(dataDir)) : Effect.void
+        ),
       handlers: Effect.map(node.get, ({ handlers }) => handlers)
     }
   }))

@@ -7,7 +7,7 @@ import type { Client } from "./Client.ts"
 import type { Engines } from "./engine/Engines.ts"
 import type { Status } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
-import * as Site from "./Site.ts"
+import * as StoreView from "./StoreView.ts"
 
 export const bytes = Metric.gauge("shoal_kv_bytes", {
   description: "Size of the embedded key-value store, on the master"
@@ -36,9 +36,9 @@ const intervalMs = 2000
 const rejectionMs = 60_000
 
 /** Publishes the master's review of the holders. They do not matter while the data is in PostgreSQL. */
-export const publish = Effect.fnUntraced(function*({ record, site }: Engines, reviewed: Status) {
+export const publish = Effect.fnUntraced(function*({ record, store }: Engines, reviewed: Status) {
   const status = (yield* record).engine === "embedded" ? reviewed : KvStatus.unused
-  yield* Problems.replace("kv", Site.isCoordinator(site.view) ? KvStatus.problems(status, site.view) : [], {
+  yield* Problems.replace("kv", StoreView.isCoordinator(store.view) ? KvStatus.problems(status, store.view) : [], {
     isListed: true
   })
   yield* Metric.update(bytes, status.bytes)
@@ -47,7 +47,7 @@ export const publish = Effect.fnUntraced(function*({ record, site }: Engines, re
   for (const state of ["primary", "current", "copying", "diverged", "missing"]) {
     yield* Metric.update(
       Metric.withAttributes(copies, { state }),
-      status.holders.filter((_) => _.state === state).length
+      status.holders.filter((holder) => holder.state === state).length
     )
   }
 })
@@ -57,14 +57,14 @@ export const watch = (
   engines: Engines,
   client: Client
 ): { readonly post: Client; readonly run: Effect.Effect<never> } => {
-  const { site } = engines
+  const { store } = engines
   let rejectedAt = -Infinity
   const count = Effect.fnUntraced(
     function*({ _tag, namespace }: KvLink.Operation, { message, reason }: KvLink.Failure) {
       const operation = _tag === "Get" || _tag === "List" ? "read" : "write"
       yield* Metric.update(Metric.withAttributes(rejected, { operation, reason }), 1)
       if (operation === "read") return
-      rejectedAt = site.now()
+      rejectedAt = store.now()
       yield* Problems.report("kv/writes", {
         check: "kv",
         message: `a write to ${namespace} was rejected in the last minute: ${message}`,
@@ -77,14 +77,14 @@ export const watch = (
     post: (operation, done) =>
       client(operation, (result) => {
         if (result._tag === "Failure" && result.reason !== "condition-failed" && result.reason !== "not-a-counter") {
-          site.fork(count(operation, result))
+          store.fork(count(operation, result))
         }
         done(result)
       }),
     run: Effect.forever(Effect.gen(function*() {
       yield* Effect.sleep(intervalMs)
-      if (site.now() > rejectedAt + rejectionMs) yield* Problems.resolve("kv/writes")
-      if (!Site.isCoordinator(site.view)) yield* publish(engines, KvStatus.unused)
+      if (store.now() > rejectedAt + rejectionMs) yield* Problems.resolve("kv/writes")
+      if (!StoreView.isCoordinator(store.view)) yield* publish(engines, KvStatus.unused)
     }))
   }
 }

@@ -29,7 +29,7 @@ import type { Usage } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
 import { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
-import * as Site from "./Site.ts"
+import * as StoreView from "./StoreView.ts"
 
 export interface KvNode {
   readonly handlers: Handlers
@@ -40,7 +40,7 @@ export interface KvNode {
   /** Reads a namespace as it was at one moment, in key order, while writes continue. It fails if its holder goes away, or
    * if nothing is read for five minutes. */
   readonly scan: (namespace: string) => Stream.Stream<Engine.Entry, KvLink.Failure>
-  readonly review: Site.Site["review"]
+  readonly review: StoreView.StoreView["review"]
   readonly handOver: Effect.Effect<void>
   readonly adopt: (dataDir: string) => Effect.Effect<void>
 }
@@ -54,15 +54,15 @@ const stallMs = 5000
 const progressMs = 5000
 
 /** Keeps the catalog and this node informed of each other's layout. Returns whether the catalog has one. */
-const record = Effect.fnUntraced(function*(site: Site.Site) {
+const record = Effect.fnUntraced(function*(store: StoreView.StoreView) {
   const catalog = yield* Catalog
   const read = Effect.map(catalog.value(Layout.kind, Layout.recordName), Option.getOrUndefined)
   let recorded = yield* read
-  site.learn(recorded)
+  store.learn(recorded)
   const step = Effect.gen(function*() {
-    site.learn(recorded = yield* read)
-    const { known, view } = site
-    if (Site.isCoordinator(view) && Layout.isLater(known, recorded)) {
+    store.learn(recorded = yield* read)
+    const { known, view } = store
+    if (StoreView.isCoordinator(view) && Layout.isLater(known, recorded)) {
       const name = Manifest.FunctionName.make(Layout.recordName)
       yield* Effect.catch(
         catalog.update(Layout.kind, name, () => Result.succeed(known)),
@@ -70,7 +70,7 @@ const record = Effect.fnUntraced(function*(site: Site.Site) {
       )
     }
     yield* Effect.timeoutOption(
-      site.superseded(known),
+      store.superseded(known),
       known !== undefined && recorded === undefined ? 20 : recordIntervalMs
     )
   })
@@ -79,19 +79,19 @@ const record = Effect.fnUntraced(function*(site: Site.Site) {
 })
 
 /** Waits until the store no longer needs this node's copy, or until no other node can take it. */
-const handOver = Effect.fnUntraced(function*(site: Site.Site) {
-  const began = site.now()
+const handOver = Effect.fnUntraced(function*(store: StoreView.StoreView) {
+  const began = store.now()
   let progressAt = began
   let loggedAt = began
-  while (site.now() < began + maxHandoverMs && site.now() < progressAt + stallMs) {
-    const status = Option.getOrUndefined(yield* Effect.option(site.review()))
-    if (status?.holders.every(({ node }) => node !== site.self) ?? !site.hasCopy) return
+  while (store.now() < began + maxHandoverMs && store.now() < progressAt + stallMs) {
+    const status = Option.getOrUndefined(yield* Effect.option(store.review()))
+    if (status?.holders.every(({ node }) => node !== store.self) ?? !store.hasCopy) return
     if (status !== undefined && status.obstacle === undefined) {
       if (status.holders.every(({ isLeaving, state }) => isLeaving || state === "missing")) break
-      progressAt = site.now()
+      progressAt = store.now()
     }
-    if (site.now() > loggedAt + progressMs) {
-      loggedAt = site.now()
+    if (store.now() > loggedAt + progressMs) {
+      loggedAt = store.now()
       yield* Effect.logInfo("handing over the key-value store before leaving")
     }
     yield* Effect.sleep(handoverPollMs)
@@ -104,13 +104,13 @@ export const make = Effect.fnUntraced(function*(
   options: Pick<Holder.Options, "isLeaving" | "maxBytes">
 ): Effect.fn.Return<KvNode, never, Requirements | Scope.Scope> {
   const own = yield* Deferred.make<Handlers>()
-  const site = yield* Site.make(Deferred.await(own))
-  const local = new LocalCopy(site, yield* KvDisk)
-  const isInCatalog = yield* record(site)
+  const store = yield* StoreView.make(Deferred.await(own))
+  const local = new LocalCopy(store, yield* KvDisk)
+  const isInCatalog = yield* record(store)
   const isRecorded = (): boolean => isInCatalog() || (local.state?.sequence ?? 0) > 0
   const handlers: Handlers = {
-    ...yield* Holder.make({ ...options, site, local, isRecorded }),
-    KvReview: Coordinator.make(site, (status) => KvHealth.publish(engines, status)),
+    ...yield* Holder.make({ ...options, store, local, isRecorded }),
+    KvReview: Coordinator.make(store, (status) => KvHealth.publish(engines, status)),
     KvProbe: ({ database, pass }) =>
       // The catalog has the key that the URL was sealed with.
       Effect.andThen(engines.latest, engines.visit(database)).pipe(
@@ -123,11 +123,11 @@ export const make = Effect.fnUntraced(function*(
         Effect.scoped
       )
   }
-  const engines = yield* Engines.make(site, Embedded.make(site, handlers))
+  const engines = yield* Engines.make(store, Embedded.make(store, handlers))
   const route = Engines.makeRoute(engines)
   yield* Deferred.succeed(own, handlers)
   yield* Supervisor.fork(engines)
-  const watched = KvHealth.watch(engines, Client.make(site, route, site.view.bootId.toString(36)))
+  const watched = KvHealth.watch(engines, Client.make(store, route, store.view.bootId.toString(36)))
   yield* Background.fork("key-value health", watched.run)
   return {
     handlers,
@@ -139,10 +139,10 @@ export const make = Effect.fnUntraced(function*(
         all.filter(({ namespace }) => !Paths.isInternal(namespace)).sort((a, b) => a.namespace < b.namespace ? -1 : 1)
     ),
     scan: (namespace) => Engine.scan(route, namespace),
-    review: site.review,
-    handOver: handOver(site),
+    review: store.review,
+    handOver: handOver(store),
     adopt: (dataDir) =>
-      Effect.flatMap(local.run("adopt", dataDir), (forget) => Effect.andThen(local.inspect, site.review({ forget })))
+      Effect.flatMap(local.run("adopt", dataDir), (forget) => Effect.andThen(local.inspect, store.review({ forget })))
         .pipe(
           Effect.asVoid,
           Effect.catch(({ message: cause }) =>

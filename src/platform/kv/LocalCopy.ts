@@ -6,7 +6,7 @@ import type { Commands, Inspection } from "./database/Executor.ts"
 import type { KvDisk } from "./KvDisk.ts"
 import { KvError, stale } from "./KvSchemas.ts"
 import type * as Layout from "./Layout.ts"
-import type { Site } from "./Site.ts"
+import type { StoreView } from "./StoreView.ts"
 
 /** How long a failure keeps the node from holding a copy. */
 const failureMs = 10_000
@@ -17,16 +17,16 @@ export class LocalCopy {
   room = 0
   onChange: () => void = () => {}
   #failure: { readonly message: string; readonly isDiskFault: boolean; readonly until: number } | undefined
-  readonly #site: Site
+  readonly #store: StoreView
   readonly #disk: KvDisk["Service"]
 
-  constructor(site: Site, disk: KvDisk["Service"]) {
-    this.#site = site
+  constructor(store: StoreView, disk: KvDisk["Service"]) {
+    this.#store = store
     this.#disk = disk
   }
 
   get failure(): string | undefined {
-    return this.#site.now() < (this.#failure?.until ?? -Infinity) ? this.#failure?.message : undefined
+    return this.#store.now() < (this.#failure?.until ?? -Infinity) ? this.#failure?.message : undefined
   }
 
   /** The failure with its remedy, as the store's callers see it. */
@@ -42,7 +42,7 @@ export class LocalCopy {
   /** The term in which this copy is active, unless the node knows that it has ended. */
   get layout(): Layout.Layout | undefined {
     const { state } = this
-    return state?.isWarm === true && state.layout?.id === this.#site.known?.id ? state.layout : undefined
+    return state?.isOpenSinceTerm === true && state.layout?.id === this.#store.known?.id ? state.layout : undefined
   }
 
   get isFenced(): boolean {
@@ -60,17 +60,17 @@ export class LocalCopy {
       if (reply.reason === "mismatch" || reply.reason === "closed") {
         return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
       }
-      const message = `${this.#site.self} ${reply.message}`
-      this.#failure = { message, isDiskFault: reply.reason === "disk", until: this.#site.now() + failureMs }
-      this.#site.nudge()
+      const message = `${this.#store.self} ${reply.message}`
+      this.#failure = { message, isDiskFault: reply.reason === "disk", until: this.#store.now() + failureMs }
+      this.#store.nudge()
       return Effect.fail(new KvError({ reason: "disk", message }))
     })
   }
 
   readonly update = <State extends CopyState | undefined>(state: State): State => {
     this.state = state
-    this.#site.hasCopy = state !== undefined
-    this.#site.learn(state?.layout)
+    this.#store.hasCopy = state !== undefined
+    this.#store.learn(state?.layout)
     this.onChange()
     return state
   }

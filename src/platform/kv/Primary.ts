@@ -20,10 +20,10 @@ import {
 import type { Layout } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
-import type { Site } from "./Site.ts"
+import type { StoreView } from "./StoreView.ts"
 
 export interface Parts {
-  readonly site: Site
+  readonly store: StoreView
   readonly local: LocalCopy
   readonly maxBytes: number
   /** The store's time. */
@@ -56,7 +56,7 @@ export class Primary {
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
     this.parts = parts
-    this.#gathering = new Gathering(parts.site.now)
+    this.#gathering = new Gathering(parts.store.now)
     this.#batcher = Batcher.make({
       gather: this.#gathering.await,
       run: (submissions) =>
@@ -66,7 +66,7 @@ export class Primary {
         }),
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
       overflow: () => stale("too many writes are waiting"),
-      fork: parts.site.fork
+      fork: parts.store.fork
     })
   }
 
@@ -76,11 +76,11 @@ export class Primary {
 
   /** A holder whose disk is nearly full. */
   get fullNode(): string | undefined {
-    return this.parts.local.room <= 0 ? this.parts.site.self : [...this.#rooms].find(([, room]) => room <= 0)?.[0]
+    return this.parts.local.room <= 0 ? this.parts.store.self : [...this.#rooms].find(([, room]) => room <= 0)?.[0]
   }
 
   end(error: KvError = stale()): void {
-    if (Deferred.doneUnsafe(this.#ended, Exit.fail(error))) this.parts.site.nudge()
+    if (Deferred.doneUnsafe(this.#ended, Exit.fail(error))) this.parts.store.nudge()
   }
 
   /** Runs an effect until the term ends. If the effect does not succeed, that ends the term. */
@@ -101,9 +101,9 @@ export class Primary {
    * term has not ended. */
   commit(batch: Batch): Effect.Effect<void, KvError> {
     const payload = { term: this.layout.id, batch }
-    const { local, site } = this.parts
+    const { local, store } = this.parts
     const send = ({ node }: { readonly node: string }) =>
-      Effect.map(site.call(node, (_) => _.KvApply(payload)), (room) => this.#rooms.set(node, room))
+      Effect.map(store.call(node, (peer) => peer.KvApply(payload)), (room) => this.#rooms.set(node, room))
     return Effect.andThen(
       Effect.forEach(this.layout.active.slice(1), send, { concurrency: "unbounded", discard: true }),
       local.run("apply", payload)
@@ -127,7 +127,7 @@ export class Primary {
   #uploaded(write: Write): ReadonlyArray<string> {
     if (write._tag !== "Put" || write.blob === undefined) return []
     const { at = 0, count } = this.#uploads.get(write.blob.id) ?? {}
-    return count === Paths.partsOf(write.blob.size).length && this.parts.site.now() < at + uploadMs
+    return count === Paths.partsOf(write.blob.size).length && this.parts.store.now() < at + uploadMs
       ? [write.blob.id]
       : []
   }
@@ -139,21 +139,24 @@ export class Primary {
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
-      this.#batcher.post(submission, (exit) => resume(Effect.filterOrFail(exit, (_) => _ !== undefined, closed)))
+      this.#batcher.post(
+        submission,
+        (exit) => resume(Effect.filterOrFail(exit, (results) => results !== undefined, closed))
+      )
       this.#gathering.add()
     })
   }
 
   /** Stores a part on every holder. Parts count only if they arrive in order. */
   upload(part: Part): Effect.Effect<void, KvError> {
-    const { site } = this.parts
+    const { store } = this.parts
     // The write that follows is rejected.
     if (this.fullNode !== undefined) return Effect.void
     const send = ({ node }: { readonly node: string }) =>
-      site.call(node, (_) => _.KvPutPart({ term: this.layout.id, part }), { isBulk: true })
+      store.call(node, (peer) => peer.KvPutPart({ term: this.layout.id, part }), { isBulk: true })
     return Effect.map(Effect.forEach(this.layout.active, send, { concurrency: "unbounded" }), () => {
       if (part.index > 0 && part.index !== this.#uploads.get(part.blob)?.count) return
-      Bounded.set(this.#uploads, part.blob, { count: part.index + 1, at: site.now() }, maxTracked)
+      Bounded.set(this.#uploads, part.blob, { count: part.index + 1, at: store.now() }, maxTracked)
     })
   }
 

@@ -1,7 +1,14 @@
 /** Decides whether the copies that the master has reached may start a term, and which of them are current. PURE.
  *
  * This is dynamic voting: a new term needs a majority of the last term's holders, and of each layout that was proposed
- * since. Any two such majorities share a copy, so two masters cannot both succeed. Invariants: K2. */
+ * since. Any two such majorities share a copy, so two masters cannot both succeed. Three exceptions trade that safety for
+ * availability, and a later term merges the copies if both sides wrote:
+ *
+ * - Either of two holders may continue alone.
+ * - A holder that a survivor saw exit does not count, although it may have restarted out of reach.
+ * - Nor does a copy that the operator has forgotten, or that its node has lost.
+ *
+ * Invariants: K2. */
 import * as CopyState from "./CopyState.ts"
 import type { Report } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
@@ -35,7 +42,10 @@ export const isLost = ({ peers }: Survey, { copy, node }: Layout.Seat): boolean 
 export const layouts = (survey: Survey): ReadonlyArray<Layout.Layout> => {
   const { latest } = survey
   const copies = copiesIn(survey)
-  const found = new Map((latest ? [latest] : copies.flatMap(({ state }) => state.proposed)).map((_) => [_.id, _]))
+  const first = latest ? [latest] : copies.flatMap(({ state }) => state.proposed)
+  const found = new Map(first.map((layout) => [layout.id, layout]))
+
+  // The loop also visits the layouts that it adds, because their holders may have agreed to later ones.
   for (const layout of found.values()) {
     for (const { state } of copies.filter(({ copy }) => Layout.includes(Layout.holders(layout), copy))) {
       for (const each of state.proposed) if (Layout.isLater(each, latest)) found.set(each.id, each)
@@ -56,18 +66,26 @@ export const activeIn = (survey: Survey): ReadonlyArray<Reached> => {
 
 /** The holders that the store has to wait for. */
 export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
-  const witnesses = activeIn(survey).filter(({ state }) => state.isWarm)
+  // These have run since the term began, so they know which of their peers exited.
+  const survivors = activeIn(survey).filter(({ state }) => state.isOpenSinceTerm)
   const isReached = ({ copy }: Layout.Seat): boolean => Layout.includes(survey.peers, copy)
   const isMissing = (seat: Layout.Seat): boolean =>
-    !isReached(seat) && !isForgotten(survey, seat) && !witnesses.some(({ exited }) => exited.includes(seat.copy))
+    !isReached(seat) && !isForgotten(survey, seat) && !survivors.some(({ exited }) => exited.includes(seat.copy))
+
   return layouts(survey).flatMap((layout) => {
     const reached = Layout.holders(layout).filter(isReached).length
     const missing = Layout.holders(layout).filter(isMissing)
-    const hasMajority = reached > missing.length || (reached === 1 && missing.length === 1)
+
+    const hasMajority = reached > missing.length
+    // Either of two holders may continue alone, or one failure would stop a pair. If both do, their copies diverge.
+    const isHalfOfPair = reached === 1 && missing.length === 1
     // A holder that has restarted cannot tell whether the others saw it exit, and went on alone.
-    const isInformed = witnesses.length > 0 ||
+    const isInformed = survivors.length > 0 ||
       layout.active.filter(isReached).length > layout.active.filter(isMissing).length
-    return hasMajority && isInformed ? [] : missing.filter((seat) => !isLost(survey, seat))
+    if ((hasMajority || isHalfOfPair) && isInformed) return []
+
+    // A lost copy may have voted before it vanished, so it counts against the majority. But it will never return.
+    return missing.filter((seat) => !isLost(survey, seat))
   })
 }
 

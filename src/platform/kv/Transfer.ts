@@ -14,39 +14,39 @@ const progressMs = 5000
 
 /** Returns false if the source no longer has the blob. */
 const copyBlob = Effect.fnUntraced(
-  function*({ layout, parts: { site } }: Primary, { id: blob, size }: Blob, from: string, to: ReadonlyArray<Seat>) {
+  function*({ layout, parts: { store } }: Primary, { id: blob, size }: Blob, from: string, to: ReadonlyArray<Seat>) {
     for (const index of Paths.partsOf(size)) {
-      const data = yield* site.call(from, (_) => _.KvGetPart({ blob, index }), bulk)
+      const data = yield* store.call(from, (peer) => peer.KvGetPart({ blob, index }), bulk)
       if (data === null) return false
       const payload = { term: layout.id, part: { blob, index, data } }
-      for (const { node } of to) yield* site.call(node, (_) => _.KvPutPart(payload), bulk)
+      for (const { node } of to) yield* store.call(node, (peer) => peer.KvPutPart(payload), bulk)
     }
     return true
   }
 )
 
-const verify = ({ parts: { local, site } }: Primary, node: string) =>
-  Effect.all([local.run("verify"), site.call(node, (_) => _.KvVerify({}), bulk)], { concurrency: 2 })
+const verify = ({ parts: { local, store } }: Primary, node: string) =>
+  Effect.all([local.run("verify"), store.call(node, (peer) => peer.KvVerify({}), bulk)], { concurrency: 2 })
 
 const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
-  const { layout: { id: term }, parts: { local, site } } = primary
+  const { layout: { id: term }, parts: { local, store } } = primary
   let after: string | undefined = ""
-  let loggedAt = site.now()
+  let loggedAt = store.now()
   const step = Effect.gen(function*() {
-    const { range, totals } = yield* site.call(node, (_) => _.KvRange({ after: after ?? "" }))
+    const { range, totals } = yield* store.call(node, (peer) => peer.KvRange({ after: after ?? "" }))
     const own = yield* local.run("totals")
     if (totals.checksum === own.checksum && totals.rows === own.rows && totals.bytes === own.bytes) return true
     if (after === undefined) {
-      yield* site.call(node, (_) => _.KvSettle({ term, checksum: own.checksum }))
+      yield* store.call(node, (peer) => peer.KvSettle({ term, checksum: own.checksum }))
       return false
     }
     const difference = yield* local.run("compare", { term, range })
     if (difference.rows.length > 0 || difference.ids !== "") {
-      yield* site.call(node, (_) => _.KvFill({ term, difference }))
+      yield* store.call(node, (peer) => peer.KvFill({ term, difference }))
     }
     after = difference.last
-    if (site.now() < loggedAt + progressMs) return false
-    loggedAt = site.now()
+    if (store.now() < loggedAt + progressMs) return false
+    loggedAt = store.now()
     yield* Effect.annotateLogs(Effect.logInfo("copying the key-value store"), { node, rows: totals.rows, of: own.rows })
     return false
   })
@@ -54,24 +54,24 @@ const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
 })
 
 const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
-  const { layout: { id: term }, parts: { local, site } } = primary
+  const { layout: { id: term }, parts: { local, store } } = primary
   yield* fillRows(primary, seat.node)
   let blobs: ReadonlyArray<Blob> = []
   do {
     // A blob that is gone here has been replaced on both copies.
-    blobs = yield* site.call(seat.node, (_) => _.KvMissing({}))
-    for (const blob of blobs) yield* copyBlob(primary, blob, site.self, [seat])
+    blobs = yield* store.call(seat.node, (peer) => peer.KvMissing({}))
+    for (const blob of blobs) yield* copyBlob(primary, blob, store.self, [seat])
   } while (blobs.length > 0)
   const { history = CopyState.noHistory } = yield* local.run("state")
-  yield* site.call(seat.node, (_) => _.KvComplete({ term, history }))
-  site.nudge()
+  yield* store.call(seat.node, (peer) => peer.KvComplete({ term, history }))
+  store.nudge()
 })
 
 const fillAll = Effect.fnUntraced(function*(primary: Primary) {
-  const { layout: { active: [, ...others] }, parts: { local, site } } = primary
+  const { layout: { active: [, ...others] }, parts: { local, store } } = primary
   const incomplete = yield* Effect.filter(
     others,
-    ({ node }) => Effect.map(site.call(node, (_) => _.KvState({})), (state) => !CopyState.isComplete(state))
+    ({ node }) => Effect.map(store.call(node, (peer) => peer.KvState({})), (state) => !CopyState.isComplete(state))
   )
   // Without a second complete copy, a fill from a damaged file would overwrite the last good rows.
   if (incomplete.length > 0 && incomplete.length === others.length) yield* local.run("verify")
@@ -94,11 +94,11 @@ const commitFrom = Effect.fnUntraced(function*(primary: Primary, node: string, t
 })
 
 const mergeRows = Effect.fnUntraced(function*(primary: Primary, node: string, other: CopyState.History) {
-  const { layout: { id: term }, parts: { local, now, site } } = primary
+  const { layout: { id: term }, parts: { local, now, store } } = primary
   let after: string | undefined = ""
   const step = Effect.gen(function*() {
     const { range } = yield* local.run("range", { after: after ?? "" })
-    const difference = yield* site.call(node, (_) => _.KvCompare({ term, range }), bulk)
+    const difference = yield* store.call(node, (peer) => peer.KvCompare({ term, range }), bulk)
     const { batch, isWhole } = yield* local.run("draftMerge", { term, difference, other, now: now() })
     yield* commitFrom(primary, node, difference.rows, batch)
     if (isWhole) after = difference.last
@@ -110,14 +110,16 @@ const mergeRows = Effect.fnUntraced(function*(primary: Primary, node: string, ot
 /** A copy that is just one batch ahead was interrupted. That batch is discarded whole, because merging it by key could
  * keep a receipt without its write. It is still reported, since a rollback of the other copies looks the same. */
 const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
-  const { layout: { id: term }, parts: { local, site } } = primary
+  const { layout: { id: term }, parts: { local, store } } = primary
   yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
   const [ours, theirs] = yield* verify(primary, node)
   const other = CopyState.historyOf(theirs)
-  const last = yield* site.call(node, (_) => _.KvLastBatch({}), bulk)
+  const last = yield* store.call(node, (peer) => peer.KvLastBatch({}), bulk)
   const writer = theirs.layout?.id ?? ""
   if (CopyState.continuesAt(CopyState.historyOf(ours), { writer, sequence: last.previous })) {
-    const rows = last.rows.filter((_) => _.writer === writer && _.sequence > last.previous && !Paths.isInternal(_.path))
+    const rows = last.rows.filter((row) =>
+      row.writer === writer && row.sequence > last.previous && !Paths.isInternal(row.path)
+    )
     yield* commitFrom(primary, node, rows, yield* local.run("draftDiscard", { term, rows }))
   } else yield* mergeRows(primary, node, other)
   yield* primary.commit(yield* local.run("draftConclusion", other))

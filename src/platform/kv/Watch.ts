@@ -4,7 +4,7 @@ import * as Latch from "effect/Latch"
 import { Contacts, leaseMs, type Response } from "./Contacts.ts"
 import * as Layout from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
-import * as Site from "./Site.ts"
+import * as StoreView from "./StoreView.ts"
 
 const intervalMs = 1000
 const pingTimeoutMs = 1000
@@ -15,20 +15,20 @@ export class Watch {
   readonly contacts: Contacts
   /** Starts the next round early. */
   readonly wake: Latch.Latch = Latch.makeUnsafe()
-  readonly #site: Site.Site
+  readonly #store: StoreView.StoreView
   readonly #local: LocalCopy
   #roundAt = -Infinity
   /** When the process last resumed after a pause. */
   #awakeSince = -Infinity
 
-  constructor(site: Site.Site, local: LocalCopy) {
-    this.#site = site
+  constructor(store: StoreView.StoreView, local: LocalCopy) {
+    this.#store = store
     this.#local = local
-    this.contacts = new Contacts(site.now())
+    this.contacts = new Contacts(store.now())
   }
 
   /** The store's time, in Unix milliseconds. */
-  readonly now = (): number => Math.round(this.#site.now() + (this.contacts.offset ?? 0))
+  readonly now = (): number => Math.round(this.#store.now() + (this.contacts.offset ?? 0))
 
   #others(seats: ReadonlyArray<Layout.Seat>): ReadonlyArray<Layout.Seat> {
     return seats.filter(({ copy }) => copy !== this.#local.state?.copy)
@@ -36,61 +36,63 @@ export class Watch {
 
   #hasLease(layout: Layout.Layout): boolean {
     return !this.#local.isFenced &&
-      this.contacts.hasLease(this.#others(Layout.holders(layout)), layout.term, this.#site.now())
+      this.contacts.hasLease(this.#others(Layout.holders(layout)), layout.term, this.#store.now())
   }
 
   /** The term in which this copy may serve reads, if any. */
   get readable(): Layout.Layout | undefined {
-    const site = this.#site
+    const store = this.#store
     const { layout, state } = this.#local
     if (layout === undefined || state?.history === undefined || layout.diverged.length > 0) return undefined
     if (this.#hasLease(layout)) return layout
     // After a pause, only the master can tell whether the other holders have been replaced.
-    if (site.reviewedAt < this.#awakeSince) return undefined
+    if (store.reviewedAt < this.#awakeSince) return undefined
     const others = this.#others(Layout.holders(layout))
     const term = this.#local.isFenced ? -1 : layout.term
-    return this.contacts.isCutOff(others, term, site.now(), (node) => Site.isAlive(site.view, node))
+    return this.contacts.isCutOff(others, term, store.now(), (node) => StoreView.isAlive(store.view, node))
       ? layout
       : undefined
   }
 
   #ping({ copy, node }: Layout.Seat): Effect.Effect<void> {
-    const site = this.#site
-    const askedAt = site.now()
-    return site.call(node, (_) => _.KvPing({ copy: this.#local.state?.copy ?? "" }), { timeoutMs: pingTimeoutMs }).pipe(
+    const store = this.#store
+    const askedAt = store.now()
+    return store.call(node, (peer) => peer.KvPing({ copy: this.#local.state?.copy ?? "" }), {
+      timeoutMs: pingTimeoutMs
+    }).pipe(
       Effect.match({
         onFailure: ({ reason }): Response => ({ _tag: reason === "exited" ? "Gone" : "Silent" }),
         onSuccess: ({ known, promised, wallTime, ...found }): Response => {
-          site.learn(known)
-          return found.copy === copy ? { _tag: "Answered", promised, offset: wallTime - site.now() } : { _tag: "Gone" }
+          store.learn(known)
+          return found.copy === copy ? { _tag: "Answered", promised, offset: wallTime - store.now() } : { _tag: "Gone" }
         }
       }),
-      Effect.map((response) => this.contacts.record(copy, response, { askedAt, now: site.now() }))
+      Effect.map((response) => this.contacts.record(copy, response, { askedAt, now: store.now() }))
     )
   }
 
   readonly pingAll: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
-    const site = this.#site
+    const store = this.#store
     const { layout } = this.#local
-    if (site.now() > this.#roundAt + leaseMs) this.#awakeSince = site.now()
-    this.#roundAt = site.now()
+    if (store.now() > this.#roundAt + leaseMs) this.#awakeSince = store.now()
+    this.#roundAt = store.now()
     if (layout === undefined) return
     const others = this.#others(Layout.holders(layout))
     yield* Effect.forEach(others, (seat) => this.#ping(seat), { concurrency: "unbounded", discard: true })
-    this.contacts.adjustClock(others, site.wallTime() - site.now())
+    this.contacts.adjustClock(others, store.wallTime() - store.now())
   })
 
   readonly run: Effect.Effect<never> = Effect.forever(Effect.gen({ self: this }, function*() {
-    const site = this.#site
-    const began = site.now()
+    const store = this.#store
+    const began = store.now()
     this.wake.closeUnsafe()
     yield* this.pingAll
     const { layout, room } = this.#local
     const isWell = layout !== undefined && room > 0 &&
-      (layout.active.length >= Layout.copies || layout.active.length >= Site.candidates(site.view).length) &&
+      (layout.active.length >= Layout.copies || layout.active.length >= StoreView.candidates(store.view).length) &&
       this.#hasLease(layout) &&
       this.#others(layout.active).every((seat) => this.contacts.isAnswering(seat))
-    if (site.hasCopy && (!isWell || site.now() > site.reviewedAt + reviewIntervalMs)) site.nudge()
-    yield* Effect.timeoutOption(this.wake.await, Math.max(0, began + intervalMs - site.now()))
+    if (store.hasCopy && (!isWell || store.now() > store.reviewedAt + reviewIntervalMs)) store.nudge()
+    yield* Effect.timeoutOption(this.wake.await, Math.max(0, began + intervalMs - store.now()))
   }))
 }

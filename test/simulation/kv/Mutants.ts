@@ -54,11 +54,15 @@ export const all: ReadonlyArray<Mutant> = [
     "true || loser"
   ]),
   // Terms
-  mutant("no-majority", "minority", 3, "minority", ["Quorum", "hasMajority && isInformed", "isInformed"]),
+  mutant("no-majority", "minority", 3, "minority", [
+    "Quorum",
+    "(hasMajority || isHalfOfPair) && isInformed",
+    "isInformed"
+  ]),
   mutant("restarted-holders-trusted", "stale-return", 3, "fresh", [
     "Quorum",
-    "hasMajority && isInformed",
-    "hasMajority"
+    "(hasMajority || isHalfOfPair) && isInformed",
+    "hasMajority || isHalfOfPair"
   ]),
   mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
   mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
@@ -82,7 +86,7 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("own-clock", "wrong-clock", 3, "durable", [
     "Watch",
-    "this.#site.now() + (this.contacts.offset ?? 0)",
-    "this.#site.wallTime()"
+    "this.#store.now() + (this.contacts.offset ?? 0)",
+    "this.#store.wallTime()"
   ])
 ]

@@ -58,6 +58,11 @@ const maxProposals = 32
 /** The most queries for one page of a listing, if most of its keys have been deleted or have expired. */
 const maxListSteps = 20
 
+const encodeState = ({ isOpenSinceTerm, ...state }: CopyState): typeof CopyState.Encoded => ({
+  ...state,
+  isWarm: isOpenSinceTerm
+})
+
 export class Copy {
   readonly #table: Table
   readonly #limits: Limits
@@ -75,10 +80,11 @@ export class Copy {
     this.#table = table
     this.#limits = limits
     this.#scans = new Scans(table, limits.step)
-    const state = table.record<CopyState>("state")
+    const state = table.record<typeof CopyState.Encoded>("state")
     if (state === undefined && table.totals.rows > 0) throw new Rows.Damage("its state is missing")
     const sequence = table.record<Position>("position")?.sequence ?? 0
-    this.#state = { copy: "", promised: 0, proposed: [], ...state, sequence, isWarm: false }
+    const { isWarm: _, ...saved } = state ?? { copy: "", promised: 0, proposed: [], isWarm: false }
+    this.#state = { ...saved, sequence, isOpenSinceTerm: false }
     table.verifyPages()
     this.verify()
     table.measureUsage()
@@ -90,14 +96,14 @@ export class Copy {
     const state = { ...this.#state, ...change }
     this.#table.transact(() => {
       write()
-      if (Object.keys(change).some((field) => field !== "sequence")) this.#table.setRecord("state", state)
+      if (Object.keys(change).some((field) => field !== "sequence")) this.#table.setRecord("state", encodeState(state))
     })
     this.#state = state
   }
 
   #requireActive(term: string): void {
-    const { isWarm, layout, promised } = this.#state
-    if (!isWarm || layout?.id !== term || promised > layout.term) throw new Stale()
+    const { isOpenSinceTerm, layout, promised } = this.#state
+    if (!isOpenSinceTerm || layout?.id !== term || promised > layout.term) throw new Stale()
   }
 
   #requirePrepared(term: string): void {
@@ -202,7 +208,7 @@ export class Copy {
     if (history === undefined || layout.diverged.length > 0) this.#scans.closeAll()
     const position: Position = { previous: sequence, sequence, paths: [] }
     this.#save(
-      { layout, sequence, history, proposed: [], isWarm: true },
+      { layout, sequence, history, proposed: [], isOpenSinceTerm: true },
       () => {
         this.#table.setRecord("position", position)
         this.#table.cancelDeferred()
@@ -239,8 +245,8 @@ export class Copy {
 
   /** Returns the time for lifetimes. */
   #admit({ now, pass, term }: Reader): number {
-    const { history, isWarm, layout } = this.#state
-    if (!isWarm || layout?.id !== term || history === undefined) throw new Stale()
+    const { history, isOpenSinceTerm, layout } = this.#state
+    if (!isOpenSinceTerm || layout?.id !== term || history === undefined) throw new Stale()
     if (!Gate.admits(this.#gate, pass, "read")) throw new Closed()
     return Gate.clock(this.#gate, now)
   }

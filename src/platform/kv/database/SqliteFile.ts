@@ -35,7 +35,7 @@ const move = (from: string, to: string): void => {
 /** Reveals whether a database was replaced, and whether it was written to. */
 const observe = (path: string): { readonly inodes: string; readonly times: string } => {
   const files = [path, `${path}-wal`].map((each) => Fs.statSync(each, { throwIfNoEntry: false }))
-  return { inodes: files.map((_) => _?.ino).join(), times: files.map((_) => _?.mtimeMs).join() }
+  return { inodes: files.map((stats) => stats?.ino).join(), times: files.map((stats) => stats?.mtimeMs).join() }
 }
 
 export const make = (dataDir: string): CopyFile => {

@@ -9,14 +9,14 @@ import * as KvLink from "../../functions/protocol/KvLink.ts"
 import * as Lazy from "../../lazy/Lazy.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
 import type { Postgres } from "../postgres/Postgres.ts"
-import type { Site } from "../Site.ts"
+import type { StoreView } from "../StoreView.ts"
 import { type Engine, type Refusal, type Route, type Timing, unavailable } from "./Engine.ts"
 import * as EngineRecord from "./EngineRecord.ts"
 
 type Record = EngineRecord.EngineRecord
 
 export interface Engines {
-  readonly site: Site
+  readonly store: StoreView
   readonly embedded: Engine
   readonly record: Effect.Effect<Record>
   /** Asks the master for the record. */
@@ -60,7 +60,7 @@ export const makeRoute = (engines: Engines): Route => {
         if (result.failure._tag === "Failure") return yield* Effect.fail(result.failure)
         record = yield* engines.latest
         if (record.pass !== pass) continue
-        const now = engines.site.now()
+        const now = engines.store.now()
         if (closedAt.get(kind)?.generation !== generation) closedAt.set(kind, { at: now, generation })
         if (now > (closedAt.get(kind)?.at ?? now) + patienceMs) break
         yield* Effect.sleep(pollMs)
@@ -72,7 +72,7 @@ export const makeRoute = (engines: Engines): Route => {
 }
 
 export const make = Effect.fnUntraced(function*(
-  site: Site,
+  store: StoreView,
   embedded: Engine
 ): Effect.fn.Return<Engines, never, Catalog | Sealing | Scope.Scope> {
   const catalog = yield* Catalog
@@ -82,12 +82,12 @@ export const make = Effect.fnUntraced(function*(
   const connect = ({ label, url: sealed }: EngineRecord.Database) =>
     sealing.open(sealed).pipe(
       Effect.mapError(({ message }) => unavailable(`cannot read its database URL: ${message}`)),
-      Effect.flatMap((url) => withPostgres(({ make }) => Effect.succeed(make({ label, url, now: site.now }))))
+      Effect.flatMap((url) => withPostgres(({ make }) => Effect.succeed(make({ label, url, now: store.now }))))
     )
   let current: { readonly url: string; readonly postgres: Postgres } | undefined
   yield* Effect.addFinalizer(() => current?.postgres.close ?? Effect.void)
   return {
-    site,
+    store,
     embedded,
     record,
     latest: Effect.andThen(catalog.refresh, record),

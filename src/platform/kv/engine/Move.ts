@@ -86,7 +86,7 @@ export const run = Effect.fnUntraced(function*(
   const { failure, generation, store } = record
   const engine = other(record.engine)
   const open = (name: EngineRecord["engine"]) =>
-    Effect.flatMap(Engines.get(engines, record, name), (_) => Side.open(engines.site, _))
+    Effect.flatMap(Engines.get(engines, record, name), (engine) => Side.open(engines.store, engine))
   const source = yield* open(record.engine)
   const { gate } = source
   const isCommitted = gate.state === "retired" && gate.generation === generation

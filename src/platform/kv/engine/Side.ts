@@ -6,7 +6,7 @@ import * as KvLink from "../../functions/protocol/KvLink.ts"
 import * as Client from "../Client.ts"
 import type { Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
-import type { Site } from "../Site.ts"
+import type { StoreView } from "../StoreView.ts"
 import * as Engine from "./Engine.ts"
 import * as Gate from "./Gate.ts"
 
@@ -17,7 +17,10 @@ const sessionPrefix = "move."
 
 export const superseded = KvLink.failure("unavailable", "another node has taken over the move")
 
-export const randomId: Effect.Effect<string> = Effect.map(Random.nextIntBetween(0, 36 ** 10), (_) => _.toString(36))
+export const randomId: Effect.Effect<string> = Effect.map(
+  Random.nextIntBetween(0, 36 ** 10),
+  (number) => number.toString(36)
+)
 
 const routeOf = (engine: Engine.Engine, pass: string): Engine.Route => (_, use) =>
   Effect.catchTag(use(engine, pass), "Closed", () => Effect.fail(superseded))
@@ -38,12 +41,12 @@ export class Side {
   readonly #client: Client.Client
 
   /** `mover` must be a new ID. */
-  constructor(site: Site, engine: Engine.Engine, mover: string) {
+  constructor(store: StoreView, engine: Engine.Engine, mover: string) {
     this.#engine = engine
     this.#mover = mover
     this.#route = routeOf(engine, mover)
-    this.#gateClient = Client.make(site, routeOf(engine, Gate.masterPass), `${sessionPrefix}${mover}.gate`)
-    this.#client = Client.make(site, this.#route, sessionPrefix + mover)
+    this.#gateClient = Client.make(store, routeOf(engine, Gate.masterPass), `${sessionPrefix}${mover}.gate`)
+    this.#client = Client.make(store, this.#route, sessionPrefix + mover)
   }
 
   /** Whether functions may be using this engine, because a move has opened it. */
@@ -113,5 +116,5 @@ export class Side {
 }
 
 /** Reads an engine's gate. */
-export const open = (site: Site, engine: Engine.Engine): Task<Side> =>
-  Effect.flatMap(randomId, (mover) => new Side(site, engine, mover).read)
+export const open = (store: StoreView, engine: Engine.Engine): Task<Side> =>
+  Effect.flatMap(randomId, (mover) => new Side(store, engine, mover).read)

@@ -4,7 +4,7 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Background from "../../../library/actor/Background.ts"
 import * as Problems from "../../../library/actor/Problems.ts"
-import * as Site from "../Site.ts"
+import * as StoreView from "../StoreView.ts"
 import * as Engine from "./Engine.ts"
 import type { EngineRecord } from "./EngineRecord.ts"
 import * as Engines from "./Engines.ts"
@@ -34,7 +34,7 @@ export const findObstacle = (
 
 const check = Effect.fnUntraced(function*(engines: Engines.Engines) {
   const obstacle = yield* findObstacle(engines, yield* engines.record, {
-    sweeps: Site.isCoordinator(engines.site.view)
+    sweeps: StoreView.isCoordinator(engines.store.view)
   })
   yield* obstacle === undefined ? Problems.resolve("kv/database") : Problems.report("kv/database", {
     check: "kv",
@@ -45,7 +45,7 @@ const check = Effect.fnUntraced(function*(engines: Engines.Engines) {
 })
 
 const runMoves = Effect.fnUntraced(function*(engines: Engines.Engines) {
-  const isMaster = (): boolean => Site.isCoordinator(engines.site.view)
+  const isMaster = (): boolean => StoreView.isCoordinator(engines.store.view)
   const deposed = Effect.repeat(Effect.sleep(pollMs), { while: isMaster })
   let failures = 0
   while (true) {

@@ -29,7 +29,7 @@ export interface CallOptions {
   readonly isBulk?: boolean
 }
 
-export interface Site {
+export interface StoreView {
   readonly self: string
   view: ClusterView
   known: Layout.Layout | undefined
@@ -84,13 +84,15 @@ const toError = (node: string, error: unknown): KvError =>
     message: `cannot reach ${node}: ${isUnreachable(error) ? PeerClient.summarize(error) : String(error)}`
   })
 
-const review = (site: Site, cluster: ClusterManager["Service"], given: Review, after: number | undefined) =>
+const review = (store: StoreView, cluster: ClusterManager["Service"], given: Review, after: number | undefined) =>
   Effect.suspend(() => {
-    const began = site.now()
-    const review = { from: site.hasCopy ? site.self : undefined, creates: site.isUsed, ...given }
+    const began = store.now()
+    const review = { from: store.hasCopy ? store.self : undefined, creates: store.isUsed, ...given }
     return cluster.masterCall(
       ({ id }) =>
-        site.call(coordinatorOf(site.view, id), (_) => _.KvReview({ review, after }), { timeoutMs: reviewTimeoutMs }),
+        store.call(coordinatorOf(store.view, id), (peer) => peer.KvReview({ review, after }), {
+          timeoutMs: reviewTimeoutMs
+        }),
       { within: reviewTimeoutMs, retryOn: ({ layout }) => layout === undefined }
     ).pipe(
       Effect.catchTag(
@@ -99,25 +101,25 @@ const review = (site: Site, cluster: ClusterManager["Service"], given: Review, a
       ),
       Effect.tap(({ layout, obstacle: message }) =>
         Effect.sync(() => {
-          site.learn(layout)
-          site.obstacle = message === undefined ? undefined : { message, since: site.obstacle?.since ?? site.now() }
+          store.learn(layout)
+          store.obstacle = message === undefined ? undefined : { message, since: store.obstacle?.since ?? store.now() }
         })
       ),
-      Effect.ensuring(Effect.sync(() => site.reviewedAt = began))
+      Effect.ensuring(Effect.sync(() => store.reviewedAt = began))
     )
   })
 
 /** `own` returns this node's handlers. */
 export const make = Effect.fnUntraced(function*(
   own: Effect.Effect<Handlers>
-): Effect.fn.Return<Site, never, ClusterManager | Peers | Scope.Scope> {
+): Effect.fn.Return<StoreView, never, ClusterManager | Peers | Scope.Scope> {
   const cluster = yield* ClusterManager
   const clock = yield* Clock.Clock
   const client = yield* PeerClient.make(KvRpc)
   const view = yield* cluster.view
   const wake = Latch.makeUnsafe()
   let changed = Deferred.makeUnsafe<void>()
-  const site: Site = {
+  const store: StoreView = {
     self: view.self,
     view,
     known: undefined,
@@ -129,37 +131,40 @@ export const make = Effect.fnUntraced(function*(
     wallTime: () => clock.currentTimeMillisUnsafe(),
     fork: yield* FiberSet.makeRuntime<never, unknown>(),
     learn: (layout) => {
-      if (!Layout.isLater(layout, site.known)) return
+      if (!Layout.isLater(layout, store.known)) return
       const waiting = changed
-      site.known = layout
-      site.obstacle = undefined
+      store.known = layout
+      store.obstacle = undefined
       changed = Deferred.makeUnsafe()
       Deferred.doneUnsafe(waiting, Exit.void)
     },
     superseded: (layout) =>
-      Effect.suspend(() => Layout.isLater(site.known, layout) ? Effect.void : Deferred.await(changed)),
+      Effect.suspend(() => Layout.isLater(store.known, layout) ? Effect.void : Deferred.await(changed)),
     call: (id, request, { isBulk, timeoutMs: within = defaultTimeoutMs } = {}) => {
       const onError = (cause: unknown): KvError => {
         const error = toError(id, cause)
-        site.learn(error.layout)
+        store.learn(error.layout)
         return error
       }
       const lane = isBulk === true ? "kv-bulk" : "kv"
-      return id === site.self
+      return id === store.self
         ? Effect.timeoutOrElse(Effect.flatMap(own, request), { duration: within, orElse: () => onError("timed out") })
         : Effect.mapError(client.call({ id, lane, within }, request<KvError | RpcClientError>), onError)
     },
-    review: (given = {}, after) => review(site, cluster, given, after),
+    review: (given = {}, after) => review(store, cluster, given, after),
     nudge: () => void wake.openUnsafe()
   }
   const onView = (next: ClusterView): void => {
-    site.view = next
-    if (site.hasCopy || isCoordinator(next)) site.nudge()
+    store.view = next
+    if (store.hasCopy || isCoordinator(next)) store.nudge()
   }
-  yield* Background.fork("key-value membership", Stream.runForEach(cluster.views, (_) => Effect.sync(() => onView(_))))
+  yield* Background.fork(
+    "key-value membership",
+    Stream.runForEach(cluster.views, (next) => Effect.sync(() => onView(next)))
+  )
   // The callers that need a review keep asking for one, and report their own errors.
-  const ask = Effect.ignore(Effect.suspend(() => site.review({}, site.known?.term ?? 0)))
+  const ask = Effect.ignore(Effect.suspend(() => store.review({}, store.known?.term ?? 0)))
   const reviews = Effect.forever(Effect.all([wake.await, wake.close, ask, Effect.sleep(reviewPauseMs)]))
   yield* Background.fork("key-value reviews", reviews, { wake })
-  return site
+  return store
 })

@@ -1,0 +1,87 @@
+/** Enumerates every way to divide up to three holders between two masters. */
+import { describe, expect, it } from "@effect/vitest"
+import * as Layout from "../../../src/platform/kv/Layout.ts"
+import * as Planner from "../../../src/platform/kv/Planner.ts"
+import type * as Quorum from "../../../src/platform/kv/Quorum.ts"
+import { holder, layout, spare, survey } from "./Surveys.ts"
+
+const layouts = [layout("a"), layout("ab"), layout("a", "b"), layout("abc"), layout("ab", "c"), layout("a", "bc")]
+
+const sides = ["left", "right", "down"] as const
+/** `exited` is a restart that the other holders noticed. */
+const fates = ["running", "restarted", "exited", "lost", "forgotten"] as const
+
+interface Holder {
+  readonly name: string
+  readonly side: typeof sides[number]
+  readonly fate: typeof fates[number]
+}
+
+const divide = ([name, ...rest]: ReadonlyArray<string>): Array<Array<Holder>> =>
+  name === undefined
+    ? [[]]
+    : divide(rest).flatMap((others) => sides.flatMap((side) => fates.map((fate) => [{ name, side, fate }, ...others])))
+
+const surveyOf = (latest: Layout.Layout, holders: ReadonlyArray<Holder>, own: Holder["side"]): Quorum.Survey => {
+  const named = (wanted: Holder["fate"]) => holders.filter(({ fate }) => fate === wanted).map(({ name }) => name)
+  const peers = holders.filter(({ side }) => side === own).map(({ fate, name }) => {
+    if (fate === "lost") return spare(name)
+    const isOpenSinceTerm = fate === "running" || fate === "forgotten"
+    const lastTerm = Layout.includes(latest.active, name) ? latest : layout("abc", "", latest.term - 1)
+    return holder(name, lastTerm, { state: { isOpenSinceTerm }, exited: isOpenSinceTerm ? named("exited") : [] })
+  })
+  return survey(latest, peers, { forgotten: new Set(named("forgotten")) })
+}
+
+const proceeds = (survey: Quorum.Survey): boolean => Planner.plan(survey, "y")._tag !== "Wait"
+
+const cases = layouts.flatMap((latest) =>
+  divide(Layout.holders(latest).map(({ node }) => node)).map((holders) => ({
+    latest,
+    holders,
+    left: proceeds(surveyOf(latest, holders, "left")),
+    right: proceeds(surveyOf(latest, holders, "right")),
+    has: (...wanted: Array<Holder["fate"]>) => holders.some(({ fate }) => wanted.includes(fate)),
+    onLeft: holders.filter(({ side }) => side === "left")
+  }))
+)
+
+describe("two sides", () => {
+  const splits = cases.filter(({ left, right }) => left && right)
+
+  it("both proceed only after a tie, an observed exit or a forgotten copy", () => {
+    expect(splits.filter(({ has, holders }) => holders.length !== 2 && !has("exited", "forgotten"))).toEqual([])
+  })
+
+  it("can both proceed in each of those cases", () => {
+    const found = splits.map(({ holders }) => holders.map(({ fate }) => fate).join(" "))
+    expect(found).toEqual(
+      expect.arrayContaining(["running running", "running exited exited", "running forgotten forgotten"])
+    )
+  })
+})
+
+describe("one side", () => {
+  it("proceeds with a running majority that has an active copy", () => {
+    const majorities = cases.filter(({ holders, latest, onLeft }) => {
+      const running = onLeft.filter(({ fate }) => fate === "running")
+      return 2 * running.length > holders.length && running.some(({ name }) => Layout.includes(latest.active, name))
+    })
+    expect(new Set(majorities.map(({ left }) => left))).toEqual(new Set([true]))
+  })
+
+  it("never proceeds without an active copy, unless the operator has given them up", () => {
+    const outdated = cases.filter(({ has, latest, onLeft }) =>
+      !has("forgotten") && !onLeft.some(({ fate, name }) => fate !== "lost" && Layout.includes(latest.active, name))
+    )
+    expect(new Set(outdated.map(({ left }) => left))).toEqual(new Set([false]))
+  })
+
+  it("also needs a majority of a layout that was only proposed", () => {
+    const latest = layout("abc")
+    const fenced = { state: { promised: 6, proposed: [layout("bde", "", 6)] } }
+    const peers = [holder("a", latest), holder("b", latest, fenced)]
+    expect(proceeds(survey(latest, peers))).toBe(false)
+    expect(proceeds(survey(latest, [...peers, holder("d", layout("d", "", 4), fenced)]))).toBe(true)
+  })
+})
