@@ -3,7 +3,8 @@ import * as Paths from "../../../src/platform/kv/Paths.ts"
 import * as Checker from "./Checker.ts"
 import { KvCluster } from "./KvCluster.ts"
 import { limitsOf } from "./MemoryFile.ts"
-import { type Step, steps } from "./Steps.ts"
+import type { Step } from "./Step.ts"
+import { steps } from "./Steps.ts"
 import { Workload } from "./Workload.ts"
 
 export interface Options {

@@ -6,9 +6,12 @@ import * as Executor from "../../../src/platform/kv/database/Executor.ts"
 import { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
 import type { Gate } from "../../../src/testing/SimDisk.ts"
 import type { World } from "../../../src/testing/World.ts"
+import * as DiskWork from "./DiskWork.ts"
 
 /** Small enough that comparisons take several steps, and that some histories forget tombstones. */
 export const limitsOf = ({ seed }: World) => ({ tombstones: seed % 3 === 1 ? 4 : 100_000, step: 16 })
+
+export const healthy = { rowMs: 0.002, syncMs: 0.1 }
 
 const tables = ["records", "rows", "parts"]
 
@@ -18,12 +21,15 @@ export class MemoryFile implements Executor.CopyFile {
   free = 2 ** 34
   /** Makes every command fail. */
   failure: string | undefined
+  speed = healthy
+  readonly rowsByCommand = new Map<string, number>()
+  readonly #work: DiskWork.Work = { rows: 0, syncs: 0 }
   readonly #damaged: Array<string> = []
   #aside: DatabaseSync | undefined
   #isChanged = false
 
   readonly exists = () => this.database !== undefined
-  readonly open = () => this.database ??= new DatabaseSync(":memory:")
+  readonly open = () => DiskWork.meter(this.database ??= new DatabaseSync(":memory:"), this.#work)
   readonly close = () => {}
   readonly damaged = () => this.#damaged
   readonly room = () => this.free
@@ -74,16 +80,28 @@ export class MemoryFile implements Executor.CopyFile {
   /** A process can end before a command takes effect, or between that and its reply. */
   layer(world: World, gate: Gate): Layer.Layer<KvDisk> {
     const run = Executor.make(this, () => this, limitsOf(world))
-    let busyUntil = 0
+    const queue: Array<() => void> = []
+    const later = (delayMs: number, act: () => void) => world.after(delayMs + 0.1 + world.random(), () => gate(act))
+
+    const execute = (command: Executor.Command, done: (reply: Executor.Reply) => void): void => {
+      Object.assign(this.#work, { rows: 0, syncs: 0 })
+      const reply = run(command)
+      const { rows, syncs } = this.#work
+      this.rowsByCommand.set(command[0], rows + (this.rowsByCommand.get(command[0]) ?? 0))
+
+      later(rows * this.speed.rowMs + syncs * this.speed.syncMs, () => {
+        queue.shift()
+        queue[0]?.()
+        done(reply)
+      })
+    }
+
     return Layer.succeed(KvDisk, {
       hasCopy: this.exists,
       run: (command) =>
         Effect.callback((resume) => {
-          const start = Math.max(world.now, busyUntil) + 0.1 + world.random()
-          busyUntil = start + 0.1 + world.random()
-          let reply: Executor.Reply
-          world.after(start - world.now, () => gate(() => reply = run(command)))
-          world.after(busyUntil - world.now, () => gate(() => resume(Effect.succeed(reply))))
+          const start = () => later(0, () => execute(command, (reply) => resume(Effect.succeed(reply))))
+          if (queue.push(start) === 1) start()
         })
     })
   }

@@ -1,60 +1,7 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
 import { addressesOf } from "../lifecycle/SimMachine.ts"
-import { type KvCluster, namespace } from "./KvCluster.ts"
-import type { Workload } from "./Workload.ts"
-
-export interface Scene {
-  readonly cluster: KvCluster
-  readonly load: Workload
-  /** The primary comes first. */
-  readonly holders: ReadonlyArray<number>
-  /** The keys that earlier steps left, which must stay as they are. */
-  readonly settled: Map<string, string>
-  /** Waits for a random time of up to `maxMs`, which is often very short, and ends in the middle of a batch. */
-  readonly wait: (maxMs: number) => void
-}
-
-export interface Step {
-  readonly minSize?: number
-  /** Whether the manual allows two sides to write. */
-  readonly mayDiverge?: (size: number) => boolean
-  /** Whether no call may fail. */
-  readonly isSeamless?: (size: number) => boolean
-  /** The disks that must have each acknowledged write. */
-  readonly copies?: (size: number) => number
-  readonly run: (scene: Scene) => void
-}
-
-const always = () => true
-const withPeers = (size: number) => size > 1
-const lessOne = (size: number) => Math.min(3, size - 1)
-
-const expect = (isTrue: boolean, violation: string): void => {
-  if (!isTrue) throw new Error(violation)
-}
-
-/** Outside the checked namespace. */
-const write = (cluster: KvCluster, machine: number) => cluster.put(machine, "probe", "", { namespace: "probes" })
-
-const expectWrite = (cluster: KvCluster, machine: number, withinMs: number): void => {
-  const began = cluster.world.now
-  const result = write(cluster, machine)
-  const tookMs = cluster.world.now - began
-  expect(result._tag === "Written" && tookMs <= withinMs, `[pause] ${JSON.stringify(result)} took ${tookMs} ms`)
-}
-
-const othersThan = (cluster: KvCluster, ...machines: ReadonlyArray<number>) =>
-  cluster.running.filter((machine) => !machines.includes(machine))
-
-/** Deletes more old keys than the store keeps tombstones for. */
-const deleteSome = ({ cluster, settled }: Scene, machine: number): void => {
-  for (const key of cluster.shuffle([...settled.keys()]).slice(0, 8)) {
-    const isDeleted = () => cluster.call(machine, { _tag: "Delete", namespace, key })._tag === "Written"
-    cluster.until("delete a key [available]", isDeleted)
-    settled.delete(key)
-  }
-  cluster.world.runFor(1500)
-}
+import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step, withPeers, write } from "./Step.ts"
+import { strains } from "./Strains.ts"
 
 const damages = [
   "DELETE FROM rows WHERE rowid % 2 = 0",
@@ -337,5 +284,6 @@ export const steps = {
       cluster.heal()
       cluster.start(all.filter((machine) => !cluster.machine(machine).isRunning))
     }
-  }
+  },
+  ...strains
 } satisfies Record<string, Step>

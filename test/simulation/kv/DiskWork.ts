@@ -1,0 +1,49 @@
+/** Counts the rows that SQLite touches and the transactions that it syncs, so that a simulated disk can charge for them. */
+import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
+
+export interface Work {
+  rows: number
+  syncs: number
+}
+
+/** These statements return one row, but read all of them. */
+const readsAll = /integrity_check|^SELECT count\(.* FROM rows$/
+
+export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
+  let isDirty = false
+
+  const prepare = (sql: string) => {
+    const statement = database.prepare(sql)
+    const count = readsAll.test(sql) ? database.prepare("SELECT count(*) AS n FROM rows") : undefined
+    const charge = (rows: number) => work.rows += Math.max(1, rows, Number(count?.get()?.["n"] ?? 0))
+    return {
+      get: (...values: Array<SQLInputValue>) => {
+        charge(1)
+        return statement.get(...values)
+      },
+      all: (...values: Array<SQLInputValue>) => {
+        const rows = statement.all(...values)
+        charge(rows.length)
+        return rows
+      },
+      *iterate(...values: Array<SQLInputValue>) {
+        for (const row of statement.iterate(...values)) {
+          charge(1)
+          yield row
+        }
+      },
+      run: (...values: Array<SQLInputValue>) => {
+        const result = statement.run(...values)
+        if (sql === "BEGIN") isDirty = false
+        else if (sql === "COMMIT") work.syncs += Number(isDirty)
+        else {
+          isDirty ||= result.changes > 0
+          charge(Number(result.changes))
+        }
+        return result
+      }
+    } as StatementSync
+  }
+
+  return { prepare, exec: (sql: string) => database.exec(sql) } as DatabaseSync
+}

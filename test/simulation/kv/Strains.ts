@@ -1,0 +1,153 @@
+/** The steps in which the store is large, busy or on a slow disk. A costly row stands in for many rows. */
+import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type { Outcome } from "../../../src/platform/kv/Client.ts"
+import { encode, type KvCluster } from "./KvCluster.ts"
+import { healthy } from "./MemoryFile.ts"
+import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step } from "./Step.ts"
+
+/** Outside the checked namespace. */
+const namespace = "bulk"
+const bulkKeys = 1500
+
+const runAll = (cluster: KvCluster, machine: number, operations: ReadonlyArray<KvLink.Operation>) => {
+  const results: Array<Outcome> = []
+  for (const operation of operations) cluster.post(machine, operation, (result) => results.push(result))
+  cluster.until("answer a burst [responds]", () => results.length === operations.length)
+  return results
+}
+
+const grow = (cluster: KvCluster, machine: number): void => {
+  if (cluster.get(machine, "key 0", namespace) !== null) return
+  const value = encode("")
+  runAll(
+    cluster,
+    machine,
+    Array.from({ length: bulkKeys }, (_, i) => ({ _tag: "Put", namespace, key: `key ${i}`, value }))
+  )
+  cluster.world.runFor(2000)
+}
+
+const slowDown = (cluster: KvCluster, machines: ReadonlyArray<number>, speed: Partial<typeof healthy>): Disposable => {
+  const disks = machines.map((machine) => cluster.machine(machine).storage.kv)
+  for (const disk of disks) disk.speed = { ...healthy, ...speed }
+  return { [Symbol.dispose]: () => disks.forEach((disk) => disk.speed = healthy) }
+}
+
+/** The rows that all disks have compared or verified so far. */
+const rowsCompared = (cluster: KvCluster): number =>
+  cluster.running.flatMap((machine) => {
+    const { rowsByCommand } = cluster.machine(machine).storage.kv
+    return ["compare", "verify"].map((command) => rowsByCommand.get(command) ?? 0)
+  }).reduce((sum, rows) => sum + rows, 0)
+
+export const strains = {
+  /** Each node is ready long before it has verified its file. */
+  "large-restart": {
+    minSize: 3,
+    isSeamless: always,
+    copies: () => 2,
+    run: ({ cluster, holders, wait }) => {
+      grow(cluster, cluster.pick(holders))
+      using _ = slowDown(cluster, holders, { rowMs: 2 })
+      for (const machine of cluster.shuffle(holders).slice(0, 2)) {
+        cluster.stop([machine])
+        const complete = cluster.review(cluster.pick(cluster.running))?.holders
+          .filter(({ state }) => state === "primary" || state === "current")
+        expect((complete?.length ?? 0) >= 2, `[copies] a restart left ${complete?.length} complete`)
+        cluster.start([machine])
+        cluster.until("become ready [converges]", () => cluster.request(machine, "/readyz").status === 200)
+        wait(1000)
+      }
+    }
+  },
+  "large-start": {
+    run: ({ cluster, holders }) => {
+      grow(cluster, cluster.pick(holders))
+      using _ = slowDown(cluster, holders, { rowMs: 3 })
+      const all = cluster.running
+      cluster.powerOff(all)
+      cluster.start(all)
+      cluster.world.runFor(8000)
+      const { obstacle = "" } = cluster.review(cluster.pick(all)) ?? {}
+      expect(!/shoal (forget|kv recover)/.test(obstacle), `[advice] every node is running, but ${obstacle}`)
+    }
+  },
+  /** A holder is cut off for a while. On two nodes, both sides write. */
+  "short-absence": {
+    minSize: 2,
+    mayDiverge: (size) => size === 2,
+    run: (scene) => {
+      const { cluster, holders, wait } = scene
+      const [away = 0, other = 0] = cluster.shuffle(holders)
+      grow(cluster, other)
+      const before = rowsCompared(cluster)
+      cluster.split([away])
+      deleteSome(scene, other)
+      wait(5000)
+      cluster.heal()
+      const isReplaced = cluster.settle().some((machine) => !holders.includes(machine))
+      const rows = rowsCompared(cluster) - before
+      expect(isReplaced || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
+    }
+  },
+  listings: {
+    isSeamless: always,
+    run: ({ cluster, holders }) => {
+      const machine = cluster.pick(cluster.running)
+      const queue = Array.from({ length: 400 }, (_, i) => ({ _tag: "Delete", namespace, key: `q:${i}` }) as const)
+      runAll(cluster, machine, [...queue, { _tag: "Put", namespace, key: "q:last", value: encode("") }])
+
+      using _ = slowDown(cluster, holders, { rowMs: 2 })
+      const listing = { _tag: "List", namespace, prefix: "q:", limit: 1 } as const
+      for (const page of runAll(cluster, machine, Array.from({ length: 30 }, () => listing))) {
+        expect(page._tag === "Page" && page.keys.length === 1, `[listing] ${JSON.stringify(page)}`)
+      }
+      expectWrite(cluster, machine, 2000)
+    }
+  },
+  /** One read occupies a disk for seconds. */
+  "busy-disk": {
+    isSeamless: always,
+    run: ({ cluster, holders }) => {
+      const machine = cluster.pick(cluster.running)
+      grow(cluster, machine)
+      using _ = slowDown(cluster, holders, { rowMs: 2.5 })
+      const rowsRead = () => holders.map((each) => cluster.machine(each).storage.kv.rowsByCommand.get("read") ?? 0)
+      const before = rowsRead()
+
+      const page = cluster.call(machine, { _tag: "List", namespace, prefix: "key", limit: 1000 })
+      cluster.world.runFor(3000)
+      const most = Math.max(...rowsRead().map((rows, index) => rows - (before[index] ?? 0)))
+      expect(page._tag === "Page" && most < 2000, `[overload] a ${page._tag} cost one disk ${most} rows`)
+    }
+  },
+  "slow-disk": {
+    minSize: 3,
+    isSeamless: always,
+    copies: () => 3,
+    run: ({ cluster, holders }) => {
+      const victim = cluster.pick(holders)
+      const other = cluster.pick(othersThan(cluster, victim))
+      using _ = slowDown(cluster, [victim], { syncMs: cluster.pick([500, 1500]) })
+      cluster.world.runFor(35_000)
+
+      if (cluster.running.length > 3) return expectWrite(cluster, other, 400)
+      const { body } = cluster.request(other, "/system/doctor")
+      expect(body.includes(`n${victim} takes`), "[advice] the doctor does not name the slow holder")
+    }
+  },
+  "sick-disk": {
+    minSize: 3,
+    isSeamless: always,
+    copies: lessOne,
+    run: ({ cluster, holders }) => {
+      const victim = cluster.pick(holders)
+      using _ = slowDown(cluster, [victim], { syncMs: 5000 })
+      cluster.world.runFor(12_000)
+      for (let left = 20; left > 0; left--) {
+        expectWrite(cluster, cluster.pick(cluster.running), 1000)
+        cluster.world.runFor(1000)
+      }
+    }
+  }
+} satisfies Record<string, Step>
