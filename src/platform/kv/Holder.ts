@@ -169,7 +169,13 @@ const passThrough = (local: Options["local"]) =>
     KvSettle: (payload) => local.run("settle", payload),
     KvMissing: () => local.run("missing"),
     KvState: () => local.run("state"),
-    KvVerify: () => local.run("verify")
+    KvVerify: () => local.run("verify"),
+    KvLandmarks: () => local.run("landmarks"),
+    KvReadLog: (payload) => local.run("readLog", payload),
+    KvLookUp: (payload) => local.run("lookUp", payload),
+    KvPatch: (payload) => local.run("patch", payload),
+    KvDeferredChecksum: () => local.run("deferredChecksum"),
+    KvChecksumWithout: (payload) => local.run("checksumWithout", payload)
   }) satisfies Partial<Handlers>
 
 export const make = Effect.fnUntraced(function*(
@@ -192,7 +198,13 @@ export const make = Effect.fnUntraced(function*(
       Effect.sync(() => {
         contacts.grant(copy, store.now())
         const { state } = local
-        return { copy: state?.copy, promised: state?.promised ?? 0, known: store.known, wallTime: store.wallTime() }
+        return {
+          copy: state?.copy,
+          promised: state?.promised ?? 0,
+          known: store.known,
+          wallTime: store.wallTime(),
+          hasChangeLog: true
+        }
       }),
     KvReport: () => report(holder),
     KvPrepare: (payload) =>

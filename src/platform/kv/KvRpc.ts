@@ -12,6 +12,7 @@ const error = S.KvError
 const term = Schema.String
 const pass = Schema.String
 const scan = Schema.String
+const paths = Schema.Array(Schema.String)
 const results = Schema.Array(S.Result)
 
 export class KvRpc extends RpcGroup.make(
@@ -51,7 +52,9 @@ export class KvRpc extends RpcGroup.make(
       copy: Schema.optional(Schema.String),
       promised: Schema.Finite,
       known: Schema.optional(Layout),
-      wallTime: Schema.Finite
+      wallTime: Schema.Finite,
+      /** Since 0.9.0. */
+      hasChangeLog: Schema.optional(Schema.Boolean)
     }),
     error
   }),
@@ -96,7 +99,22 @@ export class KvRpc extends RpcGroup.make(
   Rpc.make("KvComplete", { payload: { term, history: History }, error }),
   Rpc.make("KvState", { payload: {}, success: CopyState, error }),
   /** Checks that the file still has all its rows. */
-  Rpc.make("KvVerify", { payload: {}, success: CopyState, error })
+  Rpc.make("KvVerify", { payload: {}, success: CopyState, error }),
+  // The primary calls these only if a ping has shown `hasChangeLog`.
+  Rpc.make("KvLandmarks", { payload: {}, success: Schema.Array(S.Landmark), error }),
+  Rpc.make("KvReadLog", { payload: S.LogSpan, success: S.LogPage, error }),
+  /** Returns the rows at the first of these paths, as many as fit in a message. A path without a row is `removed`. */
+  Rpc.make("KvLookUp", { payload: { term, paths }, success: S.Changes, error }),
+  /** Gives an incomplete copy some of the primary's rows. */
+  Rpc.make("KvPatch", { payload: { term, changes: S.Changes }, error }),
+  /** Returns the total checksum that the deferred changes would lead to. */
+  Rpc.make("KvDeferredChecksum", { payload: {}, success: Schema.Finite, error }),
+  /** Subtracts some rows' checksums from an earlier result, or else from the total. */
+  Rpc.make("KvChecksumWithout", {
+    payload: { paths, from: Schema.optional(Schema.Finite) },
+    success: Schema.Finite,
+    error
+  })
 ) {}
 
 type Rpcs = RpcGroup.Rpcs<typeof KvRpc>

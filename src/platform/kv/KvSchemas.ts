@@ -63,6 +63,17 @@ export type Range = typeof Range.Type
 export const Difference = Schema.Struct({ ...Range.fields, rows: Schema.Array(Row) })
 export type Difference = typeof Difference.Type
 
+/** A copy's total checksum at a position in its `ChangeLog`. */
+export const Landmark = Schema.Struct({ position: Schema.Finite, checksum: Schema.Finite })
+export type Landmark = typeof Landmark.Type
+
+export const LogSpan = Schema.Struct({ from: Schema.Finite, to: Schema.Finite })
+export type LogSpan = typeof LogSpan.Type
+
+/** `next` is the position to continue from. */
+export const LogPage = Schema.Struct({ paths: Schema.Array(Schema.String), next: Schema.Finite })
+export type LogPage = typeof LogPage.Type
+
 export const Totals = Schema.Struct({
   rows: Schema.Finite,
   tombstones: Schema.Finite,

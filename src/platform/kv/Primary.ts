@@ -43,6 +43,8 @@ export const sizeOf = (write: Write): number => 4096 + (write._tag === "Put" ? w
 export class Primary {
   readonly layout: Layout
   readonly parts: Parts
+  /** How much of each fill is done, from 0 to 1, by node. */
+  readonly progress: Map<string, number> = new Map()
   readonly #ended = Deferred.makeUnsafe<never, KvError>()
   readonly #lock = Semaphore.makeUnsafe(1)
   readonly #rooms = new Map<string, number>()

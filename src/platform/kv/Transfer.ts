@@ -1,8 +1,9 @@
 /** The primary's work on whole copies: it fills the incomplete ones, and merges those that have diverged. Each step runs
  * between two batches, so it compares copies that stand still. Invariants: K3. */
 import * as Effect from "effect/Effect"
+import * as Backlog from "./Backlog.ts"
 import * as CopyState from "./CopyState.ts"
-import { type Batch, type Blob, type KvError, stale } from "./KvSchemas.ts"
+import { type Batch, type Blob, type Changes, type KvError, stale } from "./KvSchemas.ts"
 import type { Seat } from "./Layout.ts"
 import * as Paths from "./Paths.ts"
 import type { Primary } from "./Primary.ts"
@@ -28,10 +29,36 @@ const copyBlob = Effect.fnUntraced(
 const verify = ({ parts: { local, store } }: Primary, node: string) =>
   Effect.all([local.run("verify"), store.call(node, (peer) => peer.KvVerify({}), bulk)], { concurrency: 2 })
 
-const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
+const countOf = ({ removed, rows }: Changes): number => rows.length + removed.length
+
+/** Sends the rows that a copy has missed, which it defers. Returns whether they make it equal to the primary's. */
+const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string) {
   const { layout: { id: term }, parts: { local, store } } = primary
-  let after: string | undefined = ""
+  const paths = yield* Backlog.find(primary, node)
+  if (paths === undefined) return false
+
+  let done = 0
+  const step = Effect.gen(function*() {
+    const changes = yield* local.run("lookUp", { term, paths: paths.slice(done, done + Backlog.step) })
+    yield* store.call(node, (peer) => peer.KvPatch({ term, changes }))
+    done += countOf(changes)
+    primary.progress.set(node, done / paths.length)
+  })
+  while (done < paths.length) yield* Effect.andThen(primary.exclusively(step), pause)
+
+  const [{ checksum }, deferred] = yield* primary.exclusively(
+    Effect.all([local.run("totals"), store.call(node, (peer) => peer.KvDeferredChecksum({}))])
+  )
+  return deferred === checksum
+})
+
+/** Compares every key, unless the differences are already known, and then has the copy apply the deferred ones. */
+const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string, isKnown: boolean) {
+  const { layout: { id: term }, parts: { local, store } } = primary
+  let after: string | undefined = isKnown ? undefined : ""
+  let compared = 0
   let loggedAt = store.now()
+
   const step = Effect.gen(function*() {
     const { range, totals } = yield* store.call(node, (peer) => peer.KvRange({ after: after ?? "" }))
     const own = yield* local.run("totals")
@@ -40,22 +67,27 @@ const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string) {
       yield* store.call(node, (peer) => peer.KvSettle({ term, checksum: own.checksum }))
       return false
     }
-    const difference = yield* local.run("compare", { term, range })
+
+    const { count, ...difference } = yield* local.run("compare", { term, range })
     if (difference.rows.length > 0 || difference.ids !== "") {
       yield* store.call(node, (peer) => peer.KvFill({ term, difference }))
     }
     after = difference.last
+    compared += count
+    primary.progress.set(node, compared / Math.max(compared, own.rows, 1))
+
     if (store.now() < loggedAt + progressMs) return false
     loggedAt = store.now()
-    yield* Effect.annotateLogs(Effect.logInfo("copying the key-value store"), { node, rows: totals.rows, of: own.rows })
+    yield* Effect.annotateLogs(Effect.logInfo("copying the key-value store"), { node, rows: compared, of: own.rows })
     return false
   })
   while (!(yield* primary.exclusively(step))) yield* pause
 })
 
-const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat) {
+const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat, isKnown: boolean) {
   const { layout: { id: term }, parts: { local, store } } = primary
-  yield* fillRows(primary, seat.node)
+  yield* fillRows(primary, seat.node, isKnown)
+
   let blobs: ReadonlyArray<Blob> = []
   do {
     // A blob that is gone here has been replaced on both copies.
@@ -73,9 +105,17 @@ const fillAll = Effect.fnUntraced(function*(primary: Primary) {
     others,
     ({ node }) => Effect.map(store.call(node, (peer) => peer.KvState({})), (state) => !CopyState.isComplete(state))
   )
+
+  // The copies that need only a backlog come first, because they take moments.
+  const remaining: Array<Seat> = []
+  for (const seat of incomplete) {
+    if (yield* sendBacklog(primary, seat.node)) yield* fill(primary, seat, true)
+    else remaining.push(seat)
+  }
+
   // Without a second complete copy, a fill from a damaged file would overwrite the last good rows.
-  if (incomplete.length > 0 && incomplete.length === others.length) yield* local.run("verify")
-  for (const seat of incomplete) yield* fill(primary, seat)
+  if (remaining.length > 0 && remaining.length === others.length) yield* local.run("verify")
+  for (const seat of remaining) yield* fill(primary, seat, false)
 })
 
 /** Commits a batch after copying the large values that it takes from the rows of `node`. */
@@ -99,7 +139,7 @@ const mergeRows = Effect.fnUntraced(function*(primary: Primary, node: string, ot
   const step = Effect.gen(function*() {
     const { range } = yield* local.run("range", { after: after ?? "" })
     const difference = yield* store.call(node, (peer) => peer.KvCompare({ term, range }), bulk)
-    const { batch, isWhole } = yield* local.run("draftMerge", { term, difference, other, now: now() })
+    const { batch, isWhole } = yield* local.run("draftMerge", { term, theirs: difference, other, now: now() })
     yield* commitFrom(primary, node, difference.rows, batch)
     if (isWhole) after = difference.last
     return after === undefined
@@ -107,12 +147,32 @@ const mergeRows = Effect.fnUntraced(function*(primary: Primary, node: string, ot
   yield* Effect.repeat(step, { until: (isDone) => isDone })
 })
 
+const mergeBacklog = Effect.fnUntraced(
+  function*(primary: Primary, node: string, other: CopyState.History, paths: ReadonlyArray<string>) {
+    const { layout: { id: term }, parts: { local, now, store } } = primary
+    for (let done = 0; done < paths.length;) {
+      const payload = { term, paths: paths.slice(done, done + Backlog.step) }
+      const theirs = yield* store.call(node, (peer) => peer.KvLookUp(payload), bulk)
+      const { batch, isWhole } = yield* local.run("draftMerge", { term, theirs, other, now: now() })
+      yield* commitFrom(primary, node, theirs.rows, batch)
+      if (isWhole) done += countOf(theirs)
+    }
+  }
+)
+
 /** A copy that is just one batch ahead was interrupted. That batch is discarded whole, because merging it by key could
  * keep a receipt without its write. It is still reported, since a rollback of the other copies looks the same. */
 const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
   const { layout: { id: term }, parts: { local, store } } = primary
   yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
-  const [ours, theirs] = yield* verify(primary, node)
+
+  // A full comparison takes a missing row for a deletion, so both files must first prove that they have lost none.
+  const paths = yield* Backlog.find(primary, node)
+  const isKnown = paths !== undefined && (yield* Backlog.isExhaustive(primary, node, paths))
+  if (!isKnown) yield* verify(primary, node)
+
+  const ours = yield* local.run("state")
+  const theirs = yield* store.call(node, (peer) => peer.KvState({}))
   const other = CopyState.historyOf(theirs)
   const last = yield* store.call(node, (peer) => peer.KvLastBatch({}), bulk)
   const writer = theirs.layout?.id ?? ""
@@ -121,7 +181,9 @@ const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
       row.writer === writer && row.sequence > last.previous && !Paths.isInternal(row.path)
     )
     yield* commitFrom(primary, node, rows, yield* local.run("draftDiscard", { term, rows }))
-  } else yield* mergeRows(primary, node, other)
+  } else {
+    yield* isKnown ? mergeBacklog(primary, node, other, paths) : mergeRows(primary, node, other)
+  }
   yield* primary.commit(yield* local.run("draftConclusion", other))
 })
 

@@ -8,8 +8,12 @@ import type { Gate } from "../../../src/testing/SimDisk.ts"
 import type { World } from "../../../src/testing/World.ts"
 import * as DiskWork from "./DiskWork.ts"
 
-/** Small enough that comparisons take several steps, and that some histories forget tombstones. */
-export const limitsOf = ({ seed }: World) => ({ tombstones: seed % 3 === 1 ? 4 : 100_000, step: 16 })
+/** Small enough that comparisons take several steps, and that some histories forget tombstones or outrun the log. */
+export const limitsOf = ({ seed }: World) => ({
+  tombstones: seed % 3 === 1 ? 4 : 100_000,
+  step: 16,
+  logBytes: seed % 4 === 2 ? 600 : 2 ** 20
+})
 
 export const healthy = { rowMs: 0.002, syncMs: 0.1 }
 

@@ -2,7 +2,7 @@
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import { encode, type KvCluster } from "./KvCluster.ts"
-import { healthy } from "./MemoryFile.ts"
+import { healthy, limitsOf } from "./MemoryFile.ts"
 import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step } from "./Step.ts"
 
 /** Outside the checked namespace. */
@@ -87,7 +87,8 @@ export const strains = {
       cluster.heal()
       const isReplaced = cluster.settle().some((machine) => !holders.includes(machine))
       const rows = rowsCompared(cluster) - before
-      expect(isReplaced || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
+      const isLogShort = limitsOf(cluster.world).logBytes < 2 ** 20
+      expect(isReplaced || isLogShort || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
     }
   },
   listings: {

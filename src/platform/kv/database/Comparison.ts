@@ -1,5 +1,5 @@
-/** Compares two copies, one range of paths at a time. The same comparison fills a new copy, updates one that returns,
- * and merges one that has diverged, so none of these depends on a log. */
+/** Compares two copies, either by ranges or at the paths that their logs name. The same comparison fills a new copy,
+ * updates one that returns, and merges one that has diverged. */
 import * as Version from "../../../library/cluster/state/Version.ts"
 import * as Entries from "../../../library/replicated/Entries.ts"
 import * as Merge from "../../../library/replicated/Merge.ts"
@@ -16,14 +16,21 @@ export const range = (table: Table, after: string, size: number): Range => {
   return { after, last: found[size - 1]?.path, ids: found.map(({ id }) => id).join() }
 }
 
+export interface Compared extends Difference {
+  /** How many of this copy's rows were compared. */
+  readonly count: number
+}
+
 /** May end before the range does, to limit its size. */
-export const compare = (table: Table, { after, ids, last }: Range, size: number): Difference => {
+export const compare = (table: Table, { after, ids, last }: Range, size: number): Compared => {
   const lacking = new Set(ids.split(","))
   const found = table.identify(after, last, size)
   const rows: Array<Row> = []
   let end = found[size - 1]?.path ?? last
   let bytes = 0
+  let count = 0
   for (const { id, path } of found) {
+    count++
     if (lacking.delete(id)) continue
     const row = table.get(path)
     if (row === undefined) throw new Rows.Damage("its index is out of order")
@@ -33,7 +40,7 @@ export const compare = (table: Table, { after, ids, last }: Range, size: number)
     end = path
     break
   }
-  return { after, last: end, ids: [...lacking].join(), rows }
+  return { after, last: end, ids: [...lacking].join(), rows, count }
 }
 
 /** Returns the changes that make this copy equal to the other. */
@@ -44,6 +51,31 @@ export const mirror = (table: Table, { after, ids, last, rows }: Difference, siz
   const removed = table.identify(after, last, size).filter(({ id, path }) => lacking.has(id) && !replaced.has(path))
   return { rows, removed: removed.map(({ path }) => path) }
 }
+
+/** Returns the rows at the first of some paths. It may end early, to limit its size. */
+export const lookUp = (table: Table, paths: ReadonlyArray<string>): Changes => {
+  const rows: Array<Row> = []
+  const removed: Array<string> = []
+  let bytes = 0
+  for (const path of paths) {
+    const row = table.get(path)
+    if (row === undefined) removed.push(path)
+    else rows.push(row)
+
+    bytes += row?.value.length ?? 0
+    if (bytes >= maxBytes) break
+  }
+  return { rows, removed }
+}
+
+/** Leaves out the changes that this copy already has. */
+export const unseen = (table: Table, { removed, rows }: Changes): Changes => ({
+  rows: rows.filter(({ checksum, path, sequence }) => {
+    const own = table.get(path)
+    return own?.checksum !== checksum || own.sequence !== sequence
+  }),
+  removed: removed.filter((path) => table.get(path) !== undefined)
+})
 
 /** Two writes always differ, because equal counters may each hold an increment that the other lacks. */
 const toEntry = (path: string, row: Row | undefined, now: number): Entries.Entry =>

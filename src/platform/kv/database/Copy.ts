@@ -10,6 +10,9 @@ import type {
   Blob,
   Changes,
   Difference,
+  Landmark,
+  LogPage,
+  LogSpan,
   Range,
   Result,
   ScanPage,
@@ -19,14 +22,16 @@ import type {
 } from "../KvSchemas.ts"
 import * as Layout from "../Layout.ts"
 import * as Paths from "../Paths.ts"
+import type { ChangeLog } from "./ChangeLog.ts"
 import * as Comparison from "./Comparison.ts"
 import { type Conditions, Draft } from "./Draft.ts"
 import * as Fill from "./Fill.ts"
+import * as Listing from "./Listing.ts"
 import { Closed, Mismatch, Stale } from "./Refusals.ts"
 import * as Rows from "./Rows.ts"
 import * as Salvage from "./Salvage.ts"
 import { Scans } from "./Scans.ts"
-import type { Table } from "./Table.ts"
+import { adjust, type Table } from "./Table.ts"
 
 export interface Reader {
   readonly term: string
@@ -38,9 +43,10 @@ export interface Limits {
   readonly tombstones: number
   /** The rows in one step of a comparison or a sweep. */
   readonly step: number
+  readonly logBytes: number
 }
 
-export const defaultLimits: Limits = { tombstones: 100_000, step: 1000 }
+export const defaultLimits: Limits = { tombstones: 100_000, step: 1000, logBytes: 16 * 1024 * 1024 }
 
 /** Describes the last batch, which some holders may lack when a term ends. */
 interface Position {
@@ -55,8 +61,6 @@ const scrubBytes = { atStart: 16 * 1024 * 1024, step: 256 * 1024 }
 /** The calls of `maintain` between two passes over all rows. */
 const scrubRest = 600
 const maxProposals = 32
-/** The most queries for one page of a listing, if most of its keys have been deleted or have expired. */
-const maxListSteps = 20
 
 const encodeState = ({ isOpenSinceTerm, ...state }: CopyState): typeof CopyState.Encoded => ({
   ...state,
@@ -69,6 +73,7 @@ export class Copy {
   /** The blobs that may have no row, with their remaining grace. */
   readonly #unused: Map<string, number>
   readonly #scans: Scans
+  readonly #log: ChangeLog | undefined
   #cachedGate: Gate.Gate | undefined
   #state: CopyState
   #scrubbed: string
@@ -85,11 +90,15 @@ export class Copy {
     const sequence = table.record<Position>("position")?.sequence ?? 0
     const { isWarm: _, ...saved } = state ?? { copy: "", promised: 0, proposed: [], isWarm: false }
     this.#state = { ...saved, sequence, isOpenSinceTerm: false }
+
     table.verifyPages()
     this.verify()
     table.measureUsage()
     this.#scrubbed = table.scrub("", scrubBytes.atStart)
     this.#unused = new Map(table.unusedBlobs().map((blob) => [blob, grace.upload]))
+
+    this.#log = table.openLog(limits.logBytes)
+    table.indexLiveRows()
   }
 
   #save(change: Partial<CopyState>, write: () => void = () => {}): void {
@@ -110,6 +119,12 @@ export class Copy {
     if (this.#state.proposed.at(-1)?.id !== term) throw new Stale()
   }
 
+  /** A diverged copy is only prepared for the term that merges it. */
+  #requireParticipant(term: string): void {
+    if (this.#state.layout?.id === term) this.#requireActive(term)
+    else this.#requirePrepared(term)
+  }
+
   get #gate(): Gate.Gate {
     return this.#cachedGate ??= Gate.decode(this.#table.get(Gate.path))
   }
@@ -118,6 +133,7 @@ export class Copy {
     const paths = [...changes.removed, ...changes.rows.map(({ path }) => path)]
     if (paths.includes(Gate.path)) this.#cachedGate = undefined
     this.#scans.preserve(paths)
+    this.#log?.append([...new Set(paths)], this.#table.totals.checksum)
     for (const blob of this.#table.change(changes, this.#state.history === undefined)) {
       this.#unused.set(blob, grace.download)
     }
@@ -253,9 +269,10 @@ export class Copy {
 
   read(input: Reader & { readonly reads: ReadonlyArray<KvLink.Read> }): ReadonlyArray<Result> {
     const now = this.#admit(input)
+    const list = Listing.make(this.#table, { now, step: this.#limits.step })
     return input.reads.map((read) =>
       read._tag === "List"
-        ? this.#list(read, now)
+        ? list(read)
         : Rows.toResult(this.#table.get(Paths.of(read.namespace, read.key)), now)
     )
   }
@@ -275,20 +292,6 @@ export class Copy {
 
   closeScan({ scan }: Payload<"KvCloseScan">): void {
     this.#scans.close(scan)
-  }
-
-  #list({ after, limit, namespace, prefix }: KvLink.List, now: number): KvLink.Page {
-    const live: Array<Rows.Header> = []
-    let next: string | undefined = after === undefined ? "" : Paths.of(namespace, after)
-    for (let step = 0; step < maxListSteps && next !== undefined && live.length <= limit; step++) {
-      const size = Math.max(limit + 1, Math.min(this.#limits.step, 4 ** step))
-      const rows = this.#table.list(Paths.of(namespace, prefix), next, size)
-      live.push(...rows.filter((row) => Rows.isLive(row, now)))
-      next = rows[size - 1]?.path
-    }
-    if (live.length > limit) next = live[limit - 1]?.path
-    const keys = live.slice(0, limit).map(Rows.toKey)
-    return { _tag: "Page", keys, next: next && Paths.keyOf(next) }
   }
 
   putPart({ part, term }: Payload<"KvPutPart">): void {
@@ -313,15 +316,49 @@ export class Copy {
     return { range: Comparison.range(this.#table, after, this.#limits.step), totals: this.#table.totals }
   }
 
-  compare({ range, term }: Payload<"KvCompare">): Difference {
-    if (this.#state.layout?.id === term) this.#requireActive(term)
-    else this.#requirePrepared(term)
+  compare({ range, term }: Payload<"KvCompare">): Comparison.Compared {
+    this.#requireParticipant(term)
     return Comparison.compare(this.#table, range, this.#limits.step)
   }
 
   fill({ difference, term }: Payload<"KvFill">): void {
     this.#requireActive(term)
     this.#table.transact(() => this.#change(Fill.admit(this.#table, difference, this.#limits.step)))
+  }
+
+  landmarks(): ReadonlyArray<Landmark> {
+    return this.#log?.landmarks(this.#table.totals.checksum) ?? []
+  }
+
+  findFork(theirs: ReadonlyArray<Landmark>): ReturnType<ChangeLog["findFork"]> {
+    return this.#log?.findFork(this.#table.totals.checksum, theirs)
+  }
+
+  readLog(span: LogSpan): LogPage {
+    return this.#log?.read(span) ?? { paths: [], next: span.to }
+  }
+
+  lookUp({ paths, term }: Payload<"KvLookUp">): Changes {
+    this.#requireParticipant(term)
+    return Comparison.lookUp(this.#table, paths)
+  }
+
+  patch({ changes, term }: Payload<"KvPatch">): void {
+    this.#requireActive(term)
+    this.#table.transact(() => Fill.patch(this.#table, changes))
+  }
+
+  deferredChecksum(): number {
+    return this.#table.deferredChecksum()
+  }
+
+  checksumWithout({ from, paths }: Payload<"KvChecksumWithout">): number {
+    let totals = { ...this.#table.totals, checksum: from ?? this.#table.totals.checksum }
+    for (const path of paths) {
+      const row = this.#table.get(path)
+      if (row !== undefined) totals = adjust(totals, row, -1)
+    }
+    return totals.checksum
   }
 
   settle({ checksum, term }: Payload<"KvSettle">): void {
@@ -339,9 +376,11 @@ export class Copy {
     return this.#state
   }
 
-  draftMerge(input: Comparison.Sides & { readonly difference: Difference }): ReturnType<typeof Comparison.merge> {
+  draftMerge(input: Comparison.Sides & { readonly theirs: Difference | Changes }): ReturnType<typeof Comparison.merge> {
     this.#requireActive(input.term)
-    const changes = Comparison.mirror(this.#table, input.difference, this.#limits.step)
+    const changes = "removed" in input.theirs
+      ? Comparison.unseen(this.#table, input.theirs)
+      : Comparison.mirror(this.#table, input.theirs, this.#limits.step)
     return Comparison.merge(this.#table, this.#state, changes, input)
   }
 

@@ -16,3 +16,11 @@ export const admit = (table: Table, difference: Difference, step: number): Chang
   })
   return { rows, removed: [] }
 }
+
+/** Defers every change. The primary's file has not been verified, so even a later write may rest on a row that it has
+ * lost, like a counter that started again from zero. Call it in a transaction. */
+export const patch = (table: Table, changes: Changes): void => {
+  const { removed, rows } = Comparison.unseen(table, changes)
+  for (const path of removed) table.defer(path, undefined)
+  for (const row of rows) table.defer(row.path, row)
+}

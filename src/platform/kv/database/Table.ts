@@ -7,6 +7,7 @@ import { crc32 } from "node:zlib"
 import * as SqliteError from "../../../os/SqliteError.ts"
 import type { Blob, Changes, Part, Row, Totals } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
+import * as ChangeLog from "./ChangeLog.ts"
 import * as Rows from "./Rows.ts"
 import { Tally } from "./Tally.ts"
 
@@ -29,17 +30,25 @@ const schema = `
   CREATE TABLE preserved (scan TEXT, ${columns.replace("path", "path TEXT")}, PRIMARY KEY (scan, path));
   PRAGMA user_version = ${format};`
 
+/** A copy works without these, and 0.8.0 can use a file that has them, so they are no part of the format. */
+const additions = {
+  changes: ChangeLog.schema,
+  live: "CREATE INDEX live ON rows (path) WHERE size IS NOT NULL"
+}
+
 const upsert = `INSERT INTO rows (${columns}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce(?, x''))
   ON CONFLICT DO UPDATE SET ${columns.split(", ").slice(1).map((name) => `${name} = excluded.${name}`).join()}`
 const upsertRecord = `INSERT INTO records VALUES (?, ?, ?)
   ON CONFLICT DO UPDATE SET checksum = excluded.checksum, json = excluded.json`
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
-const selectAround = (column: string): ReadonlyArray<string> => [
-  `SELECT ${header} FROM rows WHERE ${column} < ? ORDER BY ${column} DESC LIMIT 2`,
-  `SELECT ${header} FROM rows WHERE ${column} >= ? ORDER BY ${column} LIMIT 2`
+const selectAround = (column: string, where = "WHERE"): ReadonlyArray<string> => [
+  `SELECT ${header} FROM rows ${where} ${column} < ? ORDER BY ${column} DESC LIMIT 2`,
+  `SELECT ${header} FROM rows ${where} ${column} >= ? ORDER BY ${column} LIMIT 2`
 ]
-const neighbors = { path: selectAround("path"), blob: selectAround("blob") }
+/** SQLite takes this condition from the index, so a damaged row that looks deleted is still read and verified. */
+const whereLive = "INDEXED BY live WHERE size IS NOT NULL AND"
+const neighbors = { path: selectAround("path"), live: selectAround("path", whereLive), blob: selectAround("blob") }
 /** No text contains the byte FF, so it sorts after every path with a given prefix. */
 const beyond = "CAST(x'ff' AS TEXT)"
 const range = `path >= max(:prefix, :after) AND path < :prefix || ${beyond} AND path != :after`
@@ -64,7 +73,7 @@ export const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals =
 
 /** A damaged page can show an intact entry in the place of another. */
 const verifyOrder = (rows: ReadonlyArray<Partial<Rows.Header>>, index: keyof typeof neighbors): void => {
-  const keys = rows.map((row) => Buffer.from(row[index] ?? ""))
+  const keys = rows.map((row) => Buffer.from(row[index === "blob" ? index : "path"] ?? ""))
   const isSorted = keys.every((key, i) => key.compare(keys[i - 1] ?? key) >= 0)
   if (!isSorted || new Set(rows.map(({ path }) => path)).size < rows.length) {
     throw new Rows.Damage("an index is out of order")
@@ -84,6 +93,7 @@ export class Table {
   readonly usage: Tally = new Tally()
   /** The open transaction's changes to `usage`. */
   #pending = new Tally()
+  #hasLiveIndex = false
   readonly #database: DatabaseSync
   readonly #statements = new Map<string, StatementSync>()
 
@@ -93,6 +103,28 @@ export class Table {
     if (found === 0) database.exec(`BEGIN; ${schema} COMMIT`)
     else if (found !== format) throw new Error(`it has format ${found}, so a newer release of Shoal wrote it`)
     this.totals = this.record<Totals>("totals") ?? { rows: 0, tombstones: 0, bytes: 0, checksum: 0 }
+  }
+
+  /** Returns false if the disk has no room for it. The next start tries again. */
+  #add(name: keyof typeof additions): boolean {
+    const [stored] = this.#all<{ sql: string }>("SELECT sql FROM sqlite_schema WHERE name = ?", name)
+    if (stored !== undefined && stored.sql !== additions[name]) throw new Rows.Damage("its schema has changed")
+    try {
+      if (stored === undefined) this.#database.exec(additions[name])
+      return true
+    } catch (cause) {
+      if (SqliteError.is(cause, "full")) return false
+      throw cause
+    }
+  }
+
+  /** Keeps tombstones out of the way of listings. Call it after verifying the file. */
+  indexLiveRows(): void {
+    this.#hasLiveIndex = this.#add("live")
+  }
+
+  openLog(maxBytes: number): ChangeLog.ChangeLog | undefined {
+    return this.#add("changes") ? new ChangeLog.ChangeLog(this.#database, maxBytes) : undefined
   }
 
   #prepare(sql: string): StatementSync {
@@ -205,7 +237,10 @@ export class Table {
   }
 
   deferred(limit: number): Changes {
-    const found = this.#all<{ path: string; row: Uint8Array | null }>("SELECT * FROM deferred LIMIT ?", limit)
+    let bytes = 0
+    const fitting = this.#all<{ size: number | null }>("SELECT length(row) AS size FROM deferred LIMIT ?", limit)
+      .filter(({ size }, index) => (bytes += size ?? 0) <= Paths.pageBytes || index === 0)
+    const found = this.#all<{ path: string; row: Uint8Array | null }>("SELECT * FROM deferred LIMIT ?", fitting.length)
     return {
       rows: found.flatMap(({ row }) => row === null ? [] : Rows.verify<Row>(deserialize(row))),
       removed: found.map(({ path }) => path)
@@ -216,13 +251,17 @@ export class Table {
     this.#prepare("DELETE FROM deferred").run()
   }
 
-  /** Lists the rows under a prefix. It includes tombstones, because a row that a query skips is not verified. */
+  /** Lists the rows under a prefix. Without the index, it includes tombstones, because a row that a query skips is not
+   * verified. */
   list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
-    const sql = `SELECT ${header} FROM rows WHERE ${range} ORDER BY path LIMIT :limit`
+    const where = this.#hasLiveIndex ? whereLive : "WHERE"
+    const sql = `SELECT ${header} FROM rows ${where} ${range} ORDER BY path LIMIT :limit`
     const found: ReadonlyArray<unknown> = this.#prepare(sql).all({ prefix, after, limit })
     const rows = (found as ReadonlyArray<Rows.Header>).map(Rows.verify)
     verifyOrder(rows, "path")
-    for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) this.#verifyGap(path)
+    for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) {
+      this.#verifyGap(path, this.#hasLiveIndex ? "live" : "path")
+    }
     return rows
   }
 
