@@ -13,7 +13,21 @@ const timeout = "1 minute"
 
 const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(1))} MiB`
 
-const describe = ({ bytes, conflicts, holders, maxBytes, ...embedded }: Status, engine?: Engine): string => {
+const describeHolder = ({ latencyMs, node, progress, state }: Status["holders"][number]): string =>
+  [
+    `holder     ${node} (${state})`,
+    ...progress === undefined ? [] : [`${Math.floor(100 * progress)}% done`],
+    ...latencyMs === undefined ? [] : [`${latencyMs.toFixed(1)} ms per write`]
+  ].join(", ")
+
+const describeCopies = ({ completeCopies, delayed = [], holders }: Status): ReadonlyArray<string> => [
+  ...completeCopies === undefined ? [] : [`copies     ${completeCopies} complete`],
+  ...holders.map(describeHolder),
+  ...delayed.map(({ message }) => `delayed    ${message}`)
+]
+
+const describe = (embedded: Status, engine?: Engine): string => {
+  const { bytes, conflicts, holders, maxBytes } = embedded
   const isEmbedded = engine?.name !== "postgres"
   const obstacle = (isEmbedded ? embedded.obstacle : null) ?? engine?.obstacle ?? null
   if (isEmbedded && holders.length === 0 && obstacle === null) return "no function has used the key-value store yet"
@@ -21,7 +35,7 @@ const describe = ({ bytes, conflicts, holders, maxBytes, ...embedded }: Status, 
     `status     ${obstacle === null ? "available" : `unavailable: ${obstacle}`}`,
     ...engine === undefined ? [] : KvEngine.describe(engine),
     ...isEmbedded && maxBytes > 0 ? [`size       ${mebibytes(bytes)} of ${mebibytes(maxBytes)}`] : [],
-    ...isEmbedded || engine.move !== null ? holders.map(({ node, state }) => `holder     ${node} (${state})`) : [],
+    ...isEmbedded || engine.move !== null ? describeCopies(embedded) : [],
     ...isEmbedded && conflicts > 0 ? [`conflicts  ${conflicts}; see \`shoal kv conflicts\``] : []
   ].map((line) => Table.clean(line)).join("\n")
 }

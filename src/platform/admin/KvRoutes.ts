@@ -11,7 +11,7 @@ import type * as KvSchemas from "../api/KvSchemas.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import type { Kv } from "../kv/Kv.ts"
-import type { Review } from "../kv/KvSchemas.ts"
+import type { Review, Status } from "../kv/KvSchemas.ts"
 import * as KvStatus from "../kv/KvStatus.ts"
 import * as Paths from "../kv/Paths.ts"
 import * as Lazy from "../lazy/Lazy.ts"
@@ -23,16 +23,28 @@ const maxPageBytes = 1024 * 1024
 const namespace = Paths.conflicts
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
+const toStatus = (status: Status): KvSchemas.Status => {
+  const { bytes, conflicts, delayed = [], holders, maxBytes, obstacle } = status
+  return {
+    obstacle: obstacle ?? null,
+    holders: holders.map(({ latencyMs, node, progress, state }) => ({
+      node,
+      state,
+      ...progress !== undefined && { progress },
+      ...latencyMs !== undefined && { latencyMs }
+    })),
+    completeCopies: KvStatus.countComplete(status),
+    delayed: delayed.map((delay) => ({ node: delay.node, message: KvStatus.describeDelay(delay) })),
+    bytes,
+    maxBytes,
+    conflicts
+  }
+}
+
 const review = (kv: Store, request?: Review): Effect.Effect<KvSchemas.Status, AdminError.AdminError> =>
   Effect.mapBoth(Effect.map(kv.review(request), (status) => status ?? KvStatus.unused), {
     onFailure: ({ message }) => AdminError.unavailable(`cannot review the key-value store: ${message}`),
-    onSuccess: ({ bytes, conflicts, holders, maxBytes, obstacle }) => ({
-      obstacle: obstacle ?? null,
-      holders: holders.map(({ node, state }) => ({ node, state })),
-      bytes,
-      maxBytes,
-      conflicts
-    })
+    onSuccess: toStatus
   })
 
 const run = (kv: Store, operation: KvLink.Operation) =>

@@ -41,8 +41,16 @@ export const Status = Schema.Struct({
   /** Empty until the store is first used. */
   holders: Schema.Array(Schema.Struct({
     node: Schema.String,
-    state: Schema.Literals(["primary", "current", "copying", "diverged", "missing"])
+    state: Schema.Literals(["primary", "current", "copying", "diverged", "missing"]),
+    /** From 0 to 1, while it is copying. */
+    progress: Schema.optionalKey(Schema.Finite),
+    /** The median time for which a write waits for it, once the holders have had a few seconds of writes. */
+    latencyMs: Schema.optionalKey(Schema.Finite)
   })),
+  /** Added in 0.9.0, as is `delayed`. */
+  completeCopies: Schema.optionalKey(Schema.Finite),
+  /** The running nodes that cannot hold a copy at the moment. */
+  delayed: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
   conflicts: Schema.Finite

@@ -67,34 +67,54 @@ const putLarge = Effect.fnUntraced(function*(
   return unavailable("its holders keep changing")
 })
 
+interface QueueOptions<A> {
+  readonly sizeOf: (operation: A) => number
+  readonly run: (operations: ReadonlyArray<A>, since: number) => Effect.Effect<ReadonlyArray<S.Result>, KvLink.Failure>
+}
+
+/** Operations time out only for lack of progress. If their wait in a moving queue counted, every batch of a long queue
+ * would be sent just before its deadline, and be applied after its callers had been told that it failed. */
+const makeQueue = <A>({ fork, now }: Pick<StoreView, "fork" | "now">, { run, sizeOf }: QueueOptions<A>): Queue<A> => {
+  let progressAt = now()
+  return Batcher.make({
+    fork,
+    overflow: () => KvLink.failure("overloaded", "too many operations are waiting"),
+    sizeOf: ({ operation }) => sizeOf(operation),
+    run: (items) =>
+      Effect.map(
+        run(items.map(({ operation }) => operation), Math.max(items[0]?.since ?? 0, progressAt)),
+        (results) => {
+          progressAt = now()
+          return results
+        }
+      )
+  })
+}
+
 /** `session` must be unique. */
 export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, session: string): Client => {
   const send: Send = (kind, request, since = store.now()) =>
     route(kind, (engine, pass) => engine.send({ kind, since }, (term) => request(term, pass)))
   const counts = { submissions: 0, attempts: 0, blobs: 0 }
-  const shared = { fork: store.fork, overflow: () => KvLink.failure("overloaded", "too many operations are waiting") }
+
   const makeReads = (): Queue<KvLink.Read> =>
-    Batcher.make({
-      ...shared,
-      sizeOf: ({ operation }) => Paths.maxInlineBytes / 4 + (operation._tag === "List" ? 1024 * operation.limit : 0),
-      run: (items) => {
-        const reads = items.map(({ operation }) => operation)
-        return send("read", (_, pass) => (peer) => peer.KvRead({ hops: 1, pass, reads }), items[0]?.since)
-      }
+    makeQueue(store, {
+      sizeOf: (read) => Paths.maxInlineBytes / 4 + (read._tag === "List" ? 1024 * read.limit : 0),
+      run: (reads, since) => send("read", (_, pass) => (peer) => peer.KvRead({ hops: 1, pass, reads }), since)
     })
   // Listings are costly, so they do not queue ahead of single keys.
   const reads = { Get: makeReads(), List: makeReads() }
-  const writes: Queue<S.Write> = Batcher.make({
-    ...shared,
-    sizeOf: ({ operation }) => Primary.sizeOf(operation),
-    run: (items) => {
-      const batch = { session, number: ++counts.submissions, writes: items.map(({ operation }) => operation) }
+  const writes: Queue<S.Write> = makeQueue(store, {
+    sizeOf: Primary.sizeOf,
+    run: (operations, since) => {
+      const batch = { session, number: ++counts.submissions, writes: operations }
       return send("write", (term, pass) => {
         const submission = { ...batch, pass, attempt: ++counts.attempts }
         return (peer) => peer.KvWrite({ term, hops: 1, submission })
-      }, items[0]?.since)
+      }, since)
     }
   })
+
   const toResult = <A>(exit: Exit.Exit<A, KvLink.Failure>): A | KvLink.Failure =>
     Exit.isSuccess(exit) ? exit.value : Option.getOrElse(Cause.findErrorOption(exit.cause), () => {
       if (!Cause.hasInterruptsOnly(exit.cause)) store.fork(Effect.logError("a key-value operation failed", exit.cause))

@@ -10,11 +10,13 @@ import { isComplete } from "./CopyState.ts"
 import type { Handlers } from "./KvRpc.ts"
 import { KvError, type Report, type Review, stale, type Status } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
+import * as Latencies from "./Latencies.ts"
 import * as Layout from "./Layout.ts"
 import * as Planner from "./Planner.ts"
 import * as Quorum from "./Quorum.ts"
 import * as StoreView from "./StoreView.ts"
 import * as TermChange from "./TermChange.ts"
+import * as Triage from "./Triage.ts"
 
 /** A report's times are converted to offsets from this node's monotonic clock. */
 type Responses = Map<string, Result.Result<Report, KvError>>
@@ -23,6 +25,8 @@ interface Memory {
   readonly forgotten: Set<string>
   /** The nodes that have said that they have a copy. */
   readonly callers: Set<string>
+  /** When each slow node was last measured. */
+  readonly slow: Map<string, number>
 }
 
 /** A holder that is silent for this long is left out. */
@@ -34,6 +38,8 @@ const candidatesPerRound = 6
 const maxSurveyed = 24
 const maxRemembered = 64
 const maxChanges = 3
+/** How long a node that was replaced for being slow stays the last choice. */
+const slowForMs = 3_600_000
 
 const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => number.toString(36))
 
@@ -53,14 +59,17 @@ const ask = (store: StoreView.StoreView, responses: Responses, node: string, beg
     Effect.map((response) => responses.set(node, response))
   )
 
+const reportsIn = (responses: Responses): ReadonlyArray<Report & { readonly node: string }> =>
+  [...responses].flatMap(([node, response]) => Result.isSuccess(response) ? [{ ...response.success, node }] : [])
+
 /** If two nodes have the same copy, one is a clone, and gets a new ID. */
 const toPeers = (
   { known, view }: StoreView.StoreView,
   responses: Responses,
   nonce: string
 ): ReadonlyArray<Quorum.Peer> => {
-  const reports = [...responses].flatMap(([node, response]) =>
-    Result.isSuccess(response) && response.success.failure === undefined ? [{ ...response.success, node }] : []
+  const reports = reportsIn(responses).filter(({ condition, failure }) =>
+    failure === undefined || condition === "stalled"
   )
   return reports.map((report, i) => {
     const same = reports.filter(({ state }) => state !== undefined && state.copy === report.state?.copy)
@@ -104,20 +113,46 @@ const mayCreate = ({ view }: StoreView.StoreView, responses: Responses): boolean
   return 2 * reached.length >= nodes.length
 }
 
+/** Updates the slow nodes from the primary's report. A new term has no measurements at first, so they are remembered. */
+const trackSlow = ({ slow }: Memory, responses: Responses, now: number): ReadonlySet<string> => {
+  const latencies = reportsIn(responses).find((report) => report.latencies !== undefined)?.latencies ?? []
+  for (const [node, measuredAt] of slow) {
+    if (now > measuredAt + slowForMs || latencies.some((latency) => latency.node === node)) slow.delete(node)
+  }
+
+  const found = Latencies.findSlow(latencies)
+  if (found !== undefined) Bounded.set(slow, found, now, maxRemembered)
+  return new Set(slow.keys())
+}
+
+/** A node before 0.9.0 does not respond while it verifies its file, and neither does a store's only holder. */
+const isExpected = (response: Result.Result<Report, KvError> | undefined): boolean =>
+  response !== undefined && Result.match(response, {
+    onSuccess: ({ condition, isLeaving }) => condition !== undefined && !isLeaving,
+    onFailure: ({ reason }) => reason === "unreachable"
+  })
+
 /** Asks more nodes until the plan needs no others. Each response can reveal a later layout, with other holders. */
 const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: Memory, recovers: boolean) {
   const responses: Responses = new Map()
   const nonce = yield* randomId
   while (true) {
-    const survey = {
+    const running = StoreView.candidates(store.view).map(({ id }) => id)
+    const all: Quorum.Survey = {
       latest: store.known,
       peers: toPeers(store, responses, nonce),
       forgotten: memory.forgotten,
-      recovers
+      recovers,
+      running: new Set(running),
+      expected: running.filter((node) => isExpected(responses.get(node))),
+      slow: trackSlow(memory, responses, store.now())
     }
-    const plan = store.known !== undefined || recovers || mayCreate(store, responses)
-      ? Planner.plan(survey, nonce)
-      : Planner.wait("most nodes are unreachable; if a node is gone for good, run `shoal forget NAME`")
+    const { plan, survey } = store.known !== undefined || recovers || mayCreate(store, responses)
+      ? Triage.decide(all, nonce)
+      : {
+        survey: all,
+        plan: Planner.wait("most nodes are unreachable; if a node is gone for good, run `shoal forget NAME`")
+      }
 
     const holders = holdersToAsk(store, survey, memory).filter((node) => !responses.has(node))
     const wantsCandidates = holders.length === 0 && plan.wantsMore && responses.size < maxSurveyed
@@ -213,10 +248,7 @@ const pass = Effect.fnUntraced(function*(
       })
     }
 
-    // A failed disk is the cause of any wait, and the better thing to report.
-    const failures = [...responses.values()].flatMap((each) => Result.isSuccess(each) ? each.success.failure ?? [] : [])
-    const repairs = failures.length === 0 ? undefined : failures.join("; ")
-    return KvStatus.make(survey, plan._tag === "Wait" ? repairs ?? plan.obstacle : undefined)
+    return KvStatus.make(survey, plan, reportsIn(responses))
   }
   return yield* stale()
 })
@@ -226,7 +258,7 @@ export const make = (
   store: StoreView.StoreView,
   publish: (status: Status) => Effect.Effect<void>
 ): Handlers["KvReview"] => {
-  const memory: Memory = { forgotten: new Set(), callers: new Set() }
+  const memory: Memory = { forgotten: new Set(), callers: new Set(), slow: new Map() }
   const passes = Batcher.make({
     run: (reviews: ReadonlyArray<Review>) =>
       pass(store, memory, reviews).pipe(

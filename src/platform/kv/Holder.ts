@@ -1,10 +1,14 @@
 /** Serves this node's copy to the master, the primary and callers, and runs the primary when this node is named. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Background from "../../library/actor/Background.ts"
 import type { Reader } from "./database/Copy.ts"
+import * as DiskPace from "./DiskPace.ts"
+import { deadlineMs, type Timing } from "./engine/Engine.ts"
 import type { Handlers } from "./KvRpc.ts"
 import { KvError, type Report } from "./KvSchemas.ts"
+import * as KvStatus from "./KvStatus.ts"
 import { type Parts, Primary } from "./Primary.ts"
 import * as StoreView from "./StoreView.ts"
 import * as Transfer from "./Transfer.ts"
@@ -12,6 +16,12 @@ import { Watch } from "./Watch.ts"
 
 export interface Options extends Omit<Parts, "now"> {
   readonly isLeaving: () => boolean
+}
+
+export interface Service {
+  readonly handlers: Omit<Handlers, "KvReview" | "KvProbe">
+  /** The node that would now serve a request to these handlers. */
+  readonly serverOf: (kind: Timing["kind"]) => string | undefined
 }
 
 interface Holder extends Options {
@@ -23,6 +33,10 @@ interface Holder extends Options {
 }
 
 const maintenanceIntervalMs = 1000
+
+/** The caller decides when to give up on a request that is passed on. */
+const patient: StoreView.CallOptions = { timeoutMs: deadlineMs }
+const bulk: StoreView.CallOptions = { ...patient, isBulk: true }
 
 const refuse = ({ known }: StoreView.StoreView): Effect.Effect<never, KvError> =>
   Effect.fail(new KvError({ reason: "stale", message: "its holders are changing", layout: known }))
@@ -48,12 +62,29 @@ const assignPrimary = (holder: Holder): void => {
   )
 }
 
+/** Inspects the copy, unless that would make a busy node miss the survey, and be taken for a missing one. */
+const examine = Effect.fnUntraced(function*(
+  { local, store }: Holder,
+  surveyedAt: number
+): Effect.fn.Return<Pick<Report, "condition" | "failure">> {
+  const leftMs = DiskPace.timeoutMs - Math.max(local.stalledMs, store.now() - surveyedAt)
+  const isAnswered = leftMs > 0 && Option.isSome(yield* Effect.timeoutOption(local.inspect, leftMs))
+  if (isAnswered) return { condition: local.pace.isResting ? "resting" : undefined, failure: local.obstacle }
+
+  const condition = local.lastInspection === undefined ? "verifying" : "stalled"
+  return { condition, failure: KvStatus.describeDelay({ node: store.self, condition }) }
+})
+
 const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Report> {
   const { isLeaving, local, maxBytes, store, watch } = holder
-  const silent = watch.contacts.silent(store.now())
+  const began = store.now()
+  const silent = watch.contacts.silent(began)
   // A partition may just have healed.
   if (local.layout?.active.some(({ copy }) => silent.includes(copy))) yield* watch.pingAll
-  const { bytes = 0, conflicts = 0 } = (yield* local.inspect) ?? {}
+
+  const health = yield* examine(holder, began)
+  const { bytes = 0, conflicts = 0 } = local.lastInspection ?? {}
+  const primary = holder.primary?.layout.id === local.layout?.id ? holder.primary : undefined
   return {
     state: local.state,
     known: store.known,
@@ -61,9 +92,11 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
     maxBytes,
     conflicts,
     room: local.room,
-    failure: local.obstacle,
+    ...health,
     isLeaving: isLeaving(),
-    isStalled: holder.primary?.hasEnded === true && holder.primary.layout.id === local.layout?.id,
+    isStalled: primary?.hasEnded === true,
+    latencies: primary?.latencies.list(),
+    fills: primary && [...primary.progress].map(([node, progress]) => ({ node, progress })),
     exited: watch.contacts.exited(),
     silent: watch.contacts.silent(store.now()),
     wallTime: store.wallTime(),
@@ -76,11 +109,32 @@ const maintain = Effect.fnUntraced(function*({ local, store }: Holder) {
     yield* Effect.sleep(maintenanceIntervalMs)
     // The inspection reports a failure. Without a copy, it only has problems to resolve.
     if (store.hasCopy) yield* Effect.ignore(local.run("maintain"))
+    if (local.pace.isProbeDue(store.now())) yield* Effect.ignore(local.run("probe"))
     if (store.hasCopy || round % 30 === 0) yield* local.inspect
   }
 })
 
 type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload" | "KvUsage" | "KvOpenScan"
+
+/** The other holder that this node reads from. */
+const chooseHolder = ({ store, turn }: Holder): string | undefined => {
+  const others = (store.known?.active ?? []).map(({ node }) => node).filter((node) => node !== store.self)
+  const alive = others.filter((node) => StoreView.isAlive(store.view, node))
+  return alive[turn % alive.length] ?? others[turn % others.length]
+}
+
+/** The term in which this node serves a read itself. A read avoids a stalled disk if another holder could take it. */
+const readTerm = (holder: Holder, hops: number): string | undefined => {
+  const { local, store, watch } = holder
+  const other = hops > 0 && local.stalledMs >= DiskPace.detourMs ? chooseHolder(holder) : undefined
+  return other !== undefined && StoreView.isAlive(store.view, other) ? undefined : watch.readable?.id
+}
+
+const serverOf = (holder: Holder, kind: Timing["kind"]): string | undefined => {
+  const { known, self } = holder.store
+  if (kind === "write") return known?.active[0]?.node
+  return readTerm(holder, 1) === undefined ? chooseHolder(holder) : self
+}
 
 /** How this node serves a request, and how it passes one on. */
 interface Ways<Server, A> {
@@ -91,18 +145,16 @@ interface Ways<Server, A> {
 /** Serves callers, or passes their requests on. */
 const route = (holder: Holder): Pick<Handlers, Routed> => {
   const { local, store, watch } = holder
-  const toHolder = <A>(hops: number, request: StoreView.Request<A>, options?: StoreView.CallOptions) => {
-    const others = (store.known?.active ?? []).map(({ node }) => node).filter((node) => node !== store.self)
-    const alive = others.filter((node) => StoreView.isAlive(store.view, node))
+  const toHolder = <A>(hops: number, request: StoreView.Request<A>, options = patient) => {
     const { turn } = holder
-    const node = alive[turn % alive.length] ?? others[turn % others.length]
+    const node = chooseHolder(holder)
     if (hops <= 0 || node === undefined) return refuse(store)
     return Effect.onError(store.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
   }
   const toPrimary = <A>(
     { hops, term }: { readonly hops: number; readonly term: string },
     { forward, serve }: Ways<Primary, A>,
-    options?: StoreView.CallOptions
+    options = patient
   ) => {
     const node = store.known?.id === term ? store.known.active[0]?.node : undefined
     if (node === undefined) return refuse(store)
@@ -113,14 +165,13 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
     { hops, pass }: { readonly hops: number; readonly pass: string },
     { forward, serve }: Ways<Reader, A>
   ) => {
-    const term = watch.readable?.id
+    const term = readTerm(holder, hops)
     return term === undefined ? toHolder(hops, forward) : serve({ term, pass, now: watch.now() })
   }
   const openScan = (reader: Reader, namespace: string) => {
     const scan = `${store.view.bootId}.${++holder.scans}`
     return Effect.as(local.run("openScan", { ...reader, namespace, scan }), { node: store.self, scan })
   }
-  const bulk = { isBulk: true }
   return {
     KvRead: (payload) =>
       read(payload, {
@@ -180,7 +231,7 @@ const passThrough = (local: Options["local"]) =>
 
 export const make = Effect.fnUntraced(function*(
   options: Options
-): Effect.fn.Return<Omit<Handlers, "KvReview" | "KvProbe">, never, Scope.Scope> {
+): Effect.fn.Return<Service, never, Scope.Scope> {
   const { local, store } = options
   const watch = new Watch(store, local)
   const { contacts } = watch
@@ -192,7 +243,8 @@ export const make = Effect.fnUntraced(function*(
   else yield* local.inspect
   yield* Background.fork("key-value pings", watch.run)
   yield* Background.fork("key-value maintenance", maintain(holder))
-  return {
+
+  const handlers: Service["handlers"] = {
     ...route(holder),
     KvPing: ({ copy }) =>
       Effect.sync(() => {
@@ -203,6 +255,7 @@ export const make = Effect.fnUntraced(function*(
           promised: state?.promised ?? 0,
           known: store.known,
           wallTime: store.wallTime(),
+          stalledMs: local.stalledMs,
           hasChangeLog: true
         }
       }),
@@ -231,4 +284,5 @@ export const make = Effect.fnUntraced(function*(
       ),
     ...passThrough(local)
   }
+  return { handlers, serverOf: (kind) => serverOf(holder, kind) }
 })

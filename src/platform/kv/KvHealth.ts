@@ -22,6 +22,10 @@ export const copies = Metric.gauge("shoal_kv_copies", {
     "Copies of the embedded key-value store by state, on the master: primary, current, copying, diverged or missing"
 })
 
+export const latency = Metric.gauge("shoal_kv_holder_latency_seconds", {
+  description: "Median time for which a key-value write waits for each holder, on the master"
+})
+
 export const conflicts = Metric.gauge("shoal_kv_conflicts", {
   description: "Discarded key-value writes that have not been cleared, on the master"
 })
@@ -35,6 +39,16 @@ const intervalMs = 2000
 /** How long a rejected write stays a problem. */
 const rejectionMs = 60_000
 
+const publishLatencies = Effect.fnUntraced(function*({ holders }: Status) {
+  // A former holder must not keep its last value.
+  const registry = yield* Metric.MetricRegistry
+  for (const [key, { id }] of registry) if (id === latency.id) registry.delete(key)
+
+  for (const { latencyMs, node: holder } of holders) {
+    if (latencyMs !== undefined) yield* Metric.update(Metric.withAttributes(latency, { holder }), latencyMs / 1000)
+  }
+})
+
 /** Publishes the master's review of the holders. They do not matter while the data is in PostgreSQL. */
 export const publish = Effect.fnUntraced(function*({ record, store }: Engines, reviewed: Status) {
   const status = (yield* record).engine === "embedded" ? reviewed : KvStatus.unused
@@ -44,6 +58,7 @@ export const publish = Effect.fnUntraced(function*({ record, store }: Engines, r
   yield* Metric.update(bytes, status.bytes)
   yield* Metric.update(maxBytes, status.maxBytes)
   yield* Metric.update(conflicts, status.conflicts)
+  yield* publishLatencies(status)
   for (const state of ["primary", "current", "copying", "diverged", "missing"]) {
     yield* Metric.update(
       Metric.withAttributes(copies, { state }),

@@ -26,6 +26,7 @@ import { KvDisk } from "./KvDisk.ts"
 import * as KvHealth from "./KvHealth.ts"
 import type { Handlers } from "./KvRpc.ts"
 import type { Usage } from "./KvSchemas.ts"
+import * as KvStatus from "./KvStatus.ts"
 import * as Layout from "./Layout.ts"
 import { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
@@ -86,13 +87,17 @@ const handOver = Effect.fnUntraced(function*(store: StoreView.StoreView) {
   while (store.now() < began + maxHandoverMs && store.now() < progressAt + stallMs) {
     const status = Option.getOrUndefined(yield* Effect.option(store.review()))
     if (status?.holders.every(({ node }) => node !== store.self) ?? !store.hasCopy) return
+
     if (status !== undefined && status.obstacle === undefined) {
-      if (status.holders.every(({ isLeaving, state }) => isLeaving || state === "missing")) break
+      const hasSuccessor = status.holders.some(({ isLeaving, state }) => !isLeaving && state !== "missing")
+      if (!hasSuccessor && (status.awaited ?? []).length === 0) break
       progressAt = store.now()
     }
     if (store.now() > loggedAt + progressMs) {
       loggedAt = store.now()
-      yield* Effect.logInfo("handing over the key-value store before leaving")
+      yield* Effect.annotateLogs(Effect.logInfo("handing over the key-value store before leaving"), {
+        reason: status === undefined ? "the master is not responding" : KvStatus.describeWait(status)
+      })
     }
     yield* Effect.sleep(handoverPollMs)
   }
@@ -108,8 +113,9 @@ export const make = Effect.fnUntraced(function*(
   const local = new LocalCopy(store, yield* KvDisk)
   const isInCatalog = yield* record(store)
   const isRecorded = (): boolean => isInCatalog() || (local.state?.sequence ?? 0) > 0
+  const holder = yield* Holder.make({ ...options, store, local, isRecorded })
   const handlers: Handlers = {
-    ...yield* Holder.make({ ...options, store, local, isRecorded }),
+    ...holder.handlers,
     KvReview: Coordinator.make(store, (status) => KvHealth.publish(engines, status)),
     KvProbe: ({ database, pass }) =>
       // The catalog has the key that the URL was sealed with.
@@ -123,7 +129,7 @@ export const make = Effect.fnUntraced(function*(
         Effect.scoped
       )
   }
-  const engines = yield* Engines.make(store, Embedded.make(store, handlers))
+  const engines = yield* Engines.make(store, Embedded.make(store, { ...holder, handlers }))
   const route = Engines.makeRoute(engines)
   yield* Deferred.succeed(own, handlers)
   yield* Supervisor.fork(engines)

@@ -53,7 +53,8 @@ export class KvRpc extends RpcGroup.make(
       promised: Schema.Finite,
       known: Schema.optional(Layout),
       wallTime: Schema.Finite,
-      /** Since 0.9.0. */
+      /** How long its disk has been working on one command. Since 0.9.0, as is `hasChangeLog`. */
+      stalledMs: Schema.optional(Schema.Finite),
       hasChangeLog: Schema.optional(Schema.Boolean)
     }),
     error

@@ -146,6 +146,14 @@ export const Submission = Schema.Struct({
 })
 export type Submission = typeof Submission.Type
 
+/** The median time for which the primary waits for a holder. */
+export const Latency = Schema.Struct({ node: Schema.String, ms: Schema.Finite })
+export type Latency = typeof Latency.Type
+
+/** `verifying`: the node is opening its file. `stalled`: its disk is not keeping up, so its report may be out of date.
+ * Both also set `failure`, for masters before 0.9.0. `resting`: its disk has timed out, and has not passed a probe yet. */
+const Condition = Schema.Literals(["verifying", "stalled", "resting"])
+
 /** A node's account of itself, from which the master chooses the holders. */
 export const Report = Schema.Struct({
   state: Schema.optional(CopyState),
@@ -166,7 +174,11 @@ export const Report = Schema.Struct({
   /** The copies that it cannot reach. */
   silent: Schema.Array(Schema.String),
   wallTime: Schema.Finite,
-  storeTime: Schema.optional(Schema.Finite)
+  storeTime: Schema.optional(Schema.Finite),
+  condition: Schema.optional(Condition),
+  // Only the primary has these.
+  latencies: Schema.optional(Schema.Array(Latency)),
+  fills: Schema.optional(Schema.Array(Schema.Struct({ node: Schema.String, progress: Schema.Finite })))
 })
 export type Report = typeof Report.Type
 
@@ -190,8 +202,15 @@ export const Status = Schema.Struct({
   holders: Schema.Array(Schema.Struct({
     node: Schema.String,
     state: Schema.Literals(["primary", "current", "copying", "diverged", "missing"]),
-    isLeaving: Schema.Boolean
+    isLeaving: Schema.Boolean,
+    progress: Schema.optional(Schema.Finite),
+    latencyMs: Schema.optional(Schema.Finite),
+    isSlow: Schema.optional(Schema.Boolean)
   })),
+  /** The running nodes that cannot hold a copy at the moment. */
+  delayed: Schema.optional(Schema.Array(Schema.Struct({ node: Schema.String, condition: Condition }))),
+  /** The nodes that a leaving holder is waiting for, so that two complete copies remain. */
+  awaited: Schema.optional(Schema.Array(Schema.String)),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
   conflicts: Schema.Finite

@@ -3,35 +3,94 @@ import type { Problem } from "../../library/actor/Problem.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as CopyState from "./CopyState.ts"
-import type { Status } from "./KvSchemas.ts"
+import type { Report, Status } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
+import type { Plan } from "./Planner.ts"
 import type { Survey } from "./Quorum.ts"
 
 export const unused: Status = { holders: [], bytes: 0, maxBytes: 0, conflicts: 0 }
 
-export const make = ({ latest, peers }: Survey, obstacle: string | undefined): Status => {
+type Holder = Status["holders"][number]
+type Delay = NonNullable<Status["delayed"]>[number]
+
+const stateOf = (latest: Layout.Layout, { copy }: Layout.Seat, { state }: Partial<Report> = {}): Holder["state"] => {
+  if (Layout.includes(latest.diverged, copy)) return "diverged"
+  if (state?.layout?.id !== latest.id) return "missing"
+  if (!CopyState.isComplete(state)) return "copying"
+  return copy === latest.active[0]?.copy ? "primary" : "current"
+}
+
+/** `reports` includes the nodes that the survey left out. */
+export const make = (
+  { latest, peers, slow }: Survey,
+  plan: Plan,
+  reports: ReadonlyArray<Report & { readonly node: string }>
+): Status => {
+  // A node that cannot use its file is the likely cause of a wait, and the better thing to report.
+  const failures = reports.flatMap(({ failure }) => failure ?? [])
+  const obstacle = plan._tag === "Wait" ? failures.join("; ") || plan.obstacle : undefined
   if (latest === undefined) return { ...unused, obstacle }
+
   const seats = [
     ...Layout.holders(latest).filter(({ copy }) => !Layout.includes(latest.diverged, copy)),
     ...latest.diverged
   ]
-  const holders = seats.map(({ copy, node }, i): Status["holders"][number] => {
-    const { isLeaving = false, state } = peers.find((peer) => peer.copy === copy) ?? {}
-    if (Layout.includes(latest.diverged, copy)) return { node, isLeaving, state: "diverged" }
-    if (state?.layout?.id !== latest.id) return { node, isLeaving, state: "missing" }
-    return { node, isLeaving, state: !CopyState.isComplete(state) ? "copying" : i === 0 ? "primary" : "current" }
+  const [first] = seats.flatMap(({ copy }) => peers.filter((peer) => peer.copy === copy))
+  const holders = seats.map((seat): Holder => {
+    const { node } = seat
+    const peer = peers.find(({ copy }) => copy === seat.copy)
+    const state = stateOf(latest, seat, peer)
+    return {
+      node,
+      state,
+      isLeaving: peer?.isLeaving ?? false,
+      progress: state === "copying" ? first?.fills?.find((fill) => fill.node === node)?.progress : undefined,
+      latencyMs: first?.latencies?.find((latency) => latency.node === node)?.ms,
+      isSlow: slow.has(node)
+    }
   })
-  const [{ bytes, conflicts, maxBytes } = unused] = seats.flatMap(({ copy }) =>
-    peers.filter((peer) => peer.copy === copy)
-  )
-  return { layout: latest, obstacle, holders, bytes, maxBytes, conflicts }
+
+  const delayed = reports.filter(({ node }) => !peers.some((peer) => peer.node === node))
+    .flatMap(({ condition, node }) => condition === undefined ? [] : [{ node, condition }])
+  const { bytes, conflicts, maxBytes } = first ?? unused
+  return { layout: latest, obstacle, holders, delayed, awaited: plan.awaited, bytes, maxBytes, conflicts }
 }
 
-export const problems = (
-  { bytes, conflicts, holders, maxBytes, obstacle }: Status,
-  { members }: ClusterView
-): ReadonlyArray<Problem> => {
+export const countComplete = ({ holders }: Status): number =>
+  holders.filter(({ state }) => state === "primary" || state === "current").length
+
+const delays: Readonly<Record<Delay["condition"], string>> = {
+  verifying: "is verifying its copy",
+  stalled: "is waiting for its disk",
+  resting: "is left out until its disk, which timed out, passes a probe"
+}
+
+export const describeDelay = ({ condition, node }: Delay): string => `${node} ${delays[condition]}`
+
+/** Describes each running node whose copy is not complete yet. */
+const describePending = ({ delayed = [], holders }: Status): ReadonlyArray<string> => [
+  ...delayed.map(describeDelay),
+  ...holders.flatMap(({ node, progress = 0, state }) => {
+    if (state === "diverged") return `the copy on ${node} is being merged`
+    return state === "copying" ? `${node} is catching up (${Math.floor(100 * progress)}%)` : []
+  })
+]
+
+/** Explains why a leaving holder is still needed. */
+export const describeWait = (status: Status): string => {
+  const { awaited = [], obstacle } = status
+  const pending = describePending(status)
+  const reasons = pending.length > 0 ? pending : awaited.map((node) => `${node} is running, but has not responded`)
+  return obstacle ?? (reasons.join("; ") || "its holders are changing")
+}
+
+export const problems = (status: Status, { members }: ClusterView): ReadonlyArray<Problem> => {
+  const { bytes, conflicts, holders, maxBytes, obstacle } = status
   const missing = holders.filter(({ state }) => state === "missing").map(({ node }) => node)
+  const isDown = (node: string): boolean => !members.some(({ id, status }) => id === node && status === "alive")
+  const complete = countComplete(status)
+  const pending = describePending(status)
+  const slow = holders.find(({ isSlow }) => isSlow)
   const old = FeatureLevel.lagging(members.filter(({ status }) => status === "alive"), FeatureLevel.v6)
   return [
     old.length > 0 && {
@@ -47,8 +106,26 @@ export const problems = (
     obstacle === undefined && missing.length > 0 && {
       subject: "copies",
       message: `the key-value store lacks its copy on ${missing.join(" and ")}`,
-      remedy: "Bring the node back, add another, or run `shoal forget NAME`.",
+      remedy: missing.every(isDown)
+        ? "Bring the node back, add another, or run `shoal forget NAME`."
+        : "Run `shoal kv status`, and check the disk and the network of a node that is running.",
       isWarning: holders.some(({ state }) => state === "current")
+    },
+    obstacle === undefined && pending.length > 0 && complete < Layout.copies && {
+      subject: "incomplete",
+      message: `the key-value store has ${complete} complete ${complete === 1 ? "copy" : "copies"}: ${
+        pending.join("; ")
+      }`,
+      remedy: "Keep the other holders running, and follow the progress with `shoal kv status`.",
+      isWarning: true
+    },
+    slow?.latencyMs !== undefined && {
+      subject: "latency",
+      message: `${slow.node} takes ${
+        Math.round(slow.latencyMs)
+      } ms to sync a key-value write, and every write waits for it`,
+      remedy: "Check its disk and its network, or add a node on another machine, which then takes its place.",
+      isWarning: true
     },
     bytes > 0.9 * maxBytes && {
       subject: "size",

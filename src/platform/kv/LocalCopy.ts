@@ -2,7 +2,8 @@
 import * as Effect from "effect/Effect"
 import * as Problems from "../../library/actor/Problems.ts"
 import type { CopyState } from "./CopyState.ts"
-import type { Commands, Inspection } from "./database/Executor.ts"
+import type { Command, Commands, Inspection, Reply } from "./database/Executor.ts"
+import { DiskPace } from "./DiskPace.ts"
 import type { KvDisk } from "./KvDisk.ts"
 import { KvError, stale } from "./KvSchemas.ts"
 import type * as Layout from "./Layout.ts"
@@ -11,10 +12,16 @@ import type { StoreView } from "./StoreView.ts"
 /** How long a failure keeps the node from holding a copy. */
 const failureMs = 10_000
 
+/** The commands that may read the whole file. */
+const unbounded: ReadonlySet<keyof Commands> = new Set(["inspect", "verify", "salvage", "adopt"])
+
 export class LocalCopy {
   /** Its sequence number may lag. */
   state: CopyState | undefined
+  /** Undefined until the file has been opened and verified. */
+  lastInspection: Inspection | undefined
   room = 0
+  readonly pace: DiskPace = new DiskPace()
   onChange: () => void = () => {}
   #failure: { readonly message: string; readonly isDiskFault: boolean; readonly until: number } | undefined
   readonly #store: StoreView
@@ -49,11 +56,26 @@ export class LocalCopy {
     return (this.state?.promised ?? 0) > (this.layout?.term ?? -1)
   }
 
+  get stalledMs(): number {
+    return this.pace.stalledMs(this.#store.now())
+  }
+
+  #send(command: Command): Effect.Effect<Reply> {
+    const [name] = command
+    return Effect.callback((resume) => {
+      this.pace.begin(this.#store.now())
+      this.#disk.post(command, (reply) => {
+        this.pace.end(this.#store.now(), name === "probe" ? name : unbounded.has(name) ? "unbounded" : "bounded")
+        resume(Effect.succeed(reply))
+      })
+    })
+  }
+
   run<Name extends keyof Commands>(
     name: Name,
     ...[input]: Parameters<Commands[Name]>
   ): Effect.Effect<ReturnType<Commands[Name]>, KvError> {
-    return Effect.flatMap(this.#disk.run([name, input]), (reply) => {
+    return Effect.flatMap(this.#send([name, input]), (reply) => {
       this.room = reply.room ?? this.room
       if ("value" in reply) return Effect.succeed(reply.value as ReturnType<Commands[Name]>)
       if (reply.reason === "stale") return Effect.fail(stale(reply.message || undefined))
@@ -78,6 +100,7 @@ export class LocalCopy {
   /** Returns undefined if the disk has failed. */
   readonly inspect: Effect.Effect<Inspection | undefined> = Effect.gen({ self: this }, function*() {
     const found = yield* Effect.orElseSucceed(this.run("inspect"), () => undefined)
+    this.lastInspection = found ?? this.lastInspection
     if (found !== undefined) this.update(found.state)
     const problems: Array<Problems.Problem> = (found?.damaged ?? []).map((file) => ({
       check: "kv",

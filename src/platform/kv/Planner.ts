@@ -14,7 +14,11 @@ export interface Change {
 }
 
 export type Plan =
-  & { readonly wantsMore: boolean }
+  & {
+    readonly wantsMore: boolean
+    /** The nodes that a leaving holder must wait for. */
+    readonly awaited: ReadonlyArray<string>
+  }
   & (
     | Change
     /** `surplus` lists the former holders, once three complete copies supersede theirs. */
@@ -25,7 +29,7 @@ export type Plan =
 /** A new holder needs this much room beyond the data, so that it is not dropped again at once. */
 const headroomBytes = 16 * 1024 * 1024
 
-export const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true })
+export const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true, awaited: [] })
 
 const toSeat = ({ copy, node }: Layout.Seat): Layout.Seat => ({ copy, node })
 
@@ -43,24 +47,32 @@ const ascending = (measure: (peer: Peer) => number | boolean): Order.Order<Peer>
   Order.mapInput(Order.Number, (peer) => Number(measure(peer)))
 
 /** Sorts the best primary first. */
-const rank = ({ latest, peers }: Survey, current: ReadonlyArray<Reached>): ReadonlyArray<Reached> => {
+const rank = ({ latest, peers, slow }: Survey, current: ReadonlyArray<Reached>): ReadonlyArray<Reached> => {
   const fewestSilentPeers = ascending(({ silent }) => silent.filter((copy) => Layout.includes(peers, copy)).length)
   const withRoomFirst = ascending(({ room }) => room <= 0)
   const stayingFirst = ascending(({ isLeaving }) => isLeaving)
+  const fastFirst = ascending(({ node }) => slow.has(node))
   const incumbentFirst = ascending(({ copy }) => copy !== latest?.active[0]?.copy)
-  return current.toSorted(Order.combineAll([fewestSilentPeers, withRoomFirst, stayingFirst, incumbentFirst]))
+  return current.toSorted(Order.combineAll([fewestSilentPeers, withRoomFirst, stayingFirst, fastFirst, incumbentFirst]))
 }
 
 /** Explains why no term can continue from the copies that were reached. */
 const findObstacle = (survey: Survey, current: ReadonlyArray<Reached>): string | undefined => {
-  const { latest, peers, recovers } = survey
+  const { latest, peers, recovers, running } = survey
   const awaited = Quorum.awaited(survey)
+  const isUp = ({ node }: Layout.Seat): boolean => running.has(node)
+  const advisePatience = (seats: ReadonlyArray<Layout.Seat>): string =>
+    `it is waiting for a response from ${namesOf(seats.filter(isUp))}, which may be busy or still starting`
+
+  // Giving up a node that is running could split the store or lose its writes, so no message suggests that.
+  if (awaited.some(isUp)) return advisePatience(awaited)
   if (awaited.length > 0) {
     return `it is waiting for ${namesOf(awaited)}; if a node is gone for good, run \`shoal forget NAME\``
   }
   if (latest === undefined || current.length > 0 || recovers) return undefined
 
   const down = latest.active.filter(({ node }) => !peers.some((peer) => peer.node === node))
+  if (down.some(isUp)) return advisePatience(down)
   const cause = down.length > 0
     ? `no complete, current copy is running; start ${namesOf(down)}`
     : `no complete, current copy is left on ${namesOf(latest.active)}; bring one back`
@@ -68,27 +80,35 @@ const findObstacle = (survey: Survey, current: ReadonlyArray<Reached>): string |
 }
 
 /** Keeps the active holders that can stay, and adds others, preferably on other machines. */
-const chooseStaying = ({ latest }: Survey, current: ReadonlyArray<Peer>, usable: ReadonlyArray<Peer>): Array<Peer> => {
+const chooseStaying = (
+  { latest, slow }: Survey,
+  current: ReadonlyArray<Peer>,
+  usable: ReadonlyArray<Peer>
+): Array<Peer> => {
   const willing = usable.filter(({ isLeaving }) => !isLeaving)
   const incumbents = willing.filter((peer) =>
     current.includes(peer) || Layout.includes(latest?.active ?? [], peer.copy)
   )
-  const staying = incumbents.filter(({ room }) => room > 0).slice(0, Layout.copies)
+  const staying = incumbents.filter(({ node, room }) => room > 0 && !slow.has(node)).slice(0, Layout.copies)
 
-  const spares = willing.filter((peer) =>
-    !incumbents.includes(peer) && peer.room > 2 * Math.max(0, (current[0]?.bytes ?? 0) - peer.bytes) + headroomBytes
-  )
+  // A slow holder competes with the spare nodes, and keeps its place only if none of them is better.
+  const neededBy = (peer: Peer): number =>
+    incumbents.includes(peer) ? 0 : 2 * Math.max(0, (current[0]?.bytes ?? 0) - peer.bytes) + headroomBytes
+  const spares = willing.filter((peer) => !staying.includes(peer) && peer.room > neededBy(peer))
   const fewestOnItsMachine = ascending(({ host }) => staying.filter((each) => each.host === host).length)
+  const fastFirst = ascending(({ node }) => slow.has(node))
+  const incumbentFirst = ascending((peer) => !incumbents.includes(peer))
   const withCopyFirst = ascending(({ state }) => state === undefined)
+  const bestFirst = Order.combineAll([fewestOnItsMachine, fastFirst, incumbentFirst, withCopyFirst])
   while (staying.length < Layout.copies && spares.length > 0) {
-    staying.push(...spares.sort(Order.combine(fewestOnItsMachine, withCopyFirst)).splice(0, 1))
+    staying.push(...spares.sort(bestFirst).splice(0, 1))
   }
 
   // A full disk rejects new data, which is better than keeping that data on one disk.
   return staying.length >= 2 ? staying : [...staying, ...incumbents.filter(({ room }) => room <= 0)]
 }
 
-interface Holders {
+interface Holders extends Pick<Plan, "awaited"> {
   /** The holders that the store should end up with. */
   readonly staying: ReadonlyArray<Peer>
   /** Whether they can do without the others, because their copies are complete. */
@@ -113,11 +133,22 @@ const chooseHolders = (survey: Survey, current: ReadonlyArray<Reached>): Holders
   )
   const staying = chooseStaying(survey, current, usable)
 
-  // A holder that is being replaced stays active until its successor has been filled.
-  const isCovered = staying.length > 0 && staying.every(({ copy }) => Layout.includes(current, copy))
-  const departing = isCovered ? [] : current.filter((peer, index) => index === 0 || peer.room > 0)
+  // In a rolling restart, the previous node is ready before its copy is. If the next one left then, one disk would have
+  // the only copy of new writes.
+  const coming = [
+    ...survey.expected.filter((node) => !survey.peers.some((peer) => peer.node === node)),
+    ...diverged.filter((peer) => isConnected(peer) && !peer.isLeaving).map(({ node }) => node)
+  ]
+  const awaited = staying.length < 2 && current.some(({ isLeaving }) => isLeaving) ? coming : []
+
+  // A holder that is being replaced stays active until its successor has been filled. A slow one would slow down that
+  // fill too, so it goes as soon as two complete copies stay.
+  const complete = staying.filter(({ copy }) => Layout.includes(current, copy)).length
+  const isCovered = complete > 0 && complete === staying.length && awaited.length === 0
+  const isUseful = ({ node, room }: Peer): boolean => room > 0 && (complete < 2 || !survey.slow.has(node))
+  const departing = isCovered ? [] : current.filter((peer, index) => index === 0 || isUseful(peer))
   const active = usable.filter((peer) => staying.includes(peer) || Layout.includes(departing, peer.copy))
-  return { staying, isCovered, active, diverged, mergeable: diverged.filter(isConnected) }
+  return { staying, awaited, isCovered, active, diverged, mergeable: diverged.filter(isConnected) }
 }
 
 const findLackOfRoom = ({ active, diverged, mergeable }: Holders): string | undefined => {
@@ -169,17 +200,17 @@ export const plan = (survey: Survey, nonce: string): Plan => {
   const obstacle = findObstacle(survey, current) ?? findLackOfRoom(holders)
   if (obstacle !== undefined) return wait(obstacle)
 
-  const { diverged, isCovered, staying } = holders
+  const { awaited, diverged, isCovered, staying } = holders
   const layout = nextLayout(survey, current, holders, nonce)
-  const wantsMore = staying.filter(({ room }) => room > 0).length < Layout.copies
+  const wantsMore = staying.filter(({ node, room }) => room > 0 && !survey.slow.has(node)).length < Layout.copies
 
   if (latest !== undefined && Layout.signature(latest) === Layout.signature(layout) && isRunning(survey)) {
     const isSafe = isCovered && staying.length === Layout.copies && diverged.length === 0
     const former = Quorum.copiesIn(survey).filter((peer) => !current.includes(peer) && !peer.isLeaving)
-    return { _tag: "Keep", wantsMore, surplus: isSafe ? former : [] }
+    return { _tag: "Keep", wantsMore, awaited, surplus: isSafe ? former : [] }
   }
 
   const involved = [...[layout, ...Quorum.layouts(survey)].flatMap(Layout.holders), ...layout.diverged, ...current]
   const participants = peers.filter(({ copy }) => Layout.includes(involved, copy))
-  return { _tag: "Change", wantsMore, layout, current, participants }
+  return { _tag: "Change", wantsMore, awaited, layout, current, participants }
 }

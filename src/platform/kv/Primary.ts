@@ -17,6 +17,7 @@ import {
   type Submission,
   type Write
 } from "./KvSchemas.ts"
+import { Latencies } from "./Latencies.ts"
 import type { Layout } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
@@ -45,6 +46,7 @@ export class Primary {
   readonly parts: Parts
   /** How much of each fill is done, from 0 to 1, by node. */
   readonly progress: Map<string, number> = new Map()
+  readonly latencies: Latencies = new Latencies()
   readonly #ended = Deferred.makeUnsafe<never, KvError>()
   readonly #lock = Semaphore.makeUnsafe(1)
   readonly #rooms = new Map<string, number>()
@@ -52,6 +54,8 @@ export class Primary {
   readonly #attempts = new Map<string, number>()
   /** The number of parts of each blob that every holder has. */
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
+  /** The waiting submissions whose callers have given up. */
+  readonly #abandoned = new WeakSet<Submission>()
   readonly #gathering: Gathering
   readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result> | undefined, KvError>
 
@@ -61,11 +65,13 @@ export class Primary {
     this.#gathering = new Gathering(parts.store.now)
     this.#batcher = Batcher.make({
       gather: this.#gathering.await,
-      run: (submissions) =>
-        Effect.map(this.#write(submissions), ({ results }) => {
-          this.#gathering.answer(submissions.length)
-          return results
-        }),
+      run: (submissions) => {
+        const wanted = submissions.filter((submission) => !this.#abandoned.has(submission))
+        return Effect.map(this.#write(wanted), ({ results }) => {
+          this.#gathering.answer(wanted.length)
+          return submissions.map((submission) => results[wanted.indexOf(submission)])
+        })
+      },
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
       overflow: () => stale("too many writes are waiting"),
       fork: parts.store.fork
@@ -104,11 +110,19 @@ export class Primary {
   commit(batch: Batch): Effect.Effect<void, KvError> {
     const payload = { term: this.layout.id, batch }
     const { local, store } = this.parts
+    const timed = <A>(node: string, apply: Effect.Effect<A, KvError>) =>
+      Effect.suspend(() => {
+        const began = store.now()
+        // An empty batch is not synced.
+        if (batch.sequence === batch.previous) return apply
+        return Effect.tap(apply, () => Effect.sync(() => this.latencies.record(node, { began, now: store.now() })))
+      })
     const send = ({ node }: { readonly node: string }) =>
-      Effect.map(store.call(node, (peer) => peer.KvApply(payload)), (room) => this.#rooms.set(node, room))
+      Effect.map(timed(node, store.call(node, (peer) => peer.KvApply(payload))), (room) => this.#rooms.set(node, room))
+
     return Effect.andThen(
       Effect.forEach(this.layout.active.slice(1), send, { concurrency: "unbounded", discard: true }),
-      local.run("apply", payload)
+      timed(store.self, local.run("apply", payload))
     )
   }
 
@@ -146,6 +160,7 @@ export class Primary {
         (exit) => resume(Effect.filterOrFail(exit, (results) => results !== undefined, closed))
       )
       this.#gathering.add()
+      return Effect.sync(() => void this.#abandoned.add(submission))
     })
   }
 

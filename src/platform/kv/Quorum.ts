@@ -26,6 +26,12 @@ export interface Survey {
   /** The nodes and copies that the operator has given up. */
   readonly forgotten: ReadonlySet<string>
   readonly recovers: boolean
+  /** The nodes that gossip knows to be alive. */
+  readonly running: ReadonlySet<string>
+  /** The running nodes that could not answer properly, but should be able to hold a copy soon. */
+  readonly expected: ReadonlyArray<string>
+  /** The nodes that have lately been far slower than the other holders. */
+  readonly slow: ReadonlySet<string>
 }
 
 export const copiesIn = ({ peers }: Survey): ReadonlyArray<Reached> =>

@@ -186,6 +186,8 @@ describe("the key-value store", () => {
     cluster.world.runFor(5000)
     for (let i = 0; i < 40; i++) cluster.put(1, `key${i}`, "", { value: encode("", 60_000) })
     cluster.put(1, "zz", "")
+    // Without a log, the fill compares every key.
+    database?.exec("DELETE FROM changes")
     cluster.machine(2).start([1])
     for (let ms = 0; ms < 30_000 && count(2, "rows WHERE path LIKE '% key%'") === 0; ms++) cluster.world.runFor(1)
     expect(count(2, "rows WHERE path LIKE '% zz'")).toBe(0)
@@ -196,6 +198,51 @@ describe("the key-value store", () => {
     cluster.world.runFor(30_000)
     admin(2, "kv/recover", {})
     expect(cluster.get(2, "z")).toBe("2")
+  })
+
+  it("does not catch up from a write that rests on a row that the primary has lost", () => {
+    start(2)
+    increment(1, "first", { by: 500 })
+    cluster.stop([2])
+    cluster.machine(1).storage.kv.database?.exec("DELETE FROM rows WHERE path LIKE '% first'")
+    increment(1, "first")
+    cluster.start([2])
+    cluster.world.runFor(5000)
+    expect(cluster.machine(1).storage.kv.damaged()).toHaveLength(1)
+    expect(count(2, "rows WHERE CAST(value AS TEXT) = '501'")).toBe(1)
+  })
+
+  it("does not take a logged row that a side has lost for a deletion", () => {
+    start(2)
+    cluster.split([1])
+    cluster.world.runFor(20_000)
+    cluster.put(1, "other", "1")
+    increment(2, "first")
+    cluster.machine(2).storage.kv.database?.exec("DELETE FROM rows WHERE path LIKE '% first'")
+    cluster.heal()
+    cluster.world.runFor(60_000)
+    expect(cluster.machine(2).storage.kv.damaged()).toHaveLength(1)
+    expect(count(1, "rows WHERE path LIKE '% first'")).toBe(1)
+  })
+
+  it("counts the complete copies while a holder verifies its file, and exports each holder's latency", () => {
+    start(3)
+    cluster.stop([3])
+    cluster.machine(3).storage.kv.speed = { rowMs: 1000, syncMs: 0 }
+    cluster.start([3])
+    for (let left = 8; left > 0; left--) {
+      increment(1, "first")
+      cluster.world.runFor(1100)
+    }
+    expect(admin(1, "kv")).toMatchObject({ completeCopies: 2, delayed: [{ message: "n3 is verifying its copy" }] })
+    expect(JSON.stringify(admin(1, "doctor"))).toContain("has 2 complete copies: n3 is verifying its copy")
+    expect(cluster.request(1, "/metrics").body.match(/^shoal_kv_holder_latency_seconds.* 0\.0/gm)).toHaveLength(2)
+  })
+
+  it("keeps a lone holder that needs five seconds for each sync", () => {
+    start(1)
+    cluster.machine(1).storage.kv.speed = { rowMs: 0, syncMs: 5000 }
+    for (let count = 2; count < 8; count++) expect(increment(1, "first")).toMatchObject({ count })
   })
 
   it("applies the retry of a write that only a returning holder had synced", () => {

@@ -54,4 +54,13 @@ export const survey = (
   latest: Layout.Layout,
   peers: ReadonlyArray<Quorum.Peer>,
   rest?: Partial<Quorum.Survey>
-): Quorum.Survey => ({ latest, peers, forgotten: new Set(), recovers: false, ...rest })
+): Quorum.Survey => ({
+  latest,
+  peers,
+  forgotten: new Set(),
+  recovers: false,
+  running: new Set(),
+  expected: [],
+  slow: new Set(),
+  ...rest
+})

@@ -1,5 +1,4 @@
 /** A copy's file in memory, with real SQLite, and a disk that runs its commands in virtual time. */
-import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { DatabaseSync } from "node:sqlite"
 import * as Executor from "../../../src/platform/kv/database/Executor.ts"
@@ -102,11 +101,10 @@ export class MemoryFile implements Executor.CopyFile {
 
     return Layer.succeed(KvDisk, {
       hasCopy: this.exists,
-      run: (command) =>
-        Effect.callback((resume) => {
-          const start = () => later(0, () => execute(command, (reply) => resume(Effect.succeed(reply))))
-          if (queue.push(start) === 1) start()
-        })
+      post: (command, done) => {
+        const start = () => later(0, () => execute(command, done))
+        if (queue.push(start) === 1) start()
+      }
     })
   }
 }

@@ -72,6 +72,23 @@ export const all: ReadonlyArray<Mutant> = [
     "if (!this.#append({ ...batch, previous: this.#state.sequence }))"
   ]),
   mutant("no-handover", "replacement", 1, "handover", ["Kv", "isLeaving = true", "return Effect.void"]),
+  // Large, busy and slow stores
+  mutant("log-unused", "short-absence", 3, "recovery", ["Backlog", "if (!hasChangeLog)", "if (true)"]),
+  mutant("own-log-only", "short-absence", 2, "recovery", ["Backlog", "paths, fork.theirs", "new Set(), fork.theirs"]),
+  mutant("log-trusted-in-merge", "truncated-log", 2, "durable", ["Backlog", "return ours === theirs", "return true"]),
+  mutant("log-trusted-in-fill", "truncated-log", 3, "converges", ["Transfer", "deferred === checksum", "true"]),
+  mutant("leaves-one-copy", "large-restart", 3, "copies", ["Planner", " && awaited.length === 0", ""]),
+  mutant("forgets-running-node", "large-start", 3, "advice", ["Planner", "running.has(node)", "false"], [
+    "KvStatus",
+    `failures.join("; ") || `,
+    ""
+  ]),
+  mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows()", ""]),
+  mutant("retry-behind-itself", "busy-disk", 1, "overload", ["engine/Embedded", "own.serverOf(kind)", "undefined"]),
+  mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "?? 0, progressAt)", "?? 0)"]),
+  mutant("slow-holder-kept", "slow-disk", 4, "pause", ["Planner", "room > 0 && !slow.has(node)", "room > 0"]),
+  mutant("no-backoff", "sick-disk", 3, "pause", ["DiskPace", "this.isResting = true", ""]),
+  mutant("probe-ignored", "sick-disk", 3, "pause", ["DiskPace", " && tookMs < probeMs", ""]),
   // Calls
   mutant("two-copies", "replacement", 3, "copies", [
     "Primary",

@@ -40,6 +40,9 @@ const rowsCompared = (cluster: KvCluster): number =>
     return ["compare", "verify"].map((command) => rowsByCommand.get(command) ?? 0)
   }).reduce((sum, rows) => sum + rows, 0)
 
+/** The master avoids these machines for an hour. */
+const onceSlow = new WeakSet<object>()
+
 export const strains = {
   /** Each node is ready long before it has verified its file. */
   "large-restart": {
@@ -91,6 +94,22 @@ export const strains = {
       expect(isReplaced || isLogShort || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
     }
   },
+  /** The logs lose entries while a holder is away, as they do while 0.8.0 writes to the files. */
+  "truncated-log": {
+    minSize: 2,
+    mayDiverge: (size) => size === 2,
+    run: (scene) => {
+      const { cluster, holders, wait } = scene
+      const [away = 0, other = 0] = cluster.shuffle(holders)
+      cluster.split([away])
+      deleteSome(scene, other)
+      cluster.world.runFor(8000)
+      wait(3000)
+
+      const damage = cluster.pick(["UPDATE changes SET paths = 'x'", "DELETE FROM changes WHERE position % 3 = 0"])
+      for (const machine of holders) cluster.machine(machine).storage.kv.database?.exec(damage)
+    }
+  },
   listings: {
     isSeamless: always,
     run: ({ cluster, holders }) => {
@@ -122,6 +141,18 @@ export const strains = {
       expect(page._tag === "Page" && most < 2000, `[overload] a ${page._tag} cost one disk ${most} rows`)
     }
   },
+  /** The last writes of a burst wait for longer than a call's deadline. */
+  flood: {
+    isSeamless: always,
+    run: ({ cluster, holders }) => {
+      using _ = slowDown(cluster, holders, { syncMs: 1500 })
+      // Each batch holds about 30 of these.
+      const put = { _tag: "Put", namespace, key: "flooded", value: encode("", 60_000) } as const
+      const results = runAll(cluster, cluster.pick(cluster.running), Array.from({ length: 400 }, () => put))
+      const failed = results.filter(({ _tag }) => _tag !== "Written")
+      expect(failed.length === 0, `[overload] ${failed.length} writes failed: ${JSON.stringify(failed[0])}`)
+    }
+  },
   "slow-disk": {
     minSize: 3,
     isSeamless: always,
@@ -132,7 +163,9 @@ export const strains = {
       using _ = slowDown(cluster, [victim], { syncMs: cluster.pick([500, 1500]) })
       cluster.world.runFor(35_000)
 
-      if (cluster.running.length > 3) return expectWrite(cluster, other, 400)
+      onceSlow.add(cluster.machine(victim))
+      const hasSpare = othersThan(cluster, ...holders).some((machine) => !onceSlow.has(cluster.machine(machine)))
+      if (hasSpare) return expectWrite(cluster, other, 400)
       const { body } = cluster.request(other, "/system/doctor")
       expect(body.includes(`n${victim} takes`), "[advice] the doctor does not name the slow holder")
     }

@@ -392,6 +392,11 @@ export class Copy {
     return Comparison.conclude(this.#state, other)
   }
 
+  /** Syncs one page, to measure the disk. SQLite skips a write that changes nothing. */
+  probe(): void {
+    this.#table.transact(() => this.#table.setRecord("probes", 1 + (this.#table.record<number>("probes") ?? 0)))
+  }
+
   /** Verifies a few rows, and frees unused space. Call it once a second. */
   maintain(): void {
     if (this.#scrubbed !== "" || ++this.#rests % scrubRest === 0) {

@@ -70,14 +70,12 @@ export const layer = (dataDir: string): Layer.Layer<KvDisk> =>
     }
     return {
       hasCopy: (other = dataDir) => SqliteFile.make(other).exists(),
-      run: (command) =>
-        Effect.callback((resume) => {
-          try {
-            send(command, (reply) => resume(Effect.succeed(reply)))
-          } catch (cause) {
-            const reason = SqliteError.isDiskFault(cause) ? "disk" : "failed"
-            resume(Effect.succeed(failed(reason, SystemError.explainFile(cause, file.path))))
-          }
-        })
+      post: (command, done) => {
+        try {
+          send(command, done)
+        } catch (cause) {
+          done(failed(SqliteError.isDiskFault(cause) ? "disk" : "failed", SystemError.explainFile(cause, file.path)))
+        }
+      }
     }
   }))

@@ -1,6 +1,8 @@
 /** The embedded engine as its callers see it: finds the holders, and retries while they change. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as DiskPace from "../DiskPace.ts"
+import type * as Holder from "../Holder.ts"
 import type { Handlers } from "../KvRpc.ts"
 import { KvError } from "../KvSchemas.ts"
 import type { Layout } from "../Layout.ts"
@@ -14,14 +16,53 @@ const writeTimeoutMs = 7000
 const obstacleMs = 5000
 const maxBackoffMs = 250
 
-/** Fails once an attempt has taken too long, or its term has ended. */
-const abandon = (store: StoreView.StoreView, layout: Layout, timeoutMs: number): Effect.Effect<never, KvError> =>
-  Effect.flatMap(Effect.sleep(slowMs), () =>
-    Effect.raceAll([
-      Effect.forever(Effect.andThen(Effect.sync(store.nudge), Effect.sleep(slowMs))),
-      store.superseded(layout),
-      Effect.sleep(Math.max(0, timeoutMs - slowMs))
-    ]).pipe(Effect.flatMap(() => new KvError({ reason: "unreachable", message: "a holder is not responding" }))))
+/** This node's handlers. */
+interface Own extends Pick<Holder.Service, "serverOf"> {
+  readonly handlers: Handlers
+}
+
+interface Attempt {
+  readonly layout: Layout
+  /** The node that has the request. It is unknown behind a relay. */
+  readonly server: string | undefined
+  /** How long the server may be silent. */
+  readonly timeoutMs: number
+  /** Whether to leave a server whose disk has stalled. */
+  readonly mayDetour: boolean
+  readonly deadline: number
+}
+
+const silence = (): KvError => new KvError({ reason: "unreachable", message: "a holder is not responding" })
+
+/** Fails once a server stops responding. While it answers pings, it still has the request, and a retry would only queue
+ * behind that. Call it after half of the timeout. */
+const awaitSilence = Effect.fnUntraced(function*(
+  store: StoreView.StoreView,
+  { mayDetour, server, timeoutMs }: Attempt
+): Effect.fn.Return<never, KvError> {
+  if (server === undefined) return yield* Effect.delay(silence(), timeoutMs / 2)
+  while (true) {
+    const ping = store.call(server, (peer) => peer.KvPing({ copy: "" }), { timeoutMs: timeoutMs / 2 })
+    // A node before 0.9.0 says nothing about its disk.
+    const { stalledMs = DiskPace.detourMs } = yield* Effect.mapError(ping, silence)
+    if (mayDetour && stalledMs >= DiskPace.detourMs) {
+      return yield* new KvError({ reason: "disk", message: `${server} is waiting for its disk` })
+    }
+    yield* Effect.sleep(timeoutMs / 2)
+  }
+})
+
+/** Fails once an attempt is no longer worth waiting for. Most attempts end during the first sleep. */
+const abandon = (store: StoreView.StoreView, attempt: Attempt): Effect.Effect<never, KvError> =>
+  Effect.flatMap(Effect.sleep(slowMs / 2), () =>
+    Effect.raceAllFirst([
+      Effect.delay(awaitSilence(store, attempt), (attempt.timeoutMs - slowMs) / 2),
+      Effect.raceAll([
+        Effect.forever(Effect.andThen(Effect.sync(store.nudge), Effect.sleep(slowMs))),
+        store.superseded(attempt.layout),
+        Effect.sleep(Math.max(0, attempt.deadline - store.now() - slowMs / 2))
+      ]).pipe(Effect.delay(slowMs / 2), Effect.flatMap(silence))
+    ]))
 
 /** Another node may reach a holder that this one cannot, or has not heard of. */
 const relayOf = ({ self, view }: StoreView.StoreView, { absent }: Layout, turn: number): string | undefined => {
@@ -29,7 +70,7 @@ const relayOf = ({ self, view }: StoreView.StoreView, { absent }: Layout, turn: 
   return relays[turn % relays.length]?.id
 }
 
-const makeSend = (store: StoreView.StoreView, own: Handlers) =>
+const makeSend = (store: StoreView.StoreView, own: Own) =>
   Effect.fnUntraced(
     function*<A>(
       { kind, since }: Timing,
@@ -40,6 +81,8 @@ const makeSend = (store: StoreView.StoreView, own: Handlers) =>
       let cause = "the master has not named its holders"
       let tried: Layout | undefined
       let unreached = 0
+      let hasDetoured = false
+
       for (let failures = 0;; failures++) {
         const layout = store.known
         const isBlocked = store.obstacle !== undefined && store.now() > store.obstacle.since + obstacleMs &&
@@ -49,15 +92,21 @@ const makeSend = (store: StoreView.StoreView, own: Handlers) =>
           if (layout !== tried) unreached = 0
           tried = layout
           const relay = unreached % 2 === 1 ? relayOf(store, layout, unreached >> 1) : undefined
-          const attempt = relay === undefined ? request(layout.id)(own) : store.call(relay, request(layout.id))
-          const timeoutMs = kind === "write" ? writeTimeoutMs : (store.now() - began) / 2
-          const leftMs = since + deadlineMs - store.now()
-          const result = yield* Effect.result(
-            Effect.raceFirst(attempt, abandon(store, layout, Math.min(timeoutMs, leftMs)))
-          )
+          const attempt: Attempt = {
+            layout,
+            server: relay === undefined ? own.serverOf(kind) : undefined,
+            timeoutMs: kind === "write" ? writeTimeoutMs : Math.max(slowMs, (store.now() - began) / 2),
+            // The read itself may be what stalls a disk, so it must not go on to stall all of them.
+            mayDetour: kind === "read" && layout.active.length > 1 && !hasDetoured,
+            deadline: since + deadlineMs
+          }
+          const sent = relay === undefined ? request(layout.id)(own.handlers) : store.call(relay, request(layout.id))
+
+          const result = yield* Effect.result(Effect.raceFirst(sent, abandon(store, attempt)))
           if (Result.isSuccess(result)) return result.success
           if (result.failure.reason === "closed") return yield* Effect.fail(closed)
           cause = result.failure.message
+          hasDetoured ||= result.failure.reason === "disk"
           if (relay !== undefined || result.failure.reason === "unreachable") unreached++
         }
         if (store.now() >= since + deadlineMs) break
@@ -85,15 +134,18 @@ const toSnapshot = (
 }
 
 const requireMajority = Effect.fnUntraced(function*(store: StoreView.StoreView) {
-  const { holders } = yield* Effect.mapError(store.review(), ({ message }) => unavailable(message))
-  const missing = holders.filter(({ state }) => state === "missing").map(({ node }) => node)
-  if (missing.length === 0 || 2 * missing.length < holders.length) return
-  return yield* Effect.fail(
-    unavailable(`a move needs most of its holders; start ${missing.join(" or ")}, or run \`shoal forget NAME\``)
-  )
+  const status = yield* Effect.mapError(store.review(), ({ message }) => unavailable(message))
+  const missing = status.holders.filter(({ state }) => state === "missing").map(({ node }) => node)
+  if (missing.length === 0 || 2 * missing.length < status.holders.length) return
+
+  const down = missing.filter((node) => !StoreView.isAlive(store.view, node))
+  const advice = down.length > 0
+    ? `start ${down.join(" or ")}, or run \`shoal forget NAME\``
+    : `wait for ${missing.join(" or ")}, and see \`shoal kv status\``
+  return yield* Effect.fail(unavailable(`a move needs most of its holders; ${advice}`))
 })
 
-export const make = (store: StoreView.StoreView, own: Handlers): Engine => {
+export const make = (store: StoreView.StoreView, own: Own): Engine => {
   const send = makeSend(store, own)
   const read = <A>(request: StoreView.Request<A>) =>
     Effect.suspend(() => send({ kind: "read", since: store.now() }, () => request))

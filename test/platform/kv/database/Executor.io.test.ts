@@ -120,6 +120,35 @@ describe("a copy's file", () => {
     expect(() => new Table(database).list("test ", "", 1000)).toThrow("checksum")
   })
 
+  it("notices that row through the index of live rows too", () => {
+    const database = filled().file.open()
+    database.enableDefensive(false)
+    const redefine = (from: string, to: string) =>
+      database.exec(`PRAGMA writable_schema = ON;
+        UPDATE sqlite_schema SET sql = replace(sql, '${from}', '${to}') WHERE name = 'live'; PRAGMA writable_schema = RESET`)
+    // Damage changes a row without updating its indexes.
+    redefine("size", "writer")
+    database.exec("UPDATE rows SET size = NULL WHERE path = 'test key 150'")
+    redefine("writer", "size")
+
+    const table = new Table(database)
+    table.indexLiveRows()
+    expect(() => table.list("test ", "", 1000)).toThrow("checksum")
+  })
+
+  it("gets its log and its index of live rows if it was written without them", () => {
+    const copy = filled()
+    copy.file.open().exec("DROP TABLE changes; DROP INDEX live")
+    copy.close()
+    copy.begin()
+    const before = copy.run("landmarks")
+    copy.write([put("new")])
+
+    const { ours } = copy.run("findFork", before) ?? expect.fail()
+    expect(copy.run("readLog", ours).paths).toEqual(["test new", `!receipts ${copy.dir}`])
+    expect(copy.read(keys)).toEqual(keys.map(valueOf))
+  })
+
   it("tells a put from a deletion with the same idempotency key", () => {
     const copy = open()
     copy.begin()
