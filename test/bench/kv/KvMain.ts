@@ -8,6 +8,7 @@ import { machine } from "../Row.ts"
 import * as Changes from "./Changes.ts"
 import * as Cost from "./Cost.ts"
 import * as Faults from "./Faults.ts"
+import * as Recovery from "./Recovery.ts"
 import * as Size from "./Size.ts"
 import * as Store from "./Store.ts"
 import * as Transfer from "./Transfer.ts"
@@ -45,6 +46,7 @@ const parse = <A extends Record<string, string | number>>(defaults: A): A =>
 const parts = new Map([
   ["cost", () => Cost.run(parse(Cost.defaults))],
   ["size", () => Size.run(parse(Size.defaults))],
+  ["recovery", () => Recovery.run(parse(Recovery.defaults))],
   ["transfer", () => Transfer.run(parse(Transfer.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]
