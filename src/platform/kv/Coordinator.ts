@@ -137,14 +137,20 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
   const responses: Responses = new Map()
   const nonce = yield* randomId
   while (true) {
-    const running = StoreView.candidates(store.view).map(({ id }) => id)
+    // A node that is busy verifying its file is easily suspected for a moment, and is then not asked.
+    const suspects = store.view.members.filter(({ meta, status }) => meta !== undefined && status === "suspect").map((
+      { id }
+    ) => id)
+    const running = [...StoreView.candidates(store.view).map(({ id }) => id), ...suspects]
     const all: Quorum.Survey = {
       latest: store.known,
       peers: toPeers(store, responses, nonce),
       forgotten: memory.forgotten,
       recovers,
       running: new Set(running),
-      expected: running.filter((node) => isExpected(responses.get(node))),
+      expected: running.filter((node) =>
+        responses.has(node) ? isExpected(responses.get(node)) : suspects.includes(node)
+      ),
       slow: trackSlow(memory, responses, store.now())
     }
     const { plan, survey } = store.known !== undefined || recovers || mayCreate(store, responses)

@@ -9,14 +9,24 @@ export const detourMs = 400
 /** Well below the timeout, so that a disk near that limit does not come and go. */
 const probeMs = 2500
 
+/** A longer gap between two pulses means that the whole process was paused. */
+const pauseMs = 2500
+
 const backoff = { firstMs: 10_000, maxMs: 300_000 }
 
 export class DiskPace {
   #pending = 0
   #progressAt = 0
+  #pulseAt = 0
   #rest: { readonly forMs: number; readonly until: number } | undefined
   /** From a timeout until a probe has succeeded. */
   isResting = false
+
+  /** Call it every second, so that a pause of the process is not blamed on its disk. */
+  pulse(now: number): void {
+    if (now > this.#pulseAt + pauseMs) this.#progressAt = now
+    this.#pulseAt = now
+  }
 
   begin(now: number): void {
     if (this.#pending++ === 0) this.#progressAt = now
@@ -29,7 +39,7 @@ export class DiskPace {
     this.#progressAt = now
 
     if (kind === "probe" && tookMs < probeMs) this.isResting = false
-    else if (kind === "probe" || (kind === "bounded" && tookMs >= timeoutMs)) this.#backOff(now)
+    else if (kind === "probe" || (kind === "bounded" && tookMs >= timeoutMs && !this.isResting)) this.#backOff(now)
   }
 
   /** The backoff keeps growing until the disk has behaved for as long as its maximum. */
@@ -42,6 +52,7 @@ export class DiskPace {
 
   /** How long the disk has been working on its current command. */
   stalledMs(now: number): number {
+    this.pulse(now)
     return this.#pending > 0 ? now - this.#progressAt : 0
   }
 

@@ -89,6 +89,9 @@ const handOver = Effect.fnUntraced(function*(store: StoreView.StoreView) {
     if (status?.holders.every(({ node }) => node !== store.self) ?? !store.hasCopy) return
 
     if (status !== undefined && status.obstacle === undefined) {
+      // The store has already gone on without this node's disk.
+      if (status.delayed?.some(({ node }) => node === store.self) === true) return
+
       const hasSuccessor = status.holders.some(({ isLeaving, state }) => !isLeaving && state !== "missing")
       if (!hasSuccessor && (status.awaited ?? []).length === 0) break
       progressAt = store.now()

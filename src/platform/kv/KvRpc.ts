@@ -106,8 +106,8 @@ export class KvRpc extends RpcGroup.make(
   Rpc.make("KvReadLog", { payload: S.LogSpan, success: S.LogPage, error }),
   /** Returns the rows at the first of these paths, as many as fit in a message. A path without a row is `removed`. */
   Rpc.make("KvLookUp", { payload: { term, paths }, success: S.Changes, error }),
-  /** Gives an incomplete copy some of the primary's rows. */
-  Rpc.make("KvPatch", { payload: { term, changes: S.Changes }, error }),
+  /** Gives an incomplete copy some of the primary's rows. See `Fill.patch`. */
+  Rpc.make("KvPatch", { payload: { term, changes: S.Changes, isChecked: Schema.Boolean }, error }),
   /** Returns the total checksum that the deferred changes would lead to. */
   Rpc.make("KvDeferredChecksum", { payload: {}, success: Schema.Finite, error }),
   /** Subtracts some rows' checksums from an earlier result, or else from the total. */

@@ -109,6 +109,15 @@ export class LocalCopy {
       remedy: `Check the disk. Once the store is available and has your data, delete ${file}*.`,
       isWarning: true
     }))
+    if (found?.isIndexed === false) {
+      problems.push({
+        check: "kv",
+        subject: "index",
+        message: "it had no room to index the key-value store, so listings and recoveries may be slow",
+        remedy: "Free some space in its data directory and in TMPDIR, and restart the node.",
+        isWarning: true
+      })
+    }
     const isFull = this.state !== undefined && this.room <= 0
     const message = this.failure ?? (isFull ? "its disk is too full for the key-value store" : undefined)
     if (message !== undefined) {

@@ -26,7 +26,7 @@ export interface Survey {
   /** The nodes and copies that the operator has given up. */
   readonly forgotten: ReadonlySet<string>
   readonly recovers: boolean
-  /** The nodes that gossip knows to be alive. */
+  /** The nodes that gossip has not given up. */
   readonly running: ReadonlySet<string>
   /** The running nodes that could not answer properly, but should be able to hold a copy soon. */
   readonly expected: ReadonlyArray<string>

@@ -3,6 +3,7 @@
 import * as Effect from "effect/Effect"
 import * as Backlog from "./Backlog.ts"
 import * as CopyState from "./CopyState.ts"
+import * as Rows from "./database/Rows.ts"
 import { type Batch, type Blob, type Changes, type KvError, stale } from "./KvSchemas.ts"
 import type { Seat } from "./Layout.ts"
 import * as Paths from "./Paths.ts"
@@ -12,6 +13,8 @@ const bulk = { isBulk: true, timeoutMs: 30_000 }
 /** Lets waiting writes go first. */
 const pause = Effect.sleep(1)
 const progressMs = 5000
+/** Deferred rows take extra space, so this is well within the headroom of a new holder. */
+const maxUncheckedBytes = 4 * 1024 * 1024
 
 /** Returns false if the source no longer has the blob. */
 const copyBlob = Effect.fnUntraced(
@@ -31,16 +34,25 @@ const verify = ({ parts: { local, store } }: Primary, node: string) =>
 
 const countOf = ({ removed, rows }: Changes): number => rows.length + removed.length
 
-/** Sends the rows that a copy has missed, which it defers. Returns whether they make it equal to the primary's. */
-const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string) {
+/** Sends the rows that a copy has missed, and returns whether they make it equal to the primary's. If there is a second
+ * complete copy, its checksum vouches for the primary's writes. */
+const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, hasSecondCopy: boolean) {
   const { layout: { id: term }, parts: { local, store } } = primary
   const paths = yield* Backlog.find(primary, node)
   if (paths === undefined) return false
 
   let done = 0
+  let bytes = 0
+  let isChecked = hasSecondCopy
   const step = Effect.gen(function*() {
     const changes = yield* local.run("lookUp", { term, paths: paths.slice(done, done + Backlog.step) })
-    yield* store.call(node, (peer) => peer.KvPatch({ term, changes }))
+    for (const row of changes.rows) bytes += Rows.bytesOf({ ...row, size: row.value.length })
+    if (!isChecked && bytes > maxUncheckedBytes) {
+      yield* local.run("verify")
+      isChecked = true
+    }
+
+    yield* store.call(node, (peer) => peer.KvPatch({ term, changes, isChecked }))
     done += countOf(changes)
     primary.progress.set(node, done / paths.length)
   })
@@ -109,7 +121,7 @@ const fillAll = Effect.fnUntraced(function*(primary: Primary) {
   // The copies that need only a backlog come first, because they take moments.
   const remaining: Array<Seat> = []
   for (const seat of incomplete) {
-    if (yield* sendBacklog(primary, seat.node)) yield* fill(primary, seat, true)
+    if (yield* sendBacklog(primary, seat.node, incomplete.length < others.length)) yield* fill(primary, seat, true)
     else remaining.push(seat)
   }
 

@@ -20,11 +20,11 @@ export const decide = (all: Survey, nonce: string): Decision => {
   const responsive = all.peers.filter(({ condition }) => condition !== "stalled")
 
   // Every participant syncs the new term, so a disk that has timed out stays out altogether. There is no point in that
-  // if the holders' disks are no better, or if the store needs its copy or its vote.
+  // if the holders' disks are no better, or if the store cannot go on without it.
   const hasHealthyHolder = responsive.some((peer) => isActive(peer) && peer.condition !== "resting")
   if (hasHealthyHolder && !all.recovers) {
     const decision = planWith(responsive.filter((peer) => isActive(peer) || peer.condition !== "resting"))
-    if (decision.plan._tag !== "Wait" && decision.plan.awaited.length === 0) return decision
+    if (decision.plan._tag !== "Wait") return decision
   }
 
   const decision = planWith(responsive)

@@ -85,6 +85,7 @@ export class Watch {
   readonly run: Effect.Effect<never> = Effect.forever(Effect.gen({ self: this }, function*() {
     const store = this.#store
     const began = store.now()
+    this.#local.pace.pulse(began)
     this.wake.closeUnsafe()
     yield* this.pingAll
     const { layout, room } = this.#local

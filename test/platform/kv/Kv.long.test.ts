@@ -239,6 +239,55 @@ describe("the key-value store", () => {
     expect(cluster.request(1, "/metrics").body.match(/^shoal_kv_holder_latency_seconds.* 0\.0/gm)).toHaveLength(2)
   })
 
+  it("lets a holder with a sick disk stop, and does not readmit it for another's departure", () => {
+    start(3)
+    cluster.machine(3).storage.kv.speed = { rowMs: 0, syncMs: 5000 }
+    increment(1, "first")
+    cluster.machine(2).stop()
+    const began = cluster.world.now
+    for (let count = 3; count < 23; count++) {
+      expect(increment(1, "first")).toMatchObject({ count })
+      cluster.world.runFor(1000)
+    }
+    expect(cluster.running).toContain(2)
+
+    cluster.stop([3])
+    expect(cluster.world.now - began).toBeLessThan(60_000)
+  })
+
+  it("keeps a leaving holder while the node that it waits for is suspected", () => {
+    start(3)
+    cluster.stop([3])
+    cluster.machine(3).storage.kv.speed = { rowMs: 10_000, syncMs: 0 }
+    cluster.start([3])
+    cluster.world.runFor(5000)
+    cluster.machine(2).stop()
+    cluster.setPaused(3, true)
+    cluster.until("suspect n3", () => cluster.request(1, "/system/members").body.includes(`"suspect"`))
+    cluster.world.runFor(2500)
+    cluster.setPaused(3, false)
+    cluster.world.runFor(5000)
+    expect(admin(1, "kv")).toMatchObject({ completeCopies: 2 })
+  })
+
+  it("needs little extra space to catch up on many overwrites", () => {
+    start(2)
+    const overwrite = (text: string) => {
+      for (let i = 0; i < 150; i++) cluster.put(1, `key${i}`, "", { value: encode(text, 60_000) })
+    }
+    overwrite("old")
+    cluster.stop([2])
+    overwrite("new")
+    cluster.machine(2).start([1])
+    let most = 0
+    for (let ms = 0; ms < 10_000; ms += 2) {
+      cluster.world.runFor(2)
+      most = Math.max(most, Number(count(2, "deferred")))
+    }
+    expect(most).toSatisfy((rows: number) => rows > 0 && rows < 75)
+    expect(count(2, "rows WHERE CAST(value AS TEXT) LIKE 'new%'")).toBe(150)
+  })
+
   it("keeps a lone holder that needs five seconds for each sync", () => {
     start(1)
     cluster.machine(1).storage.kv.speed = { rowMs: 0, syncMs: 5000 }

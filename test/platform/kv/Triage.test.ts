@@ -27,8 +27,8 @@ describe("a leaving holder", () => {
 
   it("does not wait if there is no such node", () => expect(outcome(survey(two, peers))).toBe("a"))
 
-  it("ends the rest of a disk that has timed out", () => {
-    expect(outcome(survey(two, [...peers, holder("c", earlier, resting)], { expected: ["c"] }))).toBe("abc")
+  it("waits for a disk that has timed out to pass its probe", () => {
+    expect(outcome(survey(two, [...peers, holder("c", earlier, resting)], { expected: ["c"] }))).toBe("Keep")
   })
 })
 

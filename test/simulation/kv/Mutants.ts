@@ -83,7 +83,7 @@ export const all: ReadonlyArray<Mutant> = [
     `failures.join("; ") || `,
     ""
   ]),
-  mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows()", ""]),
+  mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows(room)", ""]),
   mutant("retry-behind-itself", "busy-disk", 1, "overload", ["engine/Embedded", "own.serverOf(kind)", "undefined"]),
   mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "?? 0, progressAt)", "?? 0)"]),
   mutant("slow-holder-kept", "slow-disk", 4, "pause", ["Planner", "room > 0 && !slow.has(node)", "room > 0"]),

@@ -81,7 +81,8 @@ export class Copy {
   /** The term in which the totals have confirmed the deferred changes. */
   #confirmed: string | undefined
 
-  constructor(table: Table, limits: Limits) {
+  /** `room` is the free space on its disk. */
+  constructor(table: Table, limits: Limits, room: number) {
     this.#table = table
     this.#limits = limits
     this.#scans = new Scans(table, limits.step)
@@ -98,7 +99,7 @@ export class Copy {
     this.#unused = new Map(table.unusedBlobs().map((blob) => [blob, grace.upload]))
 
     this.#log = table.openLog(limits.logBytes)
-    table.indexLiveRows()
+    table.indexLiveRows(room)
   }
 
   #save(change: Partial<CopyState>, write: () => void = () => {}): void {
@@ -166,6 +167,10 @@ export class Copy {
 
   totals(): Totals {
     return this.#table.totals
+  }
+
+  isIndexed(): boolean {
+    return this.#table.hasLiveIndex && this.#log !== undefined
   }
 
   conflicts(): number {
@@ -343,9 +348,9 @@ export class Copy {
     return Comparison.lookUp(this.#table, paths)
   }
 
-  patch({ changes, term }: Payload<"KvPatch">): void {
+  patch({ changes, isChecked, term }: Payload<"KvPatch">): void {
     this.#requireActive(term)
-    this.#table.transact(() => Fill.patch(this.#table, changes))
+    this.#table.transact(() => this.#change(Fill.patch(this.#table, changes, isChecked)))
   }
 
   deferredChecksum(): number {

@@ -38,6 +38,8 @@ export interface Inspection {
   readonly state: CopyState.CopyState | undefined
   readonly bytes: number
   readonly conflicts: number
+  /** False if its disk had no room for the log or the index of live rows. */
+  readonly isIndexed?: boolean | undefined
   readonly damaged: ReadonlyArray<string>
 }
 
@@ -88,7 +90,7 @@ const markOf = ({ copy, layout, sequence }: CopyState.CopyState): string =>
   [copy, layout?.term ?? 0, sequence].map((part) => String(part).padStart(20)).join("")
 
 const load = (file: CopyFile, limits: Limits): Copy => {
-  const copy = new Copy(new Table(file.open()), limits)
+  const copy = new Copy(new Table(file.open()), limits, file.room())
   const found = markOf(copy.state())
   const expected = file.readMark()
   if (expected.startsWith(found.slice(0, 20)) && found < expected) copy.demote()
@@ -113,6 +115,7 @@ export const make = (
       state: find()?.state().copy === "" ? undefined : copy?.state(),
       bytes: copy?.totals().bytes ?? 0,
       conflicts: copy?.conflicts() ?? 0,
+      isIndexed: copy?.isIndexed(),
       damaged: file.damaged()
     }),
     close,

@@ -4,10 +4,7 @@ import type { Changes, Difference } from "../KvSchemas.ts"
 import * as Comparison from "./Comparison.ts"
 import type { Table } from "./Table.ts"
 
-/** Defers the destructive changes, and returns the others. Call it in a transaction. */
-export const admit = (table: Table, difference: Difference, step: number): Changes => {
-  const changes = Comparison.mirror(table, difference, step)
-  if (difference.ids === "") return changes
+const deferDestructive = (table: Table, changes: Changes): Changes => {
   for (const path of changes.removed) table.defer(path, undefined)
   const rows = changes.rows.filter((row) => {
     const isLater = row.sequence > (table.get(row.path)?.sequence ?? 0)
@@ -17,10 +14,18 @@ export const admit = (table: Table, difference: Difference, step: number): Chang
   return { rows, removed: [] }
 }
 
-/** Defers every change. The primary's file has not been verified, so even a later write may rest on a row that it has
- * lost, like a counter that started again from zero. Call it in a transaction. */
-export const patch = (table: Table, changes: Changes): void => {
-  const { removed, rows } = Comparison.unseen(table, changes)
-  for (const path of removed) table.defer(path, undefined)
-  for (const row of rows) table.defer(row.path, row)
+/** Defers the destructive changes, and returns the others. Call it in a transaction. */
+export const admit = (table: Table, difference: Difference, step: number): Changes => {
+  const changes = Comparison.mirror(table, difference, step)
+  return difference.ids === "" ? changes : deferDestructive(table, changes)
+}
+
+/** Does the same for rows from a backlog. Unless the primary's file has been checked, it defers everything: even a later
+ * write may rest on a row that the file has lost, like a counter that started again from zero. */
+export const patch = (table: Table, changes: Changes, isChecked: boolean): Changes => {
+  const unseen = Comparison.unseen(table, changes)
+  if (isChecked) return deferDestructive(table, unseen)
+
+  for (const row of unseen.rows) table.defer(row.path, row)
+  return deferDestructive(table, { rows: [], removed: unseen.removed })
 }

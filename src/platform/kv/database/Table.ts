@@ -15,6 +15,8 @@ const format = 1
 const header = "path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata"
 const columns = `${header}, value`
 const modulus = 2 ** 48
+/** The approximate size of the longest path in an index. */
+const maxEntryBytes = 600
 
 const schema = `
   CREATE TABLE records (name TEXT PRIMARY KEY, checksum INTEGER, json TEXT);
@@ -93,7 +95,7 @@ export class Table {
   readonly usage: Tally = new Tally()
   /** The open transaction's changes to `usage`. */
   #pending = new Tally()
-  #hasLiveIndex = false
+  hasLiveIndex = false
   readonly #database: DatabaseSync
   readonly #statements = new Map<string, StatementSync>()
 
@@ -106,21 +108,26 @@ export class Table {
   }
 
   /** Returns false if the disk has no room for it. The next start tries again. */
-  #add(name: keyof typeof additions): boolean {
+  #add(name: keyof typeof additions, hasRoom = true): boolean {
     const [stored] = this.#all<{ sql: string }>("SELECT sql FROM sqlite_schema WHERE name = ?", name)
     if (stored !== undefined && stored.sql !== additions[name]) throw new Rows.Damage("its schema has changed")
+    if (stored !== undefined || !hasRoom) return stored !== undefined
+
     try {
-      if (stored === undefined) this.#database.exec(additions[name])
+      this.#database.exec(additions[name])
       return true
     } catch (cause) {
-      if (SqliteError.is(cause, "full")) return false
+      // SQLite sorts a new index in a temporary file, which may be on another disk.
+      if (SqliteError.isDiskFault(cause) && !SqliteError.is(cause, "corrupt")) return false
       throw cause
     }
   }
 
   /** Keeps tombstones out of the way of listings. Call it after verifying the file. */
-  indexLiveRows(): void {
-    this.#hasLiveIndex = this.#add("live")
+  indexLiveRows(room: number): void {
+    // The index passes through the write-ahead log, and so needs its size twice.
+    const mostBytes = Math.min(this.totals.bytes, this.totals.rows * maxEntryBytes)
+    this.hasLiveIndex = this.#add("live", room >= 2 * mostBytes)
   }
 
   openLog(maxBytes: number): ChangeLog.ChangeLog | undefined {
@@ -254,13 +261,13 @@ export class Table {
   /** Lists the rows under a prefix. Without the index, it includes tombstones, because a row that a query skips is not
    * verified. */
   list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
-    const where = this.#hasLiveIndex ? whereLive : "WHERE"
+    const where = this.hasLiveIndex ? whereLive : "WHERE"
     const sql = `SELECT ${header} FROM rows ${where} ${range} ORDER BY path LIMIT :limit`
     const found: ReadonlyArray<unknown> = this.#prepare(sql).all({ prefix, after, limit })
     const rows = (found as ReadonlyArray<Rows.Header>).map(Rows.verify)
     verifyOrder(rows, "path")
     for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) {
-      this.#verifyGap(path, this.#hasLiveIndex ? "live" : "path")
+      this.#verifyGap(path, this.hasLiveIndex ? "live" : "path")
     }
     return rows
   }

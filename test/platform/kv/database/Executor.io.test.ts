@@ -132,7 +132,7 @@ describe("a copy's file", () => {
     redefine("writer", "size")
 
     const table = new Table(database)
-    table.indexLiveRows()
+    table.indexLiveRows(0)
     expect(() => table.list("test ", "", 1000)).toThrow("checksum")
   })
 
@@ -140,6 +140,10 @@ describe("a copy's file", () => {
     const copy = filled()
     copy.file.open().exec("DROP TABLE changes; DROP INDEX live")
     copy.close()
+    const nearlyFull = Executor.make({ ...copy.file, room: () => 1000 }, SqliteFile.make)
+    expect(nearlyFull(["inspect", undefined])).toMatchObject({ value: { state: { copy: "a" }, isIndexed: false } })
+    copy.close()
+    expect(copy.run("inspect").isIndexed).toBe(true)
     copy.begin()
     const before = copy.run("landmarks")
     copy.write([put("new")])
