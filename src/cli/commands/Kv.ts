@@ -13,10 +13,11 @@ const timeout = "1 minute"
 
 const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(1))} MiB`
 
-const describeHolder = ({ latencyMs, node, progress, state }: Status["holders"][number]): string =>
+const describeHolder = ({ latencyMs, node, progress, state, verification }: Status["holders"][number]): string =>
   [
     `holder     ${node} (${state})`,
     ...progress === undefined ? [] : [`${Math.floor(100 * progress)}% done`],
+    ...verification === undefined ? [] : [`${Math.floor(100 * verification)}% verified`],
     ...latencyMs === undefined ? [] : [`${latencyMs.toFixed(1)} ms per write`]
   ].join(", ")
 

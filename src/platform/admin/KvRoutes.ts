@@ -27,10 +27,11 @@ const toStatus = (status: Status): KvSchemas.Status => {
   const { bytes, conflicts, delayed = [], holders, maxBytes, obstacle } = status
   return {
     obstacle: obstacle ?? null,
-    holders: holders.map(({ latencyMs, node, progress, state }) => ({
+    holders: holders.map(({ latencyMs, node, progress, state, verification }) => ({
       node,
       state,
       ...progress !== undefined && { progress },
+      ...verification !== undefined && { verification },
       ...latencyMs !== undefined && { latencyMs }
     })),
     completeCopies: KvStatus.countComplete(status),

@@ -44,6 +44,8 @@ export const Status = Schema.Struct({
     state: Schema.Literals(["primary", "current", "copying", "diverged", "missing"]),
     /** From 0 to 1, while it is copying. */
     progress: Schema.optionalKey(Schema.Finite),
+    /** From 0 to 1, while it verifies its file after a start. */
+    verification: Schema.optionalKey(Schema.Finite),
     /** The median time for which a write waits for it, once the holders have had a few seconds of writes. */
     latencyMs: Schema.optionalKey(Schema.Finite)
   })),

@@ -7,7 +7,7 @@ import * as Bounded from "../../os/Bounded.ts"
 import type * as Layout from "./Layout.ts"
 
 export type Response =
-  | { readonly _tag: "Answered"; readonly promised: number; readonly offset: number }
+  | { readonly _tag: "Answered"; readonly promised: number; readonly offset: number; readonly isVerified: boolean }
   /** Its process has ended, or its node no longer has the copy. */
   | { readonly _tag: "Gone" }
   | { readonly _tag: "Silent" }
@@ -83,6 +83,11 @@ export class Contacts {
 
   isAnswering({ copy }: Layout.Seat): boolean {
     return this.#contacts.get(copy)?.response._tag === "Answered"
+  }
+
+  isVerified({ copy }: Layout.Seat): boolean {
+    const response = this.#contacts.get(copy)?.response
+    return response?._tag === "Answered" && response.isVerified
   }
 
   /** Whether no later term can have started. */

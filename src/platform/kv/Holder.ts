@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Background from "../../library/actor/Background.ts"
+import * as CopyState from "./CopyState.ts"
 import type { Reader } from "./database/Copy.ts"
 import * as DiskPace from "./DiskPace.ts"
 import { deadlineMs, type Timing } from "./engine/Engine.ts"
@@ -69,7 +70,10 @@ const examine = Effect.fnUntraced(function*(
 ): Effect.fn.Return<Pick<Report, "condition" | "failure">> {
   const leftMs = DiskPace.timeoutMs - Math.max(local.stalledMs, store.now() - surveyedAt)
   const isAnswered = leftMs > 0 && Option.isSome(yield* Effect.timeoutOption(local.inspect, leftMs))
-  if (isAnswered) return { condition: local.pace.isResting ? "resting" : undefined, failure: local.obstacle }
+  // If a holder were dropped for counting its rows, the merge would start over, and count them again.
+  if (isAnswered || local.isCountingRows) {
+    return { condition: local.pace.isResting ? "resting" : undefined, failure: local.obstacle }
+  }
 
   const condition = local.lastInspection === undefined ? "verifying" : "stalled"
   return { condition, failure: KvStatus.describeDelay({ node: store.self, condition }) }
@@ -93,6 +97,7 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
     conflicts,
     room: local.room,
     ...health,
+    verification: local.verification,
     isLeaving: isLeaving(),
     isStalled: primary?.hasEnded === true,
     latencies: primary?.latencies.list(),
@@ -111,6 +116,21 @@ const maintain = Effect.fnUntraced(function*({ local, store }: Holder) {
     if (store.hasCopy) yield* Effect.ignore(local.run("maintain"))
     if (local.pace.isProbeDue(store.now())) yield* Effect.ignore(local.run("probe"))
     if (store.hasCopy || round % 30 === 0) yield* local.inspect
+  }
+})
+
+const verifyInBackground = Effect.fnUntraced(function*({ local, store }: Holder) {
+  while (true) {
+    yield* local.unverified.await
+    yield* Effect.logInfo("verifying the key-value store in the background")
+    const isVerified = yield* Effect.isSuccess(local.finishVerification)
+    if (isVerified) yield* Effect.logInfo("verified the key-value store")
+
+    // After a failure, the inspection reopens the file, which verifies it or reports why it cannot.
+    local.unverified.closeUnsafe()
+    yield* local.inspect
+    store.nudge()
+    yield* Effect.sleep(maintenanceIntervalMs)
   }
 })
 
@@ -170,7 +190,12 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
   }
   const openScan = (reader: Reader, namespace: string) => {
     const scan = `${store.view.bootId}.${++holder.scans}`
-    return Effect.as(local.run("openScan", { ...reader, namespace, scan }), { node: store.self, scan })
+    if (store.known?.diverged.length !== 0) return refuse(store)
+    // A backup or a move may end up as the only copy.
+    return local.finishVerification.pipe(
+      Effect.andThen(local.run("openScan", { ...reader, namespace, scan })),
+      Effect.as({ node: store.self, scan })
+    )
   }
   return {
     KvRead: (payload) =>
@@ -220,7 +245,7 @@ const passThrough = (local: Options["local"]) =>
     KvSettle: (payload) => local.run("settle", payload),
     KvMissing: () => local.run("missing"),
     KvState: () => local.run("state"),
-    KvVerify: () => local.run("verify"),
+    KvVerify: () => local.verify,
     KvLandmarks: () => local.run("landmarks"),
     KvReadLog: (payload) => local.run("readLog", payload),
     KvLookUp: (payload) => local.run("lookUp", payload),
@@ -237,10 +262,11 @@ export const make = Effect.fnUntraced(function*(
   const { contacts } = watch
   const holder: Holder = { ...options, watch, primary: undefined, turn: store.view.bootId % 6, scans: 0 }
   local.onChange = () => assignPrimary(holder)
-  // Verifying a large file takes seconds. Calls wait for that only if no other holder could serve them.
+  // Indexing a file from 0.8.0 takes seconds. Calls wait for that only if no other holder could serve them.
   const hasOthers = store.known?.active.some(({ node }) => node !== store.self) === true
   if (hasOthers) store.fork(Effect.andThen(local.inspect, watch.wake.open))
   else yield* local.inspect
+  yield* Background.fork("key-value verification", verifyInBackground(holder))
   yield* Background.fork("key-value pings", watch.run)
   yield* Background.fork("key-value maintenance", maintain(holder))
 
@@ -256,7 +282,8 @@ export const make = Effect.fnUntraced(function*(
           known: store.known,
           wallTime: store.wallTime(),
           stalledMs: local.stalledMs,
-          hasChangeLog: true
+          hasChangeLog: true,
+          isVerified: local.layout !== undefined && CopyState.isComplete(state) && local.verification === undefined
         }
       }),
     KvReport: () => report(holder),

@@ -53,9 +53,11 @@ export class KvRpc extends RpcGroup.make(
       promised: Schema.Finite,
       known: Schema.optional(Layout),
       wallTime: Schema.Finite,
-      /** How long its disk has been working on one command. Since 0.9.0, as is `hasChangeLog`. */
+      /** How long its disk has been working on one command. Since 0.9.0, as are the next fields. */
       stalledMs: Schema.optional(Schema.Finite),
-      hasChangeLog: Schema.optional(Schema.Boolean)
+      hasChangeLog: Schema.optional(Schema.Boolean),
+      /** Whether its copy is active, complete and verified. */
+      isVerified: Schema.optional(Schema.Boolean)
     }),
     error
   }),

@@ -176,6 +176,8 @@ export const Report = Schema.Struct({
   wallTime: Schema.Finite,
   storeTime: Schema.optional(Schema.Finite),
   condition: Schema.optional(Condition),
+  /** From 0 to 1, while it serves a file that it has not finished verifying. */
+  verification: Schema.optional(Schema.Finite),
   // Only the primary has these.
   latencies: Schema.optional(Schema.Array(Latency)),
   fills: Schema.optional(Schema.Array(Schema.Struct({ node: Schema.String, progress: Schema.Finite })))
@@ -204,6 +206,7 @@ export const Status = Schema.Struct({
     state: Schema.Literals(["primary", "current", "copying", "diverged", "missing"]),
     isLeaving: Schema.Boolean,
     progress: Schema.optional(Schema.Finite),
+    verification: Schema.optional(Schema.Finite),
     latencyMs: Schema.optional(Schema.Finite),
     isSlow: Schema.optional(Schema.Boolean)
   })),

@@ -45,6 +45,7 @@ export const make = (
       state,
       isLeaving: peer?.isLeaving ?? false,
       progress: state === "copying" ? first?.fills?.find((fill) => fill.node === node)?.progress : undefined,
+      verification: peer?.verification,
       latencyMs: first?.latencies?.find((latency) => latency.node === node)?.ms,
       isSlow: slow.has(node)
     }
@@ -67,12 +68,13 @@ const delays: Readonly<Record<Delay["condition"], string>> = {
 
 export const describeDelay = ({ condition, node }: Delay): string => `${node} ${delays[condition]}`
 
-/** Describes each running node whose copy is not complete yet. */
+/** Describes each running node whose copy is not complete and verified yet. */
 const describePending = ({ delayed = [], holders }: Status): ReadonlyArray<string> => [
   ...delayed.map(describeDelay),
-  ...holders.flatMap(({ node, progress = 0, state }) => {
+  ...holders.flatMap(({ node, progress = 0, state, verification }) => {
     if (state === "diverged") return `the copy on ${node} is being merged`
-    return state === "copying" ? `${node} is catching up (${Math.floor(100 * progress)}%)` : []
+    if (state === "copying") return `${node} is catching up (${Math.floor(100 * progress)}%)`
+    return verification === undefined ? [] : `${node} ${delays.verifying} (${Math.floor(100 * verification)}%)`
   })
 ]
 
@@ -90,6 +92,7 @@ export const problems = (status: Status, { members }: ClusterView): ReadonlyArra
   const isDown = (node: string): boolean => !members.some(({ id, status }) => id === node && status === "alive")
   const complete = countComplete(status)
   const pending = describePending(status)
+  const isFilling = (status.delayed ?? []).length > 0 || complete + missing.length < holders.length
   const slow = holders.find(({ isSlow }) => isSlow)
   const old = FeatureLevel.lagging(members.filter(({ status }) => status === "alive"), FeatureLevel.v6)
   return [
@@ -111,7 +114,7 @@ export const problems = (status: Status, { members }: ClusterView): ReadonlyArra
         : "Run `shoal kv status`, and check the disk and the network of a node that is running.",
       isWarning: holders.some(({ state }) => state === "current")
     },
-    obstacle === undefined && pending.length > 0 && complete < Layout.copies && {
+    obstacle === undefined && isFilling && complete < Layout.copies && {
       subject: "incomplete",
       message: `the key-value store has ${complete} complete ${complete === 1 ? "copy" : "copies"}: ${
         pending.join("; ")

@@ -1,5 +1,6 @@
 /** Calls this node's copy, and keeps track of its state and of its disk's health. */
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Problems from "../../library/actor/Problems.ts"
 import type { CopyState } from "./CopyState.ts"
 import type { Command, Commands, Inspection, Reply } from "./database/Executor.ts"
@@ -11,6 +12,8 @@ import type { StoreView } from "./StoreView.ts"
 
 /** How long a failure keeps the node from holding a copy. */
 const failureMs = 10_000
+/** The time in which a working disk can count the rows of any store. */
+const maxCountMs = 30_000
 
 /** The commands that may read the whole file. */
 const unbounded: ReadonlySet<keyof Commands> = new Set(["inspect", "verify", "salvage", "adopt"])
@@ -18,12 +21,17 @@ const unbounded: ReadonlySet<keyof Commands> = new Set(["inspect", "verify", "sa
 export class LocalCopy {
   /** Its sequence number may lag. */
   state: CopyState | undefined
-  /** Undefined until the file has been opened and verified. */
+  /** Undefined until the file has been opened. */
   lastInspection: Inspection | undefined
+  /** From 0 to 1, until the whole file has been verified. */
+  verification: number | undefined
+  /** Opens when an inspection finds rows to verify. */
+  readonly unverified: Latch.Latch = Latch.makeUnsafe()
   room = 0
   readonly pace: DiskPace = new DiskPace()
   onChange: () => void = () => {}
   #failure: { readonly message: string; readonly isDiskFault: boolean; readonly until: number } | undefined
+  #counts = 0
   readonly #store: StoreView
   readonly #disk: KvDisk["Service"]
 
@@ -89,6 +97,29 @@ export class LocalCopy {
     })
   }
 
+  /** Verifies the rest of the file, in steps that let other commands through. */
+  readonly finishVerification: Effect.Effect<void, KvError> = Effect.gen({ self: this }, function*() {
+    while (this.verification !== undefined) {
+      this.verification = yield* this.run("scrub")
+      yield* Effect.sleep(1)
+    }
+  })
+
+  /** Proves that the file has all its rows, before another copy is made equal to it. */
+  readonly verify: Effect.Effect<CopyState, KvError> = Effect.andThen(
+    this.finishVerification,
+    Effect.acquireUseRelease(
+      Effect.sync(() => this.#counts++),
+      () => this.run("verify"),
+      () => Effect.sync(() => this.#counts--)
+    )
+  )
+
+  /** Whether `verify` explains why the disk is busy. */
+  get isCountingRows(): boolean {
+    return this.#counts > 0 && this.stalledMs < maxCountMs
+  }
+
   readonly update = <State extends CopyState | undefined>(state: State): State => {
     this.state = state
     this.#store.hasCopy = state !== undefined
@@ -101,7 +132,11 @@ export class LocalCopy {
   readonly inspect: Effect.Effect<Inspection | undefined> = Effect.gen({ self: this }, function*() {
     const found = yield* Effect.orElseSucceed(this.run("inspect"), () => undefined)
     this.lastInspection = found ?? this.lastInspection
-    if (found !== undefined) this.update(found.state)
+    if (found !== undefined) {
+      this.verification = found.verification
+      if (found.verification !== undefined) this.unverified.openUnsafe()
+      this.update(found.state)
+    }
     const problems: Array<Problems.Problem> = (found?.damaged ?? []).map((file) => ({
       check: "kv",
       subject: file,

@@ -21,7 +21,7 @@ export type Plan =
   }
   & (
     | Change
-    /** `surplus` lists the former holders, once three complete copies supersede theirs. */
+    /** `surplus` lists the former holders, once three verified copies supersede theirs. */
     | { readonly _tag: "Keep"; readonly surplus: ReadonlyArray<Reached> }
     | { readonly _tag: "Wait"; readonly obstacle: string }
   )
@@ -46,6 +46,8 @@ export const historyOf = (current: ReadonlyArray<CopyState.CopyState>): CopyStat
 const ascending = (measure: (peer: Peer) => number | boolean): Order.Order<Peer> =>
   Order.mapInput(Order.Number, (peer) => Number(measure(peer)))
 
+const isVerified = ({ verification }: Peer): boolean => verification === undefined
+
 /** Sorts the best primary first. */
 const rank = ({ latest, peers, slow }: Survey, current: ReadonlyArray<Reached>): ReadonlyArray<Reached> => {
   const fewestSilentPeers = ascending(({ silent }) => silent.filter((copy) => Layout.includes(peers, copy)).length)
@@ -53,7 +55,10 @@ const rank = ({ latest, peers, slow }: Survey, current: ReadonlyArray<Reached>):
   const stayingFirst = ascending(({ isLeaving }) => isLeaving)
   const fastFirst = ascending(({ node }) => slow.has(node))
   const incumbentFirst = ascending(({ copy }) => copy !== latest?.active[0]?.copy)
-  return current.toSorted(Order.combineAll([fewestSilentPeers, withRoomFirst, stayingFirst, fastFirst, incumbentFirst]))
+  const verifiedFirst = ascending((peer) => !isVerified(peer))
+  return current.toSorted(
+    Order.combineAll([fewestSilentPeers, withRoomFirst, stayingFirst, fastFirst, verifiedFirst, incumbentFirst])
+  )
 }
 
 /** Explains why no term can continue from the copies that were reached. */
@@ -144,7 +149,9 @@ const chooseHolders = (survey: Survey, current: ReadonlyArray<Reached>): Holders
   // A holder that is being replaced stays active until its successor has been filled. A slow one would slow down that
   // fill too, so it goes as soon as two complete copies stay.
   const complete = staying.filter(({ copy }) => Layout.includes(current, copy)).length
-  const isCovered = complete > 0 && complete === staying.length && awaited.length === 0
+  // An unverified copy may turn out to lack rows that only a departing one has.
+  const hasVerified = staying.some((peer) => Layout.includes(current, peer.copy) && isVerified(peer))
+  const isCovered = hasVerified && complete === staying.length && awaited.length === 0
   const isUseful = ({ node, room }: Peer): boolean => room > 0 && (complete < 2 || !survey.slow.has(node))
   const departing = isCovered ? [] : current.filter((peer, index) => index === 0 || isUseful(peer))
   const active = usable.filter((peer) => staying.includes(peer) || Layout.includes(departing, peer.copy))
@@ -205,7 +212,7 @@ export const plan = (survey: Survey, nonce: string): Plan => {
   const wantsMore = staying.filter(({ node, room }) => room > 0 && !survey.slow.has(node)).length < Layout.copies
 
   if (latest !== undefined && Layout.signature(latest) === Layout.signature(layout) && isRunning(survey)) {
-    const isSafe = isCovered && staying.length === Layout.copies && diverged.length === 0
+    const isSafe = isCovered && staying.filter(isVerified).length === Layout.copies && diverged.length === 0
     const former = Quorum.copiesIn(survey).filter((peer) => !current.includes(peer) && !peer.isLeaving)
     return { _tag: "Keep", wantsMore, awaited, surplus: isSafe ? former : [] }
   }

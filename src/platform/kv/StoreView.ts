@@ -33,6 +33,7 @@ export interface StoreView {
   readonly self: string
   view: ClusterView
   known: Layout.Layout | undefined
+  knownSince: number
   /** The master's last reason for rejecting writes, and when this node first heard one. */
   obstacle: { readonly message: string; readonly since: number } | undefined
   /** When the last finished review began. */
@@ -123,6 +124,7 @@ export const make = Effect.fnUntraced(function*(
     self: view.self,
     view,
     known: undefined,
+    knownSince: -Infinity,
     obstacle: undefined,
     reviewedAt: -Infinity,
     hasCopy: false,
@@ -134,6 +136,7 @@ export const make = Effect.fnUntraced(function*(
       if (!Layout.isLater(layout, store.known)) return
       const waiting = changed
       store.known = layout
+      store.knownSince = store.now()
       store.obstacle = undefined
       changed = Deferred.makeUnsafe()
       Deferred.doneUnsafe(waiting, Exit.void)

@@ -30,7 +30,7 @@ const copyBlob = Effect.fnUntraced(
 )
 
 const verify = ({ parts: { local, store } }: Primary, node: string) =>
-  Effect.all([local.run("verify"), store.call(node, (peer) => peer.KvVerify({}), bulk)], { concurrency: 2 })
+  Effect.all([local.verify, store.call(node, (peer) => peer.KvVerify({}), bulk)], { concurrency: 2 })
 
 const countOf = ({ removed, rows }: Changes): number => rows.length + removed.length
 
@@ -44,19 +44,22 @@ const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, 
   let done = 0
   let bytes = 0
   let isChecked = hasSecondCopy
+  const needsCheck = (): boolean => !isChecked && bytes > maxUncheckedBytes
   const step = Effect.gen(function*() {
     const changes = yield* local.run("lookUp", { term, paths: paths.slice(done, done + Backlog.step) })
     for (const row of changes.rows) bytes += Rows.bytesOf({ ...row, size: row.value.length })
-    if (!isChecked && bytes > maxUncheckedBytes) {
-      yield* local.run("verify")
-      isChecked = true
-    }
+    if (needsCheck()) return
 
     yield* store.call(node, (peer) => peer.KvPatch({ term, changes, isChecked }))
     done += countOf(changes)
     primary.progress.set(node, done / paths.length)
   })
-  while (done < paths.length) yield* Effect.andThen(primary.exclusively(step), pause)
+  while (done < paths.length) {
+    yield* Effect.andThen(primary.exclusively(step), pause)
+    if (!needsCheck()) continue
+    yield* local.verify
+    isChecked = true
+  }
 
   const [{ checksum }, deferred] = yield* primary.exclusively(
     Effect.all([local.run("totals"), store.call(node, (peer) => peer.KvDeferredChecksum({}))])
@@ -126,7 +129,7 @@ const fillAll = Effect.fnUntraced(function*(primary: Primary) {
   }
 
   // Without a second complete copy, a fill from a damaged file would overwrite the last good rows.
-  if (remaining.length > 0 && remaining.length === others.length) yield* local.run("verify")
+  if (remaining.length > 0 && remaining.length === others.length) yield* local.verify
   for (const seat of remaining) yield* fill(primary, seat, false)
 })
 

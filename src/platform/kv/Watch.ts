@@ -8,6 +8,7 @@ import * as StoreView from "./StoreView.ts"
 
 const intervalMs = 1000
 const pingTimeoutMs = 1000
+const mergeWaitMs = 2000
 /** Tells a new master about this copy, even if nothing is wrong. */
 const reviewIntervalMs = 10_000
 
@@ -39,11 +40,26 @@ export class Watch {
       this.contacts.hasLease(this.#others(Layout.holders(layout)), layout.term, this.#store.now())
   }
 
+  /** The term of a copy that went on without the holders, and that they are now merging. */
+  #divergedTerm({ active, diverged }: Layout.Layout): Layout.Layout | undefined {
+    const { copy, isOpenSinceTerm, layout } = this.#local.state ?? {}
+    const wasApart = layout?.active.every((seat) => !Layout.includes(active, seat.copy)) === true
+    const isInformed = this.#store.now() < this.#store.reviewedAt + leaseMs
+    return Layout.includes(diverged, copy) && isOpenSinceTerm === true && wasApart && isInformed ? layout : undefined
+  }
+
   /** The term in which this copy may serve reads, if any. */
   get readable(): Layout.Layout | undefined {
     const store = this.#store
-    const { layout, state } = this.#local
-    if (layout === undefined || state?.history === undefined || layout.diverged.length > 0) return undefined
+    const { layout, state, verification } = this.#local
+    if (store.known === undefined || state?.history === undefined) return undefined
+
+    // Most merges take a moment. During a longer one, each side keeps reading its own writes, as it did before they met.
+    if (store.known.diverged.length > 0 && store.now() < store.knownSince + mergeWaitMs) return undefined
+    if (layout === undefined) return this.#divergedTerm(store.known)
+
+    // Checksums do not reveal a row that is missing or outdated, so an unverified copy is the last resort.
+    if (verification !== undefined && layout.active.some((seat) => this.contacts.isVerified(seat))) return undefined
     if (this.#hasLease(layout)) return layout
     // After a pause, only the master can tell whether the other holders have been replaced.
     if (store.reviewedAt < this.#awakeSince) return undefined
@@ -62,9 +78,11 @@ export class Watch {
     }).pipe(
       Effect.match({
         onFailure: ({ reason }): Response => ({ _tag: reason === "exited" ? "Gone" : "Silent" }),
-        onSuccess: ({ known, promised, wallTime, ...found }): Response => {
+        onSuccess: ({ isVerified = false, known, promised, wallTime, ...found }): Response => {
           store.learn(known)
-          return found.copy === copy ? { _tag: "Answered", promised, offset: wallTime - store.now() } : { _tag: "Gone" }
+          return found.copy === copy
+            ? { _tag: "Answered", promised, offset: wallTime - store.now(), isVerified }
+            : { _tag: "Gone" }
         }
       }),
       Effect.map((response) => this.contacts.record(copy, response, { askedAt, now: store.now() }))

@@ -4,10 +4,12 @@ import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
 export interface Work {
   rows: number
   syncs: number
+  /** The rows among them that were only read to verify them. */
+  scrubbed: number
 }
 
 /** These statements return one row, but read all of them. */
-const readsAll = /integrity_check|^SELECT count\(.* FROM rows$/
+const readsAll = /integrity_check\(1\)|^SELECT count\(.* FROM rows$/
 
 export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
   let isDirty = false
@@ -29,6 +31,7 @@ export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
       *iterate(...values: Array<SQLInputValue>) {
         for (const row of statement.iterate(...values)) {
           charge(1)
+          if (sql.includes("isIndexed")) work.scrubbed++
           yield row
         }
       },

@@ -11,10 +11,11 @@ import * as DiskWork from "./DiskWork.ts"
 export const limitsOf = ({ seed }: World) => ({
   tombstones: seed % 3 === 1 ? 4 : 100_000,
   step: 16,
+  scrubBytes: 8192,
   logBytes: seed % 4 === 2 ? 600 : 2 ** 20
 })
 
-export const healthy = { rowMs: 0.002, syncMs: 0.1 }
+export const healthy = { rowMs: 0.002, syncMs: 0.1, commandMs: 0, scrubMs: 0 }
 
 const tables = ["records", "rows", "parts"]
 
@@ -24,9 +25,11 @@ export class MemoryFile implements Executor.CopyFile {
   free = 2 ** 34
   /** Makes every command fail. */
   failure: string | undefined
-  speed = healthy
+  speed: Partial<typeof healthy> = healthy
+  /** Whether the next start verifies it in the background. */
+  isLarge = false
   readonly rowsByCommand = new Map<string, number>()
-  readonly #work: DiskWork.Work = { rows: 0, syncs: 0 }
+  readonly #work: DiskWork.Work = { rows: 0, scrubbed: 0, syncs: 0 }
   readonly #damaged: Array<string> = []
   #aside: DatabaseSync | undefined
   #isChanged = false
@@ -82,17 +85,18 @@ export class MemoryFile implements Executor.CopyFile {
 
   /** A process can end before a command takes effect, or between that and its reply. */
   layer(world: World, gate: Gate): Layer.Layer<KvDisk> {
-    const run = Executor.make(this, () => this, limitsOf(world))
+    const run = Executor.make(this, () => this, { ...limitsOf(world), upfrontBytes: this.isLarge ? 0 : Infinity })
     const queue: Array<() => void> = []
     const later = (delayMs: number, act: () => void) => world.after(delayMs + 0.1 + world.random(), () => gate(act))
 
     const execute = (command: Executor.Command, done: (reply: Executor.Reply) => void): void => {
-      Object.assign(this.#work, { rows: 0, syncs: 0 })
+      Object.assign(this.#work, { rows: 0, scrubbed: 0, syncs: 0 })
       const reply = run(command)
-      const { rows, syncs } = this.#work
+      const { rows, scrubbed, syncs } = this.#work
       this.rowsByCommand.set(command[0], rows + (this.rowsByCommand.get(command[0]) ?? 0))
 
-      later(rows * this.speed.rowMs + syncs * this.speed.syncMs, () => {
+      const { commandMs, rowMs, scrubMs, syncMs } = { ...healthy, ...this.speed }
+      later(commandMs + rows * rowMs + scrubbed * scrubMs + syncs * syncMs, () => {
         queue.shift()
         queue[0]?.()
         done(reply)

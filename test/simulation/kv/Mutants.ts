@@ -43,11 +43,18 @@ export const all: ReadonlyArray<Mutant> = [
     "install(incomplete)",
     "install(incomplete, history)"
   ]),
-  mutant("damaged-file-keeps-version", "lost-rows", 3, "durable", [
-    "database/Copy",
-    "this.#table.verifyTotals()",
-    "this.#table.totals = this.#table.list('', '', -1).reduce((sum, row) => ({ ...sum, rows: sum.rows + 1, bytes: sum.bytes + Rows.bytesOf(row), checksum: sum.checksum + row.checksum }), { ...this.#table.totals, rows: 0, bytes: 0, checksum: 0 })"
-  ]),
+  mutant(
+    "damaged-file-keeps-version",
+    "lost-rows",
+    3,
+    "durable",
+    ["database/Copy", "sum !== undefined &&", "false &&"],
+    [
+      "database/Table",
+      "this.#scrubbed = undefined",
+      "this.#scrubbed = undefined; this.totals = totals"
+    ]
+  ),
   mutant("conflict-unreported", "two-sides", 2, "durable", [
     "database/Comparison",
     "!isConflict || loser",
@@ -83,6 +90,21 @@ export const all: ReadonlyArray<Mutant> = [
     `failures.join("; ") || `,
     ""
   ]),
+  mutant("verified-upfront", "late-damage", 1, "pause", ["database/Copy", "<= limits.upfrontBytes", "< Infinity"]),
+  mutant("totals-unverified", "late-damage", 2, "durable", [
+    "database/Table",
+    "totals.rows === this.totals.rows && totals.checksum === this.totals.checksum",
+    "true"
+  ]),
+  mutant("scrub-ignores-writes", "late-damage", 1, "converges", [
+    "database/Table",
+    "scrubbed === undefined ||",
+    "true ||"
+  ]),
+  mutant("leaves-unverified-copy", "late-damage", 2, "converges", ["Planner", "hasVerified &&", "complete > 0 &&"]),
+  mutant("reads-unverified-copy", "damaged-return", 3, "fresh", ["Watch", "verification !== undefined &&", "false &&"]),
+  mutant("merge-stops-reads", "long-merge", 2, "available", ["Watch", "mergeWaitMs = 2000", "mergeWaitMs = 2e6"]),
+  mutant("merge-hides-own-writes", "long-merge", 2, "fresh", ["Watch", "this.#divergedTerm(store.known)", "undefined"]),
   mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows(room)", ""]),
   mutant("retry-behind-itself", "busy-disk", 1, "overload", ["engine/Embedded", "own.serverOf(kind)", "undefined"]),
   mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "?? 0, progressAt)", "?? 0)"]),

@@ -29,8 +29,16 @@ const grow = (cluster: KvCluster, machine: number): void => {
 
 const slowDown = (cluster: KvCluster, machines: ReadonlyArray<number>, speed: Partial<typeof healthy>): Disposable => {
   const disks = machines.map((machine) => cluster.machine(machine).storage.kv)
-  for (const disk of disks) disk.speed = { ...healthy, ...speed }
-  return { [Symbol.dispose]: () => disks.forEach((disk) => disk.speed = healthy) }
+  for (const disk of disks) Object.assign(disk, { speed: { ...healthy, ...speed }, isLarge: true })
+  return { [Symbol.dispose]: () => disks.forEach((disk) => Object.assign(disk, { speed: healthy, isLarge: false })) }
+}
+
+const loseRows = (cluster: KvCluster, machine: number): void =>
+  cluster.machine(machine).storage.kv.database?.exec(`DELETE FROM rows WHERE path LIKE '${namespace} key 7%'`)
+
+const expectLostRow = (cluster: KvCluster, machine: number, property: string): void => {
+  const found = cluster.get(machine, "key 77", namespace)
+  expect(found === "", `[${property}] a row that one file lost is ${JSON.stringify(found)}`)
 }
 
 /** The rows that all disks have compared or verified so far. */
@@ -51,8 +59,10 @@ export const strains = {
     copies: () => 2,
     run: ({ cluster, holders, wait }) => {
       grow(cluster, cluster.pick(holders))
-      using _ = slowDown(cluster, holders, { rowMs: 2 })
+      using _ = slowDown(cluster, holders, { rowMs: 2, scrubMs: 4 })
       for (const machine of cluster.shuffle(holders).slice(0, 2)) {
+        // A file from 0.8.0 is read whole before it is used.
+        cluster.machine(machine).storage.kv.isLarge = cluster.below(3) === 0
         cluster.stop([machine])
         const complete = cluster.review(cluster.pick(cluster.running))?.holders
           .filter(({ state }) => state === "primary" || state === "current")
@@ -66,13 +76,60 @@ export const strains = {
   "large-start": {
     run: ({ cluster, holders }) => {
       grow(cluster, cluster.pick(holders))
-      using _ = slowDown(cluster, holders, { rowMs: 3 })
+      using _ = slowDown(cluster, holders, { scrubMs: 12 })
+      for (const machine of holders) cluster.machine(machine).storage.kv.isLarge = false
       const all = cluster.running
       cluster.powerOff(all)
       cluster.start(all)
       cluster.world.runFor(8000)
       const { obstacle = "" } = cluster.review(cluster.pick(all)) ?? {}
       expect(!/shoal (forget|kv recover)/.test(obstacle), `[advice] every node is running, but ${obstacle}`)
+    }
+  },
+  /** The store serves before any file has been verified, and one of them turns out to be damaged. */
+  "late-damage": {
+    run: ({ cluster, holders, wait }) => {
+      grow(cluster, cluster.pick(holders))
+      using _ = slowDown(cluster, holders, { scrubMs: 10 })
+      const all = cluster.running
+      cluster.powerOff(all)
+      const [victim = 0, ...intact] = cluster.shuffle(holders)
+      const { kv } = cluster.machine(victim).storage
+      const setAside = kv.damaged().length
+      if (intact.length > 0) loseRows(cluster, victim)
+      cluster.start(all)
+      expectWrite(cluster, cluster.pick(all), 12_000)
+      wait(3000)
+
+      if (intact.length > 0 && cluster.below(2) === 0) {
+        cluster.join(intact.length - 1)
+        cluster.stop(intact)
+        cluster.join(1)
+      }
+      cluster.until("verify its files [converges]", () => {
+        cluster.world.runFor(1000)
+        const status = cluster.review(cluster.pick(cluster.running))
+        return status?.holders.every(({ verification }) => verification === undefined) === true
+      })
+      for (const machine of cluster.settle()) expectLostRow(cluster, machine, "durable")
+      expect(kv.damaged().length === setAside + Math.min(1, intact.length), "[durable] the wrong file was set aside")
+    }
+  },
+  /** A damaged holder returns to others that are verified. */
+  "damaged-return": {
+    minSize: 2,
+    isSeamless: always,
+    run: ({ cluster, holders }) => {
+      const victim = cluster.pick(holders)
+      grow(cluster, victim)
+      using _ = slowDown(cluster, [victim], { scrubMs: 4 })
+      cluster.crash([victim])
+      loseRows(cluster, victim)
+      cluster.start([victim])
+      for (let left = 20; left > 0; left--) {
+        expectLostRow(cluster, victim, "fresh")
+        cluster.world.runFor(500)
+      }
     }
   },
   /** A holder is cut off for a while. On two nodes, both sides write. */
@@ -108,6 +165,35 @@ export const strains = {
 
       const damage = cluster.pick(["UPDATE changes SET paths = 'x'", "DELETE FROM changes WHERE position % 3 = 0"])
       for (const machine of holders) cluster.machine(machine).storage.kv.database?.exec(damage)
+    }
+  },
+  /** Without their logs, two sides compare every key. */
+  "long-merge": {
+    minSize: 2,
+    mayDiverge: (size) => size === 2,
+    run: ({ cluster, holders }) => {
+      if (holders.length !== 2) return
+      grow(cluster, cluster.pick(holders))
+      cluster.split(holders.slice(1))
+      cluster.world.runFor(15_000)
+      const label = String(cluster.world.now)
+      for (const machine of holders) {
+        cluster.put(machine, `side ${machine}`, label, { namespace })
+        cluster.machine(machine).storage.kv.database?.exec("DELETE FROM changes")
+      }
+
+      using _ = slowDown(cluster, holders, { commandMs: 40 })
+      cluster.heal()
+      const isMerging = (machine: number) => cluster.review(machine)?.layout?.diverged.length === 1
+      cluster.until("start to merge [converges]", () => holders.every(isMerging))
+      for (let left = 20; left > 0; left--) {
+        const machine = cluster.pick(holders)
+        const began = cluster.world.now
+        const found = cluster.get(machine, `side ${machine}`, namespace)
+        expect(cluster.world.now < began + 5000, "[available] a read waited for a long merge")
+        expect(found === label, `[fresh] a side's own write is ${JSON.stringify(found)}`)
+        cluster.world.runFor(500)
+      }
     }
   },
   listings: {

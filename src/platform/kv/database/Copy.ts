@@ -44,23 +44,36 @@ export interface Limits {
   /** The rows in one step of a comparison or a sweep. */
   readonly step: number
   readonly logBytes: number
+  /** How much of a file one step verifies, and how much may be verified before the file is used. */
+  readonly scrubBytes: number
+  readonly upfrontBytes: number
 }
 
-export const defaultLimits: Limits = { tombstones: 100_000, step: 1000, logBytes: 16 * 1024 * 1024 }
+export const defaultLimits: Limits = {
+  tombstones: 100_000,
+  step: 1000,
+  logBytes: 16 * 1024 * 1024,
+  scrubBytes: 256 * 1024,
+  upfrontBytes: 16 * 1024 * 1024
+}
 
 /** Describes the last batch, which some holders may lack when a term ends. */
 interface Position {
   readonly previous: number
   readonly sequence: number
   readonly paths: ReadonlyArray<string>
+  /** The sum of its rows' checksums. An incomplete copy has none, because a fill may change those rows. */
+  readonly sum?: number | undefined
 }
 
 /** How many calls of `maintain` a blob without a row survives, after its last use. */
 const grace = { upload: 60, download: 5 }
-const scrubBytes = { atStart: 16 * 1024 * 1024, step: 256 * 1024 }
 /** The calls of `maintain` between two passes over all rows. */
 const scrubRest = 600
 const maxProposals = 32
+
+const sumOf = (rows: Changes["rows"]): number =>
+  new Map(rows.map(({ checksum, path }) => [path, checksum])).values().reduce((sum, each) => sum + each, 0)
 
 const encodeState = ({ isOpenSinceTerm, ...state }: CopyState): typeof CopyState.Encoded => ({
   ...state,
@@ -71,35 +84,37 @@ export class Copy {
   readonly #table: Table
   readonly #limits: Limits
   /** The blobs that may have no row, with their remaining grace. */
-  readonly #unused: Map<string, number>
+  readonly #unused = new Map<string, number>()
   readonly #scans: Scans
   readonly #log: ChangeLog | undefined
   #cachedGate: Gate.Gate | undefined
   #state: CopyState
-  #scrubbed: string
+  /** Whether every row has been verified since the file was opened. */
+  #isVerified = false
   #rests = 0
   /** The term in which the totals have confirmed the deferred changes. */
   #confirmed: string | undefined
 
-  /** `room` is the free space on its disk. */
+  /** `room` is the free space on its disk. A large file is left for `scrub` to verify. */
   constructor(table: Table, limits: Limits, room: number) {
     this.#table = table
     this.#limits = limits
     this.#scans = new Scans(table, limits.step)
     const state = table.record<typeof CopyState.Encoded>("state")
     if (state === undefined && table.totals.rows > 0) throw new Rows.Damage("its state is missing")
-    const sequence = table.record<Position>("position")?.sequence ?? 0
+    const { sequence = 0, sum } = table.record<Position>("position") ?? {}
     const { isWarm: _, ...saved } = state ?? { copy: "", promised: 0, proposed: [], isWarm: false }
     this.#state = { ...saved, sequence, isOpenSinceTerm: false }
 
-    table.verifyPages()
-    this.verify()
-    table.measureUsage()
-    this.#scrubbed = table.scrub("", scrubBytes.atStart)
-    this.#unused = new Map(table.unusedBlobs().map((blob) => [blob, grace.upload]))
+    const isUpfront = table.scrubBytes <= limits.upfrontBytes
+    for (const name of isUpfront ? [undefined] : ["sqlite_schema", "records"] as const) table.verifyPages(name)
+    // The other copies may be about to take this batch.
+    if (sum !== undefined && sum !== sumOf(this.lastBatch().rows)) throw new Rows.Damage("its last write is incomplete")
 
+    table.loadUsage()
     this.#log = table.openLog(limits.logBytes)
     table.indexLiveRows(room)
+    if (isUpfront) this.scrub(Infinity)
   }
 
   #save(change: Partial<CopyState>, write: () => void = () => {}): void {
@@ -150,7 +165,8 @@ export class Copy {
       this.#change(batch)
       if (isComplete && checksum !== undefined && checksum !== this.#table.totals.checksum) throw new Mismatch()
       const paths = [...removed, ...rows.map(({ path }) => path)]
-      this.#table.setRecord("position", { previous, sequence, paths } satisfies Position)
+      const sum = isComplete ? sumOf(rows) : undefined
+      this.#table.setRecord("position", { previous, sequence, paths, sum } satisfies Position)
     })
     return true
   }
@@ -175,6 +191,22 @@ export class Copy {
 
   conflicts(): number {
     return this.#table.usage.keysIn(Paths.conflicts)
+  }
+
+  /** How much of the file has been verified, from 0 to 1. Returns undefined once all of it has. */
+  verification(): number | undefined {
+    return this.#isVerified ? undefined : this.#table.scrubProgress ?? 0
+  }
+
+  /** Verifies more rows, and returns the new `verification`. */
+  scrub(bytes: number = this.#limits.scrubBytes): number | undefined {
+    if (this.#table.scrub(bytes) && !this.#isVerified) {
+      this.#verifyBlobs()
+      // Until now, a blob could have looked unused because its row was lost.
+      for (const blob of this.#table.unusedBlobs()) this.#unused.set(blob, grace.upload)
+      this.#isVerified = true
+    }
+    return this.verification()
   }
 
   verify(): CopyState {
@@ -404,9 +436,7 @@ export class Copy {
 
   /** Verifies a few rows, and frees unused space. Call it once a second. */
   maintain(): void {
-    if (this.#scrubbed !== "" || ++this.#rests % scrubRest === 0) {
-      this.#scrubbed = this.#table.scrub(this.#scrubbed, scrubBytes.step)
-    }
+    if (this.#table.scrubProgress !== undefined || ++this.#rests % scrubRest === 0) this.scrub()
     // A merge sends many blobs before the batch that uses them.
     if ((this.#state.layout?.diverged.length ?? 0) > 0) return
     this.#table.transact(() => {

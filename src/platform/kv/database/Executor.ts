@@ -6,9 +6,10 @@ import * as SystemError from "../../../os/SystemError.ts"
 import * as CopyState from "../CopyState.ts"
 import type { Payload } from "../KvRpc.ts"
 import { Copy, defaultLimits, type Limits } from "./Copy.ts"
+import { hasSchema } from "./Format.ts"
 import { Closed, Mismatch, Stale } from "./Refusals.ts"
 import * as Rows from "./Rows.ts"
-import { hasSchema, Table } from "./Table.ts"
+import { Table } from "./Table.ts"
 
 /** The file of a copy. Simulations keep it in memory. */
 export interface CopyFile {
@@ -40,12 +41,14 @@ export interface Inspection {
   readonly conflicts: number
   /** False if its disk had no room for the log or the index of live rows. */
   readonly isIndexed?: boolean | undefined
+  /** From 0 to 1, until the whole file has been verified. */
+  readonly verification?: number | undefined
   readonly damaged: ReadonlyArray<string>
 }
 
 export interface Commands extends Pick<Copy, keyof Copy> {
   readonly inspect: () => Inspection
-  /** The next command opens the file again, and so verifies it. */
+  /** The next command opens the file again, and first verifies all of it. */
   readonly close: () => void
   readonly discard: (payload: Payload<"KvDiscard">) => void
   /** Does nothing if the node has a copy. */
@@ -89,6 +92,8 @@ const replaces = (a: CopyState.CopyState | undefined, b: CopyState.CopyState | u
 const markOf = ({ copy, layout, sequence }: CopyState.CopyState): string =>
   [copy, layout?.term ?? 0, sequence].map((part) => String(part).padStart(20)).join("")
 
+const thorough = (limits: Limits): Limits => ({ ...limits, upfrontBytes: Infinity })
+
 const load = (file: CopyFile, limits: Limits): Copy => {
   const copy = new Copy(new Table(file.open()), limits, file.room())
   const found = markOf(copy.state())
@@ -103,9 +108,13 @@ export const make = (
   limits: Limits = defaultLimits
 ): (command: Command) => Reply => {
   let copy: Copy | undefined
-  const open = (): Copy => copy ??= load(file, limits)
+  // A file is only reopened after a sign of damage. If it served while it was verified, the same failure would keep
+  // starting that verification over.
+  let isSuspect = false
+  const open = (): Copy => copy ??= load(file, isSuspect ? thorough(limits) : limits)
   const find = (): Copy | undefined => copy ?? (file.exists() ? open() : undefined)
   const close = (): void => {
+    isSuspect ||= copy !== undefined
     copy = undefined
     file.close()
   }
@@ -116,6 +125,7 @@ export const make = (
       bytes: copy?.totals().bytes ?? 0,
       conflicts: copy?.conflicts() ?? 0,
       isIndexed: copy?.isIndexed(),
+      verification: copy?.verification(),
       damaged: file.damaged()
     }),
     close,
@@ -139,12 +149,13 @@ export const make = (
     },
     adopt: (dataDir) => {
       const other = fileIn(dataDir)
-      const reply = make(other, fileIn)(["inspect", undefined])
+      const reply = make(other, fileIn, thorough(limits))(["inspect", undefined])
       other.close()
       if ("message" in reply) throw new Stale(reply.message)
       const theirs = (reply.value as Inspection).state
       const ours = own.inspect().state
       if (replaces(ours, theirs)) {
+        if (open().verification() !== undefined) open().scrub(Infinity)
         other.remove()
         return theirs?.copy
       }

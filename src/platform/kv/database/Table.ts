@@ -5,38 +5,18 @@ import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
 import { deserialize, serialize } from "node:v8"
 import { crc32 } from "node:zlib"
 import * as SqliteError from "../../../os/SqliteError.ts"
-import type { Blob, Changes, Part, Row, Totals } from "../KvSchemas.ts"
+import type { Blob, Changes, Part, Row, Totals, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as ChangeLog from "./ChangeLog.ts"
+import { additions, columns, format, header, isIndexed, schema } from "./Format.ts"
 import * as Rows from "./Rows.ts"
 import { Tally } from "./Tally.ts"
 
-const format = 1
-const header = "path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata"
-const columns = `${header}, value`
 const modulus = 2 ** 48
 /** The approximate size of the longest path in an index. */
 const maxEntryBytes = 600
-
-const schema = `
-  CREATE TABLE records (name TEXT PRIMARY KEY, checksum INTEGER, json TEXT);
-  CREATE TABLE rows (
-    path TEXT NOT NULL UNIQUE, writer TEXT, sequence INTEGER, expiresAt REAL, size INTEGER, blob TEXT,
-    digest INTEGER, checksum INTEGER, metadata TEXT, value BLOB
-  );
-  CREATE INDEX expiring ON rows (expiresAt) WHERE expiresAt IS NOT NULL;
-  CREATE INDEX tombstones ON rows (sequence) WHERE size IS NULL;
-  CREATE INDEX large ON rows (blob) WHERE blob IS NOT NULL;
-  CREATE TABLE parts (blob TEXT, part INTEGER, checksum INTEGER, data BLOB, PRIMARY KEY (blob, part));
-  CREATE TABLE deferred (path TEXT PRIMARY KEY, delta INTEGER, row BLOB);
-  CREATE TABLE preserved (scan TEXT, ${columns.replace("path", "path TEXT")}, PRIMARY KEY (scan, path));
-  PRAGMA user_version = ${format};`
-
-/** A copy works without these, and 0.8.0 can use a file that has them, so they are no part of the format. */
-const additions = {
-  changes: ChangeLog.schema,
-  live: "CREATE INDEX live ON rows (path) WHERE size IS NOT NULL"
-}
+/** Verifying a row takes about as long as verifying this many bytes of a value. */
+const scrubRowBytes = 512
 
 const upsert = `INSERT INTO rows (${columns}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce(?, x''))
   ON CONFLICT DO UPDATE SET ${columns.split(", ").slice(1).map((name) => `${name} = excluded.${name}`).join()}`
@@ -66,6 +46,19 @@ interface Cursor {
   readonly sequence: number
 }
 
+/** 0.8.0 drops `hasUsage` when it changes a row, because it does not update the records of usage. */
+interface StoredTotals extends Totals {
+  readonly hasUsage?: boolean
+}
+
+/** How far a pass over all rows has come. Writes keep `totals` equal to the rows up to `after`. */
+interface Scrubbed {
+  readonly after: string
+  readonly totals: Totals
+}
+
+export const noTotals: Totals = { rows: 0, tombstones: 0, bytes: 0, checksum: 0 }
+
 export const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals => ({
   rows: totals.rows + sign,
   tombstones: totals.tombstones + (row.size === null ? sign : 0),
@@ -82,19 +75,14 @@ const verifyOrder = (rows: ReadonlyArray<Partial<Rows.Header>>, index: keyof typ
   }
 }
 
-/** Whether a file has the format number, the tables and the indexes that it was created with. */
-export const hasSchema = (database: DatabaseSync): boolean => {
-  const stored = database.prepare("SELECT sql FROM sqlite_schema").all().map(({ sql }) => sql)
-  const expected = schema.match(/CREATE[^;]+/g) ?? []
-  const version = database.prepare("PRAGMA user_version").get()?.["user_version"]
-  return version === format && expected.every((sql) => stored.includes(sql))
-}
-
 export class Table {
   totals: Totals
   readonly usage: Tally = new Tally()
   /** The open transaction's changes to `usage`. */
   #pending = new Tally()
+  /** Whether the file has a record of each namespace's usage. */
+  #hasUsage: boolean
+  #scrubbed: Scrubbed | undefined
   hasLiveIndex = false
   readonly #database: DatabaseSync
   readonly #statements = new Map<string, StatementSync>()
@@ -104,7 +92,10 @@ export class Table {
     const found = this.#number("PRAGMA user_version")
     if (found === 0) database.exec(`BEGIN; ${schema} COMMIT`)
     else if (found !== format) throw new Error(`it has format ${found}, so a newer release of Shoal wrote it`)
-    this.totals = this.record<Totals>("totals") ?? { rows: 0, tombstones: 0, bytes: 0, checksum: 0 }
+
+    const { hasUsage = false, ...totals }: StoredTotals = this.record<StoredTotals>("totals") ?? noTotals
+    this.totals = totals
+    this.#hasUsage = hasUsage
   }
 
   /** Returns false if the disk has no room for it. The next start tries again. */
@@ -123,7 +114,7 @@ export class Table {
     }
   }
 
-  /** Keeps tombstones out of the way of listings. Call it after verifying the file. */
+  /** Keeps tombstones out of the way of listings. */
   indexLiveRows(room: number): void {
     // The index passes through the write-ahead log, and so needs its size twice.
     const mostBytes = Math.min(this.totals.bytes, this.totals.rows * maxEntryBytes)
@@ -159,18 +150,46 @@ export class Table {
   /** Returns once the changes are synced. */
   transact(change: () => void): void {
     const before = this.totals
+    const scrubbed = this.#scrubbed
     this.#pending = new Tally()
     this.#prepare("BEGIN").run()
     try {
       change()
-      if (this.totals !== before) this.setRecord("totals", this.totals)
+      const hasChanged = this.totals !== before
+      if (hasChanged) this.#saveTotals()
       this.#prepare("COMMIT").run()
+      this.#hasUsage ||= hasChanged
       for (const each of this.#pending.list()) this.usage.add(each)
     } catch (cause) {
       this.totals = before
+      this.#scrubbed = scrubbed
       this.#rollBack()
       throw cause
     }
+  }
+
+  #saveTotals(): void {
+    if (!this.#hasUsage) {
+      this.#prepare("DELETE FROM records WHERE name GLOB 'usage *'").run()
+      for (const usage of this.usage.list()) this.setRecord(`usage ${usage.namespace}`, usage)
+    }
+
+    for (const change of this.#pending.list()) {
+      const name = `usage ${change.namespace}`
+      const usage = this.usage.plus(change)
+      if (usage === undefined) this.#prepare("DELETE FROM records WHERE name = ?").run(name)
+      else this.setRecord(name, usage)
+    }
+    this.setRecord("totals", { ...this.totals, hasUsage: true } satisfies StoredTotals)
+  }
+
+  #count(row: Rows.Header, sign: 1 | -1): void {
+    this.totals = adjust(this.totals, row, sign)
+    this.#pending.count(row, sign)
+
+    const scrubbed = this.#scrubbed
+    if (scrubbed === undefined || Buffer.from(row.path).compare(Buffer.from(scrubbed.after)) > 0) return
+    this.#scrubbed = { ...scrubbed, totals: adjust(scrubbed.totals, row, sign) }
   }
 
   /** Some errors end the transaction themselves, and Node.js 23 has no `isTransaction` to tell. */
@@ -214,8 +233,7 @@ export class Table {
       const old = this.#find(selectHeader, path)
       if (isFill) this.#prepare("DELETE FROM deferred WHERE path = ?").run(path)
       if (old === undefined) return isFill ? undefined : this.#verifyGap(path)
-      this.totals = adjust(this.totals, old, -1)
-      this.#pending.count(old, -1)
+      this.#count(old, -1)
       if (old.blob !== null) released.push(old.blob)
     }
     for (const path of removed) {
@@ -226,8 +244,7 @@ export class Table {
       const { blob, checksum, digest, expiresAt, metadata, path, sequence, size, value, writer } = row
       release(path)
       this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
-      this.totals = adjust(this.totals, row, 1)
-      this.#pending.count(row, 1)
+      this.#count(row, 1)
     }
     return released
   }
@@ -272,8 +289,13 @@ export class Table {
     return rows
   }
 
-  /** Call it once, after verifying the file. */
-  measureUsage(): void {
+  /** Call it once, before any change. It reads every row only if 0.8.0 has written to the file. */
+  loadUsage(): void {
+    const names = this.#all<{ name: string }>("SELECT name FROM records WHERE name GLOB 'usage *'")
+    const recorded = names.flatMap(({ name }) => this.record<Usage>(name) ?? [])
+    this.#hasUsage &&= recorded.reduce((sum, { bytes }) => sum + bytes, 0) === this.totals.bytes
+    if (this.#hasUsage) return recorded.forEach((usage) => this.usage.add(usage))
+
     const rows: Iterable<unknown> = this.#prepare("SELECT path, size, metadata FROM rows").iterate()
     for (const row of rows as Iterable<Rows.Sized>) {
       if (typeof row.path !== "string" || typeof (row.metadata ?? "") !== "string") {
@@ -329,9 +351,10 @@ export class Table {
     })
   }
 
-  /** Reads the whole file, and compares each index with its table. */
-  verifyPages(): void {
-    if (this.#prepare("PRAGMA integrity_check(1)").get()?.["integrity_check"] !== "ok") {
+  /** Reads one table or the whole file, and compares each index with its table. `sqlite_schema` includes the list of free
+   * pages. */
+  verifyPages(table?: "sqlite_schema" | "records"): void {
+    if (this.#prepare(`PRAGMA integrity_check(${table ?? 1})`).get()?.["integrity_check"] !== "ok") {
       throw new Rows.Damage("it fails SQLite's integrity check")
     }
   }
@@ -351,18 +374,42 @@ export class Table {
     }
   }
 
-  /** Verifies about `bytes` of rows. Returns the path to continue after, which is empty at the end. */
-  scrub(after: string, bytes: number): string {
+  /** The `bytes` that `scrub` needs for a whole pass, at most. */
+  get scrubBytes(): number {
+    return this.totals.bytes + scrubRowBytes * this.totals.rows
+  }
+
+  /** From 0 to 1, or undefined between two passes. */
+  get scrubProgress(): number | undefined {
+    return this.#scrubbed && this.#scrubbed.totals.rows / Math.max(1, this.totals.rows)
+  }
+
+  /** Verifies about `bytes` more of the rows, with their index entries. Returns true at the end of a pass, once they have
+   * added up to the recorded totals. */
+  scrub(bytes: number): boolean {
+    const { after, totals: earlier } = this.#scrubbed ?? { after: "", totals: noTotals }
+    const sql = `SELECT ${columns}, ${isIndexed(this.hasLiveIndex)} AS isIndexed FROM rows WHERE path > ? ORDER BY path`
+    const rows: Iterable<unknown> = this.#prepare(sql).iterate(after)
+
+    let totals = earlier
     let left = bytes
-    const rows: Iterable<unknown> = this.#prepare(`SELECT ${columns} FROM rows WHERE path > ? ORDER BY path`)
-      .iterate(after)
-    for (const row of rows as Iterable<Row>) {
-      const { blob, size } = Rows.verify(row)
-      if (blob !== null) { for (const index of Paths.partsOf(size ?? 0)) this.getPart(blob, index) }
-      left -= 512 + (size ?? 0)
-      if (left <= 0) return row.path
+    for (const row of rows as Iterable<Row & { readonly isIndexed: number }>) {
+      const { blob, path, size } = Rows.verify(row)
+      if (row.isIndexed !== 1) throw new Rows.Damage("an index lacks a row")
+      if (blob !== null) Paths.partsOf(size ?? 0).forEach((index) => this.getPart(blob, index))
+
+      totals = adjust(totals, row, 1)
+      // A damaged index could lead in a circle.
+      if (totals.rows > this.totals.rows) break
+      left -= scrubRowBytes + (size ?? 0)
+      if (left > 0) continue
+      this.#scrubbed = { after: path, totals }
+      return false
     }
-    return ""
+
+    this.#scrubbed = undefined
+    if (totals.rows === this.totals.rows && totals.checksum === this.totals.checksum) return true
+    throw new Rows.Damage("its rows do not match their recorded total")
   }
 
   getPart(blob: string, index: number): Uint8Array | null {

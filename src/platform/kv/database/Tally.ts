@@ -6,11 +6,17 @@ import * as Rows from "./Rows.ts"
 export class Tally {
   readonly #namespaces = new Map<string, Usage>()
 
-  add({ bytes, keys, namespace }: Usage): void {
+  /** Returns a namespace's usage after a change, or undefined if nothing would be left. */
+  plus({ bytes, keys, namespace }: Usage): Usage | undefined {
     const old = this.#namespaces.get(namespace)
     const sum = { namespace, keys: keys + (old?.keys ?? 0), bytes: bytes + (old?.bytes ?? 0) }
-    if (sum.keys === 0 && sum.bytes === 0) this.#namespaces.delete(namespace)
-    else this.#namespaces.set(namespace, sum)
+    return sum.keys === 0 && sum.bytes === 0 ? undefined : sum
+  }
+
+  add(change: Usage): void {
+    const sum = this.plus(change)
+    if (sum === undefined) this.#namespaces.delete(change.namespace)
+    else this.#namespaces.set(change.namespace, sum)
   }
 
   count(row: Rows.Sized, sign: 1 | -1): void {
