@@ -14,9 +14,10 @@ export const v3: FeatureLevel = { level: 3, since: "0.5.0" }
 export const v4: FeatureLevel = { level: 4, since: "0.6.0" }
 export const v5: FeatureLevel = { level: 5, since: "0.7.0" }
 export const v6: FeatureLevel = { level: 6, since: "0.8.0" }
+export const v7: FeatureLevel = { level: 7, since: "0.9.0" }
 
 /** The level that this release announces. */
-export const current: number = v6.level
+export const current: number = v7.level
 
 interface Member {
   readonly id: string
