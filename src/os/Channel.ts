@@ -44,6 +44,8 @@ export interface Options<Method> {
   readonly timeoutMs?: number | undefined
   /** Sends the request and its response together with others, because a message costs more than a small job. */
   readonly isBatched?: boolean
+  /** Buffers in the input that may be moved instead of copied. The caller must not use them afterward. */
+  readonly transfer?: Transfer
   /** Every chunk must be acknowledged, in order, or the handler may stall. */
   readonly onChunk?: (chunk: Field<Method, "chunk">, acknowledge: () => void) => void
 }
@@ -63,7 +65,8 @@ export type Message =
   | readonly [kind: "read", id: number]
   | readonly [kind: "batch", messages: ReadonlyArray<Message>]
 
-type Post = (message: Message) => void
+type Transfer = ReadonlyArray<ArrayBuffer> | undefined
+type Post = (message: Message, transfer?: Transfer) => void
 type Untyped = Record<"result" | "chunk" | "reason", unknown>
 
 interface Pending {
@@ -110,9 +113,10 @@ export class Channel<Remote, Local> {
 
   notify<Name extends Exclude<keyof Remote, RequestName<Remote>>>(
     method: Name,
-    input: Field<Remote[Name], "input">
+    input: Field<Remote[Name], "input">,
+    transfer?: Transfer
   ): void {
-    this.#post(["notify", method, input])
+    this.#post(["notify", method, input], transfer)
   }
 
   /** Unless the request is canceled, `done` runs exactly once. It receives undefined if the request times out, the
@@ -120,7 +124,7 @@ export class Channel<Remote, Local> {
   request<Name extends RequestName<Remote>>(
     method: Name,
     input: Field<Remote[Name], "input">,
-    { isBatched = false, onChunk, timeoutMs }: Options<Remote[Name]>,
+    { isBatched = false, onChunk, timeoutMs, transfer }: Options<Remote[Name]>,
     done: (result: Field<Remote[Name], "result"> | undefined) => void
   ): Call<Remote[Name]> {
     const id = ++this.#lastId
@@ -138,7 +142,7 @@ export class Channel<Remote, Local> {
         ? undefined
         : this.#clock.setTimer(timeoutMs, () => setImmediate(this.#expire, id))
       this.#pending.set(id, { done, onChunk, post, cancelTimer } as Pending)
-      post(["request", method, input, id, isBatched])
+      post(["request", method, input, id, isBatched], transfer)
     }
     return call
   }

@@ -85,14 +85,14 @@ export const serve = (port: MessagePort): void => {
   if (process.platform === "linux") Os.setPriority(0, Math.min(19, Os.getPriority(0) + niceness))
   IdleHeap.shrink()
   TickShape.retain()
-  const parent = new Channel<ParentApi, ThreadApi>((message) => port.postMessage(message))
+  const parent = new Channel<ParentApi, ThreadApi>((message, transfer) => port.postMessage(message, transfer ?? []))
   parent.handle(new ThreadServer(parent).handlers)
   port.on("message", parent.receive)
 }
 
 class ThreadServer {
   readonly #parent: Channel<ParentApi, ThreadApi>
-  readonly #link: ControlLink = new Channel((message) => this.#parent.notify("link", message))
+  readonly #link: ControlLink = new Channel((message, transfer) => this.#parent.notify("link", message, transfer))
   readonly #masks = new LogMasks()
   #keys: KeyringMirror | undefined
   #executor: ExecutorPool.ExecutorPool | undefined

@@ -2,12 +2,14 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Worker } from "node:worker_threads"
+import * as BufferGarbage from "../../../os/BufferGarbage.ts"
 import { Channel, type Notification, type Request } from "../../../os/Channel.ts"
 import * as IdleHeap from "../../../os/IdleHeap.ts"
 import * as PackageFile from "../../../os/PackageFile.ts"
 import * as SqliteError from "../../../os/SqliteError.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { KvDisk } from "../KvDisk.ts"
+import { partBytes } from "../Paths.ts"
 import type { Command, Inspection, Reply } from "./Executor.ts"
 import * as SqliteFile from "./SqliteFile.ts"
 
@@ -67,6 +69,7 @@ export const layer = (dataDir: string): Layer.Layer<KvDisk> =>
       }
       if (thread?.isRunning() !== true) thread = start(dataDir)
       thread.run(command, done)
+      if (command[0] === "putPart") BufferGarbage.addLean(partBytes)
     }
     return {
       hasCopy: (other = dataDir) => SqliteFile.make(other).exists(),

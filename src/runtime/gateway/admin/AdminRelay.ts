@@ -105,8 +105,8 @@ export class AdminRelay {
     const isSlow = request.path === "/system/backup" || (request.method !== "GET" && slowPaths.test(request.path))
     const timeoutMs = isSlow ? Lifecycle.maxRequestMs : adminMs
     const isBulk = bulkPaths.test(request.path)
-    // Reading the body has made three copies of it.
-    if (isBulk) BufferGarbage.addInWorker(3 * (request.body?.length ?? 0))
+    if (isBulk) BufferGarbage.addInWorker(request.body?.length ?? 0)
+    const transfer = request.body?.buffer instanceof ArrayBuffer ? [request.body.buffer] : undefined
     let isStreaming = false
     const onChunk = (chunk: Link.AdminHead | Uint8Array, acknowledge: () => void): void => {
       if (chunk instanceof Uint8Array) {
@@ -118,7 +118,7 @@ export class AdminRelay {
       if (isStreaming) acknowledge()
       else call.cancel()
     }
-    const call = link.request("admin", request, { timeoutMs, onChunk }, (reply) => {
+    const call = link.request("admin", request, { timeoutMs, onChunk, transfer }, (reply) => {
       if (isStreaming) return void (reply === true ? response.end() : response.destroy())
       if (typeof reply === "object") {
         return exchange.answer(reply.status, reply.contentType, reply.body, headers(reply, exchange))

@@ -8,6 +8,7 @@ import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlo
 import type { Body } from "../dispatch/Body.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
+import { BodyBuffer } from "./BodyBuffer.ts"
 import type { Caller } from "./Caller.ts"
 import * as ErrorPage from "./ErrorPage.ts"
 
@@ -264,18 +265,18 @@ export class Exchange<A extends ResponseSink = Response> {
   /** Buffers the body and passes it to `then`. An empty body is passed as undefined. Responds with 413 if the body
    * exceeds `limit`. */
   readBody(limit: number, then: (body: Uint8Array | undefined) => void): void {
-    const { request } = this
-    const chunks: Array<Uint8Array> = []
+    const { bodyLength, request } = this
+    const body = new BodyBuffer(bodyLength !== undefined && bodyLength <= limit ? bodyLength : undefined)
     let size = 0
     if (this.hasBody) this.sendContinue()
     request.on("data", (chunk: Uint8Array) => {
       size += chunk.length
-      if (size <= limit) chunks.push(chunk)
+      if (size <= limit) body.push(chunk)
       else this.error("body-too-large")
     })
     request.on("end", () => {
       if (size <= limit && !this.response.headersSent) {
-        then(size === 0 ? undefined : new Uint8Array(Buffer.concat(chunks)))
+        then(size === 0 ? undefined : body.finish())
       }
     })
   }
