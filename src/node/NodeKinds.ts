@@ -9,6 +9,7 @@ import * as DomainRecord from "../platform/domains/DomainRecord.ts"
 import * as ScheduleRecord from "../platform/jobs/schedule/ScheduleRecord.ts"
 import * as KvEngine from "../platform/kv/engine/EngineRecord.ts"
 import * as KvLayout from "../platform/kv/Layout.ts"
+import * as KvTiebreaker from "../platform/kv/Tiebreaker.ts"
 import * as Maintenance from "../platform/placement/Maintenance.ts"
 import * as RolloutRecord from "../platform/rollout/RolloutRecord.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
@@ -37,6 +38,7 @@ export const all: ReadonlyArray<Kind.Known> = [
   DomainRecord.kind,
   KvEngine.kind,
   KvLayout.kind,
+  KvTiebreaker.kind,
   Lineage.kind,
   Maintenance.kind,
   OrderRecord.kind,

@@ -1,8 +1,11 @@
 /** `shoal kv`: shows the key-value store's holders and conflicts, and recovers it. */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { Cleared, type Conflict, Conflicts, Engine, Status } from "../../platform/api/KvSchemas.ts"
+import * as Tiebreaker from "../../platform/kv/Tiebreaker.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import * as OldNodes from "../client/OldNodes.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
@@ -27,8 +30,14 @@ const describeCopies = ({ completeCopies, delayed = [], holders }: Status): Read
   ...delayed.map(({ message }) => `delayed    ${message}`)
 ]
 
+const describeTies = ({ holders, tiebreaker }: Status): ReadonlyArray<string> => {
+  if (typeof tiebreaker === "string") return [`tiebreaker ${tiebreaker}; of two holders, only it may write alone`]
+  const isPair = holders.length === 2 || holders.filter(({ state }) => state !== "missing").length === 2
+  return tiebreaker === null && isPair ? [`tiebreaker off; ${Tiebreaker.advice}`] : []
+}
+
 const describe = (embedded: Status, engine?: Engine): string => {
-  const { bytes, conflicts, holders, maxBytes } = embedded
+  const { bytes, conflicts, holders, largest = [], maxBytes } = embedded
   const isEmbedded = engine?.name !== "postgres"
   const obstacle = (isEmbedded ? embedded.obstacle : null) ?? engine?.obstacle ?? null
   if (isEmbedded && holders.length === 0 && obstacle === null) return "no function has used the key-value store yet"
@@ -36,7 +45,9 @@ const describe = (embedded: Status, engine?: Engine): string => {
     `status     ${obstacle === null ? "available" : `unavailable: ${obstacle}`}`,
     ...engine === undefined ? [] : KvEngine.describe(engine),
     ...isEmbedded && maxBytes > 0 ? [`size       ${mebibytes(bytes)} of ${mebibytes(maxBytes)}`] : [],
+    ...largest.length > 0 ? [`largest    ${largest.map((_) => `${_.name} (${mebibytes(_.bytes)})`).join(", ")}`] : [],
     ...isEmbedded || engine.move !== null ? describeCopies(embedded) : [],
+    ...isEmbedded ? describeTies(embedded) : [],
     ...isEmbedded && conflicts > 0 ? [`conflicts  ${conflicts}; see \`shoal kv conflicts\``] : []
   ].map((line) => Table.clean(line)).join("\n")
 }
@@ -68,6 +79,17 @@ export const recover = Effect.fn("Kv.recover")(function*(flags: Inspect.Flags & 
     })
   }
   yield* Inspect.report(flags, found, describe(found))
+})
+
+export const tiebreaker = Effect.fn("Kv.tiebreaker")(function*(flags: Inspect.Flags & { readonly setting: string }) {
+  const { setting } = flags
+  if (setting !== "on" && setting !== "off") return yield* usage("expected `on` or `off`")
+  const server = yield* AdminClient.server(flags)
+  if (setting === "on") yield* OldNodes.reject(server, "the tiebreaker", FeatureLevel.v7)
+
+  const payload = { enabled: setting === "on" }
+  const found = yield* AdminClient.call(server, "PUT /system/kv/tiebreaker", { payload, reads: Status, timeout })
+  yield* Inspect.report(flags, found, `the tiebreaker is ${setting}\n${describe(found)}`)
 })
 
 const clear = Effect.fnUntraced(function*(flags: Inspect.Flags, server: URL) {

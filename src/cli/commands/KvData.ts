@@ -1,16 +1,18 @@
 /** The subcommands of `shoal kv` that read, write, export and import the store's data. */
+import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { createInterface } from "node:readline"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as BufferGarbage from "../../os/BufferGarbage.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as HttpBody from "../../os/HttpBody.ts"
 import { pluralize } from "../../os/Phrase.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
-import { Deleted, Emptied, Keys, Namespaces, Value } from "../../platform/api/KvDataSchemas.ts"
+import { Deleted, Emptied, Keys, Limit, Namespaces, Value } from "../../platform/api/KvDataSchemas.ts"
 import * as BulkJson from "../../platform/functions/kv/BulkJson.ts"
 import * as Operations from "../../platform/functions/kv/Operations.ts"
 import { maxValueBytes } from "../../platform/functions/protocol/KvLink.ts"
@@ -18,6 +20,7 @@ import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
 import * as KvUpload from "../client/KvUpload.ts"
 import { explain, timeout } from "../client/KvUpload.ts"
+import * as OldNodes from "../client/OldNodes.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import { size } from "../input/BackupFile.ts"
@@ -76,10 +79,30 @@ export const list = Effect.fn("KvData.list")(function*(flags: Inspect.Flags & Op
   if (flags.namespace !== undefined) return yield* listKeys(server, { ...flags, namespace: flags.namespace })
   if (flags.prefix !== undefined) return yield* usage("--prefix needs a namespace")
   const found = yield* Progress.unless(flags.json, "counting keys", readNamespaces(server))
-  const rows = found.namespaces
-    .map(({ bytes, functions, keys, name }) => [name, String(keys), size(bytes), BackupFile.list(functions) || "-"])
+  const rows = found.namespaces.map(({ bytes, functions, keys, maxBytes, name }) => [
+    name,
+    String(keys),
+    maxBytes === undefined ? size(bytes) : `${size(bytes)} of ${size(maxBytes)}`,
+    BackupFile.list(functions) || "-"
+  ])
   const table = Table.render(["NAMESPACE", "KEYS", "SIZE", "USED BY"], rows, Inspect.style(yield* Session))
   return yield* Inspect.report(flags, found, rows.length === 0 ? "no namespaces" : table)
+})
+
+export const limit = Effect.fn("KvData.limit")(function*({ namespace, ...flags }: Flags & { readonly size: string }) {
+  const parsed = Option.flatMap(ByteSize.fromString(flags.size), ByteSize.toNumber)
+  const maxBytes = flags.size === "none" ? null : Option.getOrElse(parsed, () => 0)
+  if (maxBytes === 0) return yield* usage("expected a size with a unit, such as 100MiB, or `none`")
+
+  const server = yield* AdminClient.server(flags)
+  yield* OldNodes.reject(server, "a namespace limit", FeatureLevel.v7)
+  const found = (yield* readNamespaces(server)).namespaces.find(({ name }) => name === namespace)
+  const request = { query: { namespace }, payload: { maxBytes }, reads: Limit, timeout } as const
+  yield* AdminClient.call(server, "PUT /system/kv/limit", request)
+
+  const setting = maxBytes === null ? "has no limit" : `is limited to ${size(maxBytes)}`
+  const use = found === undefined ? "it has no keys, and no function binds it" : `it uses ${size(found.bytes)}`
+  yield* Inspect.report(flags, { namespace, maxBytes }, `${namespace} ${setting}; ${use}`)
 })
 
 export const get = Effect.fn("KvData.get")(function*({ name: key, namespace, ...flags }: KeyFlags) {

@@ -10,6 +10,7 @@ import type { Cipher } from "../../library/membership/Cipher.ts"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
 import { pluralize } from "../../os/Phrase.ts"
+import * as Tiebreaker from "../../platform/kv/Tiebreaker.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as KeyToken from "../client/KeyToken.ts"
 import { CommandError, usage } from "../Failure.ts"
@@ -335,6 +336,7 @@ export const add = Effect.fn("MachineAdd.add")(
       } at ${address}, with Shoal ${version} on Node.js ${node.version}\n` +
         `The ${created ? "new " : ""}cluster has ${pluralize(members, "member")}, ` +
         `and commands now reach it over SSH (context ${login.name}).` +
+        (members === 2 ? `\nBy default, ${Tiebreaker.advice}.` : "") +
         (Survey.isNewer(cli, version ?? cli) ? `\nTo move it to Shoal ${cli}, run \`shoal machine upgrade\`.` : "")
     )
   },

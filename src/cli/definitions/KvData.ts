@@ -54,10 +54,19 @@ const importKeys = Command.make("import", {
   Command.withExamples([{ command: "shoal kv import shop/SESSIONS sessions.json" }])
 )
 
+const limit = Command.make(
+  "limit",
+  { namespace, size: argument("size", "A size such as 100MiB, or `none`"), ...client },
+  (flags) => runClient(flags, load, (_) => _.limit(flags))
+).pipe(
+  Command.withDescription("Limit the size of a namespace"),
+  Command.withExamples([{ command: "shoal kv limit shop/CACHE 100MiB" }])
+)
+
 const remove = Command.make(
   "remove",
   { namespace, yes: toggle("yes", "Do not ask for confirmation"), ...client },
   (flags) => runClient(flags, load, (_) => _.remove(flags))
 ).pipe(Command.withDescription("Delete a namespace that is no longer in use"))
 
-export const commands = [list, get, put, deleteKey, exportKeys, importKeys, remove] as const
+export const commands = [list, get, put, deleteKey, exportKeys, importKeys, limit, remove] as const

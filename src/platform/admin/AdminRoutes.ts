@@ -137,6 +137,7 @@ export const make = Effect.fnUntraced(function*(
     ...KvRoutes.make(kv),
     "kvData.namespaces": (request) => withKvData((_) => _.namespaces(request)),
     "kvData.removeNamespace": (request) => withKvData((_) => _.removeNamespace(request)),
+    "kvData.setLimit": (request) => withKvData((_) => _.setLimit(request)),
     "kvData.keys": (request) => withKvData((_) => _.keys(request)),
     "kvData.get": (request) => withKvData((_) => _.get(request)),
     "kvData.put": (request) => withKvData((_) => _.put(request)),

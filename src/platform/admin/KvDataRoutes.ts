@@ -13,11 +13,14 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as BulkJson from "../functions/kv/BulkJson.ts"
+import { parseExactly } from "../functions/kv/ExactJson.ts"
 import * as Operations from "../functions/kv/Operations.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
 import { Kv } from "../kv/Kv.ts"
+import * as Paths from "../kv/Paths.ts"
+import * as KvSizes from "./KvSizes.ts"
 
 const maxImportBytes = 4 * 1024 * 1024
 const concurrency = 1000
@@ -59,7 +62,7 @@ const list = (options: Omit<KvLink.List, "_tag">) =>
 
 const describe = (key: string, { expiresAt, metadata = "null" }: KvLink.Attributes) => ({
   key,
-  metadata: JSON.parse(metadata),
+  metadata: parseExactly(metadata),
   expiration: expiresAt === undefined ? null : Operations.toSeconds(expiresAt)
 })
 
@@ -80,15 +83,27 @@ const findUsers = Effect.gen(function*() {
 export const namespaces = Effect.fnUntraced(function*({ grant }: RouteRequest<"kvData.namespaces">) {
   const stored = new Map((yield* Effect.mapError((yield* Kv).namespaces, toError)).map((_) => [_.namespace, _]))
   const users = yield* findUsers
-  const names = [...new Set([...stored.keys(), ...users.keys()])].sort()
+  const limits = yield* Effect.mapError(KvSizes.limits(yield* Kv), toError)
+  const names = [...new Set([...stored.keys(), ...users.keys(), ...limits.keys()])].sort()
   return {
     namespaces: names.filter((name) => Grant.covers(grant, "namespaces", name)).map((name) => ({
       name,
       keys: stored.get(name)?.keys ?? 0,
       bytes: stored.get(name)?.bytes ?? 0,
+      ...limits.has(name) && { maxBytes: limits.get(name) ?? 0 },
       functions: [...users.get(name) ?? []].filter((user) => Grant.covers(grant, "functions", user)).sort()
     }))
   }
+})
+
+export const setLimit = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"kvData.setLimit">) {
+  const target = { namespace: Paths.limits, key: yield* namespaceOf(query) }
+  yield* FeatureCheck.ensure(FeatureLevel.v7, "a namespace limit")
+  if (payload.maxBytes === null) return yield* Effect.as(run({ _tag: "Delete", ...target }), payload)
+
+  const metadata = String(payload.maxBytes)
+  const result = yield* (yield* Kv).run({ _tag: "Put", ...target, value: new Uint8Array(), metadata })
+  return result._tag === "Failure" ? yield* toError(result) : payload
 })
 
 export const removeNamespace = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.removeNamespace">) {
@@ -103,6 +118,7 @@ export const removeNamespace = Effect.fnUntraced(function*({ query }: RouteReque
   const { keys, next = null } = yield* list({ namespace, prefix: "", after, limit: KvLink.maxPageSize })
   if (after === undefined) yield* Effect.annotateLogs(Effect.logInfo("deleting a key-value namespace"), { namespace })
   yield* Effect.forEach(keys, ({ key }) => run({ _tag: "Delete", namespace, key }), { concurrency, discard: true })
+  if (next === null) yield* run({ _tag: "Delete", namespace: Paths.limits, key: namespace })
   return { deleted: keys.length, next }
 })
 
@@ -173,8 +189,23 @@ export const remove = Effect.fnUntraced(function*({ query }: RouteRequest<"kvDat
   return { deleted: found === undefined || found._tag === "Missing" ? 0 : 1 }
 })
 
+/** Adds the largest namespaces to the error of a full store. */
+const reject = Effect.fnUntraced(function*(failure: KvLink.Failure, grant: Grant.Grant | undefined) {
+  if (failure.reason !== "full" || failure.isOwnLimit === true) return yield* toError(failure)
+
+  // The write's own error matters more than this lookup's.
+  const largest = yield* Effect.orElseSucceed(KvSizes.largest(yield* Kv, grant), () => [])
+  const sizes = largest.map(({ bytes, name }) => `${name} has ${bytes} bytes`).join(", ")
+  return yield* toError({ ...failure, message: sizes === "" ? failure.message : `${failure.message} (${sizes})` })
+})
+
+interface Writer {
+  readonly query: Query<"namespace" | "overwrite">
+  readonly grant: Grant.Grant | undefined
+}
+
 const write = Effect.fnUntraced(
-  function*(query: Query<"namespace" | "overwrite">, entries: ReadonlyArray<BulkJson.Entry>, overwrites: boolean) {
+  function*({ grant, query }: Writer, entries: ReadonlyArray<BulkJson.Entry>, overwrites: boolean) {
     const kv = yield* Kv
     const namespace = yield* namespaceOf(query)
     const overwrite = query.get("overwrite") ?? String(overwrites)
@@ -191,18 +222,19 @@ const write = Effect.fnUntraced(
         // Posting a view to another thread would clone its whole buffer.
         const value = view.length === view.buffer.byteLength ? view : new Uint8Array(view)
         const result = yield* kv.run({ _tag: "Put", namespace, ifVersion, value, ...entry })
-        if (result._tag === "Failure" && result.reason !== "condition-failed") return yield* toError(result)
+        if (result._tag === "Failure" && result.reason !== "condition-failed") return yield* Effect.fail(result)
         counts[result._tag === "Failure" ? "kept" : "written"]++
       }
       return undefined
     })
     yield* Effect.forEach(Map.groupBy(live, ({ key }) => key).values(), writeInOrder, { concurrency, discard: true })
+      .pipe(Effect.catch((failure) => reject(failure, grant)))
     return counts
   }
 )
 
-export const put = Effect.fnUntraced(function*({ payload: value, query }: RouteRequest<"kvData.put">) {
-  BufferGarbage.addLean(4 * value.length)
+export const put = Effect.fnUntraced(function*({ grant, payload: value, query }: RouteRequest<"kvData.put">) {
+  BufferGarbage.addLean(value.length)
   const entry = {
     key: query.get("key") ?? "",
     value,
@@ -210,10 +242,10 @@ export const put = Effect.fnUntraced(function*({ payload: value, query }: RouteR
     expiresAt: BulkJson.toMs(toNumber(query.get("expiration"))),
     ttlMs: BulkJson.toMs(toNumber(query.get("expirationTtl")))
   }
-  return yield* write(query, [yield* checked(() => BulkJson.validate(entry))], true)
+  return yield* write({ grant, query }, [yield* checked(() => BulkJson.validate(entry))], true)
 })
 
-export const importKeys = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"kvData.import">) {
+export const importKeys = Effect.fnUntraced(function*({ grant, payload, query }: RouteRequest<"kvData.import">) {
   if (payload.length > maxImportBytes) {
     return yield* AdminError.of("too-large", "the request exceeds 4 MiB; split it, or use `shoal kv import`")
   }
@@ -222,7 +254,7 @@ export const importKeys = Effect.fnUntraced(function*({ payload, query }: RouteR
   const decoder = new BulkJson.Decoder()
   const entries = yield* checked(() => decoder.push(payload))
   yield* checked(() => decoder.end())
-  return yield* write(query, entries, false)
+  return yield* write({ grant, query }, entries, false)
 })
 
 export const exportKeys = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.export">) {

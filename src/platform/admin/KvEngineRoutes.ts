@@ -16,6 +16,7 @@ import * as Supervisor from "../kv/engine/Supervisor.ts"
 import { Kv } from "../kv/Kv.ts"
 import type { Payload } from "../kv/KvRpc.ts"
 import * as Paths from "../kv/Paths.ts"
+import { codes } from "../kv/postgres/Connections.ts"
 import * as StoreView from "../kv/StoreView.ts"
 import { Sealing } from "../secrets/Sealing.ts"
 
@@ -54,8 +55,12 @@ const visit = Effect.fnUntraced(function*(engines: Engines.Engines, text: string
 
 const preparePostgres = Effect.fnUntraced(function*(engines: Engines.Engines, { store }: EngineRecord, url: string) {
   const { database, gate, postgres } = yield* visit(engines, url)
-  if (gate === undefined) yield* orUnavailable(postgres.create)
-  else if (gate.store !== store || Gate.isServing(gate)) {
+  if (gate === undefined) {
+    yield* Effect.mapError(
+      postgres.create,
+      ({ code, message }) => code === codes.denied ? refuse(message) : AdminError.unavailable(message)
+    )
+  } else if (gate.store !== store || Gate.isServing(gate)) {
     const remedy = Gate.isServing(gate) ? "use it with `shoal kv connect`, " : ""
     return yield* refuse(
       `${database.label} already has a key-value store; ${remedy}choose another database, or drop its shoal_kv* tables`

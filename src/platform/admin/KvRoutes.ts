@@ -3,28 +3,35 @@ import * as Effect from "effect/Effect"
 import * as Base64 from "effect/encoding/Base64"
 import * as Result from "effect/Result"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import type { Membership } from "../../library/membership/Membership.ts"
 import type { MemberId } from "../../library/swim/Member.ts"
 import * as AdminError from "../api/AdminError.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
 import type * as KvSchemas from "../api/KvSchemas.ts"
-import type { Catalog } from "../catalog/Catalog.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import { parseExactly } from "../functions/kv/ExactJson.ts"
+import * as Manifest from "../functions/Manifest.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import type { Kv } from "../kv/Kv.ts"
 import type { Review, Status } from "../kv/KvSchemas.ts"
 import * as KvStatus from "../kv/KvStatus.ts"
 import * as Paths from "../kv/Paths.ts"
+import * as Tiebreaker from "../kv/Tiebreaker.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import type { Sealing } from "../secrets/Sealing.ts"
+import * as KvSizes from "./KvSizes.ts"
 
 type Store = Kv["Service"]
 
 const maxPageBytes = 1024 * 1024
+const sizesTimeoutMs = 500
 const namespace = Paths.conflicts
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
 const toStatus = (status: Status): KvSchemas.Status => {
-  const { bytes, conflicts, delayed = [], holders, maxBytes, obstacle } = status
+  const { bytes, conflicts, delayed = [], holders, layout, maxBytes, obstacle } = status
   return {
     obstacle: obstacle ?? null,
     holders: holders.map(({ latencyMs, node, progress, state, verification }) => ({
@@ -36,6 +43,7 @@ const toStatus = (status: Status): KvSchemas.Status => {
     })),
     completeCopies: KvStatus.countComplete(status),
     delayed: delayed.map((delay) => ({ node: delay.node, message: KvStatus.describeDelay(delay) })),
+    tiebreaker: layout?.active.find(({ copy }) => copy === layout.tiebreaker)?.node ?? null,
     bytes,
     maxBytes,
     conflicts
@@ -70,7 +78,7 @@ const toConflict = (id: string, { metadata = "null", value }: KvLink.Found): KvS
     key,
     value: isDeletion ? null : text ?? Base64.encode(value),
     base64: text === undefined,
-    metadata: JSON.parse(metadata),
+    metadata: parseExactly(metadata),
     expiration: expiresAt && Math.ceil(expiresAt / 1000)
   }
 }
@@ -84,6 +92,18 @@ export const forget = Effect.fnUntraced(function*(kv: Store, membership: Members
     if (!isHolder) return yield* result.failure
   }
   yield* review(kv, { forget: name })
+})
+
+const setTiebreaker = Effect.fnUntraced(function*(kv: Store, isEnabled: boolean) {
+  if (isEnabled) yield* FeatureCheck.ensure(FeatureLevel.v7, "the tiebreaker")
+  const name = Manifest.FunctionName.make(Tiebreaker.recordName)
+  yield* (yield* Catalog).update(Tiebreaker.kind, name, () => Result.succeed(isEnabled))
+
+  const status = yield* review(kv)
+  if (status.holders.length === 0 || isEnabled === (status.tiebreaker !== null)) return status
+  return yield* AdminError.unavailable(
+    `the setting is saved, but takes effect only once the store is available: ${status.obstacle ?? "it is changing"}`
+  )
 })
 
 const withEngine = Lazy.fromImport(() => import("./KvEngineRoutes.ts"))
@@ -104,7 +124,16 @@ export const make = (kv: Store): Handlers<Catalog | ClusterManager | Kv | Sealin
   "kv.connect": ({ payload }) =>
     withEngine((_) => Effect.andThen(_.connect(payload.url, payload.acceptLoss), _.describe)),
   "kv.prune": () => withEngine((_) => _.prune),
-  "kv.status": () => review(kv),
+  "kv.status": Effect.fnUntraced(function*({ grant }) {
+    const status = yield* review(kv)
+    if (status.obstacle !== null || status.bytes === 0) return status
+    // The status is most needed when reads fail.
+    return yield* KvSizes.largest(kv, grant).pipe(
+      Effect.timeout(sizesTimeoutMs),
+      Effect.match({ onSuccess: (largest) => ({ ...status, largest }), onFailure: () => status })
+    )
+  }),
+  "kv.setTiebreaker": ({ payload }) => setTiebreaker(kv, payload.enabled),
   "kv.recover": () =>
     Effect.filterOrElse(review(kv), ({ obstacle }) => obstacle === null, () => review(kv, { recovers: true })),
   "kv.conflicts": Effect.fnUntraced(function*({ query }) {

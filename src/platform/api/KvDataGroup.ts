@@ -4,7 +4,7 @@ import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as Schema from "effect/Schema"
 import { error, query, summary } from "./EndpointParts.ts"
-import { Deleted, Emptied, Imported, Keys, Namespaces, Value } from "./KvDataSchemas.ts"
+import { Deleted, Emptied, Imported, Keys, Limit, Namespaces, Value } from "./KvDataSchemas.ts"
 
 const namespace = Schema.String
 const key = Schema.String
@@ -26,6 +26,8 @@ export class KvDataGroup extends HttpApiGroup.make("kvData").add(
   }).annotateMerge(
     summary("Delete up to 1,000 keys of an unused namespace", { access: ["admin", "namespaceInQuery"] })
   ),
+  HttpApiEndpoint.put("setLimit", "/system/kv/limit", { query: { namespace }, payload: Limit, success: Limit, error })
+    .annotateMerge(summary("Set or remove a namespace's size limit", { access: ["admin", "namespaceInQuery"] })),
   HttpApiEndpoint.get("keys", "/system/kv/keys", { query: { namespace, prefix: text, ...query }, success: Keys, error })
     .annotateMerge(summary("List a namespace's keys", { access })),
   HttpApiEndpoint.get("get", "/system/kv/value", { query: { namespace, key, maxBytes: number }, success: Value, error })

@@ -6,10 +6,15 @@ export const Namespaces = Schema.Struct({
     name: Schema.String,
     keys: Schema.Finite,
     bytes: Schema.Finite,
+    /** Its size limit, if it has one. */
+    maxBytes: Schema.optionalKey(Schema.Finite),
     /** The functions that bind it in a live, aliased or canary version. */
     functions: Schema.Array(Schema.String)
   }))
 })
+
+/** Null removes the limit. */
+export const Limit = Schema.Struct({ maxBytes: Schema.NullOr(Schema.Int.check(Schema.isGreaterThan(0))) })
 
 const Key = Schema.Struct({
   key: Schema.String,

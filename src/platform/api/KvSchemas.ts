@@ -49,15 +49,21 @@ export const Status = Schema.Struct({
     /** The median time for which a write waits for it, once the holders have had a few seconds of writes. */
     latencyMs: Schema.optionalKey(Schema.Finite)
   })),
-  /** Added in 0.9.0, as is `delayed`. */
+  /** Added in 0.9.0, as are the other optional fields. */
   completeCopies: Schema.optionalKey(Schema.Finite),
   /** The running nodes that cannot hold a copy at the moment. */
   delayed: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
+  /** The holder that wins a tie, if the tiebreaker is on. */
+  tiebreaker: Schema.optionalKey(Schema.NullOr(Schema.String)),
+  /** The largest of the namespaces that the token may see, while the store is available. */
+  largest: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, bytes: Schema.Finite }))),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
   conflicts: Schema.Finite
 })
 export type Status = typeof Status.Type
+
+export const TiebreakerRequest = Schema.Struct({ enabled: Schema.Boolean })
 
 export const Conflict = Schema.Struct({
   namespace: Schema.String,

@@ -12,8 +12,12 @@ import * as Paths from "./Paths.ts"
 import * as Primary from "./Primary.ts"
 import type { StoreView } from "./StoreView.ts"
 
+interface Caller {
+  readonly isCanceled: boolean
+}
+
 /** Calls `done` exactly once. */
-export type Client = (operation: KvLink.Operation, done: (result: Outcome) => void) => void
+export type Client = (operation: KvLink.Operation, done: (result: Outcome) => void, caller?: Caller) => void
 
 export type Outcome = KvLink.Result | KvLink.Oversized
 
@@ -23,10 +27,19 @@ type Send = <A>(
   since?: number
 ) => Effect.Effect<A, KvLink.Failure>
 
-type Queue<A> = Batcher.Batcher<{ readonly operation: A; readonly since: number }, S.Result, KvLink.Failure>
+interface Waiting<A> {
+  readonly operation: A
+  readonly since: number
+  readonly caller?: Caller | undefined
+}
+
+type Queue<A> = Batcher.Batcher<Waiting<A>, S.Result, KvLink.Failure>
 
 /** How often a large value is transferred again, after a change of term or a concurrent write. */
 const maxTransfers = 8
+/** An operation whose caller has gone still runs if its turn comes this soon, like a write just before an exit. */
+const graceMs = 1000
+const dropped = unavailable("its caller has given up")
 
 const getLarge = Effect.fnUntraced(
   function*(
@@ -80,22 +93,31 @@ const makeQueue = <A>({ fork, now }: Pick<StoreView, "fork" | "now">, { run, siz
     fork,
     overflow: () => KvLink.failure("overloaded", "too many operations are waiting"),
     sizeOf: ({ operation }) => sizeOf(operation),
-    run: (items) =>
-      Effect.map(
-        run(items.map(({ operation }) => operation), Math.max(items[0]?.since ?? 0, progressAt)),
-        (results) => {
-          progressAt = now()
-          return results
-        }
-      )
+    run: (items) => {
+      const isWanted = items.map(({ caller, since }) => caller?.isCanceled !== true || now() < since + graceMs)
+      const wanted = items.filter((_, index) => isWanted[index])
+      if (wanted[0] === undefined) return Effect.fail(dropped)
+
+      const since = Math.max(wanted[0].since, progressAt)
+      return Effect.map(run(wanted.map(({ operation }) => operation), since), (results) => {
+        progressAt = now()
+        let next = 0
+        return isWanted.map((yes) => (yes ? results[next++] : undefined) ?? dropped)
+      })
+    }
   })
 }
 
 /** `session` must be unique. */
 export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, session: string): Client => {
   const send: Send = (kind, request, since = store.now()) =>
-    route(kind, (engine, pass) => engine.send({ kind, since }, (term) => request(term, pass)))
+    route(kind, (engine, pass) => {
+      sessionLength = engine.sessionLength
+      return engine.send({ kind, since }, (term) => request(term, pass))
+    })
   const counts = { submissions: 0, attempts: 0, blobs: 0 }
+  let sessionLength = Infinity
+  let suffix = ""
 
   const makeReads = (): Queue<KvLink.Read> =>
     makeQueue(store, {
@@ -107,7 +129,9 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
   const writes: Queue<S.Write> = makeQueue(store, {
     sizeOf: Primary.sizeOf,
     run: (operations, since) => {
-      const batch = { session, number: ++counts.submissions, writes: operations }
+      const number = ++counts.submissions
+      if (number % sessionLength === 0) suffix = `+${number}`
+      const batch = { session: session + suffix, number, writes: operations }
       return send("write", (term, pass) => {
         const submission = { ...batch, pass, attempt: ++counts.attempts }
         return (peer) => peer.KvWrite({ term, hops: 1, submission })
@@ -122,10 +146,10 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
     })
   const submit = <A>(queue: Queue<A>, operation: A) =>
     Effect.suspend(() => queue.submit({ operation, since: store.now() }))
-  return (operation, done) => {
+  return (operation, done, caller) => {
     const finish = (exit: Exit.Exit<Outcome, KvLink.Failure>): void => done(toResult(exit))
     if (operation._tag === "Get" || operation._tag === "List") {
-      return reads[operation._tag].post({ operation, since: store.now() }, (exit) => {
+      return reads[operation._tag].post({ operation, caller, since: store.now() }, (exit) => {
         const result = toResult(exit)
         if (result._tag !== "Found" || result.blob === undefined || operation._tag === "List") done(result)
         else {store.fork(
@@ -137,7 +161,7 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
       operation._tag !== "Put" || operation.value.length <= Paths.maxInlineBytes ||
       operation.namespace === Paths.receipts
     ) {
-      return writes.post({ operation, since: store.now() }, finish)
+      return writes.post({ operation, caller, since: store.now() }, finish)
     }
     const put = putLarge(send, operation, `${session}.${++counts.blobs}`, (write) => submit(writes, write))
     store.fork(Effect.map(Effect.exit(put), finish))

@@ -1,5 +1,6 @@
 /** Reviews the holders on the master: surveys the nodes, and carries out the `Planner`'s decision. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import { sequenceAt } from "../../library/cluster/state/HybridClock.ts"
@@ -22,6 +23,8 @@ import * as Triage from "./Triage.ts"
 type Responses = Map<string, Result.Result<Report, KvError>>
 
 interface Memory {
+  /** Reads the cluster setting. */
+  readonly wantsTiebreaker: Effect.Effect<Option.Option<boolean>>
   readonly forgotten: Set<string>
   /** The nodes that have said that they have a copy. */
   readonly callers: Set<string>
@@ -147,6 +150,8 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
       peers: toPeers(store, responses, nonce),
       forgotten: memory.forgotten,
       recovers,
+      // A new node may be master before it has the catalog.
+      wantsTiebreaker: Option.getOrElse(yield* memory.wantsTiebreaker, () => store.known?.tiebreaker !== undefined),
       running: new Set(running),
       expected: running.filter((node) =>
         responses.has(node) ? isExpected(responses.get(node)) : suspects.includes(node)
@@ -262,9 +267,10 @@ const pass = Effect.fnUntraced(function*(
 /** Each response comes from a pass that began after the request. */
 export const make = (
   store: StoreView.StoreView,
+  wantsTiebreaker: Memory["wantsTiebreaker"],
   publish: (status: Status) => Effect.Effect<void>
 ): Handlers["KvReview"] => {
-  const memory: Memory = { forgotten: new Set(), callers: new Set(), slow: new Map() }
+  const memory: Memory = { wantsTiebreaker, forgotten: new Set(), callers: new Set(), slow: new Map() }
   const passes = Batcher.make({
     run: (reviews: ReadonlyArray<Review>) =>
       pass(store, memory, reviews).pipe(

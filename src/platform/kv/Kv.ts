@@ -52,16 +52,21 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
     const node = yield* Lazy.make(
       Effect.map(withNode(({ make }) => make({ maxBytes, isLeaving: () => isLeaving })), (made) => loaded = made)
     )
-    const post: KvNode["post"] = (operation, done) =>
-      loaded ? loaded.post(operation, done) : void fork(Effect.map(node.get, (found) => found.post(operation, done)))
-    link.handle({ kv: (operation, { end }) => post(operation, end) })
+    const post: KvNode["post"] = (...call) =>
+      loaded ? loaded.post(...call) : void fork(Effect.map(node.get, (found) => found.post(...call)))
+    link.handle({ kv: (operation, reply) => post(operation, reply.end, reply) })
     if (hasCopy()) node.start()
     const isRecorded = Effect.map(catalog.value(Layout.kind, Layout.recordName), Option.isSome)
     const exists = Effect.map(isRecorded, (yes) => yes || node.isStarted())
     const ifExists = <A, E>(use: (found: KvNode) => Effect.Effect<A, E>, otherwise: NoInfer<A>) =>
       Effect.flatMap(exists, (yes) => yes ? Effect.flatMap(node.get, use) : Effect.succeed(otherwise))
     return {
-      run: (operation) => Effect.callback((resume) => post(operation, (result) => resume(Effect.succeed(result)))),
+      run: (operation) =>
+        Effect.callback((resume) => {
+          const caller = { isCanceled: false }
+          post(operation, (result) => resume(Effect.succeed(result)), caller)
+          return Effect.sync(() => void (caller.isCanceled = true))
+        }),
       exists,
       namespaces: ifExists((found) => found.namespaces, []),
       scan: (namespace) => Stream.unwrap(ifExists((found) => Effect.succeed(found.scan(namespace)), Stream.empty)),

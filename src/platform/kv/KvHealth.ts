@@ -73,32 +73,35 @@ export const watch = (
   client: Client
 ): { readonly post: Client; readonly run: Effect.Effect<never> } => {
   const { store } = engines
-  let rejectedAt = -Infinity
+  /** By problem. A cache that keeps reaching its limit must not hide other rejections. */
+  const rejectedAt = new Map<string, number>()
   const count = Effect.fnUntraced(
-    function*({ _tag, namespace }: KvLink.Operation, { message, reason }: KvLink.Failure) {
+    function*({ _tag, namespace }: KvLink.Operation, { isOwnLimit = false, message, reason }: KvLink.Failure) {
       const operation = _tag === "Get" || _tag === "List" ? "read" : "write"
       yield* Metric.update(Metric.withAttributes(rejected, { operation, reason }), 1)
       if (operation === "read") return
-      rejectedAt = store.now()
-      yield* Problems.report("kv/writes", {
+
+      const problem = isOwnLimit ? "kv/limits" : "kv/writes"
+      rejectedAt.set(problem, store.now())
+      yield* Problems.report(problem, {
         check: "kv",
         message: `a write to ${namespace} was rejected in the last minute: ${message}`,
-        remedy: "Run `shoal kv status`.",
-        isWarning: reason !== "full"
+        remedy: isOwnLimit ? "Run `shoal kv list`." : "Run `shoal kv status`.",
+        isWarning: reason !== "full" || isOwnLimit
       })
     }
   )
   return {
-    post: (operation, done) =>
+    post: (operation, done, caller) =>
       client(operation, (result) => {
         if (result._tag === "Failure" && result.reason !== "condition-failed" && result.reason !== "not-a-counter") {
           store.fork(count(operation, result))
         }
         done(result)
-      }),
+      }, caller),
     run: Effect.forever(Effect.gen(function*() {
       yield* Effect.sleep(intervalMs)
-      if (store.now() > rejectedAt + rejectionMs) yield* Problems.resolve("kv/writes")
+      for (const [problem, at] of rejectedAt) if (store.now() > at + rejectionMs) yield* Problems.resolve(problem)
       if (!StoreView.isCoordinator(store.view)) yield* publish(engines, KvStatus.unused)
     }))
   }

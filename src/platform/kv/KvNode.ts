@@ -31,6 +31,7 @@ import * as Layout from "./Layout.ts"
 import { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
 import * as StoreView from "./StoreView.ts"
+import * as Tiebreaker from "./Tiebreaker.ts"
 
 export interface KvNode {
   readonly handlers: Handlers
@@ -117,9 +118,10 @@ export const make = Effect.fnUntraced(function*(
   const isInCatalog = yield* record(store)
   const isRecorded = (): boolean => isInCatalog() || (local.state?.sequence ?? 0) > 0
   const holder = yield* Holder.make({ ...options, store, local, isRecorded })
+  const wantsTiebreaker = (yield* Catalog).value(Tiebreaker.kind, Tiebreaker.recordName)
   const handlers: Handlers = {
     ...holder.handlers,
-    KvReview: Coordinator.make(store, (status) => KvHealth.publish(engines, status)),
+    KvReview: Coordinator.make(store, wantsTiebreaker, (status) => KvHealth.publish(engines, status)),
     KvProbe: ({ database, pass }) =>
       // The catalog has the key that the URL was sealed with.
       Effect.andThen(engines.latest, engines.visit(database)).pipe(

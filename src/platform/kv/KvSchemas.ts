@@ -131,7 +131,8 @@ export const Result = Schema.Union([
   }),
   Schema.TaggedStruct("Failure", {
     reason: Schema.Literals(["condition-failed", "not-a-counter", "full", "overloaded", "unavailable"]),
-    message: Schema.String
+    message: Schema.String,
+    isOwnLimit: Schema.optional(Schema.Boolean)
   })
 ])
 export type Result = typeof Result.Type

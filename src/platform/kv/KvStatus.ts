@@ -94,8 +94,15 @@ export const problems = (status: Status, { members }: ClusterView): ReadonlyArra
   const pending = describePending(status)
   const isFilling = (status.delayed ?? []).length > 0 || complete + missing.length < holders.length
   const slow = holders.find(({ isSlow }) => isSlow)
-  const old = FeatureLevel.lagging(members.filter(({ status }) => status === "alive"), FeatureLevel.v6)
+  const alive = members.filter(({ status }) => status === "alive")
+  const old = FeatureLevel.lagging(alive, FeatureLevel.v6)
+  const unaware = status.layout?.tiebreaker === undefined ? [] : FeatureLevel.lagging(alive, FeatureLevel.v7)
   return [
+    unaware.length > 0 && {
+      subject: "tiebreaker",
+      message: `the release on ${unaware.join(", ")} ignores the key-value store's tiebreaker`,
+      remedy: `Stop each node, or upgrade it to Shoal ${FeatureLevel.v7.since} or later.`
+    },
     old.length > 0 && {
       subject: "releases",
       message: `functions have no key-value bindings on ${old.join(", ")}, because the release there is too old`,
@@ -133,7 +140,7 @@ export const problems = (status: Status, { members }: ClusterView): ReadonlyArra
     bytes > 0.9 * maxBytes && {
       subject: "size",
       message: `the key-value store is ${Math.floor(100 * bytes / maxBytes)}% full`,
-      remedy: "Delete keys, or raise --kv-size on every node.",
+      remedy: "Delete keys, or raise --kv-size on every node. `shoal kv status` names the largest namespaces.",
       isWarning: bytes < 0.99 * maxBytes
     },
     conflicts > 0 && {

@@ -19,11 +19,17 @@ export const Layout = Schema.Struct({
   /** The holders that failed and have not been replaced. They still count toward a majority. */
   absent: Schema.Array(Seat),
   /** Copies with writes that the holders lack. A term that has any only merges them, and serves no calls. */
-  diverged: Schema.Array(Seat)
+  diverged: Schema.Array(Seat),
+  /** The copy that wins a tie. With one, two sides never both write; see `Quorum`. Since feature level 7. */
+  tiebreaker: Schema.optional(Schema.String)
 })
 export type Layout = typeof Layout.Type
 
 export const holders = ({ absent, active }: Layout): ReadonlyArray<Seat> => [...active, ...absent]
+
+/** With a tiebreaker, an absent holder has no vote. Otherwise, it could return and outvote the winner of a tie. */
+export const voters = (layout: Layout): ReadonlyArray<Seat> =>
+  layout.tiebreaker === undefined ? holders(layout) : layout.active
 
 export const includes = (seats: ReadonlyArray<Seat>, copy: string | undefined): boolean =>
   seats.some((seat) => seat.copy === copy)
@@ -32,8 +38,10 @@ export const isLater = (a: Layout | undefined, b: Layout | undefined): a is Layo
   a !== undefined && (b === undefined || a.term > b.term || (a.term === b.term && a.id > b.id))
 
 /** Is equal for layouts that differ only in their term and their primary. */
-export const signature = ({ absent, active, diverged }: Layout): string =>
-  JSON.stringify([active, absent, diverged].map((seats) => seats.map(({ copy, node }) => `${copy} ${node}`).sort()))
+export const signature = ({ absent, active, diverged, tiebreaker }: Layout): string => {
+  const names = [active, absent, diverged].map((seats) => seats.map(({ copy, node }) => `${copy} ${node}`).sort())
+  return JSON.stringify([...names, tiebreaker])
+}
 
 export const recordName = "holders"
 

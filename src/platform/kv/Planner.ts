@@ -180,6 +180,10 @@ const nextLayout = (
     !peers.some(({ copy, isLeaving }) => copy === seat.copy && isLeaving)
   )
 
+  // Moving the tiebreaker takes a new term, so it does not follow every change in the ranking.
+  const tiebreaker = active.find(({ copy }) => copy === latest?.tiebreaker && Layout.includes(current, copy)) ??
+    active[0]
+
   const term = 1 + Math.max(latest?.term ?? 0, ...peers.map(({ state }) => state?.promised ?? 0))
   return {
     term,
@@ -187,7 +191,8 @@ const nextLayout = (
     bases: [...new Set(current.flatMap(({ state }) => state.layout?.id ?? []))],
     active: active.map(toSeat),
     absent: absent.slice(0, Math.max(0, Layout.copies - active.length)),
-    diverged: mergeable.map(toSeat)
+    diverged: mergeable.map(toSeat),
+    ...survey.wantsTiebreaker && { tiebreaker: tiebreaker?.copy }
   }
 }
 

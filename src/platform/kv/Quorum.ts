@@ -8,6 +8,8 @@
  * - A holder that a survivor saw exit does not count, although it may have restarted out of reach.
  * - Nor does a copy that the operator has forgotten, or that its node has lost.
  *
+ * A layout with a tiebreaker gives up the first two: of two holders, only the tiebreaker may continue alone.
+ *
  * Invariants: K2. */
 import * as CopyState from "./CopyState.ts"
 import type { Report } from "./KvSchemas.ts"
@@ -26,6 +28,8 @@ export interface Survey {
   /** The nodes and copies that the operator has given up. */
   readonly forgotten: ReadonlySet<string>
   readonly recovers: boolean
+  /** Whether the next layout should have a tiebreaker. */
+  readonly wantsTiebreaker: boolean
   /** The nodes that gossip has not given up. */
   readonly running: ReadonlySet<string>
   /** The running nodes that could not answer properly, but should be able to hold a copy soon. */
@@ -75,16 +79,19 @@ export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
   // These have run since the term began, so they know which of their peers exited.
   const survivors = activeIn(survey).filter(({ state }) => state.isOpenSinceTerm)
   const isReached = ({ copy }: Layout.Seat): boolean => Layout.includes(survey.peers, copy)
-  const isMissing = (seat: Layout.Seat): boolean =>
-    !isReached(seat) && !isForgotten(survey, seat) && !survivors.some(({ exited }) => exited.includes(seat.copy))
+  const hasExited = (seat: Layout.Seat): boolean => survivors.some(({ exited }) => exited.includes(seat.copy))
 
   return layouts(survey).flatMap((layout) => {
-    const reached = Layout.holders(layout).filter(isReached).length
-    const missing = Layout.holders(layout).filter(isMissing)
+    const { tiebreaker } = layout
+    const isMissing = (seat: Layout.Seat): boolean =>
+      !isReached(seat) && !isForgotten(survey, seat) && !(tiebreaker === undefined && hasExited(seat))
+    const reached = Layout.voters(layout).filter(isReached).length
+    const missing = Layout.voters(layout).filter(isMissing)
 
     const hasMajority = reached > missing.length
     // Either of two holders may continue alone, or one failure would stop a pair. If both do, their copies diverge.
-    const isHalfOfPair = reached === 1 && missing.length === 1
+    const winsTies = tiebreaker === undefined || Layout.includes(survey.peers, tiebreaker)
+    const isHalfOfPair = reached === 1 && missing.length === 1 && winsTies
     // A holder that has restarted cannot tell whether the others saw it exit, and went on alone.
     const isInformed = survivors.length > 0 ||
       layout.active.filter(isReached).length > layout.active.filter(isMissing).length

@@ -37,7 +37,7 @@ export class Watch {
 
   #hasLease(layout: Layout.Layout): boolean {
     return !this.#local.isFenced &&
-      this.contacts.hasLease(this.#others(Layout.holders(layout)), layout.term, this.#store.now())
+      this.contacts.hasLease(this.#others(Layout.voters(layout)), layout.term, this.#store.now())
   }
 
   /** The term of a copy that went on without the holders, and that they are now merging. */

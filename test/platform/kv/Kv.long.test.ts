@@ -1,4 +1,6 @@
 import { afterEach, describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { Kv } from "../../../src/platform/kv/Kv.ts"
 import { encode, KvCluster, namespace } from "../../simulation/kv/KvCluster.ts"
 
 let cluster: KvCluster
@@ -10,7 +12,7 @@ const start = (size: number): void => {
   cluster.settle()
 }
 
-const admin = (machine: number, path: string, body?: object, method?: "DELETE") =>
+const admin = (machine: number, path: string, body?: object, method?: "DELETE" | "PUT") =>
   JSON.parse(cluster.request(machine, `/system/${path}`, body, method).body)
 
 const increment = (machine: number, key: string, options?: object) =>
@@ -286,6 +288,42 @@ describe("the key-value store", () => {
     }
     expect(most).toSatisfy((rows: number) => rows > 0 && rows < 75)
     expect(count(2, "rows WHERE CAST(value AS TEXT) LIKE 'new%'")).toBe(150)
+  })
+
+  it("drops a waiting write whose caller has given up", () => {
+    start(1)
+    cluster.machine(1).storage.kv.speed = { syncMs: 3000 }
+    const operation = { _tag: "Increment", namespace, key: "first" } as const
+    cluster.post(1, { ...operation, by: 1 }, () => {})
+    cluster.world.runFor(100)
+    cluster.machine(1).embed(Effect.timeoutOption(Kv.use((kv) => kv.run({ ...operation, by: 100 })), 500))
+    expect(increment(1, "first")).toMatchObject({ count: 3 })
+  })
+
+  it("only warns about a namespace that has reached its limit, which survives the primary", () => {
+    start(3)
+    admin(2, `kv/limit?namespace=${namespace}`, { maxBytes: 100 }, "PUT")
+    cluster.stop(cluster.settle().slice(0, 1))
+    const [machine = 0] = cluster.settle().slice(1)
+    expect(cluster.put(machine, "more", "")).toMatchObject(failure("full", "test has reached its limit"))
+    cluster.world.runFor(1000)
+    expect(admin(machine, "doctor").findings.filter(({ check }: { check: string }) => check === "kv"))
+      .toMatchObject([{ isWell: true, message: expect.stringContaining("has reached its limit") }])
+  })
+
+  it("hands the tiebreaker over when its holder stops, but waits for one that has crashed", () => {
+    start(2)
+    const winner = Number(admin(1, "kv/tiebreaker", { enabled: true }, "PUT").tiebreaker.slice(1))
+    const other = 3 - winner
+    cluster.crash([winner])
+    expect(increment(other, "first")).toEqual(failure("unavailable", `waiting for n${winner}`))
+    expect(cluster.get(other, "first")).toBe("1")
+
+    cluster.start([winner])
+    cluster.settle()
+    cluster.stop([winner])
+    expect(increment(other, "first")).toMatchObject({ count: 2 })
+    expect(admin(other, "kv")).toMatchObject({ tiebreaker: `n${other}` })
   })
 
   it("keeps a lone holder that needs five seconds for each sync", () => {

@@ -35,7 +35,7 @@ const surveyOf = (latest: Layout.Layout, holders: ReadonlyArray<Holder>, own: Ho
 
 const proceeds = (survey: Quorum.Survey): boolean => Planner.plan(survey, "y")._tag !== "Wait"
 
-const cases = layouts.flatMap((latest) =>
+const casesOf = (latest: Layout.Layout) =>
   divide(Layout.holders(latest).map(({ node }) => node)).map((holders) => ({
     latest,
     holders,
@@ -44,7 +44,8 @@ const cases = layouts.flatMap((latest) =>
     has: (...wanted: Array<Holder["fate"]>) => holders.some(({ fate }) => wanted.includes(fate)),
     onLeft: holders.filter(({ side }) => side === "left")
   }))
-)
+
+const cases = layouts.flatMap(casesOf)
 
 describe("two sides", () => {
   const splits = cases.filter(({ left, right }) => left && right)
@@ -83,5 +84,31 @@ describe("one side", () => {
     const peers = [holder("a", latest), holder("b", latest, fenced)]
     expect(proceeds(survey(latest, peers))).toBe(false)
     expect(proceeds(survey(latest, [...peers, holder("d", layout("d", "", 4), fenced)]))).toBe(true)
+  })
+})
+
+describe("with a tiebreaker", () => {
+  const exact = layouts.flatMap((each) => each.active.flatMap(({ copy }) => casesOf({ ...each, tiebreaker: copy })))
+
+  it("two sides never both proceed, unless the operator has forgotten a copy", () => {
+    expect(exact.filter(({ has, left, right }) => left && right && !has("forgotten"))).toEqual([])
+  })
+
+  it("one side proceeds as long as the active holders run", () => {
+    const running = exact.filter(({ holders, latest }) =>
+      holders.every(({ fate, name, side }) =>
+        !Layout.includes(latest.active, name) || fate === "running" && side !== "down"
+      )
+    )
+    expect(new Set(running.map(({ left, right }) => left !== right))).toEqual(new Set([true]))
+  })
+})
+
+describe("a former holder's copy", () => {
+  it.each([[undefined, 1], [0.5, 0]])("with a verification at %s, is deleted %i times", (verification, count) => {
+    const latest = layout("abc")
+    const peers = [holder("a", latest), holder("b", latest), holder("c", latest, { verification })]
+    const plan = Planner.plan(survey(latest, [...peers, holder("d", layout("abd", "", 4))]), "y")
+    expect(plan._tag === "Keep" && plan.surplus.length).toBe(count)
   })
 })

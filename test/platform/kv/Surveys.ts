@@ -59,6 +59,7 @@ export const survey = (
   peers,
   forgotten: new Set(),
   recovers: false,
+  wantsTiebreaker: latest.tiebreaker !== undefined,
   running: new Set(),
   expected: [],
   slow: new Set(),

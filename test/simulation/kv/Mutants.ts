@@ -72,6 +72,8 @@ export const all: ReadonlyArray<Mutant> = [
     "hasMajority || isHalfOfPair"
   ]),
   mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
+  mutant("tie-unbroken", "tie", 2, "tie", ["Quorum", " && winsTies", ""]),
+  mutant("absent-holder-votes", "tie", 3, "tie", ["Layout", "layout.tiebreaker === undefined ?", "true ?"]),
   mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
   mutant("no-fencing", "freeze", 3, "atomic", unchecked, [
     "database/Copy",

@@ -1,6 +1,17 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
 import { addressesOf } from "../lifecycle/SimMachine.ts"
-import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step, withPeers, write } from "./Step.ts"
+import {
+  always,
+  deleteSome,
+  expect,
+  expectWrite,
+  lessOne,
+  othersThan,
+  type Scene,
+  type Step,
+  withPeers,
+  write
+} from "./Step.ts"
 import { strains } from "./Strains.ts"
 
 const damages = [
@@ -8,6 +19,39 @@ const damages = [
   "UPDATE rows SET value = x'2a' WHERE rowid % 3 = 0",
   "UPDATE records SET json = replace(json, '1', '2')"
 ]
+
+const causeChaos = ({ cluster, wait }: Scene): void => {
+  const all = cluster.running
+  for (let left = 4 + cluster.below(6); left > 0; left--) {
+    const machine = cluster.pick([...all, ...cluster.withCopy, ...cluster.withCopy])
+    if (cluster.paused.has(machine)) cluster.setPaused(machine, false)
+    else if (!cluster.machine(machine).isRunning) cluster.start([machine])
+    else {
+      cluster.pick([
+        () => cluster.crash([machine]),
+        () => cluster.powerOff([machine]),
+        () => cluster.setPaused(machine, true),
+        () => cluster.split([machine]),
+        () => cluster.heal()
+      ])()
+    }
+    wait(9000)
+  }
+  for (const machine of cluster.paused) cluster.setPaused(machine, false)
+  cluster.heal()
+  cluster.start(all.filter((machine) => !cluster.machine(machine).isRunning))
+}
+
+const breakTies = ({ cluster }: Scene): Disposable => {
+  const set = (enabled: boolean): void => {
+    cluster.heal()
+    const machine = cluster.pick(cluster.settle())
+    const isSet = () => cluster.request(machine, "/system/kv/tiebreaker", { enabled }, "PUT").status === 200
+    cluster.until("set the tiebreaker [available]", isSet)
+  }
+  set(true)
+  return { [Symbol.dispose]: () => set(false) }
+}
 
 export const steps = {
   crash: {
@@ -263,26 +307,35 @@ export const steps = {
   },
   chaos: {
     mayDiverge: always,
-    run: ({ cluster, wait }) => {
-      const all = cluster.running
-      for (let left = 4 + cluster.below(6); left > 0; left--) {
-        const machine = cluster.pick([...all, ...cluster.withCopy, ...cluster.withCopy])
-        if (cluster.paused.has(machine)) cluster.setPaused(machine, false)
-        else if (!cluster.machine(machine).isRunning) cluster.start([machine])
-        else {
-          cluster.pick([
-            () => cluster.crash([machine]),
-            () => cluster.powerOff([machine]),
-            () => cluster.setPaused(machine, true),
-            () => cluster.split([machine]),
-            () => cluster.heal()
-          ])()
-        }
-        wait(9000)
-      }
-      for (const machine of cluster.paused) cluster.setPaused(machine, false)
+    run: causeChaos
+  },
+  "exact-chaos": {
+    run: (scene) => {
+      using _ = breakTies(scene)
+      causeChaos(scene)
+    }
+  },
+  /** Two holders are left, and lose contact. The third may then return to either side. */
+  tie: {
+    minSize: 2,
+    run: (scene) => {
+      const { cluster, holders, wait } = scene
+      using _ = breakTies(scene)
+      const [first = 0, second = 0, ...third] = cluster.shuffle(holders)
+      const spares = othersThan(cluster, ...holders)
+      cluster.stop(spares)
+      cluster[cluster.pick(["stop", "crash", "powerOff"] as const)](third)
+      cluster.settle()
+
+      cluster.split([first])
+      wait(8000)
+      if (cluster.below(2) === 0) cluster.start(third.splice(0))
+      cluster.world.runFor(10_000)
+      const writes = (machine: number) => (cluster.world.runFor(500), write(cluster, machine)._tag === "Written")
+      cluster.until("let one side write [tie]", () => writes(first) || writes(second))
+      expect(!writes(first) || !writes(second), "[tie] both sides wrote")
       cluster.heal()
-      cluster.start(all.filter((machine) => !cluster.machine(machine).isRunning))
+      cluster.start([...third, ...spares])
     }
   },
   ...strains

@@ -94,6 +94,25 @@ it("removes only an unused namespace, after a confirmation", async () => {
   expect(await site.run("kv", "list")).not.toContain("copy")
 })
 
+it("limits a namespace, and names the largest ones only to those who may see them", async () => {
+  expect(await site.run("kv", "limit", "all", "1KiB")).toContain("all is limited to")
+  expect(await failure(["kv", "put", "all", "more", "x"])).toContain("all has reached its limit of 1024 bytes")
+  expect((await json("kv", "list")).namespaces[0]).toMatchObject({ name: "all", maxBytes: 1024 })
+  await site.run("kv", "limit", "all", "none")
+  await site.run("kv", "put", "all", "more", "x")
+
+  expect(await site.run("kv", "status")).toMatch(/largest .*all \(/)
+  const env = { SHOAL_TOKEN: (await json("token", "create", "narrow", "--namespace=shop/OWN")).token }
+  expect(JSON.parse((await site.attempt(["kv", "status", "--json"], { env })).stdout).largest)
+    .toMatchObject([{ name: "shop/OWN" }])
+})
+
+it("offers two nodes a tiebreaker", async () => {
+  expect(await site.run("kv", "status")).toContain("shoal kv tiebreaker on")
+  expect(await site.run("kv", "tiebreaker", "on")).toMatch(/^tiebreaker n\d/m)
+  expect(await json("kv", "tiebreaker", "off")).toMatchObject({ tiebreaker: null })
+})
+
 it("carries the largest value through an import, a backup and a restore", async () => {
   const value = randomBytes(maxValueBytes).toString("base64")
   Fs.writeFileSync(at("large.json"), JSON.stringify([{ ...odd, key: "k", value, base64: true }]))

@@ -25,7 +25,7 @@ export interface Entry<A, Metadata = unknown> {
 
 /** When a key expires. By default, it never does. */
 export interface Lifetime {
-  /** In seconds from now, at least 1. It takes precedence over `expiration`. */
+  /** In seconds from now, at least 0.001. It takes precedence over `expiration`. */
   readonly expirationTtl?: number | undefined
   /** In seconds since the Unix epoch. */
   readonly expiration?: number | undefined

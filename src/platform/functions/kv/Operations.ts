@@ -47,8 +47,8 @@ const optionalText = (name: string, value: unknown, maxBytes: number): string | 
 const integer = (value: unknown, min: number, max: number, rule: string): number =>
   typeof value === "number" && Number.isInteger(value) && value >= min && value <= max ? value : invalid(rule)
 
-const time = (value: unknown, rule: string): number | undefined =>
-  value === undefined ? undefined : integer(value, 1000, maxMs, rule)
+const time = (value: unknown, minMs: number, rule: string): number | undefined =>
+  value === undefined ? undefined : integer(value, minMs, maxMs, rule)
 
 export const checkJson = (value: string | undefined): string | undefined => {
   try {
@@ -80,8 +80,8 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
   const ifVersion = version === null ? null : optionalText("ifVersion", version, maxVersionBytes)
   if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion }
-  const ttlMs = time(fields["ttlMs"], "expirationTtl must be a number of seconds, at least 1")
-  const expiresAt = time(fields["expiresAt"], "expiration must be in seconds since the Unix epoch")
+  const ttlMs = time(fields["ttlMs"], 1, "expirationTtl must be a number of seconds, at least 0.001")
+  const expiresAt = time(fields["expiresAt"], 1000, "expiration must be in seconds since the Unix epoch")
   if (_tag === "Put") {
     const metadata = checkJson(optionalText("the metadata", fields["metadata"], KvLink.maxMetadataBytes))
     return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata }
@@ -119,11 +119,11 @@ export const list = ({ cursor, limit, prefix }: ListOptions): Fields => {
 
 export const toSeconds = (ms: number): number => Math.floor(ms / 1000)
 
-export const toPage = (page: KvLink.Page): Page => {
+export const toPage = (page: KvLink.Page, parseJson: (text: string) => unknown = JSON.parse): Page => {
   const keys = page.keys.map(({ expiresAt, key, metadata }) => ({
     name: key,
     ...expiresAt !== undefined && { expiration: toSeconds(expiresAt) },
-    ...metadata !== undefined && { metadata: JSON.parse(metadata) }
+    ...metadata !== undefined && { metadata: parseJson(metadata) }
   }))
   return page.next === undefined
     ? { keys, list_complete: true, cacheStatus: null }

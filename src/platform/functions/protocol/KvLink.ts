@@ -109,6 +109,8 @@ export interface Failure {
   readonly _tag: "Failure"
   readonly reason: "condition-failed" | "not-a-counter" | "full" | "overloaded" | "unavailable"
   readonly message: string
+  /** With `full`: only this namespace is, because it has a limit. */
+  readonly isOwnLimit?: boolean | undefined
 }
 
 export type Result = Found | { readonly _tag: "Missing" } | Page | Written | Failure

@@ -29,6 +29,17 @@ const compiler = Statement.makeCompiler({
   onCustom: unsupported
 })
 
+/** In libpq, `sslrootcert=system` means full verification against the default CAs. `pg` would look for a file. */
+const toDriverUrl = (url: string): string => {
+  const [, base, search] = /^([^?]*)\?(.*)$/s.exec(url) ?? []
+  const query = new URLSearchParams(search)
+  if (query.get("sslrootcert") !== "system") return url
+
+  query.delete("sslrootcert")
+  query.set("sslmode", "verify-full")
+  return `${base}?${query}`
+}
+
 /** Throws if the driver is not installed. */
 export const createPool = (url: Redacted.Redacted): Pg.Pool => {
   let driver: typeof Pg
@@ -38,7 +49,7 @@ export const createPool = (url: Redacted.Redacted): Pg.Pool => {
     throw new Error("the driver is not installed; run `npm install pg` where Shoal is installed, then restart the node")
   }
   return new driver.Pool({
-    connectionString: Redacted.value(url),
+    connectionString: toDriverUrl(Redacted.value(url)),
     application_name: "shoal",
     max: 10,
     connectionTimeoutMillis: 5000,

@@ -26,6 +26,8 @@ const explain = (label: string, error: unknown): string => {
       "uselibpqcompat=true to make sslmode=require skip verification, as it does in psql"
   }
   if (code === "25006") return "the database is read-only; point the URL at the primary server"
+  const schema = code === "42501" ? /schema (\w+)$/.exec(message)?.[1] : undefined
+  if (schema !== undefined) return `${message}; as its owner, run GRANT USAGE, CREATE ON SCHEMA ${schema} TO <user>`
   return code === "ENOTFOUND" && label.includes(",") ? "a URL with several hosts is not supported" : message
 }
 

@@ -7,6 +7,7 @@ import type { Batch, Result, Row, Submission, Write } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as Rows from "./Rows.ts"
 import { adjust, type Table } from "./Table.ts"
+import { Tally } from "./Tally.ts"
 
 export interface Conditions {
   readonly term: string
@@ -16,6 +17,8 @@ export interface Conditions {
   readonly fullNode: string | undefined
   /** The blobs that every holder has. */
   readonly blobs: ReadonlyArray<string>
+  /** Whether the sequence numbers after the previous one are reserved, so that they need not follow the clock. */
+  readonly isReserved?: boolean
 }
 
 /** Lets a retry return the results of its first attempt. It is replicated with the writes. */
@@ -24,7 +27,16 @@ interface Receipt {
   readonly results: ReadonlyArray<Result>
 }
 
+interface Attempt {
+  readonly id: string
+  readonly number: number
+  /** The namespace whose limit the receipt counts toward. */
+  readonly owner?: string | undefined
+}
+
 const receiptMs = 3_600_000
+/** The most that the receipt of one write takes, apart from the name of its namespace. */
+const receiptBytes = 256
 
 const textOf = ({ value }: Row): string => Buffer.from(value.buffer, value.byteOffset, value.length).toString()
 const encoder = new TextEncoder()
@@ -39,16 +51,19 @@ const receiptOf = (write: Write): string | undefined => {
 /** The rows that a submission may read. */
 export const pathsOf = ({ session, writes }: Submission): ReadonlyArray<string> => [
   ...writes.map(({ key, namespace }) => Paths.of(namespace, key)),
+  ...new Set(writes.map(({ namespace }) => Paths.of(Paths.limits, namespace))),
   ...[session, ...writes.flatMap((write) => receiptOf(write) ?? [])].map((id) => Paths.of(Paths.receipts, id))
 ]
 
-type Source = Pick<Table, "get" | "totals">
+type Source = Pick<Table, "get" | "totals" | "usage">
 
 export class Draft {
   readonly #table: Source
   readonly #conditions: Conditions
   readonly #rows = new Map<string, Row>()
   readonly #read = new Map<string, Row | undefined>()
+  /** The changes to the namespaces that have a limit. */
+  readonly #growth = new Tally()
   readonly #previous: number
   #gate: Gate.Gate
   #sequence: number
@@ -60,7 +75,7 @@ export class Draft {
     this.#table = table
     this.#conditions = conditions
     this.#previous = previous
-    this.#sequence = Math.max(previous + 1, HybridClock.sequenceAt(conditions.now))
+    this.#sequence = Math.max(previous + 1, conditions.isReserved ? 0 : HybridClock.sequenceAt(conditions.now))
     this.#bytes = table.totals.bytes
   }
 
@@ -68,10 +83,12 @@ export class Draft {
   submit({ number, pass, session, writes }: Submission): ReadonlyArray<Result> | undefined {
     const apply = (write: Write): ReadonlyArray<Result> => {
       const id = receiptOf(write)
-      return id === undefined ? [this.#write(write)] : this.#once(id, 0, [write], () => [this.#write(write)])
+      if (id === undefined) return [this.#write(write)]
+      const owner = this.#limitOf(write.namespace) === undefined ? undefined : write.namespace
+      return this.#once({ id, number: 0, owner }, [write], () => [this.#write(write)])
     }
     const isAdmitted = Gate.admits(this.#gate, pass, "write")
-    const results = this.#once(session, number, writes, () => isAdmitted ? writes.flatMap(apply) : [])
+    const results = this.#once({ id: session, number }, writes, () => isAdmitted ? writes.flatMap(apply) : [])
     return results.length === writes.length ? results : undefined
   }
 
@@ -106,7 +123,13 @@ export class Draft {
     return Rows.make(path, { writer: this.#conditions.term, sequence: ++this.#sequence }, content)
   }
 
-  #once(id: string, number: number, writes: ReadonlyArray<Write>, run: () => ReadonlyArray<Result>) {
+  #limitOf(namespace: string): number | undefined {
+    if (this.#table.usage.keysIn(Paths.limits) === 0 || this.#gate.state === "loading") return undefined
+    const text = this.#stored(Paths.of(Paths.limits, namespace))?.metadata
+    return text ? Number(text) : undefined
+  }
+
+  #once({ id, number, owner }: Attempt, writes: ReadonlyArray<Write>, run: () => ReadonlyArray<Result>) {
     const path = Paths.of(Paths.receipts, id)
     const stored = this.#get(path)
     // A move deletes the old receipts in its destination.
@@ -125,7 +148,9 @@ export class Draft {
     const results = run()
     if (this.#writes > before) {
       const value = encoder.encode(JSON.stringify({ number, results } satisfies Receipt))
-      this.#rows.set(path, this.#stamp(path, { value, expiresAt: this.#conditions.now + receiptMs }))
+      const row = this.#stamp(path, { value, metadata: owner, expiresAt: this.#conditions.now + receiptMs })
+      this.#rows.set(path, row)
+      if (owner !== undefined) this.#growth.count(row, 1)
     }
     return results
   }
@@ -157,19 +182,37 @@ export class Draft {
     return result._tag === "Written" ? { ...result, count } : result
   }
 
+  /** A write that frees space is always allowed, and so is the deletion of a key, whatever its receipt takes. */
+  #exceeds(limit: number, { _tag, idempotencyKey, namespace }: Write, growth: number): boolean {
+    if (_tag === "Delete" && growth < 0) return false
+    const needed = growth + (idempotencyKey === undefined ? 0 : receiptBytes + namespace.length)
+    return needed > 0 && this.#table.usage.bytesIn(namespace) + this.#growth.bytesIn(namespace) + needed > limit
+  }
+
   #replace(write: Write, old: Row | undefined, row: Row): Result {
     const { blobs, fullNode, maxBytes } = this.#conditions
     const growth = Rows.bytesOf(row) - Rows.bytesOf(old)
-    // A full store can still be moved.
-    const grows = row.path !== Gate.path && (growth > 0 || (growth === 0 && write.idempotencyKey !== undefined))
+    const { namespace } = write
+    const limit = this.#limitOf(namespace)
+    if (limit !== undefined && this.#exceeds(limit, write, growth)) {
+      const message = `${namespace} has reached its limit of ${limit} bytes; delete keys, or see \`shoal kv limit\``
+      return { ...failure("full", message), isOwnLimit: true }
+    }
+
+    // A full store can still be moved, and be given limits.
+    const isSetting = row.path === Gate.path || namespace === Paths.limits
+    const grows = !isSetting && (growth > 0 || (growth === 0 && write.idempotencyKey !== undefined))
     if (fullNode !== undefined && (grows || row.blob !== null)) {
       return failure("full", `the disk of ${fullNode} is nearly full; free some space there`)
     }
     // A move has checked the size of its keys, and their receipts must fit too.
     if (grows && this.#bytes + growth > maxBytes && this.#gate.state !== "loading") {
-      return failure("full", `the store is full (${maxBytes} bytes); delete keys, or raise --kv-size on every node`)
+      const remedy = "delete keys, or raise --kv-size on every node. `shoal kv status` names the largest namespaces"
+      return failure("full", `the store is full (${maxBytes} bytes); ${remedy}`)
     }
     if (row.blob !== null && !blobs.includes(row.blob)) return { _tag: "Missing" }
+
+    if (limit !== undefined) this.#growth.add({ namespace, keys: 0, bytes: growth })
     this.#bytes += growth
     this.#writes++
     if (row.path === Gate.path) this.#gate = Gate.decode(row)

@@ -21,7 +21,17 @@ export class Tally {
 
   count(row: Rows.Sized, sign: 1 | -1): void {
     if (row.size === null) return
-    this.add({ namespace: Paths.namespaceOf(row.path), keys: sign, bytes: sign * Rows.bytesOf(row) })
+    const namespace = Paths.namespaceOf(row.path)
+    const bytes = sign * Rows.bytesOf(row)
+    if (namespace !== Paths.receipts || row.metadata === null) return this.add({ namespace, keys: sign, bytes })
+
+    // A receipt's metadata names the namespace whose limit it counts toward.
+    this.add({ namespace, keys: sign, bytes: 0 })
+    this.add({ namespace: row.metadata, keys: 0, bytes })
+  }
+
+  bytesIn(namespace: string): number {
+    return this.#namespaces.get(namespace)?.bytes ?? 0
   }
 
   keysIn(namespace: string): number {

@@ -150,6 +150,7 @@ export const make = (store: StoreView.StoreView, own: Own): Engine => {
   const read = <A>(request: StoreView.Request<A>) =>
     Effect.suspend(() => send({ kind: "read", since: store.now() }, () => request))
   return {
+    sessionLength: Infinity,
     send,
     usage: (pass) => read((peer) => peer.KvUsage({ hops: 1, pass })),
     snapshot: (pass, namespace) =>

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
+import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as KvLink from "../../functions/protocol/KvLink.ts"
@@ -79,10 +80,13 @@ export const make = Effect.fnUntraced(function*(
   const sealing = yield* Sealing
   const name = Manifest.FunctionName.make(EngineRecord.recordName)
   const record = Effect.map(catalog.value(EngineRecord.kind, name), Option.getOrElse(() => EngineRecord.initial))
-  const connect = ({ label, url: sealed }: EngineRecord.Database) =>
+  const countsBySession = (): boolean => FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0
+  const connect = ({ label, url: sealed }: EngineRecord.Database, isReplaced: Effect.Effect<boolean>) =>
     sealing.open(sealed).pipe(
       Effect.mapError(({ message }) => unavailable(`cannot read its database URL: ${message}`)),
-      Effect.flatMap((url) => withPostgres(({ make }) => Effect.succeed(make({ label, url, now: store.now }))))
+      Effect.flatMap((url) =>
+        withPostgres(({ make }) => Effect.succeed(make({ label, url, now: store.now, countsBySession, isReplaced })))
+      )
     )
   let current: { readonly url: string; readonly postgres: Postgres } | undefined
   yield* Effect.addFinalizer(() => current?.postgres.close ?? Effect.void)
@@ -106,8 +110,11 @@ export const make = Effect.fnUntraced(function*(
       Effect.suspend(() =>
         current?.url === database.url
           ? Effect.succeed(current.postgres)
-          : Effect.map(connect(database), (postgres) => (current = { url: database.url, postgres }).postgres)
+          : Effect.map(
+            connect(database, Effect.map(record, (_) => _.database?.url !== database.url)),
+            (postgres) => (current = { url: database.url, postgres }).postgres
+          )
       ),
-    visit: (database) => Effect.acquireRelease(connect(database), ({ close }) => close)
+    visit: (database) => Effect.acquireRelease(connect(database, Effect.succeed(false)), ({ close }) => close)
   }
 })

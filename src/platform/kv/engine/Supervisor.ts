@@ -28,7 +28,7 @@ export const findObstacle = (
     const postgres = yield* engines.postgres(record.database)
     const gate = (yield* postgres.probe) ?? Gate.initial
     if (record.move === undefined && !Gate.admits(gate, record.pass, "read")) return Engines.describeMismatch(record)
-    if (sweeps) yield* postgres.sweep(partGraceMs)
+    yield* sweeps ? postgres.sweep(partGraceMs) : postgres.requireWritable
     return undefined
   }).pipe(Effect.catch(({ message }) => Effect.succeed(message)))
 

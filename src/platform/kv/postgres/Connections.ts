@@ -23,7 +23,7 @@ export interface Connections {
   readonly close: Effect.Effect<void>
 }
 
-export const codes = { noTable: "42P01", diskFull: "53100" }
+export const codes = { noTable: "42P01", diskFull: "53100", denied: "42501" }
 
 export const make = (label: string, url: Redacted.Redacted): Connections => {
   let pool: Pg.Pool | undefined

@@ -18,15 +18,18 @@ export interface Postgres extends Engine {
   /** Reads the gate without retrying. Returns undefined if the database has no store. */
   readonly probe: Effect.Effect<Gate.Gate | undefined, Connections.DatabaseError>
   readonly identify: Effect.Effect<string | undefined, Connections.DatabaseError>
+  readonly requireWritable: Effect.Effect<void, Connections.DatabaseError>
   readonly create: Effect.Effect<void, Connections.DatabaseError>
   readonly sweep: (graceMs: number) => Effect.Effect<void, Connections.DatabaseError>
   readonly close: Effect.Effect<void>
 }
 
-export interface Options {
+export interface Options extends Pick<Writes.Writer, "countsBySession"> {
   readonly label: string
   readonly url: Redacted.Redacted
   readonly now: () => number
+  /** Whether the cluster has another URL by now. */
+  readonly isReplaced: Effect.Effect<boolean>
 }
 
 /** Leaves most connections to the functions. */
@@ -37,7 +40,7 @@ const maxBackoffMs = 500
 const toFailure = ({ message }: Connections.DatabaseError): KvLink.Failure => unavailable(message)
 
 const retry = Effect.fnUntraced(function*<A, R>(
-  now: () => number,
+  { isReplaced, now }: Options,
   attempt: Effect.Effect<A, Connections.DatabaseError | typeof closed, R>,
   since = now()
 ): Effect.fn.Return<A, Refusal, R> {
@@ -54,6 +57,7 @@ const retry = Effect.fnUntraced(function*<A, R>(
       return yield* Effect.fail(toFailure(failure))
     }
     yield* Effect.sleep(Math.min(maxBackoffMs, 10 * 2 ** failures))
+    if (yield* isReplaced) return yield* Effect.fail(closed)
   }
 })
 
@@ -79,7 +83,9 @@ const unlessFailed = <A, E>(acquire: Effect.Effect<A, E, Scope.Scope>): Effect.E
     (scope) => Effect.onError(Scope.provide(acquire, scope), (cause) => Scope.close(scope, Exit.failCause(cause)))
   )
 
-export const make = ({ label, now, url }: Options): Postgres => {
+export const make = (options: Options): Postgres => {
+  const { countsBySession, label, url } = options
+  const writer: Writes.Writer = { block: undefined, countsBySession }
   const connections = Connections.make(label, url)
   const snapshots = Semaphore.makeUnsafe(maxSnapshots)
   const limit = (message: string) =>
@@ -92,7 +98,7 @@ export const make = ({ label, now, url }: Options): Postgres => {
     KvUpload: ({ part }) => use((query) => Writes.upload(query, part)),
     KvWrite: ({ submission }) =>
       Effect.filterOrFail(
-        use((query) => Writes.submit(query, submission)),
+        use((query) => Writes.submit(query, writer, submission)),
         (results) => results !== undefined,
         () => closed
       )
@@ -100,16 +106,18 @@ export const make = ({ label, now, url }: Options): Postgres => {
   const takeSlot = Effect.acquireRelease(snapshots.take(1), () => snapshots.release(1), { interruptible: true })
     .pipe(limit("too many exports and backups are running"))
   return {
-    send: ({ since }, request) => retry(now, Effect.suspend(() => request(Tables.writer)(calls)), since),
-    usage: (pass) => retry(now, use((query) => Reads.usage(query, pass))),
+    sessionLength: 128,
+    send: ({ since }, request) => retry(options, Effect.suspend(() => request(Tables.writer)(calls)), since),
+    usage: (pass) => retry(options, use((query) => Reads.usage(query, pass))),
     snapshot: (pass, namespace) =>
-      retry(now, unlessFailed(Effect.andThen(takeSlot, openSnapshot(connections, pass, namespace)))),
+      retry(options, unlessFailed(Effect.andThen(takeSlot, openSnapshot(connections, pass, namespace)))),
     requireMajority: Effect.void,
     probe: use((query) => Tables.select(query, [])).pipe(
       Effect.map(({ gate, rows }) => rows.has(Gate.path) ? gate : undefined),
       Effect.catchIf(({ code }) => code === Connections.codes.noTable, () => Effect.undefined)
     ),
     identify: Effect.map(use((query) => query<{ identity: string }>(Tables.selectIdentity)), ([row]) => row?.identity),
+    requireWritable: Effect.asVoid(use((query) => query("DELETE FROM shoal_kv WHERE false"))),
     create: Effect.asVoid(use((query) => query(Tables.schema))),
     sweep: (graceMs) =>
       Effect.asVoid(Effect.repeat(use((query) => Writes.sweep(query, graceMs)), { while: (hasMore) => hasMore })),

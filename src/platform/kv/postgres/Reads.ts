@@ -9,6 +9,7 @@ import type { Result, ScanPage, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import type { DatabaseError, Query } from "./Connections.ts"
 import * as Tables from "./Tables.ts"
+import { sumOf } from "./Usage.ts"
 
 export type Outcome<A> = Effect.Effect<A, DatabaseError | typeof closed>
 
@@ -76,7 +77,7 @@ const selectUsage = `WITH RECURSIVE found (name) AS (
   )
   SELECT namespace, greatest(keys, 1)::float8 AS keys, greatest(bytes, 0)::float8 AS bytes
   FROM (SELECT encode(name, 'escape') AS namespace FROM found WHERE name <> '') AS names
-  LEFT JOIN shoal_kv_usage USING (namespace)`
+  LEFT JOIN (${sumOf("shoal_kv_usage")}) AS sums USING (namespace)`
 
 export const usage = (query: Query, pass: string): Outcome<ReadonlyArray<Usage>> =>
   Effect.andThen(

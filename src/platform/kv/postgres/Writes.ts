@@ -1,19 +1,35 @@
 /** Applies batches in PostgreSQL. One lock orders them, as the primary does in the embedded engine, so both engines
- * share `Draft` and its receipts. */
+ * share `Draft` and its receipts.
+ *
+ * While a snapshot is open, PostgreSQL keeps every version of a row, and each use of that row visits all of them. No row
+ * may therefore change in every batch: sequence numbers are reserved in blocks, and the rows for receipts and usage
+ * belong to short sessions. */
 import * as Effect from "effect/Effect"
+import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
 import { Draft, pathsOf } from "../database/Draft.ts"
+import { noTotals } from "../database/Table.ts"
 import { Tally } from "../database/Tally.ts"
 import * as Gate from "../engine/Gate.ts"
-import type { Batch, Blob, Part, Result, Row, Submission } from "../KvSchemas.ts"
+import type { Blob, Changes, Part, Result, Row, Submission } from "../KvSchemas.ts"
+import * as Paths from "../Paths.ts"
 import { DatabaseError, type Query } from "./Connections.ts"
 import type { Outcome } from "./Reads.ts"
 import * as Tables from "./Tables.ts"
+import * as Usage from "./Usage.ts"
+
+/** One node's state. */
+export interface Writer {
+  /** Its unused sequence numbers. They only make versions unique, so their order does not matter. */
+  block: { readonly previous: number; readonly last: number } | undefined
+  /** A node before 0.9.0 would delete a session's usage instead of folding it. */
+  readonly countsBySession: () => boolean
+}
 
 const sweepRows = 1000
 const sweepParts = 32
-const totals = { rows: 0, tombstones: 0, bytes: 0, checksum: 0 }
+const blockSize = 65_536
 
-/** Returns the last sequence number. The timeout frees the lock if this node freezes. */
+/** Returns the last sequence number that is taken. The timeout frees the lock if this node freezes. */
 const begin = Effect.fnUntraced(function*(query: Query) {
   const [state] = yield* query<{ readonly format: number; readonly sequence: string }>(
     `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '5s';
@@ -34,15 +50,11 @@ const change = `WITH
   ),
   parts AS (
     UPDATE shoal_kv_parts SET unused_since = CASE WHEN blob = ANY($6) THEN NULL ELSE now() END WHERE blob = ANY($9)
-  ),
-  counted AS (
-    INSERT INTO shoal_kv_usage AS had SELECT * FROM json_populate_recordset(NULL::shoal_kv_usage, $10)
-    ON CONFLICT (namespace) DO UPDATE SET keys = had.keys + excluded.keys, bytes = had.bytes + excluded.bytes
   )
-  UPDATE shoal_kv_state SET sequence = $11`
+  ${Usage.add("SELECT * FROM json_populate_recordset(NULL::shoal_kv_usage, $10)")}`
 
 /** There is nothing to merge with, so a deletion leaves no tombstone. */
-const apply = (query: Query, old: ReadonlyMap<string, Row>, { removed, rows, sequence }: Omit<Batch, "previous">) => {
+const apply = (query: Query, old: ReadonlyMap<string, Row>, { removed, rows }: Changes, session?: string) => {
   const written = rows.filter(({ size }) => size !== null)
   const deleted = [...removed, ...rows.filter(({ size }) => size === null).map(({ path }) => path)]
   const replaced = [...deleted, ...written.map(({ path }) => path)].flatMap((path) => old.get(path) ?? [])
@@ -57,8 +69,7 @@ const apply = (query: Query, old: ReadonlyMap<string, Row>, { removed, rows, seq
     written.map(({ metadata }) => metadata === null ? null : Buffer.from(metadata)),
     written.map(({ value }) => Buffer.from(value.buffer, value.byteOffset, value.length)),
     [...replaced, ...written].flatMap(({ blob }) => blob ?? []),
-    JSON.stringify(usage.list()),
-    sequence
+    JSON.stringify(usage.list().map((_) => session ? { ..._, namespace: Paths.of(_.namespace, session) } : _))
   )
 }
 
@@ -76,17 +87,31 @@ const uploaded = Effect.fnUntraced(function*(query: Query, { writes }: Submissio
 /** Returns undefined if the gate refuses the submission. */
 export const submit = Effect.fnUntraced(function*(
   query: Query,
+  writer: Writer,
   submission: Submission
 ): Effect.fn.Return<ReadonlyArray<Result> | undefined, DatabaseError> {
-  const previous = yield* begin(query)
+  const taken = yield* begin(query)
   const { gate, now, rows } = yield* Tables.select(query, pathsOf(submission))
   const blobs = yield* uploaded(query, submission)
-  const conditions = { term: Tables.writer, now, blobs, maxBytes: Infinity, fullNode: undefined }
-  const draft = new Draft({ totals, get: (path) => rows.get(path) }, previous, gate, conditions)
+  const usage = yield* Usage.forLimits(query, rows)
+
+  // Each write may need a row and a receipt. A block beyond `taken` means that the database has gone back.
+  let { block } = writer
+  if (block === undefined || block.previous + 2 * (submission.writes.length + 1) > block.last || block.last > taken) {
+    const previous = Math.max(taken, HybridClock.sequenceAt(now))
+    block = { previous, last: previous + blockSize }
+    yield* query("UPDATE shoal_kv_state SET sequence = $1", block.last)
+  }
+  // The block is lost unless the commit is known to have succeeded.
+  writer.block = undefined
+
+  const conditions = { term: Tables.writer, now, blobs, maxBytes: Infinity, fullNode: undefined, isReserved: true }
+  const draft = new Draft({ totals: noTotals, usage, get: (path) => rows.get(path) }, block.previous, gate, conditions)
   const results = draft.submit(submission)
   const batch = draft.finish([])
-  if (batch.rows.length > 0) yield* apply(query, rows, batch)
+  if (batch.rows.length > 0) yield* apply(query, rows, batch, writer.countsBySession() ? submission.session : undefined)
   yield* query("COMMIT")
+  writer.block = { ...block, previous: batch.sequence }
   return results
 })
 
@@ -103,17 +128,17 @@ export const upload = (query: Query, { blob, data, index }: Part): Outcome<void>
 /** Deletes some expired rows, and the parts that have been unused for `graceMs`. Returns whether more are left. */
 export const sweep = Effect.fnUntraced(
   function*(query: Query, graceMs: number): Effect.fn.Return<boolean, DatabaseError> {
-    const sequence = yield* begin(query)
+    yield* begin(query)
     const { gate, now } = yield* Tables.select(query, [])
     const expired = yield* query<Tables.Stored>(
       `SELECT ${Tables.header} FROM shoal_kv WHERE expires_at <= $1 ORDER BY expires_at LIMIT ${sweepRows}`,
       Gate.clock(gate, now)
     )
     const old = new Map(expired.map(Tables.toRow).map((row) => [row.path, row]))
-    if (old.size > 0) yield* apply(query, old, { sequence, rows: [], removed: [...old.keys()] })
+    if (old.size > 0) yield* apply(query, old, { rows: [], removed: [...old.keys()] })
+    yield* query(Usage.fold)
     const parts = yield* query(
-      `WITH emptied AS (DELETE FROM shoal_kv_usage WHERE keys = 0)
-    DELETE FROM shoal_kv_parts WHERE (blob, part) IN
+      `DELETE FROM shoal_kv_parts WHERE (blob, part) IN
       (SELECT blob, part FROM shoal_kv_parts WHERE unused_since < now() - $1 * interval '1 ms' LIMIT ${sweepParts})
     RETURNING part`,
       graceMs

@@ -1,6 +1,7 @@
 /** Serves the key-value HTTP API, for languages that have no binding. */
 import type * as Http from "node:http"
 import type * as Clock from "../../../os/Clock.ts"
+import { parseExactly } from "../../../platform/functions/kv/ExactJson.ts"
 import { toAscii } from "../../../platform/functions/kv/JsonHeader.ts"
 import { type Code, isRetryable, KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
@@ -42,7 +43,7 @@ const toReply = (result: Operations.Result): Reply => {
     case "Missing":
       return json(404, { code: "not-found", message: "the key does not exist", retryable: false })
     case "Page":
-      return json(200, { ...Operations.toPage(result), cacheStatus: undefined })
+      return json(200, { ...Operations.toPage(result, parseExactly), cacheStatus: undefined })
     case "Written": {
       const headers = { etag: `"${result.version}"` }
       return result.count === undefined ? [204, headers, noValue] : json(200, result.count, headers)
@@ -105,7 +106,7 @@ export const serve = async (response: Http.ServerResponse, session: KvSession, c
     await Promise.race([closed, new Promise<void>((admitted) => release = session.admit(head, size, admitted))])
     if (socket.destroyed) throw new KvError("unavailable", "the connection was closed")
     const value = head._tag === "Put" ? await readValue(response, session, size) : noValue
-    const result = await new Promise<Operations.Result>((done) => session.run(head, value, done))
+    const result = await new Promise<Operations.Result>((done) => void closed.then(session.run(head, value, done)))
     return result._tag === "Oversized" && head._tag === "Get" ? run(Operations.enlarge(head, result)) : result
   }
   session.share.requests++

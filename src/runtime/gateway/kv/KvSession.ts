@@ -83,11 +83,14 @@ export class KvSession {
     }
   }
 
-  /** `value` must fill its `ArrayBuffer`, because the link copies all of that. */
-  run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): void {
+  /** `value` must fill its `ArrayBuffer`, because the link takes all of that. Returns a function that tells the
+   * store that the caller has gone. `done` runs even then. */
+  run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): () => void {
     const isBatched = Operations.bytesOf(head, value.length) <= Operations.smallBytes
     const operation = head._tag === "Put" ? Object.assign(head, { value }) : head
-    this.#options.link.request("kv", operation, { isBatched }, (result) => done(result ?? unanswered))
+    const transfer = !isBatched && value.length > 0 && value.buffer instanceof ArrayBuffer ? [value.buffer] : undefined
+    return this.#options.link.request("kv", operation, { isBatched, transfer }, (result) => done(result ?? unanswered))
+      .stop
   }
 
   limitTransfer(onTimeout: () => void): Clock.Cancel {

@@ -20,6 +20,8 @@ export class KvSocket {
   readonly #drop: (reason: string) => void
   readonly #decoder = new Wire.Decoder(maxHeadBytes)
   readonly #responses: Array<Wire.Frame & { readonly release: Release }> = []
+  /** Abandons each operation that is in the store. */
+  readonly #running = new Map<Release, () => void>()
   #incoming: Incoming | undefined
   #isAdmitted = false
   #cancelUpload: Clock.Cancel | undefined
@@ -42,6 +44,7 @@ export class KvSocket {
     socket.on("data", onData).on("end", () => socket.destroy()).on("close", () => {
       this.#cancelUpload?.()
       this.#incoming?.release()
+      for (const abandon of this.#running.values()) abandon()
     })
     onData(rest)
   }
@@ -59,7 +62,7 @@ export class KvSocket {
       this.#incoming = this.#cancelUpload = undefined
       this.#isAdmitted = false
       if (head._tag === "Failure") this.#respond(id, head, release)
-      else this.#session.run(head, value, (result) => this.#respond(id, result, release))
+      else this.#running.set(release, this.#session.run(head, value, (result) => this.#respond(id, result, release)))
     }
     this.#socket.resume()
   }
@@ -92,6 +95,7 @@ export class KvSocket {
 
   readonly #flush = (): void => {
     const responses = this.#responses.splice(0)
+    for (const { release } of responses) this.#running.delete(release)
     Wire.write(this.#socket, responses, () => {
       cancel?.()
       for (const { release } of responses) release()

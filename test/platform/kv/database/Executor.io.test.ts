@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import { onTestFinished } from "vitest"
 import * as CopyState from "../../../../src/platform/kv/CopyState.ts"
+import { defaultLimits } from "../../../../src/platform/kv/database/Copy.ts"
 import * as Executor from "../../../../src/platform/kv/database/Executor.ts"
 import * as SqliteFile from "../../../../src/platform/kv/database/SqliteFile.ts"
 import { Table } from "../../../../src/platform/kv/database/Table.ts"
@@ -18,10 +19,10 @@ const valueOf = (key: string) => new TextEncoder().encode(key.repeat(20))
 const put = (key: string): Write => ({ _tag: "Put", namespace, key, value: valueOf(key) })
 
 /** A copy that is the only holder. */
-const open = () => {
+const open = (limits = defaultLimits) => {
   const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
   const file = SqliteFile.make(dir)
-  let execute = Executor.make(file, SqliteFile.make)
+  let execute = Executor.make(file, SqliteFile.make, limits)
   let term = ""
   let number = 0
   onTestFinished(() => (file.close(), Fs.rmSync(dir, { recursive: true })))
@@ -34,7 +35,7 @@ const open = () => {
     dir,
     file,
     run,
-    close: () => void (file.close(), execute = Executor.make(file, SqliteFile.make)),
+    close: () => void (file.close(), execute = Executor.make(file, SqliteFile.make, limits)),
     begin: (copy = "a") => {
       const over = run("inspect").state?.promised ?? 0
       const layout = {
@@ -68,8 +69,8 @@ const open = () => {
   }
 }
 
-const filled = () => {
-  const copy = open()
+const filled = (limits = defaultLimits) => {
+  const copy = open(limits)
   copy.begin()
   copy.write(keys.map(put))
   copy.close()
@@ -278,5 +279,85 @@ describe("a copy's file", () => {
       own.begin()
       expect(own.read(["new", "own"])).toEqual(hasDiverged ? [null, valueOf("own")] : [valueOf("new"), null])
     }
+  })
+})
+
+describe("a large file", () => {
+  const large = () => {
+    const copy = filled({ ...defaultLimits, upfrontBytes: 0, scrubBytes: 20_000 })
+    copy.begin()
+    copy.write([put("last")])
+    copy.close()
+    const alter = (sql: string) => {
+      const database = copy.file.open()
+      database.enableDefensive(false)
+      database.exec(sql)
+      copy.close()
+    }
+    const finish = (meanwhile?: () => unknown) => {
+      while (copy.run("scrub") !== undefined) meanwhile?.()
+    }
+    return { ...copy, alter, finish }
+  }
+
+  it("is verified while keys change on both sides of its position", () => {
+    const copy = large()
+    const random = mulberry32(1)
+    const pick = () => `key ${Math.floor(400 * random())}${["", "\uffff", "😀"][Math.floor(3 * random())]}`
+    expect(copy.run("inspect").verification).toBe(0)
+    copy.begin()
+    copy.finish(() => copy.write([put(pick()), put(pick()), { _tag: "Delete", namespace, key: pick() }]))
+    expect(copy.run("inspect")).toMatchObject({ verification: undefined, damaged: [] })
+  })
+
+  const redefine = (from: string, to: string) =>
+    `PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = replace(sql, '${from}', '${to}') WHERE name = 'live';
+    PRAGMA writable_schema = RESET;`
+
+  it.each([
+    ["a row", "DELETE FROM rows WHERE path = 'test key 77'"],
+    ["a value", "UPDATE rows SET value = x'00' WHERE path = 'test key 77'"],
+    ["its index entries", `${redefine("size", "blob")} REINDEX live; ${redefine("blob", "size")}`]
+  ])("is set aside once it turns out to have lost %s, and gives up its intact rows", (_, damage) => {
+    const copy = large()
+    copy.alter(damage)
+    copy.begin()
+    expect(copy.read(["last"])).toEqual([valueOf("last")])
+    expect(copy.finish).toThrow("is damaged")
+    copy.run("salvage", { copy: "b" })
+    copy.begin("b")
+    expect(copy.read(["last"])).toEqual([valueOf("last")])
+  })
+
+  it("is refused at once if its last write is missing, or after a mismatch", () => {
+    const torn = large()
+    torn.alter("DELETE FROM rows WHERE path = 'test last'")
+    expect(torn.run("inspect").state).toBeUndefined()
+
+    const copy = large()
+    copy.alter("DELETE FROM rows WHERE path = 'test key 77'")
+    copy.begin()
+    copy.run("close")
+    expect(copy.run("inspect").state).toBeUndefined()
+  })
+
+  it("knows the size of its namespaces, also after 0.8.0 has written to it", () => {
+    const copy = large()
+    const usage = (term: string) => {
+      copy.begin()
+      return copy.run("usage", { term, pass: "", now: 0 }).find((_) => _.namespace === namespace)
+    }
+    const before = usage("3-a")
+    expect(before).toMatchObject({ keys: 301 })
+    copy.close()
+
+    const table = new Table(copy.file.open())
+    table.setRecord("totals", table.totals)
+    table.setRecord("usage test", { ...before, keys: 7 })
+    copy.close()
+    expect(usage("4-a")).toEqual(before)
+    copy.write([put("new")])
+    copy.close()
+    expect(usage("5-a")).toMatchObject({ keys: 302 })
   })
 })

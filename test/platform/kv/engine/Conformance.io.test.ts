@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Paths from "../../../../src/platform/kv/Paths.ts"
 import { LocalPostgres } from "../../jobs/store/LocalPostgres.ts"
 import * as KvNode from "./KvNode.ts"
 
@@ -66,6 +67,21 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect(await get(key)).toMatchObject({ value: "700" })
     await put("text", "1.5")
     expect(await increment("text")).toMatchObject({ reason: "not-a-counter" })
+  })
+
+  it("keeps a namespace and its receipts within its limit, and leaves the others alone", async () => {
+    const { increment, put, remove } = node.in("limited")
+    await node.in(Paths.limits).put("limited", "", { metadata: "10000" })
+    await put("page", random(4000))
+    const results = await Promise.all(Array.from({ length: 100 }, (_, i) => increment("n", { idempotencyKey: `${i}` })))
+    expect(results.filter(({ _tag }) => _tag === "Written").length).toBeGreaterThan(20)
+    expect((await usage("limited"))?.bytes).toSatisfy((bytes: number) => bytes > 9700 && bytes <= 10_000)
+
+    expect(await put("more", random(300))).toMatchObject({ reason: "full" })
+    expect(await increment("n", { idempotencyKey: "0" })).toMatchObject({ count: 1 })
+    expect(await node.in("unlimited").put("more", random(20_000))).toMatchObject({ _tag: "Written" })
+    await remove("page", { idempotencyKey: "last" })
+    expect(await put("more", random(300))).toMatchObject({ _tag: "Written" })
   })
 
   it("hides expired keys, and sweeps them", async () => {

@@ -113,3 +113,47 @@ describe("a move", () => {
     expect(await node.in("a").increment("kept")).toMatchObject({ count: 2 })
   })
 })
+
+describe("a store in PostgreSQL", () => {
+  it("rewrites no row with every batch, so that an open snapshot does not slow it down", async () => {
+    await using node = await start()
+    await node.move(postgres.url)
+    const watch = ([table, key]: ReadonlyArray<string>) =>
+      `CREATE FUNCTION ${key}_seen() RETURNS trigger
+        AS 'BEGIN INSERT INTO updates VALUES (NEW.${key}::text); RETURN NEW; END' LANGUAGE plpgsql;
+      CREATE TRIGGER seen AFTER UPDATE ON ${table} FOR EACH ROW EXECUTE FUNCTION ${key}_seen();`
+    const tables = [["shoal_kv", "path"], ["shoal_kv_usage", "namespace"], ["shoal_kv_state", "format"]]
+    await sql(`CREATE TABLE updates (key text); ${tables.map(watch).join("")}`)
+
+    const results = new Set<string>()
+    for (let key = 1000; key < 1400; key++) results.add(JSON.stringify(await node.in("b").put(`${key}`, "")))
+    expect(results.size).toBe(400)
+    const [{ count }] = await sql("SELECT count(*)::integer FROM updates GROUP BY key ORDER BY 1 DESC")
+    expect(count).toBeLessThanOrEqual(128)
+
+    const usage = { namespace: "b", keys: 400, bytes: 28_000 }
+    expect(await node.run(node.kv.namespaces)).toContainEqual(usage)
+    const folded = "SELECT namespace, keys::integer, bytes::integer FROM shoal_kv_usage WHERE namespace LIKE 'b%'"
+    await expect.poll(() => sql(folded)).toEqual([usage])
+  })
+
+  it("names the grant that a user lacks, and takes sslrootcert=system as a demand for TLS", async () => {
+    await using node = await start()
+    await sql(`CREATE ROLE guest LOGIN PASSWORD '${password}'; GRANT USAGE ON SCHEMA public TO guest`)
+    expect(await refusal(node, Routes.move({ to: postgres.url.replace("shoal:", "guest:") })))
+      .toMatch(/^(?=.*engine-conflict).*GRANT USAGE, CREATE ON SCHEMA public/)
+    expect(await refusal(node, Routes.move({ to: `${postgres.url}?sslrootcert=system` }))).toContain("not support SSL")
+  })
+
+  it("reports a read-only database, and sends a waiting write to the new URL", async () => {
+    await using node = await start()
+    await sql(`CREATE ROLE former SUPERUSER LOGIN PASSWORD '${password}'`)
+    await node.move(postgres.url.replace("shoal:", "former:"))
+    await sql("ALTER ROLE former SET default_transaction_read_only = on")
+    await sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = 'former'")
+    await expect.poll(async () => (await node.run(Routes.describe)).obstacle).toContain("read-only")
+
+    const [result] = await Promise.all([node.in("a").increment("kept"), node.run(Routes.connect(postgres.url))])
+    expect(result).toMatchObject({ count: 2 })
+  })
+})

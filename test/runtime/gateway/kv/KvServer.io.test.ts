@@ -54,7 +54,7 @@ describe("a binding", () => {
     const calls = {
       invalid: [
         ...["", ".", "\ud800"].map((key) => kv.get(key)),
-        ...[0, 0.5, NaN, Infinity].map((expirationTtl) => kv.put("a", "", { expirationTtl })),
+        ...[0, -1, NaN, Infinity].map((expirationTtl) => kv.put("a", "", { expirationTtl })),
         ...[1, 2e12].map((expiration) => kv.put("a", "", { expiration })),
         ...[0.5, NaN, 2 ** 53].map((by) => kv.increment("a", by)),
         kv.put("a", "", { metadata: 1n }),
@@ -176,6 +176,17 @@ describe("a stalled client", () => {
     }
   })
 
+  it("abandons its operations when it goes away", async () => {
+    await using world = await KvWorld.make()
+    await world.kv.put("done", "")
+    world.hold(() => true)
+    const calls = Promise.allSettled([world.kv.put("a", ""), world.http("PUT", "/KV/b", "")])
+    await expect.poll(() => world.held).toHaveLength(2)
+    world.revoke()
+    await calls
+    await expect.poll(() => world.abandoned).toHaveLength(2)
+  })
+
   it("is disconnected after a malformed frame", async () => {
     await using world = await KvWorld.make()
     const { socket } = await begin(world, upgrade)
@@ -198,6 +209,13 @@ describe("the HTTP API", () => {
     expect([(await http("DELETE", "/KV/b")).status, (await http("GET", "/KV/b")).status]).toEqual([204, 404])
     const { first } = await begin(world, "GET /KV/a/n HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c")
     expect(first).toMatch(/^HTTP\/1.1 200/)
+  })
+
+  it("keeps a lifetime under a second, and the digits of metadata in a listing", async () => {
+    await using world = await KvWorld.make()
+    await world.http("PUT", "/KV/a?expirationTtl=0.5", "", { "x-metadata": "[9007199254740993]" })
+    expect(world.seen).toMatchObject([{ ttlMs: 500 }])
+    expect(await (await world.http("GET", "/KV")).text()).toContain(`"metadata":[9007199254740993]`)
   })
 
   it("rejects bad requests, and changes nothing", async () => {

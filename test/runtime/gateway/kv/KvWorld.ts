@@ -46,10 +46,13 @@ export const make = async () => {
   const access = new KvAccess({ link, clock, log: (entry) => void logs.push(entry) })
   const apply = makeStore()
   const seen: Array<KvLink.Operation> = []
+  const abandoned: Array<KvLink.Operation> = []
   const held: Array<(failure?: KvLink.Failure) => void> = []
   let isHeld = (_: KvLink.Operation): boolean => false
   control.handle({
-    kv: (operation, { end }) => {
+    kv: (operation, reply) => {
+      const { end } = reply
+      reply.onCancel = () => abandoned.push(operation)
       seen.push(operation)
       if (isHeld(operation)) held.push((failure) => end(failure ?? apply(operation)))
       else end(apply(operation))
@@ -69,6 +72,7 @@ export const make = async () => {
   }
   return {
     ...await instance("shop"),
+    abandoned,
     clock,
     held,
     instance,
