@@ -24,6 +24,8 @@ export interface Options {
   readonly driver: string
   readonly isolation: string
   readonly root: number
+  /** The CLI of the release to start with. */
+  readonly entry?: string
 }
 
 interface Request {
@@ -87,6 +89,11 @@ export class Cluster {
     return this.#start(this.#size++)
   }
 
+  /** Starts the nodes again after they have all been killed. */
+  async revive(): Promise<void> {
+    await Promise.all(this.nodes.map((node) => this.#start(node)))
+  }
+
   async restart(): Promise<void> {
     for (const node of this.nodes.toReversed()) {
       this.#serving.delete(node)
@@ -123,11 +130,11 @@ export class Cluster {
   }
 
   async #start(node: number): Promise<void> {
-    const { driver, isolation, root } = this.#options
+    const { driver, entry = Fleet.cli, isolation, root } = this.#options
     const flags = ["--releases", releases, "--release-hold", "10s", "--release-calls", "0", "--infrastructure", driver]
     // After an upgrade with `processes`, the seed gossips on its second port.
     if (driver === "processes" && node > 0) flags.push("--join", `127.0.0.1:${Fleet.gossipPortOf(0) + 1}`)
-    await Fleet.start(node, isolation, { flags, isRoot: root === 1, seed: this.#oldest })
+    await Fleet.start(node, isolation, { entry, flags, isRoot: root === 1, seed: this.#oldest })
     this.#serving.add(node)
   }
 }

@@ -43,13 +43,13 @@ export const request = (
   path: string,
   body?: string,
   headers: Http.OutgoingHttpHeaders = {},
-  method = body === undefined ? "GET" : "POST"
+  method = body === undefined ? "GET" : "POST",
+  signal = AbortSignal.timeout(60_000)
 ): Promise<Reply> =>
   new Promise((resolve) => {
     const began = performance.now()
     const done = (reply: Omit<Reply, "ms">): void => resolve({ ...reply, ms: performance.now() - began })
     const failed = (error: Error): void => done({ status: 0, headers: {}, body: String(error) })
-    const signal = AbortSignal.timeout(60_000)
     Http.request({ agent, headers, host: "127.0.0.1", method, path, port: 9000 + node, signal }, (response) => {
       let text = ""
       response.setEncoding("utf8").on("data", (part) => text += part).on("error", failed)

@@ -8,6 +8,7 @@ import { machine } from "../Row.ts"
 import * as Changes from "./Changes.ts"
 import * as Cost from "./Cost.ts"
 import * as Faults from "./Faults.ts"
+import * as Overload from "./Overload.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Size from "./Size.ts"
 import * as Store from "./Store.ts"
@@ -22,6 +23,7 @@ const usage = (problem: string): never => {
 
 const formats: Readonly<Record<string, RegExp>> = {
   baselines: /^[01]$/,
+  from: /^(0\.8\.0|current)$/,
   copies: /^\d+$/,
   on: /^(all|primary|other)$/,
   keys: /^[1-9]\d{2,}$/,
@@ -47,6 +49,7 @@ const parts = new Map([
   ["cost", () => Cost.run(parse(Cost.defaults))],
   ["size", () => Size.run(parse(Size.defaults))],
   ["recovery", () => Recovery.run(parse(Recovery.defaults))],
+  ["overload", () => Overload.run(parse(Overload.defaults))],
   ["transfer", () => Transfer.run(parse(Transfer.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]

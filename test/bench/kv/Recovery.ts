@@ -1,78 +1,148 @@
-/** Times a holder's return after a short absence, with `few` keys and with `keys`, while a counter is incremented. Each
- * release continues with the files of the previous one. */
+/** Times the store's recovery from each fault, with `few` keys and with `keys`. Each release continues with the files of
+ * the previous one. A recorded release gets one round, because it can take minutes. */
+import { execFileSync } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { waitUntil } from "../../tools/Waiting.ts"
-import * as Builds from "../Builds.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
 import { median } from "../Row.ts"
+import * as Ballast from "./Ballast.ts"
 import { type Caller, Counter } from "./Counter.ts"
 import * as Store from "./Store.ts"
 
-export const defaults = { keys: 1_000_000, few: 10_000, rounds: 3, releases: "0.8.0,current", faults: "pause,crash" }
-
-const nodes = [0, 1, 2]
-const absenceMs = 5000
-
-const start = (node: number, release: string): Promise<unknown> =>
-  Fleet.start(node, "required", {
-    isRoot: false,
-    entry: release === "current" ? Fleet.cli : Builds.recorded(release)
-  })
-
-const startAll = async (release: string): Promise<void> => {
-  const pids = nodes.flatMap(Fleet.pidsOf)
-  Store.signal(pids, "SIGKILL")
-  await waitUntil("the nodes exit", () => !pids.some(Fleet.isRunning))
-  await Promise.all(nodes.map((node) => start(node, release)))
+export const defaults = {
+  keys: 1_000_000,
+  few: 10_000,
+  rounds: 3,
+  releases: "0.8.0,current",
+  faults: "pause,crash,shutdown,power,merge"
 }
 
-/** Returns the seconds from the holder's return until its copy is complete. */
-const recover = async (fault: string, release: string): Promise<number> => {
-  const callers = [0, 1, 0].map((node): Caller => (task) => Store.send(node, task))
-  const counter = new Counter(callers)
+const nodes = [0, 1, 2]
+const pair = [0, 1]
+const absenceMs = 5000
+const mergedKeys = 50
+
+const start = (some: ReadonlyArray<number>, entry: string): Promise<unknown> =>
+  Promise.all(some.map((node) => Fleet.start(node, "required", { isRoot: false, entry })))
+
+const time = async (work: () => Promise<unknown>): Promise<number> => {
+  const began = performance.now()
+  await work()
+  return (performance.now() - began) / 1000
+}
+
+/** Returns the seconds from a holder's return until its copy is complete. */
+const bringBack = async (signal: "SIGSTOP" | "SIGKILL", entry: string): Promise<number> => {
+  await Store.awaitInstances(nodes)
+  const counter = new Counter([0, 1, 0].map((node): Caller => (task) => Store.send(node, task)))
   await counter.advance()
 
   const pids = Fleet.pidsOf(2)
-  Store.signal(pids, fault === "pause" ? "SIGSTOP" : "SIGKILL")
+  Store.signal(pids, signal)
   // The absence counts from when the others go on without it.
   await counter.advance()
   await sleep(absenceMs)
 
-  const began = performance.now()
-  if (fault === "pause") Store.signal(pids, "SIGCONT")
-  else await start(2, release)
-  await Store.awaitHolders(nodes)
-  const seconds = (performance.now() - began) / 1000
-
+  const seconds = await time(async () => {
+    if (signal === "SIGSTOP") Store.signal(pids, "SIGCONT")
+    else await start([2], entry)
+    await Store.awaitHolders(nodes)
+  })
   await Store.awaitInstances(nodes)
-  await counter.finish(`  ${fault}, complete after ${seconds.toFixed(2)} s`, nodes)
+  await counter.finish(`  complete after ${seconds.toFixed(2)} s`, nodes)
   return seconds
 }
 
+const valuePath = (key: string): string => `/system/kv/value?namespace=bench&key=${key}`
+
+const put = (node: number, key: string): Promise<unknown> =>
+  waitUntil("a write succeeds", async () => (await Fleet.admin(node, valuePath(key), "1", "PUT")).status === 200)
+
+/** Returns the seconds from the start of the processes to the first read. */
+const startCold = (entry: string): Promise<number> =>
+  time(async () => {
+    await start(nodes, entry)
+    await waitUntil("a read succeeds", () => Store.inspect(0, valuePath("first")))
+  })
+
+const ip = (command: string): unknown => execFileSync("ip", command.split(" "))
+
+const setPartition = (action: "add" | "del"): void => {
+  const ports = `${Fleet.gossipPortOf(0)}-${Fleet.gossipPortOf(2)}`
+  for (const end of ["sport", "dport"]) ip(`rule ${action} pref 1 ${end} ${ports} blackhole`)
+}
+
+/** Returns the seconds of the slowest write while two sides merge. */
+const merge = async (): Promise<number> => {
+  setPartition("add")
+  for (let key = 0; key < mergedKeys; key += 2) await Promise.all(pair.map((node) => put(node, `side${key + node}`)))
+  setPartition("del")
+
+  const merged = new AbortController()
+  const times: Array<number> = []
+  const write = async (node: number): Promise<void> => {
+    for (; !merged.signal.aborted; await sleep(20)) times.push(await time(() => put(node, `side${node}`)))
+  }
+  await Promise.all([Store.awaitHolders(pair).then(() => merged.abort()), ...pair.map(write)])
+  return Math.max(...times)
+}
+
+const faults: Readonly<Record<string, (entry: string) => Promise<number>>> = {
+  pause: (entry) => bringBack("SIGSTOP", entry),
+  crash: (entry) => bringBack("SIGKILL", entry),
+  shutdown: (entry) => Promise.all(nodes.map(Fleet.stop)).then(() => startCold(entry)),
+  power: (entry) => Store.kill(nodes).then(() => startCold(entry)),
+  merge
+}
+
+const measure = async (fault: string, entry: string, rounds: number): Promise<ReadonlyArray<number>> => {
+  if (fault === "merge") await Fleet.stop(2)
+  if (fault === "merge" || fault === "pause") await Store.awaitVerified(0)
+  const times = await Fleet.inTurn(Array(rounds).keys(), async () => {
+    await Store.awaitHolders(fault === "merge" ? pair : nodes)
+    return faults[fault]?.(entry) ?? NaN
+  })
+
+  if (fault === "merge") await start([2], entry)
+  await Store.awaitHolders(nodes)
+  return times
+}
+
+const create = async (entry: string, keys: number): Promise<void> => {
+  await start(nodes, entry)
+  await Store.deploy(0, Store.name, nodes.length)
+  await put(0, "first")
+  await Store.awaitHolders(nodes)
+  await Store.kill(nodes)
+  Ballast.add(nodes, keys)
+}
+
 export const run = async (options: typeof defaults): Promise<void> => {
-  const releases = options.releases.split(",")
   const withFew = new Map<string, number>()
+  // Lets a rule come before the routes of the loopback device.
+  ip("rule add pref 2 lookup local")
+  ip("rule del pref 0")
 
   for (const keys of [options.few, options.keys]) {
-    for (const [index, release] of releases.entries()) {
-      await startAll(release)
-      if (index === 0) {
-        await Store.deploy(0, Store.name, nodes.length)
-        await Store.sweep(0, "fill", keys)
-      }
-      await Store.awaitHolders(nodes)
-      await Store.awaitInstances(nodes)
+    for (const [index, release] of options.releases.split(",").entries()) {
+      const entry = Store.entryOf(release)
+      await (index === 0 ? create(entry, keys) : Store.kill(nodes))
+      console.log(`${release}, first start, with ${keys} keys: ${(await startCold(entry)).toFixed(2)} s`)
+      console.log(`  verified ${(await time(() => Store.awaitVerified(0))).toFixed(0)} s later`)
 
       for (const fault of options.faults.split(",")) {
-        const title = `${release}, after a ${fault}`
-        const seconds = median(await Fleet.inTurn(Array(options.rounds).keys(), () => recover(fault, release)))
-        console.log(`${title}, with ${keys} keys: ${seconds.toFixed(2)} s`)
+        const times = await measure(fault, entry, release === "current" ? options.rounds : 1)
+        const seconds = median(times)
+        const rounds = times.map((each) => each.toFixed(2)).join(" ")
+        console.log(`${release}, ${fault}, with ${keys} keys: ${seconds.toFixed(2)} s; rounds: ${rounds}`)
+        if (release !== "current") continue
 
-        const before = withFew.get(title)
-        if (before === undefined) withFew.set(title, seconds)
-        else if (release === "current") Goal.report(`a ${fault} costs at most twice as much`, seconds <= 2 * before)
+        const before = withFew.get(fault)
+        if (before === undefined) withFew.set(fault, seconds)
+        else Goal.report(`${fault} costs at most twice as much`, seconds <= 2 * before)
       }
+      for (const node of nodes) await Ballast.verify(node, keys)
     }
     await Store.discard()
   }

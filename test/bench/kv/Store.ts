@@ -1,8 +1,10 @@
 /** Starts isolated nodes without root's privileges, and runs the tasks of `handler.js` on them. */
 import * as Fs from "node:fs"
 import process from "node:process"
+import { setTimeout as sleep } from "node:timers/promises"
 import type { Status } from "../../../src/platform/api/KvSchemas.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
+import * as Builds from "../Builds.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 
 export const name = "caller"
@@ -30,8 +32,8 @@ export const call = async (node: number, task: Task): Promise<number> => {
   return Number(body)
 }
 
-/** Writes or reads each key once. */
-export const sweep = async (node: number, task: "fill" | "verify", keys: number): Promise<void> => {
+/** Writes or reads each key once, or deletes as many that sort before them. */
+export const sweep = async (node: number, task: "fill" | "verify" | "bury", keys: number): Promise<void> => {
   for (let from = 0; from < keys; from += sweepKeys) {
     await awaitInstances([node])
     await call(node, { task, callers: 256, from, to: Math.min(keys, from + sweepKeys) })
@@ -55,6 +57,14 @@ export const awaitHolders = (nodes: ReadonlyArray<number>): Promise<number> =>
     if (!isComplete) throw new Error(JSON.stringify({ holders, obstacle }))
     return nodes[states.indexOf("primary")]
   })
+
+export const awaitVerified = (node: number): Promise<unknown> =>
+  waitUntil("the holders verify their files", async () => {
+    await sleep(500)
+    return (await status(node)).holders.every(({ verification }) => verification === undefined)
+  })
+
+export const entryOf = (release: string): string => release === "current" ? Fleet.cli : Builds.recorded(release)
 
 export const awaitInstances = async (nodes: ReadonlyArray<number>): Promise<void> => {
   for (const node of nodes) await waitUntil(`n${node} runs the handler`, () => call(node, { task: "ping" }))
@@ -95,11 +105,15 @@ export const signal = (pids: ReadonlyArray<number>, kind: string): void => {
   }
 }
 
+export const kill = async (nodes: ReadonlyArray<number>): Promise<void> => {
+  const pids = nodes.flatMap(Fleet.pidsOf)
+  signal(pids, "SIGKILL")
+  await waitUntil("the nodes exit", () => !pids.some(Fleet.isRunning))
+}
+
 /** Kills the nodes that have a data directory, and deletes everything but the logs. */
 export const discard = async (): Promise<void> => {
   const files = Fs.readdirSync(Fleet.scratch).filter((file) => !file.endsWith(".log"))
-  const pids = files.filter((file) => /^n\d+$/.test(file)).flatMap((file) => Fleet.pidsOf(Number(file.slice(1))))
-  signal(pids, "SIGKILL")
-  await waitUntil("the nodes exit", () => !pids.some(Fleet.isRunning))
+  await kill(files.filter((file) => /^n\d+$/.test(file)).map((file) => Number(file.slice(1))))
   for (const file of files) Fs.rmSync(`${Fleet.scratch}/${file}`, { recursive: true, force: true, maxRetries: 10 })
 }

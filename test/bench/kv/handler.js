@@ -36,6 +36,8 @@ const timed = (operate) => (kv, { callers, keys, seconds }) => {
 const ranged = (operate) => (kv, { callers, from, to }) =>
   loop(callers, (count) => from + count < to, (count) => operate(kv, keyOf(from + count)))
 
+const batched = (operate) => (kv, { count, keys }) => loop(count, (done) => done < count, () => operate(kv, keys))
+
 const tasks = {
   ping: () => 0,
   fill: ranged(put),
@@ -43,6 +45,10 @@ const tasks = {
   write: timed((kv, keys) => put(kv, keyOf(pick(keys)))),
   read: timed((kv, keys) => get(kv, keyOf(pick(keys)))),
   list: timed((kv, keys) => list(kv, pageKeys * pick(Math.floor(keys / pageKeys)))),
+  writes: batched((kv, keys) => put(kv, keyOf(pick(keys)))),
+  lists: batched((kv, keys) => list(kv, pageKeys * pick(Math.floor(keys / pageKeys)))),
+  bury: ranged((kv, key) => kv.delete(`gone:${key}`)),
+  firstPage: async (kv) => (await kv.list({ limit: pageKeys })).keys.length,
   total: async (kv, { key }) => Number(await kv.get(key)),
   async increment(kv, { acknowledged, key }) {
     const seen = Number(await kv.get(key))

@@ -1,0 +1,126 @@
+/** Measures a listing behind deleted keys, calls at ten times the store's capacity, and the memory for large values. */
+import { setTimeout as sleep } from "node:timers/promises"
+import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import { maxValueBytes } from "../../../src/platform/functions/protocol/KvLink.ts"
+import * as Fleet from "../fleet/Fleet.ts"
+import * as Goal from "../Goal.ts"
+import { median } from "../Row.ts"
+import * as Ballast from "./Ballast.ts"
+import * as Store from "./Store.ts"
+
+export const defaults = {
+  steps: "large,deleted,lists,writes",
+  releases: "0.8.0,current",
+  keys: 1_000_000,
+  deleted: 100_000,
+  seconds: 5,
+  rounds: 3
+}
+
+type Options = typeof defaults
+
+const nodes = [0, 1, 2]
+const liveKeys = 10_000
+/** Enough for each call that the store, rather than HTTP, limits the rate. */
+const operations = { lists: 10, writes: 50 }
+/** Each visitor gives up after this long. */
+const patienceMs = 2000
+
+const putLarge = async (): Promise<void> => {
+  const memory = (field: string) =>
+    nodes.flatMap(Fleet.pidsOf).map((pid) => {
+      const kilobytes = new RegExp(`^${field}:\\s+(\\d+)`, "m").exec(KernelFiles.read(`/proc/${pid}/status`))?.[1]
+      return Math.round(Number(kilobytes) * 1024 / 1e6)
+    }).join(", ")
+  const before = memory("VmRSS")
+  for (const key of "abcd") {
+    const reply = await Fleet.admin(0, `/system/kv/value?namespace=large&key=${key}`, key.repeat(maxValueBytes), "PUT")
+    if (reply.status !== 200) throw new Error(Fleet.describe(reply))
+  }
+  console.log(`  four large values through n0: from ${before} MB to a peak of ${memory("VmHWM")} MB`)
+}
+
+const listBehindDeleted = async ({ deleted }: Options): Promise<void> => {
+  const measure = async () => {
+    const replies = await Fleet.inTurn(Array(41).keys(), () => Store.send(0, { task: "firstPage" }))
+    return { ms: median(replies.map(({ ms }) => ms)), keys: Number(replies[0]?.body) }
+  }
+  await measure()
+  const usual = await measure()
+  await Store.sweep(0, "bury", deleted)
+  const { keys, ms } = await measure()
+  const title = `a page behind ${deleted} deleted keys has ${keys} keys, and takes ${
+    (ms / usual.ms).toFixed(2)
+  } times as long`
+  Goal.report(title, keys === usual.keys && ms <= 2 * usual.ms)
+}
+
+/** Returns the share of the capacity that succeeded, and a call's duration two seconds after the burst. */
+const flood = async (task: keyof typeof operations, { seconds }: Options) => {
+  const body = JSON.stringify({ task, keys: liveKeys, count: operations[task] })
+  let turn = 0
+  let succeeded = 0
+  const call = async (): Promise<number> => {
+    const signal = AbortSignal.timeout(patienceMs)
+    const { ms, status } = await Fleet.request(
+      turn++ % nodes.length,
+      `/function/${Store.name}`,
+      body,
+      {},
+      "POST",
+      signal
+    )
+    if (status === 200) succeeded++
+    return status === 200 ? ms : Infinity
+  }
+
+  const end = performance.now() + 1000 * seconds
+  await Promise.all(Array.from({ length: 24 }, async () => {
+    while (performance.now() < end) await call()
+  }))
+  const capacity = succeeded
+
+  const began = performance.now()
+  const progress = (): number => (performance.now() - began) / (1000 * seconds)
+  for (let sent = 0; progress() < 1; await sleep(5)) {
+    for (; sent < 10 * capacity * Math.min(1, progress()); sent++) void call()
+  }
+  const share = (succeeded - capacity) / capacity
+
+  await sleep(2000)
+  const afterMs = Math.max(...await Fleet.inTurn(nodes, call))
+  const rate = Math.round(capacity * operations[task] / seconds)
+  console.log(
+    `  ${task}: ${rate} a second; ${Math.round(100 * share)}% in overload; ${afterMs.toFixed(0)} ms afterward`
+  )
+  await Store.awaitInstances(nodes)
+  return { share, afterMs }
+}
+
+export const run = async (options: Options): Promise<void> => {
+  for (const release of options.releases.split(",")) {
+    const entry = Store.entryOf(release)
+    const start = () => Promise.all(nodes.map((node) => Fleet.start(node, "required", { isRoot: false, entry })))
+    console.log(release)
+    await start()
+    await Store.deploy(0, Store.name, nodes.length)
+    await Store.sweep(0, "fill", liveKeys)
+    await Store.awaitHolders(nodes)
+    await Store.kill(nodes)
+    Ballast.add(nodes, options.keys)
+    await start()
+    await Store.awaitHolders(nodes)
+    await Store.awaitVerified(0)
+    await Store.awaitInstances(nodes)
+
+    for (const step of options.steps.split(",")) {
+      if (step === "large") await putLarge()
+      if (step === "deleted") await listBehindDeleted(options)
+      if (step !== "lists" && step !== "writes") continue
+      const rounds = await Fleet.inTurn(Array(options.rounds).keys(), () => flood(step, options))
+      Goal.report(`${step} keep 80% of the capacity`, median(rounds.map(({ share }) => share)) >= 0.8)
+      Goal.report(`${step} are normal after two seconds`, median(rounds.map(({ afterMs }) => afterMs)) < 200)
+    }
+    await Store.discard()
+  }
+}
