@@ -72,7 +72,7 @@ export const benchmarks: Dispatcher.Entries = {
   kv: {
     summary: "The key-value store, against Valkey and Miniflare; see test/bench/kv/KvMain.ts",
     file: "bench/kv/run.sh",
-    needs: ["unshare", "ip", "bwrap"],
+    needs: ["unshare", "ip", "bwrap", "iptables"],
     needsRoot: true
   },
   replacement: {

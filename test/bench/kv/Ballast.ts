@@ -14,7 +14,7 @@ const valueBytes = 200
 const fileOf = (node: number): string => `${Fleet.scratch}/n${node}/kv/store.db`
 
 const withTable = <A>(node: number, use: (table: Table) => A): A => {
-  using database = new DatabaseSync(fileOf(node))
+  using database = new DatabaseSync(fileOf(node), { timeout: 5000 })
   database.exec("PRAGMA synchronous = OFF; PRAGMA cache_size = -800000")
   return use(new Table(database))
 }

@@ -66,18 +66,18 @@ const startCold = (entry: string): Promise<number> =>
     await waitUntil("a read succeeds", () => Store.inspect(0, valuePath("first")))
   })
 
-const ip = (command: string): unknown => execFileSync("ip", command.split(" "))
-
-const setPartition = (action: "add" | "del"): void => {
-  const ports = `${Fleet.gossipPortOf(0)}-${Fleet.gossipPortOf(2)}`
-  for (const end of ["sport", "dport"]) ip(`rule ${action} pref 1 ${end} ${ports} blackhole`)
+/** Adds or deletes the rules that drop everything but HTTP. */
+const setPartition = (action: "-A" | "-D"): void => {
+  for (const match of ["udp", "tcp -m multiport ! --ports 9000:9009"]) {
+    execFileSync("iptables", `${action} INPUT -p ${match} -j DROP`.split(" "))
+  }
 }
 
 /** Returns the seconds of the slowest write while two sides merge. */
 const merge = async (): Promise<number> => {
-  setPartition("add")
+  setPartition("-A")
   for (let key = 0; key < mergedKeys; key += 2) await Promise.all(pair.map((node) => put(node, `side${key + node}`)))
-  setPartition("del")
+  setPartition("-D")
 
   const merged = new AbortController()
   const times: Array<number> = []
@@ -120,10 +120,6 @@ const create = async (entry: string, keys: number): Promise<void> => {
 
 export const run = async (options: typeof defaults): Promise<void> => {
   const withFew = new Map<string, number>()
-  // Lets a rule come before the routes of the loopback device.
-  ip("rule add pref 2 lookup local")
-  ip("rule del pref 0")
-
   for (const keys of [options.few, options.keys]) {
     for (const [index, release] of options.releases.split(",").entries()) {
       const entry = Store.entryOf(release)
