@@ -2,6 +2,8 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import * as KernelFiles from "../../../src/os/KernelFiles.ts"
 import { maxValueBytes } from "../../../src/platform/functions/protocol/KvLink.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
+import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
 import { median } from "../Row.ts"
@@ -13,7 +15,7 @@ export const defaults = {
   releases: "0.8.0,current",
   keys: 1_000_000,
   deleted: 100_000,
-  seconds: 5,
+  seconds: 4,
   rounds: 3
 }
 
@@ -22,7 +24,7 @@ type Options = typeof defaults
 const nodes = [0, 1, 2]
 const liveKeys = 10_000
 /** Enough for each call that the store, rather than HTTP, limits the rate. */
-const operations = { lists: 10, writes: 50 }
+const operations = { lists: 25, writes: 100 }
 /** Each visitor gives up after this long. */
 const patienceMs = 2000
 
@@ -55,11 +57,10 @@ const listBehindDeleted = async ({ deleted }: Options): Promise<void> => {
   Goal.report(title, keys === usual.keys && ms <= 2 * usual.ms)
 }
 
-/** Returns the share of the capacity that succeeded, and a call's duration two seconds after the burst. */
+/** Returns the share of the capacity that succeeded, and how much slower a call is two seconds after the burst. */
 const flood = async (task: keyof typeof operations, { seconds }: Options) => {
   const body = JSON.stringify({ task, keys: liveKeys, count: operations[task] })
   let turn = 0
-  let succeeded = 0
   const call = async (): Promise<number> => {
     const signal = AbortSignal.timeout(patienceMs)
     const { ms, status } = await Fleet.request(
@@ -70,31 +71,31 @@ const flood = async (task: keyof typeof operations, { seconds }: Options) => {
       "POST",
       signal
     )
-    if (status === 200) succeeded++
     return status === 200 ? ms : Infinity
   }
 
-  const end = performance.now() + 1000 * seconds
-  await Promise.all(Array.from({ length: 24 }, async () => {
-    while (performance.now() < end) await call()
+  const from = Date.now()
+  const times: Array<number> = []
+  await Promise.all(Array.from({ length: 12 }, async () => {
+    while (Date.now() < from + 1000 * seconds) times.push(await call())
   }))
-  const capacity = succeeded
 
-  const began = performance.now()
-  const progress = (): number => (performance.now() - began) / (1000 * seconds)
-  for (let sent = 0; progress() < 1; await sleep(5)) {
-    for (; sent < 10 * capacity * Math.min(1, progress()); sent++) void call()
-  }
-  const share = (succeeded - capacity) / capacity
-
+  const began = Date.now()
+  const progress = (): number => Math.min(1, (Date.now() - began) / (1000 * seconds))
+  for (let sent = 0; progress() < 1; await sleep(5)) for (; sent < 10 * times.length * progress(); sent++) void call()
   await sleep(2000)
-  const afterMs = Math.max(...await Fleet.inTurn(nodes, call))
-  const rate = Math.round(capacity * operations[task] / seconds)
+  const slowdown = median(await Fleet.inTurn(nodes, call)) / median(times)
+
+  const total = async (query: Store.Task) => sum(await Fleet.inTurn(nodes, (node) => Store.call(node, query)))
+  await waitUntil("the backlog is gone", async () => await sleep(500) ?? await total({ task: "unfinished" }) === 0)
+  const rateAt = async (from: number) => await total({ task: "succeeded", from, to: from + 1000 * seconds }) / seconds
+  const capacity = await rateAt(from)
+  const share = await rateAt(began) / capacity
   console.log(
-    `  ${task}: ${rate} a second; ${Math.round(100 * share)}% in overload; ${afterMs.toFixed(0)} ms afterward`
+    `  ${task}: ${capacity.toFixed(0)} a second, and ${(100 * share).toFixed(0)}% of that in overload;`,
+    `a call then took ${slowdown.toFixed(1)} times the ${median(times).toFixed(0)} ms of full load`
   )
-  await Store.awaitInstances(nodes)
-  return { share, afterMs }
+  return { share, slowdown }
 }
 
 export const run = async (options: Options): Promise<void> => {
@@ -117,9 +118,12 @@ export const run = async (options: Options): Promise<void> => {
       if (step === "large") await putLarge()
       if (step === "deleted") await listBehindDeleted(options)
       if (step !== "lists" && step !== "writes") continue
-      const rounds = await Fleet.inTurn(Array(options.rounds).keys(), () => flood(step, options))
+      const rounds = await Fleet.inTurn(
+        Array(release === "current" ? options.rounds : 1).keys(),
+        () => flood(step, options)
+      )
       Goal.report(`${step} keep 80% of the capacity`, median(rounds.map(({ share }) => share)) >= 0.8)
-      Goal.report(`${step} are normal after two seconds`, median(rounds.map(({ afterMs }) => afterMs)) < 200)
+      Goal.report(`${step} are normal after two seconds`, median(rounds.map(({ slowdown }) => slowdown)) <= 2)
     }
     await Store.discard()
   }

@@ -21,6 +21,7 @@ export const defaults = {
 const nodes = [0, 1, 2]
 const pair = [0, 1]
 const absenceMs = 5000
+const missedKeys = 500
 const mergedKeys = 50
 
 const start = (some: ReadonlyArray<number>, entry: string): Promise<unknown> =>
@@ -42,7 +43,8 @@ const bringBack = async (signal: "SIGSTOP" | "SIGKILL", entry: string): Promise<
   Store.signal(pids, signal)
   // The absence counts from when the others go on without it.
   await counter.advance()
-  await sleep(absenceMs)
+  // A live write would bring the counter itself up to date.
+  await Promise.all([sleep(absenceMs), Store.sweep(0, "fill", missedKeys)])
 
   const seconds = await time(async () => {
     if (signal === "SIGSTOP") Store.signal(pids, "SIGCONT")

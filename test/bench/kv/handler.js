@@ -36,7 +36,16 @@ const timed = (operate) => (kv, { callers, keys, seconds }) => {
 const ranged = (operate) => (kv, { callers, from, to }) =>
   loop(callers, (count) => from + count < to, (count) => operate(kv, keyOf(from + count)))
 
-const batched = (operate) => (kv, { count, keys }) => loop(count, (done) => done < count, () => operate(kv, keys))
+/** When each batched operation succeeded. */
+const successes = []
+let unfinished = 0
+
+const batched = (operate) => (kv, { count, keys }) =>
+  loop(count, (done) => done < count, async () => {
+    unfinished++
+    await operate(kv, keys).finally(() => unfinished--)
+    successes.push(Date.now())
+  })
 
 const tasks = {
   ping: () => 0,
@@ -45,8 +54,10 @@ const tasks = {
   write: timed((kv, keys) => put(kv, keyOf(pick(keys)))),
   read: timed((kv, keys) => get(kv, keyOf(pick(keys)))),
   list: timed((kv, keys) => list(kv, pageKeys * pick(Math.floor(keys / pageKeys)))),
-  writes: batched((kv, keys) => put(kv, keyOf(pick(keys)))),
+  writes: batched((kv) => put(kv, `new:${pick(1e12)}`)),
   lists: batched((kv, keys) => list(kv, pageKeys * pick(Math.floor(keys / pageKeys)))),
+  succeeded: (_, { from, to }) => successes.filter((at) => at >= from && at < to).length,
+  unfinished: () => unfinished,
   bury: ranged((kv, key) => kv.delete(`gone:${key}`)),
   firstPage: async (kv) => (await kv.list({ limit: pageKeys })).keys.length,
   total: async (kv, { key }) => Number(await kv.get(key)),

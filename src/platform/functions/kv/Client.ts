@@ -6,7 +6,9 @@
  * Invariants: M5 (queued and sent operations are bounded). */
 import { AsyncLocalStorage } from "node:async_hooks"
 import * as Net from "node:net"
+import { performance } from "node:perf_hooks"
 import { clearTimeout, setImmediate, setTimeout } from "node:timers"
+import { Backlog, type Waiting } from "./Backlog.ts"
 import * as Operations from "./Operations.ts"
 import * as Wire from "./Wire.ts"
 
@@ -17,7 +19,7 @@ export interface Options {
 
 export type Run = (head: Operations.Head, value: Uint8Array) => Promise<Operations.Result>
 
-interface Pending extends Wire.Frame {
+interface Pending extends Wire.Frame, Waiting {
   readonly done: (result: Operations.Result) => void
 }
 
@@ -36,17 +38,18 @@ const failure = (reason: Operations.Failure["reason"], message: string): Operati
 /** One connection, which opens on demand. */
 class Lane {
   readonly #options: Options
-  readonly #maxSent: number
+  /** The units that may still be sent. */
+  #room: number
   /** The socket and the timer belong to the function, not to the call or the group member that first needs them. */
   readonly #asOwner = AsyncLocalStorage.snapshot()
-  readonly #queued: Array<Pending> = []
-  readonly #sent = new Map<number, Pending["done"]>()
+  readonly #queued = new Backlog<Pending>()
+  readonly #sent = new Map<number, Pick<Pending, "done" | "units">>()
   #connection: { readonly socket: Net.Socket; readonly idle: NodeJS.Timeout } | undefined
   #lastId = 0
 
-  constructor(options: Options, maxSent: number) {
+  constructor(options: Options, maxUnits: number) {
     this.#options = options
-    this.#maxSent = maxSent
+    this.#room = maxUnits
   }
 
   send(head: Operations.Head, value: Uint8Array, done: Pending["done"]): void {
@@ -54,17 +57,23 @@ class Lane {
       return done(failure("overloaded", `the instance has ${maxQueued} key-value operations waiting: await some first`))
     }
     const id = this.#lastId = (this.#lastId + 1) % 2 ** 30
-    if (this.#queued.push({ id, head: JSON.stringify(head), value, done }) === 1) setImmediate(this.#flush)
+    const key = head._tag === "Get" || head._tag === "List" ? undefined : head.key
+    const units = Operations.unitsOf(head)
+    this.#queued.add({ id, head: JSON.stringify(head), value, done, key, units, since: performance.now() })
+    if (this.#queued.length === 1) setImmediate(this.#flush)
   }
 
   readonly #flush = (): void => {
-    const frames = this.#queued.splice(0, this.#maxSent - this.#sent.size)
+    const frames = this.#queued.take(this.#room, performance.now())
     if (frames.length === 0) return
     const { socket } = this.#connection ??= this.#asOwner(() => ({
       socket: this.#connect(),
       idle: setTimeout(() => this.#sent.size === 0 && this.#close(), idleMs).unref()
     }))
-    for (const { done, id } of frames) this.#sent.set(id, done)
+    for (const { done, id, units } of frames) {
+      this.#sent.set(id, { done, units })
+      this.#room -= units
+    }
     Wire.write(socket.ref(), frames)
   }
 
@@ -108,15 +117,17 @@ class Lane {
   }
 
   #settle(id: number, result: Operations.Result): void {
-    this.#sent.get(id)?.(result)
+    const sent = this.#sent.get(id)
+    sent?.done(result)
     // Otherwise, each part of a long queue would wait out the store's retries in turn.
-    const isBacklogged = this.#sent.size === this.#maxSent
+    const isBacklogged = this.#room <= 0
     if (isBacklogged && result._tag === "Failure" && result.reason === "unavailable") this.#failQueued(result)
     this.#sent.delete(id)
+    this.#room += sent?.units ?? 0
   }
 
   #failQueued(result: Operations.Failure): void {
-    for (const { done } of this.#queued.splice(0)) done(result)
+    for (const { done } of this.#queued.take(Infinity, 0)) done(result)
   }
 
   #close(): void {

@@ -132,6 +132,11 @@ export const toPage = (page: KvLink.Page, parseJson: (text: string) => unknown =
 
 export const isRead = ({ _tag }: Head): boolean => _tag === "Get" || _tag === "List"
 
+const keysPerUnit = smallBytes / (KvLink.maxKeyBytes + KvLink.maxMetadataBytes)
+
+/** How many operations in flight this one counts as. */
+export const unitsOf = (head: Head): number => head._tag === "List" ? Math.ceil(head.limit / keysPerUnit) : 1
+
 /** The most memory that an operation's value can need. */
 export const bytesOf = (head: Head, size: number): number => head._tag === "Get" ? head.maxBytes ?? 0 : size
 

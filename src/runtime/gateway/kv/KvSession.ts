@@ -18,7 +18,6 @@ export const transferMs = 30_000
 /** The limit on a function's connections, and on its HTTP requests. */
 export const maxConnections = 1024
 
-const keysPerOperation = Operations.smallBytes / (KvLink.maxKeyBytes + KvLink.maxMetadataBytes)
 const unanswered = KvLink.failure("unavailable", "the node is shutting down or overloaded")
 
 /** The share that all of a function's instances on this node have in common. */
@@ -70,8 +69,7 @@ export class KvSession {
     const { largeBytes, reads, writes } = this.share
     const bytes = Operations.bytesOf(head, size)
     if (bytes <= Operations.smallBytes) {
-      const units = head._tag === "List" ? Math.ceil(head.limit / keysPerOperation) : 1
-      return (Operations.isRead(head) ? reads : writes).take(units, onAdmitted)
+      return (Operations.isRead(head) ? reads : writes).take(Operations.unitsOf(head), onAdmitted)
     }
     let releaseNode: Release | undefined
     const releaseOwn = largeBytes.take(bytes, () => {
