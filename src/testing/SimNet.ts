@@ -70,6 +70,7 @@ export class SimNet {
   onSend: ((from: string, to: string, bytes: Uint8Array, kind: "datagram" | "segment") => void) | undefined = undefined
   private readonly hosts = new Map<string, Host>()
   private readonly cuts = new Set<string>()
+  private readonly rejections = new Set<string>()
 
   constructor(world: World, conditions: Partial<Conditions> = {}) {
     this.world = world
@@ -111,6 +112,23 @@ export class SimNet {
   /** Restores all cut links and heals all partitions. */
   heal(): void {
     this.cuts.clear()
+    this.rejections.clear()
+  }
+
+  /** Refuses and resets the connections between two hosts, like a rejecting firewall, until `heal`. Datagrams still pass,
+   * unless the link is also cut.
+   * @internal */
+  reject(a: string, b: string): void {
+    this.rejections.add(`${a}>${b}`).add(`${b}>${a}`)
+    for (const [from, to] of [[a, b], [b, a]] as const) {
+      const streams = Array.from(this.hosts.get(from)?.streams ?? [])
+      for (const stream of streams) if (stream.peer?.host.ip === to) stream.reset("rejected")
+    }
+  }
+
+  /** @internal */
+  isRejected(from: string, to: string): boolean {
+    return this.rejections.has(`${from}>${to}`)
   }
 
   /** Whether traffic between two hosts is blocked in the given direction. */
@@ -307,6 +325,7 @@ const dial = (net: SimNet, host: Host, to: Address, openTimeoutMs: number): Sock
     const cancelTimeout = net.world.after(openTimeoutMs, () => settle("Timeout"))
     const refuse = () => net.world.after(net.latency(), () => net.at(host, () => settle("Refused")))
     net.world.after(net.latency(), () => {
+      if (net.isRejected(host.ip, to.host)) return void refuse()
       if (host.state === "down" || net.isCut(host.ip, to.host)) return
       const remote = net.hostOf(to.host)
       if (remote === undefined) return // an unknown host never responds
@@ -315,6 +334,7 @@ const dial = (net: SimNet, host: Host, to: Address, openTimeoutMs: number): Sock
       if (listener === undefined) return void refuse()
       net.world.after(net.latency(), () => {
         if (!open || host.state === "down" || net.isCut(to.host, host.ip)) return
+        if (net.isRejected(host.ip, to.host)) return void refuse()
         const [near, far] = SimStream.pair(net, host, remote)
         listener(far, { host: host.ip, port })
         settle(near)

@@ -9,6 +9,8 @@ import type { Handover } from "../../../../src/index.ts"
  * - `recovers`: within 15 seconds of the loss of most members, the survivors read and hold copies.
  * - `counts`: a former master counts as a member once it follows its successor.
  * - `outage`: a minority elects no master within `minorityTimeout`.
+ * - `burst`: concurrent reads share their fetches, and only those beyond the link's capacity fail.
+ * - `refusal`: a refused connection does not outweigh a member's answers to pings.
  * - `listed`: a store's listing has every write that a surviving member completed before it.
  * - `stale`: with one master, a read lags by at most `maxStaleness`.
  * - `absent`: no read misses what every member had before the fault.
@@ -38,6 +40,8 @@ export type Property =
   | "recovers"
   | "counts"
   | "outage"
+  | "burst"
+  | "refusal"
   | "listed"
   | "stale"
   | "absent"

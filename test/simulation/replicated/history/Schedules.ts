@@ -20,6 +20,8 @@ import {
   together,
   workersOf
 } from "./Control.ts"
+import * as Bursts from "./Bursts.ts"
+import * as Links from "./Links.ts"
 import * as Crashes from "./Crashes.ts"
 import * as Endings from "./Endings.ts"
 import * as Pauses from "./Pauses.ts"
@@ -173,7 +175,9 @@ export const steps = {
   ...Crashes.steps,
   ...Endings.steps,
   ...Pauses.steps,
-  ...Survivors.steps
+  ...Survivors.steps,
+  ...Bursts.steps,
+  ...Links.steps
 } satisfies Record<string, Step>
 
 export type Name = keyof typeof steps
@@ -274,7 +278,7 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
     const { beside, library = current, releases, seed, verbose = false } = options
     yield* TestClock.setTime(Date.UTC(2030, 0))
     // The election's timeout changes at 10 and 32 members.
-    const isLarge = seed % 5 === 0 && ["0.7.0", "current"].includes(library.release)
+    const isLarge = seed % 5 === 0 && ["0.7.0", "0.8.0", "current"].includes(library.release)
     const size = options.size ?? (isLarge ? seed % 25 === 0 ? 32 : 10 : [2, 3, 2, 4, 3, 5, 4][seed % 7] ?? 2)
     const isMixed = releases !== undefined || beside !== undefined
     const hasOptions = library.release !== "0.5.0" && releases === undefined

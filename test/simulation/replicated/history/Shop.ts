@@ -9,6 +9,7 @@ export interface Value {
   readonly n: number
   readonly plan?: "free" | "team"
   readonly mfa?: boolean
+  readonly padding?: string
 }
 
 export class Stock extends Context.Service<Stock, SharedMap.SharedMap<Value>>()("Stock") {}
@@ -18,7 +19,8 @@ const schemas: Record<"wide" | "narrow", Schema.Codec<Value>> = {
   wide: Schema.Struct({
     n: Schema.Int,
     plan: Schema.optionalKey(Schema.Literals(["free", "team"])),
-    mfa: Schema.optionalKey(Schema.Boolean)
+    mfa: Schema.optionalKey(Schema.Boolean),
+    padding: Schema.optionalKey(Schema.String)
   }),
   narrow: Schema.Struct({ n: Schema.Int, plan: Schema.optionalKey(Schema.Literal("free")) })
 }
@@ -145,7 +147,7 @@ const callsOf = (load: Workload, client: Client, map: Stock["Service"]) => {
     Effect.suspend(() => remove(removable()))
   ]
   if (load.release !== "0.5.0") routine.push(count, confirm, expire)
-  if (["0.7.0", "current"].includes(load.release)) routine.push(lease, lease)
+  if (["0.7.0", "0.8.0", "current"].includes(load.release)) routine.push(lease, lease)
   return { add, count, remove, removable, routine, write }
 }
 
