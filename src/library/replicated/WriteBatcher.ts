@@ -40,6 +40,9 @@ export const make = <A>(send: Send<A>): Batcher<A> => {
       queued = queued.filter(({ request }) => request.isAwaited)
       return queued.map(({ request }) => request.latest?.() ?? request.write)
     }).pipe(Effect.ensuring(Effect.sync(() => --inFlight === 0 && idle.openUnsafe())))
+    // The call that fills a batch runs it, and a local master responds at once. If the other calls ended within that one,
+    // an `Effect.forEach` around them would be reentered, and would repeat one item and skip the next.
+    yield* Effect.yieldNow
     for (const [at, entry] of queued.entries()) {
       const outcome = outcomes[at]
       entry.completeUnsafe(
