@@ -145,7 +145,15 @@ const Ask = Schema.Struct({
 })
 export type Ask = typeof Ask.Type
 
-const Found = Schema.Struct({ mark: Schema.String, text: Text, ttl })
+const Found = Schema.Struct({
+  mark: Schema.String,
+  text: Text,
+  ttl,
+  /** The values of the first of the request's other keys. A replica before 0.9.0 ignores those keys. */
+  others: Schema.optionalKey(Schema.Array(Schema.Struct({ text: Text, ttl })))
+})
+export type Found = typeof Found.Type
+
 const name = Schema.String
 const writeError = Schema.Union([NotMaster, PartUnavailable])
 
@@ -154,7 +162,11 @@ export const rpcs = [
   Rpc.make("StateStatus", { payload: Ask, success: Schema.NullOr(Status) }),
   /** Streams the changes since `version`, or a snapshot if the receiver no longer has them, and then each batch. */
   Rpc.make("StateFollow", { payload: Follow, success: RpcSchema.Stream(Frame, PartUnavailable) }),
-  Rpc.make("StateGet", { payload: { name, key: Schema.String }, success: Found, error: PartUnavailable }),
+  Rpc.make("StateGet", {
+    payload: { name, key: Schema.String, others: Schema.optionalKey(Schema.Array(Schema.String)) },
+    success: Found,
+    error: PartUnavailable
+  }),
   /** Applies writes in one step, so that a handover cannot make their sender repeat some of them. */
   Rpc.make("StateWrite", {
     payload: { name, sender: Sender, writes: Schema.Array(Write) },
@@ -169,7 +181,7 @@ export const rpcs = [
 export interface Handlers {
   readonly status: (from: Run, request: Ask) => Effect.Effect<Status>
   readonly follow: (from: Run, request: Follow) => Stream.Stream<Frame, PartUnavailable>
-  readonly get: (key: string) => Effect.Effect<typeof Found.Type, PartUnavailable>
+  readonly get: (key: string, others?: ReadonlyArray<string>) => Effect.Effect<Found, PartUnavailable>
   readonly write: (
     from: Run,
     writes: ReadonlyArray<Write>,

@@ -28,7 +28,7 @@ export const handlers = (actor: ClusterActor["Service"]) => {
       ),
     StateFollow: (request) =>
       Stream.unwrap(Effect.map(open(request.name), ({ from, state }) => state.follow(from, request))),
-    StateGet: ({ key, name }) => Effect.flatMap(open(name), ({ state }) => state.get(key)),
+    StateGet: ({ key, name, others }) => Effect.flatMap(open(name), ({ state }) => state.get(key, others)),
     StateWrite: ({ name, sender, writes }) =>
       Effect.flatMap(open(name), ({ from, state }) => state.write(from, writes, sender)),
     StateSet: ({ entries, name }) =>

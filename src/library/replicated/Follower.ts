@@ -130,7 +130,10 @@ export class Follower {
           Feed.install(holder, batch, true)
           return !this.isLagging || (batch._tag === "Changes" && batch.entries.length > 0)
         })
-    ).pipe(Effect.ensuring(Effect.sync(() => this.cacheSource = undefined)))
+    ).pipe(Effect.ensuring(Effect.sync(() => {
+      this.cacheSource = undefined
+      holder.notify()
+    })))
   }
 
   /** Loads the master's state for a handover. If `mark` is set, the master has paused writes at that mark. */

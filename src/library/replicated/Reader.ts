@@ -4,11 +4,9 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as PriorityLane from "../actor/PriorityLane.ts"
-import type { PartUnavailable } from "../cluster/ClusterError.ts"
-import * as Version from "../cluster/state/Version.ts"
-import type { Run } from "../swim/Member.ts"
 import { type Chunk, Cursor } from "./Cursor.ts"
 import * as Entries from "./Entries.ts"
+import { Fetcher } from "./Fetcher.ts"
 import type { Follower } from "./Follower.ts"
 import type { Holder } from "./Holder.ts"
 import type { Master } from "./Master.ts"
@@ -29,7 +27,6 @@ export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
 
 /** In milliseconds. */
 const readTimeout = 5000
-const getTimeout = "1 second"
 /** Decoding this many characters blocks the event loop for only a few milliseconds. */
 const chunkSize = 32 * 1024
 
@@ -46,9 +43,11 @@ export class Reader {
   /** The results of reads from the master. They keep later reads from going back, and are never restored. */
   readonly seen = new OwnWrites()
   private readonly part: Part
+  private readonly fetcher: Fetcher
 
   constructor(part: Part) {
     this.part = part
+    this.fetcher = new Fetcher(part.holder, () => part.follower.cacheSource)
   }
 
   /** Subscribes a worker to its replica. */
@@ -70,7 +69,8 @@ export class Reader {
     const { version } = this.part.holder.table
     const written = this.own.get(key, version)
     const read = this.seen.get(key, version)
-    return written === undefined || (read !== undefined && read.entry.sequence >= written.entry.sequence)
+    // A master before 0.9.0 can give a read the stamp of the next write. A later read with that stamp has the same value.
+    return written === undefined || (read !== undefined && read.entry.sequence > written.entry.sequence)
       ? read
       : written
   }
@@ -96,45 +96,28 @@ export class Reader {
   }
 
   read(key: string): Effect.Effect<Entries.Entry, NoCopy> {
-    const { follower, holder } = this.part
-    const isMiss = () => this.isReadable(holder.now()) && this.ahead(key) === undefined
-    const attempt: Effect.Effect<Entries.Entry> = Effect.suspend(() => {
-      const entry = this.peek(key)
-      const source = follower.cacheSource
-      if (entry !== undefined) return Effect.succeed(entry)
-      if (source !== undefined && isMiss()) {
-        return Effect.catch(this.fetch(source, key), () => Effect.delay(attempt, 50))
-      }
-      const canAnswer = () => this.peek(key) !== undefined || (follower.cacheSource !== undefined && isMiss())
-      return Effect.andThen(holder.until(canAnswer), attempt)
-    })
     return Effect.suspend(() => {
       this.start()
       const entry = this.peek(key)
-      return entry !== undefined
-        ? Effect.succeed(entry)
-        : Effect.timeoutOrElse(attempt, { duration: readTimeout, orElse: () => this.unavailable() })
+      if (entry !== undefined) return Effect.succeed(entry)
+
+      const found = this.find(key, this.part.holder.now() + readTimeout)
+      return Effect.timeoutOrElse(found, { duration: readTimeout, orElse: () => this.unavailable() })
     })
   }
 
-  /** Reads from the replica, and waits for the cache to reach the same version, so that no later read can go back. */
-  private fetch(source: Run, key: string): Effect.Effect<Entries.Entry, PartUnavailable> {
-    const { holder } = this.part
-    return Effect.gen(function*() {
-      const began = holder.now()
-      const { mark, text, ttl } = yield* holder.call(
-        source,
-        getTimeout,
-        (client) => client.StateGet({ name: holder.name, key })
-      )
-      const version = Version.fromMark(mark, undefined)
-      const isCaughtUp = () => Version.contains(holder.table.version, version)
-      yield* holder.until(() => isCaughtUp() || holder.now() - began > 1000)
-      if (!isCaughtUp()) return yield* holder.fail(`is ahead on ${source.id}`, true)
-      const entry = Entries.make(key, text, Entries.absent(key), ttl === undefined ? undefined : began + ttl)
-      holder.table.cache(entry, mark)
-      return entry
+  /** Waits until this member or its replica can answer. */
+  private find(key: string, deadline: number): Effect.Effect<Entries.Entry> {
+    const { follower, holder } = this.part
+    const isMiss = () =>
+      follower.cacheSource !== undefined && this.isReadable(holder.now()) && this.ahead(key) === undefined
+    const attempt: Effect.Effect<Entries.Entry> = Effect.suspend(() => {
+      const entry = this.peek(key)
+      if (entry !== undefined) return Effect.succeed(entry)
+      if (!isMiss()) return Effect.andThen(holder.until(() => this.peek(key) !== undefined || isMiss()), attempt)
+      return Effect.flatMap(this.fetcher.fetch(key, deadline), (fetched) => fetched ? Effect.succeed(fetched) : attempt)
     })
+    return attempt
   }
 
   private unavailable(): NoCopy {
@@ -142,6 +125,8 @@ export class Reader {
     const seconds = Math.round((holder.now() - holder.table.confirmedAt) / 1000)
     const problem = holder.transfers.loading > 0
       ? "is still loading on this member"
+      : this.fetcher.isBusy && this.isReadable(holder.now())
+      ? "has more reads waiting than its replica can answer in time"
       : seconds === Infinity
       ? "has no reachable copy yet"
       : `was last known to be current ${seconds} s ago`

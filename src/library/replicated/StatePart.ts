@@ -17,8 +17,8 @@ import type { Handlers } from "../cluster/StateRpc.ts"
 import * as LibraryLog from "../membership/LibraryLog.ts"
 import { Departure } from "./Departure.ts"
 import type * as Duty from "./Duty.ts"
-import * as Entries from "./Entries.ts"
 import * as Feed from "./Feed.ts"
+import * as Fetcher from "./Fetcher.ts"
 import { Follower } from "./Follower.ts"
 import type { Forwarder } from "./Forwarder.ts"
 import { Holder, type Loss, mapSuffix, wholeKey } from "./Holder.ts"
@@ -199,16 +199,11 @@ const handlersOf = (part: StatePart): Handlers => {
       if (request.purpose !== "replica") return send(() => request.purpose === "recovery" || !master.hasRole)
       return Stream.unwrap(Effect.map(master.offer(from, request.version ?? Version.initial), (is) => send(() => is)))
     },
-    get: (key) =>
+    get: (key, others = []) =>
       Effect.suspend(() => {
         const { held } = holder.table
-        const entry = holder.table.get(key)
-        const now = holder.now()
-        return held === undefined || master.hasRole ? Effect.fail(Feed.refusal(holder)) : Effect.succeed({
-          mark: Version.mark(held),
-          text: Entries.textAt(entry, now),
-          ttl: entry && Entries.ttlAt(entry, now)
-        })
+        if (held === undefined || master.hasRole) return Effect.fail(Feed.refusal(holder))
+        return Effect.succeed(Fetcher.answer(holder, held, key, others))
       }),
     write: (from, writes, sender) => {
       holder.hear(sender?.usage)

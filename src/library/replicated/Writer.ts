@@ -47,7 +47,7 @@ export class Writer {
   }
 
   /** A version that covers this has the key's latest write. That is the write's own stamp, unless it was restored or has
-   * left no entry. */
+   * left no entry. The key's next write gets a higher stamp, so that a member can tell which came first. */
   positionOf(key: string): Version.Dot {
     const { held } = this.holder.table
     const entry = this.get(key)
@@ -55,7 +55,9 @@ export class Writer {
       (entry.writer === this.last.writer || Version.covers(held, entry))
     if (isTracked) return { writer: entry.writer, sequence: entry.sequence }
     const [writer, sequence] = held?.writers[0] ?? ["", 0]
-    return this.last.sequence > this.published ? this.last : { writer, sequence }
+    const position = this.last.sequence > this.published ? this.last : { writer, sequence }
+    this.observe(position.sequence)
+    return position
   }
 
   observe(sequence: number): void {

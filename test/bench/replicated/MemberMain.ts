@@ -27,8 +27,9 @@ const countReads = Effect.map(RunningManager.get, ({ actor }) => {
   const { get } = state ?? {}
   Object.assign(state ?? {}, {
     get: (
-      key: string
-    ) => (served[actor.peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++, get?.(key))
+      key: string,
+      others?: ReadonlyArray<string>
+    ) => (served[actor.peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++, get?.(key, others))
   })
   return served
 })
