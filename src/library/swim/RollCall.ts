@@ -17,6 +17,7 @@ import * as Outgoing from "./Outgoing.ts"
 import * as Probe from "./Probe.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Rumor from "./Rumor.ts"
+import * as Suspicion from "./Suspicion.ts"
 import * as Sync from "./Sync.ts"
 
 const sampleSize = 16
@@ -181,6 +182,9 @@ export const advance = (core: Core.Core): ReadonlyArray<Core.Suspicion> => {
 
 /** The network may have healed since the last pings, so the postponed suspects get one more. */
 const end = (core: Core.Core, self: Core.RollCall): void => {
+  // Most peers have missed a full round, so the silence was an outage. After a shorter roll call, a restart would keep a
+  // failed leader from ever being declared dead.
+  if (self.round > fullRound) Suspicion.restartAll(core)
   if (self.isEnding || self.postponed.size === 0) core.rollCall = undefined
   else pingSilent(core, self)
   // As in `conclude`. Otherwise, slow probes would add to the wait in the next outage.
@@ -227,7 +231,8 @@ export const onAck = (core: Core.Core, seq: number): void => {
   if (peer !== undefined) peer.acked = true
 }
 
-/** Handles a refused stream for the ping `seq`, which proves that the peer has exited. */
+/** Handles a refused stream for the ping `seq`, which a silent peer gives only if it has exited or is behind a
+ * rejecting firewall. */
 export const onRefused = (core: Core.Core, seq: number): void => {
   const self = core.rollCall
   const peer = self?.called.get(seq)

@@ -98,6 +98,17 @@ export const resume = (core: Core.Core): void => {
   }
 }
 
+/** Gives every suspect its full time again, because it could not refute the suspicion while this member was cut off. */
+export const restartAll = (core: Core.Core): void => {
+  for (const self of core.suspicions.values()) {
+    self.start = core.now
+    self.deadline = self.start + timeout(self)
+    self.due = false
+    self.asked = -1
+    schedule(core, self)
+  }
+}
+
 export interface TimerOptions {
   /** Pings the suspect and asks a few peers about it, before it is declared dead. */
   readonly ask: (self: Core.Suspicion) => void
