@@ -164,6 +164,15 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
   return shell
 })
 
+/** Among several witnesses, a refusal only brings forward the verdict of a short silence. Where it would also skip a
+ * safeguard against a second master, the master must not be answering pings. */
+const reportRefusal = Effect.fnUntraced(function*({ mailbox, membership, state }: Shell, target: Run) {
+  const { minTimeout, needsMajority, witnesses } = state.election
+  const isDecisive = witnesses.length <= 1 || needsMajority || minTimeout > 0
+  if (isDecisive && membership.answers !== undefined && (yield* membership.answers(target))) return
+  yield* mailbox.post({ _tag: "WatchEnded", target, refused: true })
+})
+
 export const make = Effect.fnUntraced(function*(options: Options) {
   const shell = yield* makeShell(options)
   const { clock, mailbox, scope, self, tiers } = shell
@@ -172,6 +181,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     self,
     peerOf: (run) => peerOf(shell, run),
     post,
+    refused: (master) => reportRefusal(shell, master),
     repeated: (beat) => mailbox.repeated(beat, Alarm.monotonicMillis(clock)),
     heard: (from, reign, answer) => HandoverParts.heard(shell.parts, from, reign, answer)
   }

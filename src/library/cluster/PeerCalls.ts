@@ -29,6 +29,8 @@ export interface Directory {
   readonly self: Run
   readonly peerOf: (run: Run) => Peers.Peer | undefined
   readonly post: (input: LocalEvent) => Effect.Effect<void>
+  /** Reports that the master's address has refused a connection. */
+  readonly refused: (master: Run) => Effect.Effect<void>
   /** Reports an unchanged heartbeat from the master. */
   readonly repeated: (beat: Beat) => void
   /** Reports a member's response to a reign announcement, or undefined if it was unreachable. */

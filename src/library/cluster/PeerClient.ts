@@ -5,6 +5,7 @@ import * as Cause from "effect/Cause"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Result from "effect/Result"
 import type * as Rpc from "effect/rpc/Rpc"
 import { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
@@ -12,6 +13,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Peers from "../peers/Peers.ts"
 import { ClusterManager } from "./ClusterManager.ts"
+import * as ManagerInternals from "./ManagerInternals.ts"
 import * as PeerAddress from "./PeerAddress.ts"
 import type { MemberView } from "./state/ClusterView.ts"
 import { Unreachable } from "./Unreachable.ts"
@@ -26,7 +28,13 @@ export const summarize = ({ detail, reason }: Unreachable): string => {
 }
 
 /** A member to look up in the current view, or one specific process. */
-export type Target = ({ readonly id: string } | { readonly member: MemberView }) & Pick<Peers.Peer, "lane" | "unshared">
+export type Target =
+  & ({ readonly id: string } | { readonly member: MemberView })
+  & Pick<Peers.Peer, "lane" | "unshared">
+  & {
+    /** Reports `Refused` only if the member does not answer pings either. Set it if an exit lowers a guarantee. */
+    readonly confirmsExit?: boolean | undefined
+  }
 
 const idOf = (target: Target): string => "id" in target ? target.id : target.member.id
 
@@ -60,28 +68,31 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   group: RpcGroup.RpcGroup<Rpcs>,
   include: (member: MemberView) => boolean = () => true
 ) {
-  const { view } = yield* ClusterManager
+  const cluster = yield* ClusterManager
+  const answers = (yield* ManagerInternals.find(cluster))?.actor.membership.answers
   const clients = yield* Peers.clientsOf(group)
   const connect: PeerClient<Rpcs>["connect"] = Effect.fnUntraced(function*(target) {
     const id = idOf(target)
     const found = "member" in target
       ? target.member
-      : (yield* view).members.find((each) => each.id === id && include(each))
+      : (yield* cluster.view).members.find((each) => each.id === id && include(each))
     const peer = found && PeerAddress.peerOf(found)
-    if (peer === undefined) {
+    if (found === undefined || peer === undefined) {
       const detail = "the node is not a cluster member, or has no RPC address"
       return yield* new Unreachable({ id, reason: "NoAddress", detail })
     }
-    return yield* Effect.mapError(
-      clients({ ...peer, lane: target.lane, unshared: target.unshared }),
-      ({ detail, reason }) =>
-        new Unreachable({
-          id,
-          reason: reason === "Refused" ? reason : "Dial",
-          detail,
-          isDialTimeout: reason === "Timeout"
-        })
-    )
+
+    const result = yield* Effect.result(clients({ ...peer, lane: target.lane, unshared: target.unshared }))
+    if (Result.isSuccess(result)) return result.success
+
+    const { detail, reason } = result.failure
+    const isInDoubt = reason === "Refused" && target.confirmsExit === true && found.status !== "dead"
+    if (isInDoubt && answers !== undefined && (yield* answers(found))) {
+      const advice = `${detail} refuses connections, although the node answers pings; check its firewall`
+      return yield* new Unreachable({ id, reason: "Dial", detail: advice })
+    }
+    const isDialTimeout = reason === "Timeout"
+    return yield* new Unreachable({ id, reason: reason === "Refused" ? reason : "Dial", detail, isDialTimeout })
   })
   const call: PeerClient<Rpcs>["call"] = (target, use) => {
     const id = idOf(target)

@@ -2,8 +2,8 @@
 import * as Schema from "effect/Schema"
 
 /** A call ended without a result. After `Timeout`, `Closed`, `Interrupted` or `Defect`, the peer may have processed the
- * request, so only idempotent requests are safe to retry. `Refused` means that the peer's process has exited, and
- * `Unsupported` that its release does not have this RPC. */
+ * request, so only idempotent requests are safe to retry. `Refused` suggests that the peer's process has exited, and
+ * `Unsupported` means that its release does not have this RPC. */
 export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
   id: Schema.String,
   reason: Schema.Literals([

@@ -28,6 +28,7 @@ import type * as Broadcast from "./Broadcast.ts"
 import type * as Changes from "./Changes.ts"
 import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
+import * as ExitChecks from "./ExitChecks.ts"
 import { MessageSender } from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
@@ -158,6 +159,9 @@ export interface Service extends Added<Merging> {
   /** Probes a peer out of turn, because a call that this member depends on has failed.
    * @internal */
   readonly check?: (peer: Run) => void
+  /** Whether a peer that has refused a connection still answers pings. It takes less than a probe's timeout.
+   * @internal */
+  readonly answers?: (peer: Run) => Effect.Effect<boolean>
   /** Whether `minorityTimeout` is set.
    * @internal */
   readonly waitsAsMinority?: boolean
@@ -267,6 +271,7 @@ const make = Effect.fnUntraced(function*(
     isStranded: () => Swim.isStranded(swim),
     follow: (key, leader, replicas) => RollCall.follow(swim, key, leader, replicas),
     check: (peer) => RollCall.check(swim, peer),
+    answers: yield* ExitChecks.make(shell),
     waitsAsMinority: swim.minorityTimeout > 0,
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
     ready: Deferred.await(signals.ready),

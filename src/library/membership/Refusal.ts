@@ -1,4 +1,4 @@
-/** Recognizes a refused connection, which shows that the peer's process has exited. */
+/** Recognizes a refused connection, which suggests that the peer's process has exited. */
 import * as Predicate from "effect/Predicate"
 import type * as Socket from "effect/socket/Socket"
 

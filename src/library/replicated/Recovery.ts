@@ -60,8 +60,25 @@ export class Recovery {
       [...topology.nodes.values()].some(({ bootId, member }) => bootId === replaced && member.status === "left")
     )
     const also = [...(hasLeft ? [replaced] : []), ...(table.entries ? [] : this.keepers.map(({ bootId }) => bootId))]
-    return Inquiry.askAll(holder, actor.peek((cluster) => Outlook.others(cluster, new Set(also))))
+    return Effect.flatMap(
+      Inquiry.askAll(holder, actor.peek((cluster) => Outlook.others(cluster, new Set(also)))),
+      (replies) =>
+        table.entries !== undefined || Survey.copiesOf(replies).length > 0
+          ? Effect.succeed(replies)
+          : Effect.forEach(replies, (reply) => this.confirmExit(reply), { concurrency: 64 })
+    )
   })
+
+  /** A firewall refuses connections too, so a keeper's refusal does not justify an empty state while it answers pings. If
+   * the firewall rejects those as well, only `minorityTimeout` tells this member to expect an outage. */
+  private confirmExit(reply: Survey.Reply): Effect.Effect<Survey.Reply> {
+    const { answers, waitsAsMinority = false } = this.holder.actor.membership
+    const { _tag, member } = reply
+    if (_tag !== "Exited" || !this.keepers.some(({ bootId }) => bootId === member.bootId)) return Effect.succeed(reply)
+
+    const mayBeRunning = waitsAsMinority || answers === undefined ? Effect.succeed(waitsAsMinority) : answers(member)
+    return Effect.map(mayBeRunning, (yes) => yes ? { _tag: "Silent", member } : reply)
+  }
 
   /** Copies from the other members until none has anything that this one lacks, and then starts to serve. */
   run(duty: Duty.Recovering): Effect.Effect<void> {

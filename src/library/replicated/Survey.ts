@@ -28,7 +28,7 @@ export interface Answer {
   readonly reign: { readonly epoch: number; readonly bootId: BootId } | null | undefined
 }
 
-/** `Without` means that the member cannot hold the state, and `Exited` that its process is known to have ended. */
+/** `Without` means that the member cannot hold the state, and `Exited` that its address refuses connections. */
 export type Reply = { readonly member: Run } & (Answer | { readonly _tag: "Without" | "Exited" | "Silent" })
 
 export type Answered = Extract<Reply, Answer>

@@ -78,6 +78,15 @@ export interface CalledPeer extends Member.Run {
   dialed: boolean
 }
 
+export interface ExitCheck {
+  readonly peer: Member.Run
+  /** Whether the next step sends a ping. */
+  isDue: boolean
+  /** 0 until the first ping. */
+  seq: number
+  acked: boolean
+}
+
 export interface RollCall {
   /** The leaders that this member followed when the roll call began. */
   readonly leaders: ReadonlyArray<Member.Run>
@@ -275,6 +284,7 @@ export interface Core {
   readonly replicas: Map<string, ReadonlyArray<Member.Run>>
   /** The peers to probe in the next step. */
   readonly unchecked: Map<Member.BootId, Member.Run>
+  readonly exitChecks: Set<ExitCheck>
   /** How long a roll call waits for a leader while most peers are silent too, or 0. */
   readonly minorityTimeout: number
   rollCall: RollCall | undefined
@@ -461,6 +471,7 @@ const makeProbingState = () => ({
   leaders: new Map(),
   replicas: new Map(),
   unchecked: new Map(),
+  exitChecks: new Set<ExitCheck>(),
   rollCall: undefined
 })
 

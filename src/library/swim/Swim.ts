@@ -8,6 +8,7 @@ import * as Broadcasts from "./Broadcasts.ts"
 import * as Burst from "./Burst.ts"
 import * as Core from "./Core.ts"
 import * as Direct from "./Direct.ts"
+import * as ExitCheck from "./ExitCheck.ts"
 import * as Flaps from "./Flaps.ts"
 import * as Flush from "./Flush.ts"
 import * as Gossip from "./Gossip.ts"
@@ -216,6 +217,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
     }
   }
   if (core.unchecked.size > 0) RollCall.probeUnchecked(core)
+  if (core.exitChecks.size > 0) ExitCheck.sendDue(core)
   if (core.healed !== undefined) Recovery.heal(core)
   if (core.settle) Recovery.settle(core)
   if (core.checkSeeds) SeedSearch.schedule(core)
@@ -358,6 +360,7 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
       const row = core.probes.get(message.seq)?.row
       Probe.onAck(core, message.seq, "datagram")
       RollCall.onAck(core, message.seq)
+      ExitCheck.onAck(core, message.seq)
       if (row !== undefined) Recovery.compare(core, message.digest, row)
       return
     }

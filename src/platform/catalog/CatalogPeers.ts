@@ -127,7 +127,7 @@ export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peer
       const ask = Effect.ignore(progress.follow(call(target, (client) => client.CatalogProgress())))
       const following = Effect.forever(Effect.delay(ask, Math.min(pollMs, Duration.toMillis(within) / 8)))
       const id = "id" in target ? target.id : target.member.id
-      const request = Effect.retry(call(target, use), {
+      const request = Effect.retry(call({ ...target, confirmsExit: true }, use), {
         while: mayBeExiting,
         schedule: Schedule.exponential(10),
         times: 3

@@ -19,7 +19,7 @@ export const needed = (others: number, absent: number): number => Math.min(other
 export const isDiskFailure = (error: { readonly _tag: string; readonly disk?: boolean } | undefined): boolean =>
   error?._tag === "NoCopy" && error.disk === true
 
-/** Whether a peer refused the connection, which proves that its process has ended. */
+/** Whether a peer's process has ended, if the call had `confirmsExit`. */
 export const hasExited = (error: { readonly _tag: string; readonly reason?: string }): boolean =>
   error._tag === "Unreachable" && error.reason === "Refused"
 

@@ -40,6 +40,12 @@ describe("the history of a replicated map", () => {
   /** These steps need enough members, or the options that a seed selects. */
   const setups: Partial<Record<Schedules.Name, Schedules.Options>> = {
     pause: { seed: 4, size: 10 },
+    "read-burst": { seed: 3, size: 5 },
+    "read-flood": { seed: 3, size: 5 },
+    firewall: { seed: 11, size: 4 },
+    "tcp-firewall": { seed: 1, size: 2 },
+    "half-healed": { seed: 3, size: 4 },
+    flap: { seed: 11, size: 5 },
     resume: { seed: 3, size: 10 },
     unanswered: { seed: 1, size: 3 },
     "former-master": { seed: 4, size: 3 },
@@ -71,7 +77,7 @@ describe("the history of a replicated map", () => {
       assert.deepStrictEqual(yield* run(Effect.all([read, increment, read])), [Option.none(), 1, Option.some("1")])
     }).pipe(Effect.provide(Logger.layer([]))))
 
-  for (const release of ["0.5.0", "0.6.0", "0.7.0"] as const) {
+  for (const release of ["0.5.0", "0.6.0", "0.7.0", "0.8.0"] as const) {
     it.live(`holds through a rolling deploy from ${release}, and back`, () =>
       Effect.flatMap(
         Effect.promise(() => Previous.load(release)),

@@ -364,6 +364,24 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "ttl >= 0 ? start + ttl : undefined",
     "undefined"
   ),
+  // The master avoids the tie, and the member breaks it for a master that does not.
+  "read-wins-tie": {
+    only: "same-tick",
+    violates: "own-write",
+    edits: [
+      { file: "src/library/replicated/Writer.ts", original: "this.observe(position.sequence)", replacement: "" },
+      { file: "src/library/replicated/Reader.ts", original: "sequence > written", replacement: "sequence >= written" }
+    ]
+  },
+  "calls-end-within-a-call": mutant("write-burst", "burst", "replicated/WriteBatcher", "yield* Effect.yieldNow", ""),
+  "reads-not-shared": mutant("read-burst", "burst", "replicated/Fetcher", "this.fetches.get(key) ?? ", ""),
+  "reads-unbounded": mutant("read-flood", "burst", "replicated/FetchQueue", " && this.inFlight < this.window", ""),
+  "late-reads-fetched": mutant("read-flood", "burst", "replicated/FetchQueue", "Math.max(0, first)", "0"),
+  "new-reads-wait": mutant("read-flood", "burst", "replicated/FetchQueue", "++this.turns % 3 === 0", "false"),
+  "refusal-elects": mutant("tcp-firewall", "refusal", "cluster/ClusterActor", "isDecisive && ", "false && "),
+  "refusal-empties": mutant("half-healed", "absent", "replicated/Recovery", "answers(member)", "Effect.succeed(false)"),
+  "firewall-empties": mutant("firewall", "absent", "replicated/Recovery", "waitsAsMinority || ", ""),
+  "stale-suspicions-expire": mutant("flap", "outage", "swim/RollCall", "self.round > fullRound", "false"),
   "stream-skips-removals": mutant(
     "rolling",
     "stream",
@@ -376,6 +394,14 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
 const sizes: Readonly<Record<string, number>> = {
   "empty-beside-keepers": 4,
   "read-before-merge": 3,
+  "reads-not-shared": 5,
+  "reads-unbounded": 5,
+  "late-reads-fetched": 5,
+  "new-reads-wait": 5,
+  "refusal-elects": 2,
+  "refusal-empties": 4,
+  "firewall-empties": 4,
+  "stale-suspicions-expire": 5,
   "short-pause-unnoticed": 10,
   "old-tombstone-loses": 5
 }

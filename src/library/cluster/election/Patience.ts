@@ -2,7 +2,7 @@
  *
  * Replacing a master that is merely slow adds work to a cluster that already has too much. A witness therefore measures
  * how late heartbeats arrive and how late its own timers fire, and backs off further after a needless failover. None of
- * this delays a failover after a refused connection, which proves that the master has exited. */
+ * this delays a failover after a refused connection, which suggests that the master has exited. */
 
 /** The timeout allows for a delay this many times as long as the longest recent one. */
 const margin = 4

@@ -115,7 +115,7 @@ export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, 
 /** Interrupts without waiting, so that a stalled connection cannot block the actor. */
 const stop = (handle: FiberHandle.FiberHandle): Effect.Effect<unknown> => FiberHandle.run(handle, Effect.void)
 
-/** Why the heartbeat stream ended. `refused` indicates that the master's process has exited. */
+/** Why the heartbeat stream ended. `refused` suggests that the master's process has exited. */
 type End = "refused" | "closed" | "silent" | "resigned"
 
 /** Subscribes to the master's heartbeats. After a disconnect, checks whether the master's process has exited and
@@ -129,7 +129,7 @@ const watch = Effect.fnUntraced(function*(
   let quick = 0
   while (true) {
     const end = yield* listen(directory, calls, target, reign)
-    if (end === "refused") yield* directory.post({ _tag: "WatchEnded", target, refused: true })
+    if (end === "refused") yield* directory.refused(target)
     quick = end === "closed" ? quick + 1 : 0
     yield* Effect.sleep(quick > 0 && quick <= quickRetries ? quickRetry : retryInterval)
   }
@@ -147,13 +147,11 @@ const listen = (
     return Effect.scoped(Effect.gen(function*() {
       const client = yield* calls.clientOf(peer)
       const gone = yield* Effect.forkScoped(
-        Effect.tap(calls.ended(peer), (gone) =>
-          gone ? directory.post({ _tag: "WatchEnded", target, refused: true }) : Effect.void),
+        Effect.tap(calls.ended(peer), (gone) => gone ? directory.refused(target) : Effect.void),
         { startImmediately: true }
       )
       let last: Parameters<PeerCalls.Directory["repeated"]>[0] | undefined
-      const again = () =>
-        last !== undefined && directory.repeated(last)
+      const again = () => last !== undefined && directory.repeated(last)
       yield* calls.listen(peer, again)
       const beats = Stream.runForEach(
         client.ClusterBeat({ reign, brief: true }),

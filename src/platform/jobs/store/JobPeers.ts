@@ -50,7 +50,7 @@ export const make: Effect.Effect<JobPeers, never, ClusterManager | Peers.Peers> 
   const call: JobPeers["call"] = (id, use) =>
     Effect.mapError(
       // A separate connection keeps large jobs from delaying the control plane.
-      client.call({ id, lane: "jobs" }, use<unknown>),
+      client.call({ id, lane: "jobs", confirmsExit: true }, use<unknown>),
       (error) => isUnreachable(error) ? error : new Unreachable({ id, reason: "Defect", detail: String(error) })
     )
   return {

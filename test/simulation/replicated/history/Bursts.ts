@@ -55,6 +55,16 @@ export const steps = {
     conditions.latency = latency
     return true
   }),
+  /** More concurrent writes than fit in a batch. */
+  "write-burst": Effect.fnUntraced(function*(shop, master) {
+    const { run } = shop.member(shop.below(2) === 0 ? master : pick(shop, all(shop)))
+    const keys = Array.from({ length: 1100 }, () => `brief ${++shop.load.last}`)
+    yield* run(Effect.forEach(keys, (key) => set(key, { n: 1 }), { concurrency: 256 + 50 * shop.below(2) }))
+    const found = yield* run(Effect.forEach(keys, get, { concurrency: 256 }))
+    if (found.includes(undefined)) shop.history.violate("burst", `${keys[found.indexOf(undefined)]} was never written`)
+    yield* run(together(keys, remove))
+    return true
+  }),
   /** The link has time for all of the reads. */
   "read-burst": overSlowLink(
     81,

@@ -9,7 +9,7 @@ import type { Handover } from "../../../../src/index.ts"
  * - `recovers`: within 15 seconds of the loss of most members, the survivors read and hold copies.
  * - `counts`: a former master counts as a member once it follows its successor.
  * - `outage`: a minority elects no master within `minorityTimeout`.
- * - `burst`: concurrent reads share their fetches, and only those beyond the link's capacity fail.
+ * - `burst`: concurrent writes all apply. Reads share their fetches, and only those beyond the link's capacity fail.
  * - `refusal`: a refused connection does not outweigh a member's answers to pings.
  * - `listed`: a store's listing has every write that a surviving member completed before it.
  * - `stale`: with one master, a read lags by at most `maxStaleness`.

@@ -32,6 +32,17 @@ export const steps = {
     yield* shop.cluster.heal
     return false
   }),
+  /** A worker has been cut off for long enough to become master. Then only its pings get through. */
+  "half-healed": Effect.fnUntraced(function*(shop) {
+    const side = (yield* workersOf(shop)).slice(-1)
+    yield* split(shop, side)
+    yield* pass(shop, 20_000)
+    yield* shop.cluster.heal
+    reject(shop, side)
+    yield* pass(shop, 6000)
+    yield* shop.cluster.heal
+    return false
+  }),
   /** A minority is cut off again just after its link has returned. */
   flap: Effect.fnUntraced(function*(shop, master) {
     if (shop.minorityTimeout === undefined) return true
