@@ -23,7 +23,7 @@ import * as Layout from "./Layout.ts"
 
 export type Request<A> = <E>(handlers: Handlers<E>) => Effect.Effect<A, E>
 
-export interface CallOptions {
+export interface CallOptions extends Pick<PeerClient.Target, "confirmsExit"> {
   readonly timeoutMs?: number
   /** Uses a separate connection, so that large transfers delay no other call. */
   readonly isBulk?: boolean
@@ -143,7 +143,7 @@ export const make = Effect.fnUntraced(function*(
     },
     superseded: (layout) =>
       Effect.suspend(() => Layout.isLater(store.known, layout) ? Effect.void : Deferred.await(changed)),
-    call: (id, request, { isBulk, timeoutMs: within = defaultTimeoutMs } = {}) => {
+    call: (id, request, { confirmsExit, isBulk, timeoutMs: within = defaultTimeoutMs } = {}) => {
       const onError = (cause: unknown): KvError => {
         const error = toError(id, cause)
         store.learn(error.layout)
@@ -152,7 +152,7 @@ export const make = Effect.fnUntraced(function*(
       const lane = isBulk === true ? "kv-bulk" : "kv"
       return id === store.self
         ? Effect.timeoutOrElse(Effect.flatMap(own, request), { duration: within, orElse: () => onError("timed out") })
-        : Effect.mapError(client.call({ id, lane, within }, request<KvError | RpcClientError>), onError)
+        : Effect.mapError(client.call({ id, lane, within, confirmsExit }, request<KvError | RpcClientError>), onError)
     },
     review: (given = {}, after) => review(store, cluster, given, after),
     nudge: () => void wake.openUnsafe()

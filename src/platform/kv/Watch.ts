@@ -74,7 +74,8 @@ export class Watch {
     const store = this.#store
     const askedAt = store.now()
     return store.call(node, (peer) => peer.KvPing({ copy: this.#local.state?.copy ?? "" }), {
-      timeoutMs: pingTimeoutMs
+      timeoutMs: pingTimeoutMs,
+      confirmsExit: true
     }).pipe(
       Effect.match({
         onFailure: ({ reason }): Response => ({ _tag: reason === "exited" ? "Gone" : "Silent" }),

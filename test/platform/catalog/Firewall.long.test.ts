@@ -29,3 +29,11 @@ it("waits for less than a probe's timeout to deploy without nodes that have cras
   cluster.deploy(1, "shop", "1")
   expect(cluster.world.now - began).toBeLessThan(600)
 })
+
+it("does not let a key-value holder write alone while the others answer pings", () => {
+  cluster.put(1, "key", "1")
+  cluster.settle()
+  cluster.world.runFor(2000)
+  rejectAll()
+  expect(cluster.put(1, "key", "2")).toMatchObject({ reason: "unavailable" })
+})
