@@ -13,8 +13,8 @@ import type { Shell } from "./Shell.ts"
 const pings = 4
 /** Callers have timeouts of their own, which do not grow with the gossip profile. */
 const maxWaitMs = 500
-/** A peer that answered may exit at any time. A silent one is soon declared dead. */
-const lifetimeMs = { answered: 500, silent: 10_000 }
+/** A peer that answered may exit at any time. A silent one may only have stalled. */
+const lifetimeMs = { answered: 500, silent: 2000 }
 
 /** Takes its full time even after an ack. That may come from a new process with the same name, which gossip then reveals. */
 const run = Effect.fnUntraced(function*({ post, swim }: Shell, peer: Run) {

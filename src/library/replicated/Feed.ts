@@ -119,12 +119,14 @@ export const receive = (
     })
     const stream = holder.call(from, undefined, (client) =>
       Stream.runForEachWhile(client.StateFollow({ name: holder.name, purpose, version, heartbeat, isMerge }), take))
+    // A cache's frames queue behind the responses to its reads.
+    const isFetching = () =>
+      purpose === "cache" && holder.now() < transfers.fetchedAt + maxSilence.following
     const stalled = Effect.flatMap(
       holder.until(() =>
-        holder.now() > deadline
+        holder.now() > deadline && !isFetching()
       ),
-      () =>
-        Effect.fail(holder.fail(`stopped arriving from ${from.id}`, true))
+      () => Effect.fail(holder.fail(`stopped arriving from ${from.id}`, true))
     )
     const poll = Effect.gen(function*() {
       yield* Effect.sleep(legacyPollInterval)

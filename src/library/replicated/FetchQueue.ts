@@ -9,9 +9,10 @@ export interface Waiting {
 }
 
 interface Outcome {
-  /** How many of the request's keys need no other, and the combined length of their values. */
-  readonly settled: number
-  readonly size: number
+  /** The length of each value that arrived. */
+  readonly sizes: ReadonlyArray<number>
+  /** False for a replica before 0.9.0, which answers one key at a time. */
+  readonly isBatched: boolean
   readonly took: number
 }
 
@@ -19,7 +20,11 @@ interface Outcome {
 export const maxBatchSize = 32 * 1024
 
 const maxKeys = 256
-const requests = { min: 2, initial: 4, max: 256 }
+/** The approximate size of a key and its framing. */
+const entrySize = 64
+const minWindow = maxBatchSize / 2
+const initialWindow = 4 * maxBatchSize
+const maxWindow = 256 * maxBatchSize
 /** How long responses may queue on the connection, which also carries the cache's heartbeats. */
 const maxDelay = 150
 /** A key that has waited this long shows that the link is overloaded. */
@@ -28,7 +33,10 @@ const maxWait = 1000
 export class FetchQueue<A extends Waiting> {
   private inFlight = 0
   private readonly waiting: Array<A> = []
-  private window = requests.initial
+  /** The characters that may be in flight, and those to expect for each request. */
+  private window = initialWindow
+  private responseSize = maxBatchSize
+  private isCongested = false
   private batchKeys = maxKeys
   private roundTrip = Infinity
   private lastTook = 0
@@ -36,7 +44,7 @@ export class FetchQueue<A extends Waiting> {
 
   /** Whether a key is waiting, and another request may start. */
   get hasRoom(): boolean {
-    return this.waiting.length > 0 && this.inFlight < this.window
+    return this.waiting.length > 0 && this.inFlight * this.responseSize < this.window
   }
 
   add(item: A): void {
@@ -50,7 +58,9 @@ export class FetchQueue<A extends Waiting> {
   /** Removes the oldest keys whose responses would come too late, if others still have time. Otherwise, an overloaded
    * link would carry nothing but late responses. */
   shed(now: number): ReadonlyArray<A> {
-    const first = this.waiting.findIndex(({ deadline }) => deadline > now + Math.min(2 * this.lastTook, maxWait))
+    const first = this.waiting.findIndex(({ deadline }) =>
+      deadline > now + Math.min(2 * this.lastTook + maxDelay, 2 * maxWait)
+    )
     return this.waiting.splice(0, Math.max(0, first))
   }
 
@@ -66,30 +76,43 @@ export class FetchQueue<A extends Waiting> {
     return batch
   }
 
-  begin(): void {
+  /** Starts a request, and returns the function that ends it. The keys that did not fit in its response return to their
+   * places. */
+  begin(batch: ReadonlyArray<A>): (outcome: Outcome | undefined) => void {
+    const isAtFloor = this.window === minWindow && this.isCongested
     this.inFlight++
+    return (outcome) => {
+      const rest = batch.slice(outcome?.sizes.length ?? batch.length)
+      this.waiting.push(...rest)
+      if (rest.length > 0) this.waiting.sort((a, b) => a.since - b.since)
+      if (outcome !== undefined) this.adapt(outcome, isAtFloor)
+      if (--this.inFlight === 0 && this.waiting.length === 0) this.reset()
+    }
   }
 
-  /** Ends a request. The keys that did not fit in its response return to their places. */
-  finish(batch: ReadonlyArray<A>, { settled, size, took }: Outcome): void {
-    if (settled < batch.length) {
-      this.waiting.push(...batch.slice(settled))
-      this.waiting.sort((a, b) => a.since - b.since)
-    }
-    this.batchKeys = Math.max(1, Math.min(maxKeys, Math.floor(settled * maxBatchSize / (size + 1))))
+  private adapt({ isBatched, sizes, took }: Outcome, wasAtFloor: boolean): void {
+    const size = sizes.reduce((sum, each) => sum + each + entrySize, 0)
+    const isSaturated = this.waiting.length > 0 && !this.hasRoom
+    // On a slow link, a full batch would be a long wait for the next one.
+    const batchSize = Math.min(maxBatchSize, this.window / 4)
+    this.batchKeys = isBatched ? Math.max(1, Math.min(maxKeys, Math.floor(sizes.length * batchSize / size))) : 1
+    this.responseSize = Math.max(size, isBatched ? batchSize : 0, this.responseSize / 2)
 
+    // A delay that the smallest window does not cure is the link's own.
+    this.roundTrip = wasAtFloor ? took : Math.min(this.roundTrip, took)
     this.lastTook = took
-    this.roundTrip = Math.min(this.roundTrip, took)
-    if (took > this.roundTrip + maxDelay) this.window = Math.max(requests.min, this.window - 1)
-    else if (this.waiting.length > 0 && this.inFlight >= this.window) {
-      this.window = Math.min(requests.max, this.window + 1)
-    }
+    this.isCongested = took > this.roundTrip + maxDelay
+    if (this.isCongested) this.window = Math.max(minWindow, this.window - size)
+    else if (isSaturated) this.window = Math.min(maxWindow, this.window + size)
+  }
 
-    // The next burst may have other sizes, or go over another link.
-    if (--this.inFlight > 0 || this.waiting.length > 0) return
-    this.window = requests.initial
+  /** The next burst may have other sizes, or go over another link. */
+  private reset(): void {
+    this.window = initialWindow
+    this.responseSize = maxBatchSize
     this.batchKeys = maxKeys
     this.roundTrip = Infinity
     this.lastTook = 0
+    this.isCongested = false
   }
 }

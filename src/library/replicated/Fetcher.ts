@@ -5,7 +5,6 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Option from "effect/Option"
 import * as Version from "../cluster/state/Version.ts"
 import type { Found } from "../cluster/StateRpc.ts"
 import type { Run } from "../swim/Member.ts"
@@ -13,8 +12,14 @@ import * as Entries from "./Entries.ts"
 import { FetchQueue, maxBatchSize, type Waiting } from "./FetchQueue.ts"
 import type { Holder } from "./Holder.ts"
 
+interface Fetched {
+  readonly entry: Entries.Entry
+  /** How far the replica's copy had come. */
+  readonly sequence: number
+}
+
 interface Fetch extends Waiting {
-  readonly result: Deferred.Deferred<Entries.Entry | undefined>
+  readonly result: Deferred.Deferred<Fetched | undefined>
   deadline: number
   readers: number
   /** The cache's mark when the key was last requested. */
@@ -65,9 +70,10 @@ export class Fetcher {
       fetch.readers++
 
       // An earlier request may miss a change that the cache has since passed, such as this member's own write.
-      const isOutdated = fetch.sentAt !== undefined && fetch.sentAt !== this.holder.table.mark
+      const { mark, version = Version.initial } = this.holder.table
+      const needed = fetch.sentAt === undefined || fetch.sentAt === mark ? 0 : Version.latest(version)
       return Effect.andThen(this.dispatch, Deferred.await(fetch.result)).pipe(
-        Effect.map((entry) => isOutdated ? undefined : entry),
+        Effect.map((fetched) => fetched !== undefined && fetched.sequence >= needed ? fetched.entry : undefined),
         Effect.ensuring(Effect.sync(() => fetch.readers--))
       )
     })
@@ -82,9 +88,9 @@ export class Fetcher {
     return fetch
   }
 
-  private settle(fetch: Fetch, entry: Entries.Entry | undefined): void {
+  private settle(fetch: Fetch, fetched: Fetched | undefined): void {
     this.fetches.delete(fetch.key)
-    Deferred.doneUnsafe(fetch.result, Exit.succeed(entry))
+    Deferred.doneUnsafe(fetch.result, Exit.succeed(fetched))
   }
 
   /** Starts as many requests as there is room for. They outlive the reader that happens to start them. */
@@ -101,50 +107,48 @@ export class Fetcher {
       for (const { key, readers } of taken) if (readers === 0) this.fetches.delete(key)
       const [first, ...others] = taken.filter(({ readers }) => readers > 0)
       if (first === undefined) continue
-      queue.begin()
       yield* Effect.forkDetach(this.request(source, first, others))
     }
   }))
 
+  /** Takes its place in the window at once. It keeps that until the cache has caught up, so that a flood of reads cannot
+   * starve the feed. */
   private request(source: Run, first: Fetch, others: ReadonlyArray<Fetch>): Effect.Effect<void> {
     const { holder, holder: { name, table } } = this
     const batch = [first, ...others]
+    const end = this.queue.begin(batch)
     const isLost = (): boolean => this.source() !== source
     return Effect.gen({ self: this }, function*() {
       const began = holder.now()
       for (const fetch of batch) fetch.sentAt = table.mark
       const payload = { name, key: first.key, ...others.length > 0 && { others: others.map(({ key }) => key) } }
       // The feed reports why its source has failed.
-      const response = yield* Effect.raceFirst(
-        Effect.option(holder.call(source, undefined, (client) => client.StateGet(payload))),
-        Effect.as(holder.until(isLost), Option.none())
+      const found = yield* Effect.raceFirst(
+        Effect.orElseSucceed(holder.call(source, undefined, (client) => client.StateGet(payload)), () => undefined),
+        Effect.as(holder.until(isLost), undefined)
       )
-      if (Option.isNone(response)) yield* Effect.sleep(retryDelay)
+      if (found === undefined) {
+        yield* Effect.sleep(retryDelay)
+        end(undefined)
+        return batch.forEach((fetch) => this.settle(fetch, undefined))
+      }
 
-      const found = Option.getOrUndefined(response)
-      const values = found === undefined ? [] : [found, ...found.others ?? []]
-      const settled = batch.slice(0, values.length || batch.length)
-      const size = values.reduce((sum, { text }) => sum + (text?.length ?? 0), 0)
-      // A replica before 0.9.0 answers one key at a time, as if each value were large.
-      const isSingle = found?.others === undefined
-      this.queue.finish(batch, {
-        settled: settled.length,
-        size: isSingle ? maxBatchSize : size,
-        took: holder.now() - began
-      })
-      yield* this.dispatch
-      if (found === undefined) return settled.forEach((fetch) => this.settle(fetch, undefined))
-
+      const took = holder.now() - began
+      holder.transfers.fetchedAt = holder.now()
       // The cache must reach the same version, so that no later read can go back.
       const version = Version.fromMark(found.mark, undefined)
       const isCaughtUp = (): boolean => Version.contains(table.version, version)
       yield* holder.until(() => isCaughtUp() || isLost() || holder.now() > first.deadline)
-      for (const [at, fetch] of settled.entries()) {
+
+      const values = [found, ...found.others ?? []]
+      for (const fetch of batch.slice(values.length)) fetch.sentAt = undefined
+      end({ sizes: values.map(({ text }) => text?.length ?? 0), isBatched: found.others !== undefined, took })
+      for (const [at, fetch] of batch.slice(0, values.length).entries()) {
         const { text = null, ttl } = values[at] ?? {}
         const entry = Entries.make(fetch.key, text, Entries.absent(fetch.key), ttl === undefined ? ttl : began + ttl)
         table.cache(entry, found.mark)
-        this.settle(fetch, isCaughtUp() ? entry : undefined)
+        this.settle(fetch, isCaughtUp() ? { entry, sequence: Version.latest(version) } : undefined)
       }
-    })
+    }).pipe(Effect.andThen(this.dispatch))
   }
 }

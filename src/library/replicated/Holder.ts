@@ -101,8 +101,9 @@ export class Holder {
   private floor: { readonly version: Version.Version; readonly since: number } | undefined
   private clockOffset = -Infinity
   private changed = Deferred.makeUnsafe<void>()
-  /** Counts the frames of the snapshots that this member sends and receives. */
-  readonly transfers = { sent: 0, received: 0, loading: 0 }
+  /** Counts the frames of the snapshots that this member sends and receives, and notes when a replica last answered a
+   * read. */
+  readonly transfers = { sent: 0, received: 0, loading: 0, fetchedAt: -Infinity }
 
   constructor(name: string, resources: Resources, isAdopted: boolean) {
     this.actor = resources.actor

@@ -375,7 +375,13 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   },
   "calls-end-within-a-call": mutant("write-burst", "burst", "replicated/WriteBatcher", "yield* Effect.yieldNow", ""),
   "reads-not-shared": mutant("read-burst", "burst", "replicated/Fetcher", "this.fetches.get(key) ?? ", ""),
-  "reads-unbounded": mutant("read-flood", "burst", "replicated/FetchQueue", " && this.inFlight < this.window", ""),
+  "reads-unbounded": mutant(
+    "read-flood",
+    "burst",
+    "replicated/FetchQueue",
+    " && this.inFlight * this.responseSize < this.window",
+    ""
+  ),
   "late-reads-fetched": mutant("read-flood", "burst", "replicated/FetchQueue", "Math.max(0, first)", "0"),
   "new-reads-wait": mutant("read-flood", "burst", "replicated/FetchQueue", "++this.turns % 3 === 0", "false"),
   "refusal-elects": mutant("tcp-firewall", "refusal", "cluster/ClusterActor", "isDecisive && ", "false && "),

@@ -19,7 +19,16 @@ const overSlowLink = (
 
     const keys = Array.from({ length: count }, () => `brief ${++shop.load.last}`)
     yield* shop.member(master).run(together(keys, (key) => set(key, { n: 1, padding: "x".repeat(valueBytes) })))
-    yield* pass(shop, 2000)
+    const marker = `brief ${++shop.load.last}`
+    yield* shop.member(master).run(set(marker, { n: 1 }))
+    for (const name of all(shop)) {
+      const hasCaughtUp = Effect.match(get(marker), {
+        onFailure: () => false,
+        onSuccess: (value) => value !== undefined
+      })
+      for (let left = 60; left > 0 && !(yield* shop.member(name).run(hasCaughtUp)); left--) yield* pass(shop, 500)
+    }
+
     const { conditions } = shop.cluster.net
     conditions.bandwidth = capacity * valueBytes
     yield* shop.member(worker).run(use(shop, keys))
