@@ -283,7 +283,7 @@ export const make = Effect.fnUntraced(function*(
           wallTime: store.wallTime(),
           stalledMs: local.stalledMs,
           hasChangeLog: true,
-          isVerified: local.layout !== undefined && CopyState.isComplete(state) && local.verification === undefined
+          isVerified: state?.isOpenSinceTerm === true && CopyState.isComplete(state) && local.verification === undefined
         }
       }),
     KvReport: () => report(holder),

@@ -16,7 +16,7 @@ const failureMs = 10_000
 const maxCountMs = 30_000
 
 /** The commands that may read the whole file. */
-const unbounded: ReadonlySet<keyof Commands> = new Set(["inspect", "verify", "salvage", "adopt"])
+const unbounded: ReadonlySet<keyof Commands> = new Set(["inspect", "verify", "countOnce", "salvage", "adopt"])
 
 export class LocalCopy {
   /** Its sequence number may lag. */
@@ -105,17 +105,18 @@ export class LocalCopy {
     }
   })
 
-  /** Proves that the file has all its rows, before another copy is made equal to it. */
-  readonly verify: Effect.Effect<CopyState, KvError> = Effect.andThen(
-    this.finishVerification,
-    Effect.acquireUseRelease(
+  countRows(command: "verify" | "countOnce"): Effect.Effect<CopyState, KvError> {
+    return Effect.acquireUseRelease(
       Effect.sync(() => this.#counts++),
-      () => this.run("verify"),
+      () => this.run(command),
       () => Effect.sync(() => this.#counts--)
     )
-  )
+  }
 
-  /** Whether `verify` explains why the disk is busy. */
+  /** Proves that the file has all its rows, before another copy is made equal to it. */
+  readonly verify: Effect.Effect<CopyState, KvError> = Effect.andThen(this.finishVerification, this.countRows("verify"))
+
+  /** Whether `countRows` explains why the disk is busy. */
   get isCountingRows(): boolean {
     return this.#counts > 0 && this.stalledMs < maxCountMs
   }

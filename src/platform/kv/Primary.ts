@@ -6,6 +6,7 @@ import * as Exit from "effect/Exit"
 import * as Semaphore from "effect/Semaphore"
 import * as Bounded from "../../os/Bounded.ts"
 import * as Batcher from "../jobs/store/Batcher.ts"
+import { isComplete } from "./CopyState.ts"
 import { Gathering } from "./Gathering.ts"
 import {
   type Batch,
@@ -56,6 +57,7 @@ export class Primary {
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
   /** The waiting submissions whose callers have given up. */
   readonly #abandoned = new WeakSet<Submission>()
+  #isVouchedFor = false
   readonly #gathering: Gathering
   readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result> | undefined, KvError>
 
@@ -99,7 +101,7 @@ export class Primary {
     )
   }
 
-  /** Runs an effect while no batch is in flight. After a mismatch, both copies reopen their files, which verifies them. */
+  /** Runs an effect while no batch is in flight. After a mismatch, both copies reopen their files, which checks them. */
   exclusively<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
     const reopen = ({ reason }: KvError) => reason === "mismatch" ? this.parts.local.run("close") : Effect.void
     return this.#lock.withPermit(this.during(Effect.tapError(effect, reopen)))
@@ -126,6 +128,19 @@ export class Primary {
     )
   }
 
+  /** Only a complete copy checks a batch. Without one, a write could rest on a row that this unverified file has lost,
+   * like a counter that starts again from zero, and would replace the good row in an incomplete copy. */
+  #vouch(): Effect.Effect<void, KvError> {
+    const { local, store } = this.parts
+    if (this.#isVouchedFor || local.verification === undefined) return Effect.void
+    return Effect.gen({ self: this }, function*() {
+      const others = this.layout.active.slice(1)
+      const states = yield* Effect.forEach(others, ({ node }) => store.call(node, (peer) => peer.KvState({})))
+      if (!states.some(isComplete)) yield* local.countRows("countOnce")
+      this.#isVouchedFor = true
+    })
+  }
+
   /** Without submissions, it sweeps. */
   #write(submissions: ReadonlyArray<Submission>) {
     return this.exclusively(Effect.suspend(() => {
@@ -135,7 +150,10 @@ export class Primary {
       const sweeps = submissions.length === 0
       return Effect.tap(
         local.run("draft", { term: this.layout.id, now: now(), maxBytes, fullNode, blobs, submissions, sweeps }),
-        ({ batch }) => sweeps && batch.removed.length === 0 && fullNode === undefined ? Effect.void : this.commit(batch)
+        ({ batch }) =>
+          sweeps && batch.removed.length === 0 && fullNode === undefined
+            ? Effect.void
+            : Effect.andThen(this.#vouch(), this.commit(batch))
       )
     }))
   }

@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
 import { encode, KvCluster, namespace } from "../../simulation/kv/KvCluster.ts"
 
@@ -288,6 +289,16 @@ describe("the key-value store", () => {
     }
     expect(most).toSatisfy((rows: number) => rows > 0 && rows < 75)
     expect(count(2, "rows WHERE CAST(value AS TEXT) LIKE 'new%'")).toBe(150)
+  })
+
+  it("lets an export wait for a long verification", () => {
+    start(1)
+    for (let key = 0; key < 200; key++) cluster.put(1, `${key}`, "")
+    cluster.crash([1])
+    Object.assign(cluster.machine(1).storage.kv, { isLarge: true, speed: { scrubMs: 150 } })
+    cluster.start([1])
+    const scan = cluster.machine(1).embed(Kv.use((kv) => Stream.runCount(kv.scan(namespace))))
+    expect(scan && cluster.world.join(scan)).toMatchObject({ value: 201 })
   })
 
   it("drops a waiting write whose caller has given up", () => {

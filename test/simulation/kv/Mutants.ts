@@ -105,6 +105,7 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("leaves-unverified-copy", "late-damage", 2, "converges", ["Planner", "hasVerified &&", "complete > 0 &&"]),
   mutant("reads-unverified-copy", "damaged-return", 3, "fresh", ["Watch", "verification !== undefined &&", "false &&"]),
+  mutant("writes-uncounted", "lone-damage", 2, "atomic", ["Primary", "!states.some(isComplete)", "false"]),
   mutant("merge-stops-reads", "long-merge", 2, "available", ["Watch", "mergeWaitMs = 2000", "mergeWaitMs = 2e6"]),
   mutant("merge-hides-own-writes", "long-merge", 2, "fresh", ["Watch", "this.#divergedTerm(store.known)", "undefined"]),
   mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows(room)", ""]),

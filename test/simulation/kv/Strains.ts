@@ -115,6 +115,29 @@ export const strains = {
       expect(kv.damaged().length === setAside + Math.min(1, intact.length), "[durable] the wrong file was set aside")
     }
   },
+  /** The last holder to stop has lost rows, and is the first to start. */
+  "lone-damage": {
+    minSize: 2,
+    mayDiverge: always,
+    run: ({ cluster, load }) => {
+      const all = cluster.shuffle(cluster.running)
+      const [last = 0, ...others] = all
+      if (others.length > 2) return
+      grow(cluster, last)
+      load.stop()
+      for (const machine of all.toReversed()) cluster.stop([machine])
+      loseRows(cluster, last)
+
+      using _ = slowDown(cluster, [last], { scrubMs: 10 })
+      cluster.start([last])
+      const result = cluster.put(last, "key 77", "new", { namespace, ifVersion: null })
+      expect(result._tag === "Failure", "[atomic] a write rested on a lost row")
+      cluster.start(others)
+      cluster.world.runFor(5000)
+      cluster.request(last, "/system/kv/recover", {})
+      for (const machine of cluster.settle()) expectLostRow(cluster, machine, "durable")
+    }
+  },
   /** A damaged holder returns to others that are verified. */
   "damaged-return": {
     minSize: 2,

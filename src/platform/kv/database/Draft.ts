@@ -195,7 +195,9 @@ export class Draft {
     const { namespace } = write
     const limit = this.#limitOf(namespace)
     if (limit !== undefined && this.#exceeds(limit, write, growth)) {
-      const message = `${namespace} has reached its limit of ${limit} bytes; delete keys, or see \`shoal kv limit\``
+      const message =
+        `${namespace} has reached its limit of ${limit} bytes, which counts idempotency keys for an hour; ` +
+        "delete keys, or raise it with `shoal kv limit`"
       return { ...failure("full", message), isOwnLimit: true }
     }
 

@@ -48,7 +48,7 @@ export interface Inspection {
 
 export interface Commands extends Pick<Copy, keyof Copy> {
   readonly inspect: () => Inspection
-  /** The next command opens the file again, and first verifies all of it. */
+  /** The next command opens the file again, and so checks it. */
   readonly close: () => void
   readonly discard: (payload: Payload<"KvDiscard">) => void
   /** Does nothing if the node has a copy. */
@@ -108,13 +108,18 @@ export const make = (
   limits: Limits = defaultLimits
 ): (command: Command) => Reply => {
   let copy: Copy | undefined
-  // A file is only reopened after a sign of damage. If it served while it was verified, the same failure would keep
-  // starting that verification over.
-  let isSuspect = false
-  const open = (): Copy => copy ??= load(file, isSuspect ? thorough(limits) : limits)
+  // A file is only reopened after a sign of damage, often another copy's. Counting its rows explains most such signs. If
+  // they go on, they would keep starting the background verification over, so the whole file is verified first.
+  let signs = 0
+  const open = (): Copy => {
+    if (copy !== undefined) return copy
+    const loaded = load(file, signs > 1 ? thorough(limits) : limits)
+    if (signs > 0) loaded.countOnce()
+    return copy = loaded
+  }
   const find = (): Copy | undefined => copy ?? (file.exists() ? open() : undefined)
   const close = (): void => {
-    isSuspect ||= copy !== undefined
+    if (copy !== undefined) signs = copy.verification() === undefined ? 1 : signs + 1
     copy = undefined
     file.close()
   }

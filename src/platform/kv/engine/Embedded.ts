@@ -15,6 +15,8 @@ const writeTimeoutMs = 7000
 /** How long an obstacle must last before calls stop waiting for it, as when nodes start one after the other. */
 const obstacleMs = 5000
 const maxBackoffMs = 250
+/** How long a snapshot waits for a verified copy. */
+const maxVerificationMs = 300_000
 
 /** This node's handlers. */
 interface Own extends Pick<Holder.Service, "serverOf"> {
@@ -133,6 +135,12 @@ const toSnapshot = (
   }
 }
 
+const isVerifying = (store: StoreView.StoreView): Effect.Effect<boolean> =>
+  Effect.match(store.review(), {
+    onFailure: () => false,
+    onSuccess: ({ holders, obstacle }) => obstacle === undefined && holders.some((_) => _.verification !== undefined)
+  })
+
 const requireMajority = Effect.fnUntraced(function*(store: StoreView.StoreView) {
   const status = yield* Effect.mapError(store.review(), ({ message }) => unavailable(message))
   const missing = status.holders.filter(({ state }) => state === "missing").map(({ node }) => node)
@@ -155,7 +163,10 @@ export const make = (store: StoreView.StoreView, own: Own): Engine => {
     usage: (pass) => read((peer) => peer.KvUsage({ hops: 1, pass })),
     snapshot: (pass, namespace) =>
       Effect.acquireRelease(
-        read((peer) => peer.KvOpenScan({ hops: 1, pass, namespace })),
+        Effect.retry(read((peer) => peer.KvOpenScan({ hops: 1, pass, namespace })), {
+          times: maxVerificationMs / deadlineMs,
+          while: ({ _tag }) => _tag === "Failure" && isVerifying(store)
+        }),
         // A scan that stays open expires.
         ({ node, scan }) =>
           Effect.ignore(store.call(node, (peer) => peer.KvCloseScan({ scan }), { timeoutMs: slowMs })),
