@@ -82,7 +82,7 @@ export const steps = {
     const workers = yield* workersOf(shop)
     const remover = others(shop, master, ...workers).at(-1) ?? ""
     const [reader] = others(shop, master, remover)
-    if (reader === undefined) return true
+    if (reader === undefined || all(shop).length === shop.minMembers) return true
     const key = yield* shop.member(reader).run(Calls.useSync(({ removable }) => removable()))
     yield* split(shop, [master, reader])
     const splitAt = yield* Clock.currentTimeMillis

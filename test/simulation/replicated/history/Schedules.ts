@@ -2,6 +2,7 @@
 import { Clock, Effect, Option, Schema } from "effect"
 import { TestClock } from "effect/testing"
 import { current, type Library, Violation } from "../Trial.ts"
+import * as Bursts from "./Bursts.ts"
 import {
   all,
   awaitReady,
@@ -20,10 +21,9 @@ import {
   together,
   workersOf
 } from "./Control.ts"
-import * as Bursts from "./Bursts.ts"
-import * as Links from "./Links.ts"
 import * as Crashes from "./Crashes.ts"
 import * as Endings from "./Endings.ts"
+import * as Links from "./Links.ts"
 import * as Pauses from "./Pauses.ts"
 import * as Shop from "./Shop.ts"
 import * as Survivors from "./Survivors.ts"
@@ -138,7 +138,11 @@ export const steps = {
       const former = (yield* rolesOf(shop, name)).reign?.id
       if (!(yield* shop.member(name).run(Effect.isSuccess(set(key, { n }))))) continue
       // The first attempt may yet reach the other side, and equal values do not conflict.
-      if ((yield* rolesOf(shop, name)).reign?.id !== former) yield* shop.member(name).run(set(key, { n, mfa: true }))
+      if ((yield* rolesOf(shop, name)).reign?.id !== former) {
+        yield* shop.member(name).run(set(key, { n, mfa: true }))
+        // It is also stamped above the limit of that attempt, which is ahead of the clock.
+        yield* pass(shop, 1000)
+      }
       if (members.length < minMembers) history.violate("minority", `${members.join("")} accepted a write`)
       accepted.push(n)
       yield* pass(shop, 200)
