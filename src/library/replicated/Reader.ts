@@ -115,7 +115,7 @@ export class Reader {
       const entry = this.peek(key)
       if (entry !== undefined) return Effect.succeed(entry)
       if (!isMiss()) return Effect.andThen(holder.until(() => this.peek(key) !== undefined || isMiss()), attempt)
-      return Effect.flatMap(this.fetcher.fetch(key, deadline), (fetched) => fetched ? Effect.succeed(fetched) : attempt)
+      return Effect.filterOrElse(this.fetcher.fetch(key, deadline), (fetched) => fetched !== undefined, () => attempt)
     })
     return attempt
   }

@@ -60,12 +60,10 @@ export class Recovery {
       [...topology.nodes.values()].some(({ bootId, member }) => bootId === replaced && member.status === "left")
     )
     const also = [...(hasLeft ? [replaced] : []), ...(table.entries ? [] : this.keepers.map(({ bootId }) => bootId))]
-    return Effect.flatMap(
+    return Effect.filterOrElse(
       Inquiry.askAll(holder, actor.peek((cluster) => Outlook.others(cluster, new Set(also)))),
-      (replies) =>
-        table.entries !== undefined || Survey.copiesOf(replies).length > 0
-          ? Effect.succeed(replies)
-          : Effect.forEach(replies, (reply) => this.confirmExit(reply), { concurrency: 64 })
+      (replies) => table.entries !== undefined || Survey.copiesOf(replies).length > 0,
+      (replies) => Effect.forEach(replies, (reply) => this.confirmExit(reply), { concurrency: 64 })
     )
   })
 

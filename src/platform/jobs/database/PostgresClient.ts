@@ -37,7 +37,7 @@ const toDriverUrl = (url: string): string => {
 
   query.delete("sslrootcert")
   query.set("sslmode", "verify-full")
-  return `${base}?${query}`
+  return `${base}?${query.toString()}`
 }
 
 /** Throws if the driver is not installed. */

@@ -14,7 +14,7 @@ export const all = ({ running }: Shop.Shop) => [...running.keys()].sort()
 export const others = (shop: Shop.Shop, ...names: ReadonlyArray<string>) =>
   all(shop).filter((name) => !names.includes(name))
 export const pick = ({ below }: Shop.Shop, names: ReadonlyArray<string>) => names[below(names.length)] ?? ""
-export const together = <E>(names: ReadonlyArray<string>, f: (name: string) => Effect.Effect<unknown, E>) =>
+export const together = <E, R>(names: ReadonlyArray<string>, f: (name: string) => Effect.Effect<unknown, E, R>) =>
   Effect.forEach(names, f, { concurrency: "unbounded", discard: true })
 export const rolesOf = (shop: Shop.Shop, name: string) =>
   shop.member(name).run(Roles.Roles.use(({ current }) => current))
