@@ -57,10 +57,6 @@ export class Fetcher {
     this.source = source
   }
 
-  get isBusy(): boolean {
-    return this.fetches.size > 1
-  }
-
   /** Returns undefined if the read must start over. */
   fetch(key: string, deadline: number): Effect.Effect<Entries.Entry | undefined> {
     return Effect.suspend(() => {

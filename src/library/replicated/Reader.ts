@@ -125,8 +125,8 @@ export class Reader {
     const seconds = Math.round((holder.now() - holder.table.confirmedAt) / 1000)
     const problem = holder.transfers.loading > 0
       ? "is still loading on this member"
-      : this.fetcher.isBusy && this.isReadable(holder.now())
-      ? "has more reads waiting than its replica can answer in time"
+      : follower.cacheSource !== undefined && this.isReadable(holder.now())
+      ? `could not be read from ${follower.cacheSource.id} in time; that member or the link to it may be overloaded`
       : seconds === Infinity
       ? "has no reachable copy yet"
       : `was last known to be current ${seconds} s ago`

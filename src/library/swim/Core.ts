@@ -84,7 +84,8 @@ export interface ExitCheck {
   isDue: boolean
   /** 0 until the first ping. */
   seq: number
-  acked: boolean
+  pingedAt: number
+  ackedAt: number
 }
 
 export interface RollCall {
@@ -284,7 +285,7 @@ export interface Core {
   readonly replicas: Map<string, ReadonlyArray<Member.Run>>
   /** The peers to probe in the next step. */
   readonly unchecked: Map<Member.BootId, Member.Run>
-  readonly exitChecks: Set<ExitCheck>
+  readonly exitChecks: Map<Member.BootId, ExitCheck>
   /** How long a roll call waits for a leader while most peers are silent too, or 0. */
   readonly minorityTimeout: number
   rollCall: RollCall | undefined
@@ -471,7 +472,7 @@ const makeProbingState = () => ({
   leaders: new Map(),
   replicas: new Map(),
   unchecked: new Map(),
-  exitChecks: new Set<ExitCheck>(),
+  exitChecks: new Map(),
   rollCall: undefined
 })
 

@@ -19,6 +19,14 @@ const rejectAll = (): void => {
 it("does not deploy to one disk while the other nodes answer pings", () => {
   rejectAll()
   expect(() => cluster.deploy(1, "shop", "1")).toThrow("check its firewall")
+
+  cluster.world.runFor(2500)
+  for (const machine of [2, 3]) {
+    cluster.setPaused(machine, true)
+    cluster.world.after(700, () => cluster.setPaused(machine, false))
+  }
+  expect(() => cluster.deploy(1, "shop", "1")).toThrow("check its firewall")
+  cluster.world.runFor(1000)
   cluster.heal()
   cluster.deploy(1, "shop", "1")
 })
