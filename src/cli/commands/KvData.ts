@@ -100,7 +100,7 @@ export const limit = Effect.fn("KvData.limit")(function*({ namespace, ...flags }
   const request = { query: { namespace }, payload: { maxBytes }, reads: Limit, timeout } as const
   yield* AdminClient.call(server, "PUT /system/kv/limit", request)
 
-  const setting = maxBytes === null ? "has no limit" : `is limited to ${size(maxBytes)}`
+  const setting = maxBytes === null ? "has no limit" : `is limited to ${flags.size}`
   const use = found === undefined ? "it has no keys, and no function binds it" : `it uses ${size(found.bytes)}`
   yield* Inspect.report(flags, { namespace, maxBytes }, `${namespace} ${setting}; ${use}`)
 })

@@ -139,6 +139,7 @@ const isExpected = (response: Result.Result<Report, KvError> | undefined): boole
 const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: Memory, recovers: boolean) {
   const responses: Responses = new Map()
   const nonce = yield* randomId
+  let hasAskedAgain = false
   while (true) {
     // A node that is busy verifying its file is easily suspected for a moment, and is then not asked.
     const suspects = store.view.members.filter(({ meta, status }) => meta !== undefined && status === "suspect").map((
@@ -167,7 +168,13 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
 
     const holders = holdersToAsk(store, survey, memory).filter((node) => !responses.has(node))
     const wantsCandidates = holders.length === 0 && plan.wantsMore && responses.size < maxSurveyed
-    const nodes = wantsCandidates ? candidatesToAsk(store, survey, responses) : holders
+    let nodes = wantsCandidates ? candidatesToAsk(store, survey, responses) : holders
+    if (nodes.length === 0 && plan._tag === "Wait" && !hasAskedAgain) {
+      // If another master has started a term during the survey, the earlier reports make its copies look outdated.
+      hasAskedAgain = true
+      nodes = reportsIn(responses).filter(({ state }) => state && Layout.isLater(store.known, state.layout))
+        .map(({ node }) => node)
+    }
     if (nodes.length === 0) return { plan, survey, responses }
 
     const began = store.now()

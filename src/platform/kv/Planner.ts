@@ -71,6 +71,10 @@ const findObstacle = (survey: Survey, current: ReadonlyArray<Reached>): string |
 
   // Giving up a node that is running could split the store or lose its writes, so no message suggests that.
   if (awaited.some(isUp)) return advisePatience(awaited)
+  if (Layout.includes(awaited, latest?.tiebreaker)) {
+    return `it is waiting for ${namesOf(awaited)}; the tiebreaker may still be writing behind a network failure, ` +
+      "so restore the network, and forget a node only once it is shut down for good"
+  }
   if (awaited.length > 0) {
     return `it is waiting for ${namesOf(awaited)}; if a node is gone for good, run \`shoal forget NAME\``
   }

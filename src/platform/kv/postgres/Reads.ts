@@ -66,7 +66,8 @@ export const part = (query: Query, blob: string, index: number): Effect.Effect<U
     ([found]) => found?.data ?? null
   )
 
-/** Skips from one namespace to the next in the data itself, so that wrong counts cannot hide one from a backup. */
+/** Skips from one namespace to the next in the data itself, so that wrong counts cannot hide one from a backup. It adds
+ * those that have only receipts. */
 const selectUsage = `WITH RECURSIVE found (name) AS (
     SELECT ''::bytea
     UNION ALL
@@ -75,9 +76,9 @@ const selectUsage = `WITH RECURSIVE found (name) AS (
       ORDER BY path LIMIT 1
     ) FROM found WHERE name IS NOT NULL
   )
-  SELECT namespace, greatest(keys, 1)::float8 AS keys, greatest(bytes, 0)::float8 AS bytes
-  FROM (SELECT encode(name, 'escape') AS namespace FROM found WHERE name <> '') AS names
-  LEFT JOIN (${sumOf("shoal_kv_usage")}) AS sums USING (namespace)`
+  SELECT namespace, greatest(keys, fewest, 0)::float8 AS keys, greatest(bytes, 0)::float8 AS bytes
+  FROM (SELECT encode(name, 'escape') AS namespace, 1 AS fewest FROM found WHERE name <> '') AS names
+  FULL JOIN (${sumOf("shoal_kv_usage")}) AS sums USING (namespace) WHERE fewest = 1 OR (keys = 0 AND bytes > 0)`
 
 export const usage = (query: Query, pass: string): Outcome<ReadonlyArray<Usage>> =>
   Effect.andThen(

@@ -82,6 +82,8 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect(await node.in("unlimited").put("more", random(20_000))).toMatchObject({ _tag: "Written" })
     await remove("page", { idempotencyKey: "last" })
     expect(await put("more", random(300))).toMatchObject({ _tag: "Written" })
+    await Promise.all([remove("more"), remove("n")])
+    expect(await usage("limited")).toSatisfy(({ bytes, keys }) => keys === 0 && bytes > 5000)
   })
 
   it("hides expired keys, and sweeps them", async () => {
