@@ -25,8 +25,9 @@ const entrySize = 64
 const minWindow = maxBatchSize / 2
 const initialWindow = 4 * maxBatchSize
 const maxWindow = 256 * maxBatchSize
-/** How long responses may queue on the connection, which also carries the cache's heartbeats. */
-const maxDelay = 150
+/** How long responses may queue on the connection, which also carries the cache's heartbeats. It allows for a
+ * retransmission, or a link that loses packets would look full. */
+const maxDelay = 300
 /** A key that has waited this long shows that the link is overloaded. */
 const maxWait = 1000
 
@@ -36,7 +37,10 @@ export class FetchQueue<A extends Waiting> {
   /** The characters that may be in flight, and those to expect for each request. */
   private window = initialWindow
   private responseSize = maxBatchSize
-  private isCongested = false
+  private isAtFloor = false
+  private received = 0
+  /** The most characters per millisecond that the link has carried lately. */
+  private peakRate = 0
   private batchKeys = maxKeys
   private roundTrip = Infinity
   private lastTook = 0
@@ -59,7 +63,7 @@ export class FetchQueue<A extends Waiting> {
    * link would carry nothing but late responses. */
   shed(now: number): ReadonlyArray<A> {
     const first = this.waiting.findIndex(({ deadline }) =>
-      deadline > now + Math.min(2 * this.lastTook + maxDelay, 2 * maxWait)
+      deadline > now + Math.min(2 * (this.lastTook + maxDelay), 2 * maxWait)
     )
     return this.waiting.splice(0, Math.max(0, first))
   }
@@ -79,31 +83,40 @@ export class FetchQueue<A extends Waiting> {
   /** Starts a request, and returns the function that ends it. The keys that did not fit in its response return to their
    * places. */
   begin(batch: ReadonlyArray<A>): (outcome: Outcome | undefined) => void {
-    const isAtFloor = this.window === minWindow && this.isCongested
+    const { isAtFloor, received } = this
     this.inFlight++
     return (outcome) => {
       const rest = batch.slice(outcome?.sizes.length ?? batch.length)
       this.waiting.push(...rest)
       if (rest.length > 0) this.waiting.sort((a, b) => a.since - b.since)
-      if (outcome !== undefined) this.adapt(outcome, isAtFloor)
+      if (outcome !== undefined) this.adapt(outcome, { isAtFloor, received })
       if (--this.inFlight === 0 && this.waiting.length === 0) this.reset()
     }
   }
 
-  private adapt({ isBatched, sizes, took }: Outcome, wasAtFloor: boolean): void {
+  private adapt(
+    { isBatched, sizes, took }: Outcome,
+    before: { readonly isAtFloor: boolean; readonly received: number }
+  ): void {
     const size = sizes.reduce((sum, each) => sum + each + entrySize, 0)
     const isSaturated = this.waiting.length > 0 && !this.hasRoom
     // On a slow link, a full batch would be a long wait for the next one.
-    const batchSize = Math.min(maxBatchSize, this.window / 4)
+    const batchSize = Math.min(maxBatchSize, this.window / 8)
     this.batchKeys = isBatched ? Math.max(1, Math.min(maxKeys, Math.floor(sizes.length * batchSize / size))) : 1
     this.responseSize = Math.max(size, isBatched ? batchSize : 0, this.responseSize / 2)
 
     // A delay that the smallest window does not cure is the link's own.
-    this.roundTrip = wasAtFloor ? took : Math.min(this.roundTrip, took)
+    this.roundTrip = before.isAtFloor ? took : Math.min(this.roundTrip, took)
     this.lastTook = took
-    this.isCongested = took > this.roundTrip + maxDelay
-    if (this.isCongested) this.window = Math.max(minWindow, this.window - size)
+    this.received += size
+    const decay = 1 - Math.min(1, size / this.window) / 4
+    this.peakRate = Math.max(decay * this.peakRate, (this.received - before.received) / Math.max(1, took))
+
+    const floor = Math.min(this.window, Math.max(minWindow, this.peakRate * maxDelay / 2))
+    const isCongested = took > this.roundTrip + maxDelay
+    if (isCongested) this.window = Math.max(floor, this.window - size)
     else if (isSaturated) this.window = Math.min(maxWindow, this.window + size)
+    this.isAtFloor = isCongested && this.window === floor
   }
 
   /** The next burst may have other sizes, or go over another link. */
@@ -113,6 +126,7 @@ export class FetchQueue<A extends Waiting> {
     this.batchKeys = maxKeys
     this.roundTrip = Infinity
     this.lastTook = 0
-    this.isCongested = false
+    this.isAtFloor = false
+    this.peakRate = 0
   }
 }

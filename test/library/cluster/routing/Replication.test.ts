@@ -14,6 +14,7 @@ const directory: PeerCalls.Directory = {
   self: { id: Member.id("a"), bootId: 1 },
   peerOf: ({ bootId, id }) => ({ id, bootId, rpc: { host: "10.0.0.1", port: 7000 } }),
   post: () => Effect.void,
+  refused: () => Effect.void,
   repeated: () => {},
   heard: () => Effect.void
 }

@@ -32,6 +32,21 @@ describe("a worker's cache misses", () => {
       assert.lengthOf((yield* on("d").run(readAll(300, 50))).filter(Boolean), 300)
     }))
 
+  it.effect.each([{ latency: [10, 200] }, { latency: [20, 22], loss: 0.05 }, { latency: [300, 310] }])(
+    "keep up when a fast link changes to %j",
+    (conditions) =>
+      Effect.gen(function*() {
+        const { cluster, on } = yield* start("abcd")
+        yield* Effect.andThen(on("a").run(fill("key", 900, "x".repeat(20_000))), TestClock.adjust(2000))
+        const read = (i: number) => {
+          Object.assign(cluster.net.conditions, i < 50 ? { latency: [20, 22] } : conditions)
+          return Effect.delay(Effect.forkChild(get(`key ${i}`)), 10)
+        }
+        const values = yield* on("d").run(Effect.flatMap(Effect.forEach(Array(900).keys(), read), Fiber.joinAll))
+        assert.lengthOf(values.filter(Boolean), 900)
+      })
+  )
+
   it.effect("outlive the read that started them, and a replica that freezes", () =>
     Effect.gen(function*() {
       const { on } = yield* start("abcd")
