@@ -65,7 +65,7 @@ export type Message =
   | readonly [kind: "read", id: number]
   | readonly [kind: "batch", messages: ReadonlyArray<Message>]
 
-type Transfer = ReadonlyArray<ArrayBuffer> | undefined
+type Transfer = Array<ArrayBuffer> | undefined
 type Post = (message: Message, transfer?: Transfer) => void
 type Untyped = Record<"result" | "chunk" | "reason", unknown>
 

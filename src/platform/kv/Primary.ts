@@ -22,7 +22,7 @@ import { Latencies } from "./Latencies.ts"
 import type { Layout } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
-import type { StoreView } from "./StoreView.ts"
+import type { Request, StoreView } from "./StoreView.ts"
 
 export interface Parts {
   readonly store: StoreView
@@ -38,6 +38,9 @@ export interface Parts {
 const uploadMs = 30_000
 const maxTracked = 4096
 const sweepIntervalMs = 1000
+const voucherPollMs = 100
+/** Sorts after every namespace. */
+const lastPath = "~"
 
 /** Includes the row's other fields and its receipt. */
 export const sizeOf = (write: Write): number => 4096 + (write._tag === "Put" ? write.value.length : 0)
@@ -66,7 +69,8 @@ export class Primary {
     this.parts = parts
     this.#gathering = new Gathering(parts.store.now)
     this.#batcher = Batcher.make({
-      gather: this.#gathering.await,
+      // A failure has ended the term, which the batch then reports.
+      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#awaitVoucher()), this.#gathering.await)),
       run: (submissions) => {
         const wanted = submissions.filter((submission) => !this.#abandoned.has(submission))
         return Effect.map(this.#write(wanted), ({ results }) => {
@@ -128,17 +132,30 @@ export class Primary {
     )
   }
 
+  get #mayWrite(): boolean {
+    return this.#isVouchedFor || this.parts.local.verification === undefined
+  }
+
   /** Only a complete copy checks a batch. Without one, a write could rest on a row that this unverified file has lost,
-   * like a counter that starts again from zero, and would replace the good row in an incomplete copy. */
-  #vouch(): Effect.Effect<void, KvError> {
+   * like a counter that starts again from zero, and would replace the good row in an incomplete copy. Writes therefore
+   * wait for that copy's fill, or for the verification. If no other copy has rows to lose, a count must do. */
+  #awaitVoucher(): Effect.Effect<void, KvError> {
+    if (this.#mayWrite) return Effect.void
     const { local, store } = this.parts
-    if (this.#isVouchedFor || local.verification === undefined) return Effect.void
-    return Effect.gen({ self: this }, function*() {
-      const others = this.layout.active.slice(1)
-      const states = yield* Effect.forEach(others, ({ node }) => store.call(node, (peer) => peer.KvState({})))
-      if (!states.some(isComplete)) yield* local.countRows("countOnce")
+    const askOthers = <A>(request: Request<A>) =>
+      Effect.forEach(this.layout.active.slice(1), ({ node }) => store.call(node, request))
+
+    return this.during(Effect.gen({ self: this }, function*() {
+      while (!this.#mayWrite && !(yield* askOthers((peer) => peer.KvState({}))).some(isComplete)) {
+        const others = yield* askOthers((peer) => peer.KvRange({ after: lastPath }))
+        if (others.some(({ totals }) => totals.rows > 0)) yield* Effect.sleep(voucherPollMs)
+        else {
+          yield* local.countRows("countOnce")
+          break
+        }
+      }
       this.#isVouchedFor = true
-    })
+    }))
   }
 
   /** Without submissions, it sweeps. */
@@ -153,7 +170,7 @@ export class Primary {
         ({ batch }) =>
           sweeps && batch.removed.length === 0 && fullNode === undefined
             ? Effect.void
-            : Effect.andThen(this.#vouch(), this.commit(batch))
+            : this.commit(batch)
       )
     }))
   }
@@ -197,7 +214,9 @@ export class Primary {
 
   /** Removes expired rows and old tombstones. */
   readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.flatMap(
-    Effect.suspend(() => this.#write([])),
-    ({ batch }) => Effect.sleep(batch.removed.length >= 500 ? 10 : sweepIntervalMs)
+    Effect.suspend(() =>
+      this.#mayWrite ? Effect.map(this.#write([]), (_) => _.batch.removed.length) : Effect.succeed(0)
+    ),
+    (removed) => Effect.sleep(removed >= 500 ? 10 : sweepIntervalMs)
   ))
 }

@@ -48,7 +48,7 @@ export const all: ReadonlyArray<Mutant> = [
     "lost-rows",
     3,
     "durable",
-    ["database/Copy", "sum !== undefined &&", "false &&"],
+    ["database/Copy", "sum !== sumOf(this.lastBatch().rows)", "false"],
     [
       "database/Table",
       "this.#scrubbed = undefined",
@@ -105,20 +105,26 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("leaves-unverified-copy", "late-damage", 2, "converges", ["Planner", "hasVerified &&", "complete > 0 &&"]),
   mutant("reads-unverified-copy", "damaged-return", 3, "fresh", ["Watch", "verification !== undefined &&", "false &&"]),
-  mutant("writes-uncounted", "lone-damage", 2, "atomic", ["Primary", "!states.some(isComplete)", "false"]),
+  mutant("writes-uncounted", "lone-damage", 2, "atomic", ["Primary", `yield* local.countRows("countOnce")`, ""]),
+  // Some damage escapes a count.
+  mutant("overwrites-returning-copy", "damaged-source", 3, "durable", ["Primary", "totals.rows > 0", "false"], [
+    "database/Copy",
+    "!this.#isVerified && !this.#isCounted",
+    "false"
+  ]),
   mutant("merge-stops-reads", "long-merge", 2, "available", ["Watch", "mergeWaitMs = 2000", "mergeWaitMs = 2e6"]),
   mutant("merge-hides-own-writes", "long-merge", 2, "fresh", ["Watch", "this.#divergedTerm(store.known)", "undefined"]),
   mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows(room)", ""]),
   mutant("retry-behind-itself", "busy-disk", 1, "overload", ["engine/Embedded", "own.serverOf(kind)", "undefined"]),
-  mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "?? 0, progressAt)", "?? 0)"]),
+  mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "since, progressAt)", "since)"]),
   mutant("slow-holder-kept", "slow-disk", 4, "pause", ["Planner", "room > 0 && !slow.has(node)", "room > 0"]),
   mutant("no-backoff", "sick-disk", 3, "pause", ["DiskPace", "this.isResting = true", ""]),
   mutant("probe-ignored", "sick-disk", 3, "pause", ["DiskPace", " && tookMs < probeMs", ""]),
   // Calls
   mutant("two-copies", "replacement", 3, "copies", [
     "Primary",
-    "this.layout.active.slice(1)",
-    "this.layout.active.slice(1, 2)"
+    "slice(1), send",
+    "slice(1, 2), send"
   ]),
   mutant("no-receipts", "crash", 3, "once", ["database/Draft", "receipt?.number === number", "number === 0"]),
   mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "leaseMs = 3000", "leaseMs = 3e6"], [

@@ -138,6 +138,30 @@ export const strains = {
       for (const machine of cluster.settle()) expectLostRow(cluster, machine, "durable")
     }
   },
+  /** The same, but the outdated holders are back first, and have no log to catch up from. */
+  "damaged-source": {
+    minSize: 2,
+    mayDiverge: always,
+    run: ({ cluster, load }) => {
+      const [last = 0, ...others] = cluster.shuffle(cluster.running)
+      if (others.length > 2) return
+      grow(cluster, last)
+      load.stop()
+      for (const machine of others) cluster.stop([machine])
+      cluster.put(last, "missed", "", { namespace })
+      cluster.stop([last])
+      loseRows(cluster, last)
+      cluster.machine(last).storage.kv.database?.exec("DELETE FROM changes")
+
+      using _ = slowDown(cluster, [last], { scrubMs: 10 })
+      cluster.start([...others, last])
+      cluster.world.runFor(5000)
+      cluster.put(last, "key 77", "new", { namespace, ifVersion: null })
+      cluster.world.runFor(20_000)
+      cluster.request(last, "/system/kv/recover", {})
+      for (const machine of cluster.settle()) expectLostRow(cluster, machine, "durable")
+    }
+  },
   /** A damaged holder returns to others that are verified. */
   "damaged-return": {
     minSize: 2,

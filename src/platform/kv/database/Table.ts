@@ -362,12 +362,15 @@ export class Table {
   verifyTotals(): void {
     // A cached page could hide a bad one in the file.
     this.#database.exec("PRAGMA shrink_memory")
-    const sum =
-      `SELECT count(*) AS rows, count(blob) AS blobs, coalesce(sum(checksum), 0) % ${modulus} AS checksum FROM rows`
-    const [found] = this.#all<Totals & { readonly blobs: number }>(sum)
+    type Sums = Totals & { readonly blobs: number; readonly ids: number }
+    const ids = "sum(rowid % 1000003) AS ids"
+    const checksums = `coalesce(sum(checksum), 0) % ${modulus} AS checksum`
+    const [found] = this.#all<Sums>(`SELECT count(*) AS rows, count(blob) AS blobs, ${ids}, ${checksums} FROM rows`)
+    // This reads only the index, in which an outdated page may have the right number of entries.
+    const [indexed] = this.#all<Sums>(`SELECT count(path) AS rows, ${ids} FROM rows`)
     const { checksum, rows } = this.totals
     if (
-      found?.rows !== rows || found.checksum !== checksum || this.#number("SELECT count(path) FROM rows") !== rows ||
+      found?.rows !== rows || found.checksum !== checksum || indexed?.rows !== rows || indexed.ids !== found.ids ||
       this.#number("SELECT count(*) FROM rows WHERE blob IS NOT NULL") !== found.blobs
     ) {
       throw new Rows.Damage("its rows do not match their recorded total")

@@ -78,7 +78,7 @@ const selectUsage = `WITH RECURSIVE found (name) AS (
   )
   SELECT namespace, greatest(keys, fewest, 0)::float8 AS keys, greatest(bytes, 0)::float8 AS bytes
   FROM (SELECT encode(name, 'escape') AS namespace, 1 AS fewest FROM found WHERE name <> '') AS names
-  FULL JOIN (${sumOf("shoal_kv_usage")}) AS sums USING (namespace) WHERE fewest = 1 OR (keys = 0 AND bytes > 0)`
+  FULL JOIN (${sumOf("FROM shoal_kv_usage")}) AS sums USING (namespace) WHERE fewest = 1 OR (keys = 0 AND bytes > 0)`
 
 export const usage = (query: Query, pass: string): Outcome<ReadonlyArray<Usage>> =>
   Effect.andThen(
