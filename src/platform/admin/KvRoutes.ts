@@ -52,7 +52,12 @@ const toStatus = (status: Status): KvSchemas.Status => {
 
 const review = (kv: Store, request?: Review): Effect.Effect<KvSchemas.Status, AdminError.AdminError> =>
   Effect.mapBoth(Effect.map(kv.review(request), (status) => status ?? KvStatus.unused), {
-    onFailure: ({ message }) => AdminError.unavailable(`cannot review the key-value store: ${message}`),
+    onFailure: ({ message }) =>
+      AdminError.unavailable(
+        request?.recovers === true
+          ? `the recovery has not finished (${message}); a large store takes minutes, so follow it with \`shoal kv status\``
+          : `cannot review the key-value store: ${message}`
+      ),
     onSuccess: toStatus
   })
 

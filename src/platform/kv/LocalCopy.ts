@@ -32,6 +32,8 @@ export class LocalCopy {
   onChange: () => void = () => {}
   #failure: { readonly message: string; readonly isDiskFault: boolean; readonly until: number } | undefined
   #counts = 0
+  /** Whether the next command must first reopen the file, which counts its rows. */
+  #isReopening = false
   readonly #store: StoreView
   readonly #disk: KvDisk["Service"]
 
@@ -73,7 +75,9 @@ export class LocalCopy {
     return Effect.callback((resume) => {
       this.pace.begin(this.#store.now())
       this.#disk.post(command, (reply) => {
-        this.pace.end(this.#store.now(), name === "probe" ? name : unbounded.has(name) ? "unbounded" : "bounded")
+        const isUnbounded = unbounded.has(name) || this.#isReopening
+        this.#isReopening = name === "close" || ("reason" in reply && reply.reason === "mismatch")
+        this.pace.end(this.#store.now(), name === "probe" ? name : isUnbounded ? "unbounded" : "bounded")
         resume(Effect.succeed(reply))
       })
     })
