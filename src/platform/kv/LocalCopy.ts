@@ -120,9 +120,9 @@ export class LocalCopy {
   /** Proves that the file has all its rows, before another copy is made equal to it. */
   readonly verify: Effect.Effect<CopyState, KvError> = Effect.andThen(this.finishVerification, this.countRows("verify"))
 
-  /** Whether `countRows` explains why the disk is busy. */
+  /** Whether a count of the rows explains why the disk is busy. */
   get isCountingRows(): boolean {
-    return this.#counts > 0 && this.stalledMs < maxCountMs
+    return (this.#counts > 0 || this.#isReopening) && this.stalledMs < maxCountMs
   }
 
   readonly update = <State extends CopyState | undefined>(state: State): State => {

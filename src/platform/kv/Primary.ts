@@ -19,7 +19,7 @@ import {
   type Write
 } from "./KvSchemas.ts"
 import { Latencies } from "./Latencies.ts"
-import type { Layout } from "./Layout.ts"
+import type { Layout, Seat } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
 import type { Request, StoreView } from "./StoreView.ts"
@@ -61,6 +61,8 @@ export class Primary {
   /** The waiting submissions whose callers have given up. */
   readonly #abandoned = new WeakSet<Submission>()
   #isVouchedFor = false
+  /** A complete copy that must accept an unverified primary's batches before an incomplete one gets them. */
+  #voucher: Seat | undefined
   readonly #gathering: Gathering
   readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result> | undefined, KvError>
 
@@ -126,8 +128,11 @@ export class Primary {
     const send = ({ node }: { readonly node: string }) =>
       Effect.map(timed(node, store.call(node, (peer) => peer.KvApply(payload))), (room) => this.#rooms.set(node, room))
 
+    const first = local.verification === undefined ? undefined : this.#voucher
+    const rest = this.layout.active.slice(1).filter((seat) => seat !== first)
+    const sendRest = Effect.forEach(rest, send, { concurrency: "unbounded", discard: true })
     return Effect.andThen(
-      Effect.forEach(this.layout.active.slice(1), send, { concurrency: "unbounded", discard: true }),
+      first === undefined ? sendRest : Effect.andThen(send(first), sendRest),
       timed(store.self, local.run("apply", payload))
     )
   }
@@ -146,7 +151,13 @@ export class Primary {
       Effect.forEach(this.layout.active.slice(1), ({ node }) => store.call(node, request))
 
     return this.during(Effect.gen({ self: this }, function*() {
-      while (!this.#mayWrite && !(yield* askOthers((peer) => peer.KvState({}))).some(isComplete)) {
+      while (!this.#mayWrite) {
+        const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
+        if (complete.includes(true)) {
+          if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
+          break
+        }
+
         const others = yield* askOthers((peer) => peer.KvRange({ after: lastPath }))
         if (others.some(({ totals }) => totals.rows > 0)) yield* Effect.sleep(voucherPollMs)
         else {

@@ -41,10 +41,15 @@ const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, 
   const paths = yield* Backlog.find(primary, node)
   if (paths === undefined) return false
 
+  // Writes wait for this fill while the primary is unverified, and the check would take that whole verification.
+  const isUrgent = !hasSecondCopy && local.verification !== undefined
+  const room = isUrgent ? (yield* store.call(node, (peer) => peer.KvReport({}))).room : 0
+  const maxBytes = Math.max(maxUncheckedBytes, room / 4)
+
   let done = 0
   let bytes = 0
   let isChecked = hasSecondCopy
-  const needsCheck = (): boolean => !isChecked && bytes > maxUncheckedBytes
+  const needsCheck = (): boolean => !isChecked && bytes > maxBytes
   const step = Effect.gen(function*() {
     const changes = yield* local.run("lookUp", { term, paths: paths.slice(done, done + Backlog.step) })
     for (const row of changes.rows) bytes += Rows.bytesOf({ ...row, size: row.value.length })

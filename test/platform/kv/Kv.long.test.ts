@@ -301,6 +301,18 @@ describe("the key-value store", () => {
     expect(scan && cluster.world.join(scan)).toMatchObject({ value: 201 })
   })
 
+  it("writes before its verification ends, although the other copies have missed megabytes", () => {
+    start(3)
+    for (const machine of [2, 3]) cluster.stop([machine])
+    for (let key = 0; key < 100; key++) cluster.put(1, `${key}`, "", { value: encode("", 60_000) })
+    cluster.stop([1])
+    Object.assign(cluster.machine(1).storage.kv, { isLarge: true, speed: { scrubMs: 400 } })
+    cluster.start([2, 3, 1])
+    cluster.world.runFor(15_000)
+    expect(increment(1, "first")).toMatchObject({ count: 2 })
+    expect(admin(1, "kv").holders).toContainEqual(expect.objectContaining({ verification: expect.any(Number) }))
+  })
+
   it("drops a waiting write whose caller has given up", () => {
     start(1)
     cluster.machine(1).storage.kv.speed = { syncMs: 3000 }

@@ -123,8 +123,8 @@ export const all: ReadonlyArray<Mutant> = [
   // Calls
   mutant("two-copies", "replacement", 3, "copies", [
     "Primary",
-    "slice(1), send",
-    "slice(1, 2), send"
+    "slice(1).filter",
+    "slice(1, 2).filter"
   ]),
   mutant("no-receipts", "crash", 3, "once", ["database/Draft", "receipt?.number === number", "number === 0"]),
   mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "leaseMs = 3000", "leaseMs = 3e6"], [
