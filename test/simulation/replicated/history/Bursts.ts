@@ -68,7 +68,9 @@ export const steps = {
   "write-burst": Effect.fnUntraced(function*(shop, master) {
     const { run } = shop.member(shop.below(2) === 0 ? master : pick(shop, all(shop)))
     const keys = Array.from({ length: 1100 }, () => `brief ${++shop.load.last}`)
-    yield* run(Effect.forEach(keys, (key) => set(key, { n: 1 }), { concurrency: 256 + 50 * shop.below(2) }))
+    // A large value travels alone, so batches fill while earlier calls are still waiting.
+    const write = (key: string, at: number) => set(key, { n: 1, padding: "x".repeat(at % 500 === 1 ? valueBytes : 0) })
+    yield* run(Effect.forEach(keys, write, { concurrency: 256 }))
     const found = yield* run(Effect.forEach(keys, get, { concurrency: 256 }))
     if (found.includes(undefined)) shop.history.violate("burst", `${keys[found.indexOf(undefined)]} was never written`)
     yield* run(together(keys, remove))
