@@ -2,6 +2,7 @@ import { afterEach, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
+import * as Paths from "../../../src/platform/kv/Paths.ts"
 import { encode, KvCluster, namespace } from "../../simulation/kv/KvCluster.ts"
 
 let cluster: KvCluster
@@ -325,7 +326,7 @@ describe("the key-value store", () => {
 
   it("only warns about a namespace that has reached its limit, which survives the primary", () => {
     start(3)
-    admin(2, `kv/limit?namespace=${namespace}`, { maxBytes: 100 }, "PUT")
+    cluster.put(2, namespace, "", { namespace: Paths.limits, metadata: "100" })
     cluster.stop(cluster.settle().slice(0, 1))
     const [machine = 0] = cluster.settle().slice(1)
     expect(cluster.put(machine, "more", "")).toMatchObject(failure("full", "test has reached its limit"))

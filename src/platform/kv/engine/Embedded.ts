@@ -135,10 +135,19 @@ const toSnapshot = (
   }
 }
 
-const isVerifying = (store: StoreView.StoreView): Effect.Effect<boolean> =>
-  Effect.match(store.review(), {
-    onFailure: () => false,
-    onSuccess: ({ holders, obstacle }) => obstacle === undefined && holders.some((_) => _.verification !== undefined)
+/** Repeats a request while the holders verify their files, and once more, because they may just have finished. */
+const outwaitVerification = <A>(store: StoreView.StoreView, request: Effect.Effect<A, Refusal>) =>
+  Effect.suspend(() => {
+    let spare = 1
+    const isWorthRetrying = Effect.match(store.review(), {
+      onFailure: () => false,
+      onSuccess: ({ holders, obstacle }) =>
+        obstacle === undefined && (holders.some(({ verification }) => verification !== undefined) || spare-- > 0)
+    })
+    return Effect.retry(request, {
+      times: maxVerificationMs / deadlineMs,
+      while: ({ _tag }) => _tag === "Failure" && isWorthRetrying
+    })
   })
 
 const requireMajority = Effect.fnUntraced(function*(store: StoreView.StoreView) {
@@ -163,10 +172,7 @@ export const make = (store: StoreView.StoreView, own: Own): Engine => {
     usage: (pass) => read((peer) => peer.KvUsage({ hops: 1, pass })),
     snapshot: (pass, namespace) =>
       Effect.acquireRelease(
-        Effect.retry(read((peer) => peer.KvOpenScan({ hops: 1, pass, namespace })), {
-          times: maxVerificationMs / deadlineMs,
-          while: ({ _tag }) => _tag === "Failure" && isVerifying(store)
-        }),
+        outwaitVerification(store, read((peer) => peer.KvOpenScan({ hops: 1, pass, namespace }))),
         // A scan that stays open expires.
         ({ node, scan }) =>
           Effect.ignore(store.call(node, (peer) => peer.KvCloseScan({ scan }), { timeoutMs: slowMs })),
