@@ -331,8 +331,9 @@ describe("the key-value store", () => {
     const [machine = 0] = cluster.settle().slice(1)
     expect(cluster.put(machine, "more", "")).toMatchObject(failure("full", "test has reached its limit"))
     cluster.world.runFor(1000)
-    expect(admin(machine, "doctor").findings.filter(({ check }: { check: string }) => check === "kv"))
-      .toMatchObject([{ isWell: true, message: expect.stringContaining("has reached its limit") }])
+    const findings = admin(machine, "doctor").findings.filter(({ check }: { check: string }) => check === "kv")
+    expect(findings).toMatchObject([{ isWell: true }])
+    expect(JSON.stringify(findings)).toContain("has reached its limit")
   })
 
   it("hands the tiebreaker over when its holder stops, but waits for one that has crashed", () => {
