@@ -14,7 +14,7 @@ import * as AdminClient from "./AdminClient.ts"
 import * as Client from "./Client.ts"
 
 type Event = Exclude<Progress, { readonly event: "result" }>
-type Printer = (event: Event) => Effect.Effect<void, never, Session>
+type Printer = (event: Event) => Effect.Effect<void, CommandError, Session>
 
 const decode = Schema.decodeOption(Schema.fromJsonString(Progress))
 

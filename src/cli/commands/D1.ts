@@ -1,25 +1,23 @@
-/** `shoal d1`: runs SQL through the launcher that is deployed with a Worker, as `shoal run` would. */
-import * as Deferred from "effect/Deferred"
+/** `shoal d1`: queries, exports and imports a Worker's databases. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
-import { Readable } from "node:stream"
 import { pluralize } from "../../os/Phrase.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
-import * as TaskSchemas from "../../platform/api/TaskSchemas.ts"
-import { quoteName } from "../../platform/bundler/workerd/launcher/Sql.ts"
+import type * as Config from "../../platform/bundler/workerd/Config.ts"
+import { isOwn, quoteName } from "../../platform/bundler/workerd/launcher/Sql.ts"
 import * as WorkerdLink from "../../platform/functions/protocol/WorkerdLink.ts"
-import { quote } from "../../platform/functions/Scripts.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import * as D1Launcher from "../client/D1Launcher.ts"
 import * as ProgressStream from "../client/ProgressStream.ts"
 import { pick } from "../client/Responses.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as LiveSettings from "../deploy/LiveSettings.ts"
 import { CommandError, UsageError } from "../Failure.ts"
-import * as RunInput from "../input/RunInput.ts"
+import * as BackupFile from "../input/BackupFile.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -32,12 +30,13 @@ interface Flags extends Inspect.Flags {
   readonly database: string | undefined
 }
 
-interface Target extends Pick<Flags, "database" | "name"> {
-  readonly server: URL
-}
+type Target = D1Launcher.Target
 
 /** The statements of a query are held in the Worker's memory. */
 const maxQueryBytes = 8 * 2 ** 20
+/** About ten thousand short statements. */
+const longQueryBytes = 2 ** 19
+const tailLength = 2 * WorkerdLink.endOfExport.length
 
 const Results = Schema.Array(Schema.Struct({
   results: Schema.Array(Schema.Record(Schema.String, Schema.Json)),
@@ -46,7 +45,8 @@ const Results = Schema.Array(Schema.Struct({
 const Imported = Schema.Struct({
   database: Schema.String,
   statements: Schema.Finite,
-  migrations: Schema.Array(Schema.String)
+  migrations: Schema.Array(Schema.String),
+  marked: Schema.Array(Schema.String)
 })
 
 const connect = Effect.fnUntraced(function*(flags: Flags) {
@@ -66,59 +66,22 @@ const measure = (file: string, maxBytes = Infinity): Effect.Effect<number, Comma
   Effect.try({
     try: () => {
       let bytes = 0
-      for (const chunk of TextFile.readChunks(file)) if ((bytes += Buffer.byteLength(chunk)) > maxBytes) break
+      let tail = ""
+      let isUnfinished = false
+      for (const chunk of TextFile.readChunks(file)) {
+        if (bytes === 0) isUnfinished = chunk.startsWith(WorkerdLink.startOfExport)
+        if ((bytes += Buffer.byteLength(chunk)) > maxBytes) return bytes
+        isUnfinished &&= !(tail + chunk).includes(WorkerdLink.endOfExport)
+        tail = chunk.slice(-tailLength)
+      }
+      if (isUnfinished) throw new Error(`it is truncated, because it lacks the line "${WorkerdLink.endOfExport}"`)
       return bytes
     },
     catch: (cause) => new CommandError({ message: `cannot read ${file}: ${SystemError.messageOf(cause)}` })
   })
 
-function* withEnd(sql: Iterable<string>): Generator<string> {
-  yield* sql
-  yield WorkerdLink.endOfSql
-}
-
-const launch = Effect.fnUntraced(function*<A>(
-  { database, name, server }: Target,
-  request: {
-    readonly action: "query" | "import"
-    readonly sql: Iterable<string>
-    readonly reads: Schema.Codec<A>
-    readonly onRead?: (bytes: number) => void
-  }
-) {
-  const { action, onRead = () => {}, reads, sql } = request
-  const command = ["sh", WorkerdLink.script, action, database ?? []].flat().map(quote).join(" ")
-  const opened = yield* Deferred.make<{ readonly node: string; readonly id: string }>()
-  const output = { stdout: new Array<Buffer>(), stderr: new Array<Buffer>() }
-  const running = ProgressStream.send(
-    server,
-    AdminRequest.make("POST /system/functions/:name/run", {
-      params: { name },
-      payload: { command, hasInput: true, unmasked: ["stdout"] }
-    }),
-    undefined,
-    (event) => {
-      if (event.event === "output") {
-        output[event.stream].push(Buffer.from(event.text ?? Buffer.from(event.base64 ?? "", "base64")))
-      }
-      return event.event === "input" ? Effect.asVoid(Deferred.succeed(opened, event)) : Effect.void
-    }
-  )
-  const sending = Effect.flatMap(
-    Deferred.await(opened),
-    (task) => RunInput.pipe(server, name, task, Readable.from(withEnd(sql), { objectMode: false }), onRead)
-  )
-  const { read } = yield* Effect.raceFirst(running, Effect.andThen(sending, Effect.never))
-  const { exitCode, message } = yield* read(TaskSchemas.Ran, `the ${action}`)
-  const failed = (cause: string) => new CommandError({ message: `the ${action} failed: ${cause}` })
-  if (exitCode !== 0) return yield* failed(Buffer.concat(output.stderr).toString().trim() || `its process ${message}`)
-  return yield* Effect.mapError(
-    Schema.decodeEffect(Schema.fromJsonString(reads))(Buffer.concat(output.stdout).toString()),
-    () => new CommandError({ message: `the ${action} succeeded, but its result cannot be read` })
-  )
-})
-
-const run = (target: Target, sql: Iterable<string>) => launch(target, { action: "query", sql, reads: Results })
+const run = (target: Target, sql: Iterable<string>, options: Config.CommandOptions = {}) =>
+  D1Launcher.call(target, { action: "query", sql, options }, Results)
 
 const cellOf = (value: unknown): string =>
   Table.clean(typeof value === "string" ? value : value === null ? "NULL" : Formatter.formatJson(value))
@@ -128,12 +91,19 @@ export const query = Effect.fn("D1.query")(
     if ((sql === undefined) === (file === undefined)) {
       return yield* new UsageError({ message: "pass either the SQL or --file" })
     }
-    if (file !== undefined && (yield* measure(file, maxQueryBytes)) > maxQueryBytes) {
+    const bytes = file === undefined ? 0 : yield* measure(file, maxQueryBytes)
+    if (bytes > maxQueryBytes) {
       return yield* new CommandError({
         message: `${file} exceeds ${maxQueryBytes / 2 ** 20} MiB: split it, or load an export with \`shoal d1 import\``
       })
     }
-    const running = run(yield* connect(flags), file === undefined ? [sql ?? ""] : TextFile.readChunks(file))
+    if (flags.json && bytes > longQueryBytes) {
+      yield* DeployReport.warn("--json needs a result for each statement, so a long file blocks the Worker far longer")
+    }
+
+    const running = run(yield* connect(flags), file === undefined ? [sql ?? ""] : TextFile.readChunks(file), {
+      sumsChanges: !flags.json
+    })
     const all = yield* Progress.unless(flags.json, "running the query", running)
     const style = Inspect.style(yield* Session)
     const tables = all.filter(({ results }) => results.length > 0).map(({ results }) =>
@@ -162,11 +132,66 @@ const requireEmpty = Effect.fnUntraced(function*(target: Target, tables: Readonl
   })
 })
 
-const listTables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB '_cf_*' " +
-  "AND name NOT GLOB 'sqlite_*' AND name != 'd1_migrations'"
+const listTables = `SELECT name FROM sqlite_schema WHERE type = 'table' AND ${isOwn} AND name != 'd1_migrations'`
+
+/** Returns the ID of a new snapshot with the databases. The request fails if only those fit, but still saves them. */
+const saveDatabases = Effect.fnUntraced(function*({ name, server }: Target) {
+  const newest = Effect.map(Volume.readAll(server), (all) => all.find((each) => each.name === name)?.snapshots[0])
+  const before = yield* newest
+  return yield* Volume.change(server, "POST /system/volumes/:name/snapshot", { params: { name } }).pipe(
+    Effect.map(({ snapshot }) => snapshot?.id),
+    Effect.catch((error) =>
+      Effect.flatMap(
+        newest,
+        (after) =>
+          after?.hasStaleBuckets === true && after.takenAt !== before?.takenAt
+            ? Effect.succeed(after.id)
+            : Effect.fail(error)
+      )
+    )
+  )
+})
+
+interface FileFlags extends Flags {
+  readonly file: string
+}
+
+export const exportFile = Effect.fn("D1.exportFile")(function*({ file, ...flags }: FileFlags) {
+  const { print } = yield* Session
+  const target = yield* connect(flags)
+  const output = file === "-" ? undefined : yield* BackupFile.create(file)
+
+  let bytes = 0
+  let tail = ""
+  const write = (chunk: Buffer): Effect.Effect<void, CommandError> => {
+    bytes += chunk.length
+    tail = (tail + chunk.subarray(-tailLength).toString()).slice(-tailLength)
+    return output?.append(chunk) ?? print(chunk)
+  }
+  yield* Progress.unless(
+    flags.json || output === undefined,
+    () => `exporting: ${DeployReport.size(bytes)}`,
+    D1Launcher.stream(target, { action: "export", sql: [] }, write)
+  )
+  if (!tail.includes(WorkerdLink.endOfExport)) {
+    return yield* new CommandError({ reason: "truncated", message: "the export was cut off; try again" })
+  }
+  if (output === undefined) return undefined
+
+  yield* output.commit({ keepsExisting: false })
+  return yield* Inspect.report(
+    flags,
+    { name: target.name, file, bytes },
+    `exported ${DeployReport.size(bytes)} to ${file}`
+  )
+}, Effect.scoped)
 
 export const importFile = Effect.fn("D1.importFile")(
-  function*({ file, overwrite, ...flags }: Flags & { readonly file: string; readonly overwrite: boolean }) {
+  function*(
+    { file, markApplied, overwrite, runMigrations, ...flags }: FileFlags & Config.Choices & {
+      readonly overwrite: boolean
+    }
+  ) {
     const total = yield* measure(file)
     const target = yield* connect(flags)
     const { name, server } = target
@@ -189,15 +214,10 @@ export const importFile = Effect.fn("D1.importFile")(
           AdminRequest.make("POST /system/functions/:name/stop", { params, payload: {} })
         )
       }
-      const { snapshot } = yield* Volume.change(server, "POST /system/volumes/:name/snapshot", { params })
+      const snapshot = yield* saveDatabases(target)
       const onRead = (bytes: number): void => void (sent += bytes)
-      const imported = yield* launch(target, {
-        action: "import",
-        sql: TextFile.readChunks(file),
-        reads: Imported,
-        onRead
-      })
-      return { ...imported, snapshot: snapshot?.id }
+      const request = { sql: TextFile.readChunks(file), options: { markApplied, runMigrations }, onRead }
+      return { ...yield* D1Launcher.call(target, { ...request, action: "import" }, Imported), snapshot }
     })
     const label = (): string => `importing ${DeployReport.size(sent)} of ${DeployReport.size(total)}`
     const result = yield* Progress.unless(flags.json, label, Effect.scoped(importing))
@@ -208,6 +228,7 @@ export const importFile = Effect.fn("D1.importFile")(
         `imported ${
           pluralize(result.statements, "statement")
         } into ${result.database}; snapshot ${result.snapshot} has the previous data`,
+        ...result.marked.map((each) => `marked the migration ${each} as applied`),
         ...result.migrations.map((each) => `applied the migration ${each}`)
       ].join("\n")
     )

@@ -12,7 +12,9 @@ import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
+import * as WorkerdLink from "../../platform/functions/protocol/WorkerdLink.ts"
 import * as VersionLevel from "../../platform/functions/VersionLevel.ts"
+import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as AdminDomain from "../client/AdminDomain.ts"
 import * as OldNodes from "../client/OldNodes.ts"
@@ -52,6 +54,7 @@ export interface DeployFlags extends Flags, Rollout.StepFlags, DeployBundle.Flag
   readonly replace?: boolean
   readonly save?: boolean
   readonly dryRun?: boolean
+  readonly skipSnapshot?: boolean
   readonly envFile?: ReadonlyArray<string>
 }
 
@@ -85,6 +88,7 @@ export interface DeployRequest {
   /** Whether the caller already displays function output, so that errors can omit it. */
   readonly omitOutput?: boolean
   readonly keepEnv?: boolean | undefined
+  readonly skipSnapshot?: boolean | undefined
   readonly detachVolumes?: ReadonlyArray<string> | undefined
   /** Receives a description of each step, for a progress line. */
   readonly onProgress?: (text: string) => void
@@ -156,17 +160,23 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
       options: DeployValues.nonEmpty(options),
       keepEnv: wanted.keepEnv === true || undefined,
       detachVolumes: DeployValues.nonEmpty(wanted.detachVolumes?.map(FunctionJson.normalizePath) ?? []),
+      skipSnapshot: wanted.skipSnapshot === true || undefined,
       rollout: wanted.steps
     }
   })
+  const printed = new Set<string>()
   const { json: value, read } = yield* Effect.catch(
-    ProgressStream.send(server, request, requestTimeout(wanted.bundle)),
+    ProgressStream.send(server, request, requestTimeout(wanted.bundle), (event) => {
+      if (event.event === "step") printed.add(event.message)
+      return ProgressStream.print(event)
+    }),
     (error) => addSourceExcerpt(addInstallCommand(error, wanted.bundle), wanted)
   )
   const sent: Bundle = code === wanted.bundle.code ? { ...wanted.bundle, assets: undefined } : wanted.bundle
   return {
     value,
     sent,
+    printed,
     uploaded: uploaded + (request.body?.length ?? 0),
     deployed: yield* read(Deployed, "the deploy")
   }
@@ -245,6 +255,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
       limits,
       steps,
       keepEnv: flags.keep || flags.keepEnv,
+      skipSnapshot: flags.skipSnapshot,
       detachVolumes: flags.detachVolume
     }
     if (flags.dryRun === true) return yield* preview(request, flags.json)
@@ -290,6 +301,9 @@ const wantsToKeep = Effect.fnUntraced(function*(server: URL, request: DeployRequ
 
 /** Prints what a deploy would send, without contacting the cluster. Also returns the plan as a JSON value. */
 const preview = Effect.fnUntraced(function*(request: DeployRequest, json: boolean) {
+  const schedules = ScheduleCheck.parseAll(request.bundle.options.schedules ?? [])
+  if (Result.isFailure(schedules)) return yield* new CommandError({ message: schedules.failure, reason: "bad-request" })
+
   const settings = resolveSettings(request)
   const plan = DeployReport.plan(request.bundle, settings)
   yield* DeployReport.advise(request.bundle, settings)
@@ -302,7 +316,7 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
   const session = yield* Session
   let step = `starting ${request.name}`
   const sending = send(server, { ...request, onProgress: (text) => step = text })
-  const { deployed, sent, uploaded, value } = yield* Progress.unless(json, () => step, sending)
+  const { deployed, printed, sent, uploaded, value } = yield* Progress.unless(json, () => step, sending)
   if (!json) {
     const isDirect = session.tunnel === undefined && !(yield* AdminDomain.is(server))
     yield* session.print(describe(isDirect ? server : undefined, deployed, sent, uploaded))
@@ -310,7 +324,10 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
     if (request.steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
   }
   yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
-  for (const warning of deployed.warnings ?? []) yield* DeployReport.warn(warning)
+  for (const message of deployed.warnings ?? []) {
+    if (message.startsWith(WorkerdLink.migrationNotice)) yield* ProgressStream.print({ event: "step", message })
+    else if (!printed.has(`warning: ${message}`)) yield* DeployReport.warn(message)
+  }
   yield* DeployReport.warnAboutDatabases(sent, deployed)
   const mismatch = StartupReport.engineMismatch(sent.nodeRange, deployed.nodeVersion)
   if (mismatch !== undefined) yield* DeployReport.warn(mismatch)

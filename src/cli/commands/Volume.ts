@@ -99,12 +99,14 @@ export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { 
       params: { name: listed.name },
       reads: VolumeSchemas.Volume
     })
-  const rows = volume.snapshots.map(({ bytes, copies, damaged = 0, id, isAtomic, omitted = 0, reason, takenAt }) => [
+  const rows = volume.snapshots.map((
+    { bytes, copies, damaged = 0, hasStaleBuckets, id, isAtomic, omitted = 0, reason, takenAt }
+  ) => [
     id,
     formatAge(takenAt, now),
     DeployReport.size(bytes),
     reason + (isAtomic === false ? " (not atomic)" : "") + (damaged > 0 ? ` (${damaged} damaged)` : "") +
-    (omitted > damaged ? ` (${omitted - damaged} unreadable)` : ""),
+    (omitted > damaged ? ` (${omitted - damaged} unreadable)` : "") + (hasStaleBuckets ? " (stale buckets)" : ""),
     copies?.join(", ") || "-"
   ])
   const table = Table.render(["SNAPSHOT", "TAKEN", "SIZE", "REASON", "COPIES"], rows, style)

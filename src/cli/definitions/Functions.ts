@@ -1,7 +1,7 @@
 /** Flags and help for the commands that deploy, call and manage functions. */
 import * as OptionFlags from "../options/OptionFlags.ts"
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
-import { client, loadAndRun, runAnonymous, runClient } from "./Shared.ts"
+import { client, loadAndRun, migrationFlags, runAnonymous, runClient } from "./Shared.ts"
 
 export const functions = Command.make(
   "functions",
@@ -75,6 +75,8 @@ export const deploy = Command.make("deploy", {
   replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),
   save: toggle("save", "Write the flags to function.json after a successful deploy"),
   keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
+  ...migrationFlags,
+  skipSnapshot: toggle("skip-snapshot", "Run D1 migrations even if there is no room for a snapshot"),
   detachVolume: texts({
     flag: "detach-volume",
     metavar: "PATH",

@@ -3,7 +3,7 @@ import * as Struct from "effect/Struct"
 import { type Key, settings } from "../../platform/config/SettingTable.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 import { Argument, Command, Flag, text, texts, toggle } from "../parser/Cli.ts"
-import { loadAndRun } from "./Shared.ts"
+import { loadAndRun, migrationFlags } from "./Shared.ts"
 
 const config = text({
   flag: "config",
@@ -101,6 +101,7 @@ export const dev = Command.make("dev", {
     description: "Use one of the environments in function.json"
   }),
   group: text({ flag: "group", metavar: "NAME", description: "Run the functions in this group, as for deploy" }),
+  ...migrationFlags,
   upgrade: toggle("upgrade", "Demonstrate a cluster upgrade under load and count failed calls"),
   ...keyFlags,
   json: toggle("json", "Print JSON, one object per line")

@@ -58,3 +58,13 @@ export const client = {
   keyFile: text(KeyOption.keyFile),
   json: toggle("json", "Print JSON")
 }
+
+/** The answers for a D1 database whose history does not show which migrations have run. */
+export const migrationFlags = {
+  markApplied: texts({
+    flag: "mark-applied",
+    metavar: "FILE",
+    description: "Record the D1 migrations up to this one without running them; repeatable"
+  }),
+  runMigrations: toggle("run-migrations", "Run the pending D1 migrations even if they may have run before")
+}

@@ -46,7 +46,7 @@ export interface Bundle extends EntryFallback.Candidate<Bundle> {
   readonly fallback?: Effect.Effect<Bundle, CommandError, Session>
 }
 
-export interface Flags extends OptionFlags.Values {
+export interface Flags extends OptionFlags.Values, WorkerdDeploy.Flags {
   readonly external?: ReadonlyArray<string>
   readonly runtime?: string | undefined
   readonly spa?: boolean
@@ -146,6 +146,7 @@ const prepare = Effect.fnUntraced(
         spa
       },
       workerd: yield* WorkerdDeploy.prepare({
+        flags,
         name,
         fields,
         options,
@@ -181,7 +182,8 @@ const noticesOf = ({ build: { routing }, flags, options, path, settings }: Recip
       : [],
     ...settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)],
     ...routing?.spa === true && !isServed ? [`"spa" has no effect because ${path} is not a static site`] : [],
-    ...settings.build?.visibility !== undefined && sent.runtime !== "static" && settings.fields.static === undefined
+    ...settings.build?.visibility !== undefined && sent.runtime !== "static" &&
+        (settings.fields.static ?? sent.worker) === undefined
       ? [
         `"public" and "private" do not limit the files that ${path} serves itself. ` +
         `Exclude private files under "files", or have Shoal serve a "static" subdirectory`

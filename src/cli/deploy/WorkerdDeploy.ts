@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import type * as Bundler from "../../platform/bundler/Bundler.ts"
+import type { Choices } from "../../platform/bundler/workerd/Config.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as WorkerdLink from "../../platform/functions/protocol/WorkerdLink.ts"
 import * as AdminClient from "../client/AdminClient.ts"
@@ -17,8 +18,8 @@ import * as LiveSettings from "./LiveSettings.ts"
 /** Covers the migrations, which run as the Worker starts. */
 const startupMs = 60_000
 
-/** The fields that describe code or public files, which Wrangler's configuration does instead. */
-const rivals = "main type export routes command static public private files spa redirects headers define jsonEnv".split(
+/** The fields that describe the code or its site, which Wrangler's configuration does instead. */
+const rivals = "main type export routes command static files spa redirects headers define jsonEnv".split(
   " "
 )
 
@@ -34,7 +35,13 @@ const findPlatform = Effect.fnUntraced(function*(server: URL, name: string) {
   ))
 })
 
+export interface Flags extends Choices {
+  /** Set by `shoal dev`. */
+  readonly isLocal?: boolean
+}
+
 interface Request {
+  readonly flags: Flags
   readonly name: string
   readonly fields: FunctionJson.Decoded
   readonly options: Options
@@ -44,23 +51,27 @@ interface Request {
 }
 
 /** Returns the bundler's settings, if the function runs on workerd. */
-export const prepare = Effect.fnUntraced(function*({ fields, name, options, runtime = "process", target }: Request) {
-  if (fields.workerd === undefined) return undefined
-  const rival = runtime === "process" ? rivals.find((field) => field in fields) : "runtime"
-  if (rival !== undefined) {
-    return yield* invalid(
-      `"workerd" cannot be combined with "${rival}", because Wrangler's configuration describes the Worker`
-    )
+export const prepare = Effect.fnUntraced(
+  function*({ fields, flags, name, options, runtime = "process", target }: Request) {
+    if (fields.workerd === undefined) return undefined
+    const rival = runtime === "process" ? rivals.find((field) => field in fields) : "runtime"
+    if (rival !== undefined) {
+      return yield* invalid(
+        `"workerd" cannot be combined with "${rival}", because Wrangler's configuration describes the Worker`
+      )
+    }
+    const { printError } = yield* Session
+    const run = Effect.runForkWith(yield* Effect.context())
+    const platform = fields.workerd.platform ?? (target && (yield* findPlatform(target, name)))
+    return {
+      settings: { ...fields.workerd, ...platform !== undefined && { platform } },
+      choices: { markApplied: flags.markApplied ?? [], runMigrations: flags.runMigrations === true },
+      isLocal: flags.isLocal,
+      kv: Object.keys(options.kv ?? {}),
+      onProgress: (text) => void run(printError(`${text}\n`))
+    } satisfies Bundler.Options["workerd"]
   }
-  const { printError } = yield* Session
-  const run = Effect.runForkWith(yield* Effect.context())
-  const platform = fields.workerd.platform ?? (target && (yield* findPlatform(target, name)))
-  return {
-    settings: { ...fields.workerd, ...platform !== undefined && { platform } },
-    kv: Object.keys(options.kv ?? {}),
-    onProgress: (text) => void run(printError(`${text}\n`))
-  } satisfies Bundler.Options["workerd"]
-})
+)
 
 /** A handler has a copy of Wrangler's `vars`. If a deploy keeps those, even `false` becomes text. */
 export const warnOfKeptVars = Effect.fnUntraced(function*(server: URL, name: string, vars: ReadonlyArray<string>) {

@@ -18,6 +18,7 @@ import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as Directory from "../../os/Directory.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
+import type { Choices } from "../../platform/bundler/workerd/Config.ts"
 import * as DevelopmentKey from "../../platform/config/DevelopmentKey.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
@@ -39,7 +40,7 @@ import * as DevSecrets from "./DevSecrets.ts"
 import * as DevUpgrade from "./DevUpgrade.ts"
 import * as DevView from "./DevView.ts"
 
-export interface DevFlags extends KeyOption.Flags {
+export interface DevFlags extends KeyOption.Flags, Choices {
   readonly files: ReadonlyArray<string>
   readonly nodes: string | undefined
   readonly port: string | undefined
@@ -156,7 +157,8 @@ const optionsOf = (flags: DevFlags) =>
       const refused = yield* checkPort((inspectPort ?? 0) + at)
       if (refused !== undefined) return yield* new CommandError({ message: `--inspect-port: ${refused}` })
     }
-    const build = { inspectPort, type: flags.type, environment: flags.environment, group: flags.group }
+    const { environment, group, markApplied, runMigrations, type } = flags
+    const build = { inspectPort, type, environment, group, markApplied, runMigrations, isLocal: true }
     const port = yield* parseInteger("--port", flags.port ?? "8080", 0, 65_535)
     const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
     if (logLevel === undefined) {

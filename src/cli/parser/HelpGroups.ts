@@ -20,6 +20,7 @@ const functionFlags: Groups = {
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance idle group",
   "RELEASE COMMAND AND BACKGROUND PROCESSES": "release release-timeout process scale procfile no-web",
+  "D1 MIGRATIONS": "mark-applied run-migrations skip-snapshot",
   "CANARY ROLLOUT": "share hold calls by-hand deadline",
   SCHEDULES: "schedule timezone schedule-path schedule-command missed missed-window overlap",
   JOBS: "job-attempts job-backoff job-concurrency callback-host",

@@ -121,11 +121,12 @@ export const makeDisk = (root: string, { dataDir, isolation, name }: Omit<Option
   const checkRoom = async (): Promise<void> => {
     if (await workingRoom(root) < 0) throw full(`${name} does not have enough free disk space for the volume`)
   }
-  const read: Disk["read"] = Effect.fnUntraced(function*(copy, known) {
+  const read: Disk["read"] = Effect.fnUntraced(function*(copy, known, skipped) {
     const reader = yield* Effect.acquireRelease(
       attempt(async () => VolumeReader.start(location(copy), await probe())),
       (started) => Effect.promise(() => started.close())
     )
+    if (skipped !== undefined) yield* wait(() => reader.send({ _tag: "Skip", path: skipped }))
     yield* Stream.runForEachArray(known, (some) => wait(() => reader.send({ _tag: "Known", known: some })))
     const logPause = Effect.annotateLogs(Effect.logInfo("paused an app with signals for a snapshot"), {
       volume: copy,

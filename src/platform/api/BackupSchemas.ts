@@ -24,6 +24,8 @@ export const SavedVolume = Schema.Struct({
     at: Schema.Finite,
     bytes: Schema.Finite,
     isAtomic: Schema.optionalKey(Schema.Boolean),
+    /** Set if the R2 buckets did not fit, so that they are those of an earlier snapshot, if any. */
+    hasStaleBuckets: Schema.optionalKey(Schema.Literal(true)),
     /** The number of paths that could not be read. Absent before 0.7.0. */
     omitted: Schema.optionalKey(Schema.Int)
   })),

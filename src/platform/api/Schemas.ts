@@ -330,6 +330,8 @@ export const Deploy = Struct({
   env: optionalKey(Manifest.Environment),
   /** Whether to keep the live version's variables and secret references. Values in this deploy take precedence. */
   keepEnv: optionalKey(Boolean),
+  /** Whether to run D1 migrations even if there is no room for a snapshot. */
+  skipSnapshot: optionalKey(Boolean),
   /** The paths of the volume to stop using. A deploy keeps all others, and the volume keeps the data of these. */
   detachVolumes: optionalKey(Array(String).check(Schema.isMaxLength(32))),
   limits: optionalKey(Manifest.PartialLimits),

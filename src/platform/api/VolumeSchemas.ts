@@ -14,6 +14,8 @@ export const Snapshot = Schema.Struct({
   reason: Schema.String,
   /** Whether the files show one moment. Absent if that is unknown. */
   isAtomic: Schema.optionalKey(Schema.Boolean),
+  /** Set if the R2 buckets did not fit, so that they are those of an earlier snapshot, if any. */
+  hasStaleBuckets: Schema.optionalKey(Schema.Literal(true)),
   /** The number of paths that could not be read, if there were any. */
   omitted: Schema.optionalKey(Schema.Int),
   /** How many of those are damaged SQLite databases, which the snapshot has as they were, with their journals. */
@@ -62,6 +64,8 @@ export const Import = Schema.Struct({
   at: Schema.Finite.check(Schema.isBetween({ minimum: 0, maximum: 8e15 })),
   bytes: Schema.Finite,
   isAtomic: Schema.optionalKey(Schema.Boolean),
+  /** Set if the R2 buckets did not fit, so that they are those of an earlier snapshot, if any. */
+  hasStaleBuckets: Schema.optionalKey(Schema.Literal(true)),
   /** The settings for a volume that has none. */
   settings: Schema.optionalKey(Settings)
 })

@@ -53,7 +53,11 @@ const save = Effect.fnUntraced(
               : `${snapshot.omitted} of its paths cannot be read, or were deleted`
           }),
         onFailure: ({ message: problem }) =>
-          Effect.map(VolumeCopies.newestAvailable(record), (snapshot) => ({ snapshot, problem }))
+          // A snapshot that fails for its buckets still saves the databases.
+          Catalog.use(({ refresh }) => Effect.andThen(refresh, VolumePeers.find(name))).pipe(
+            Effect.flatMap((latest) => VolumeCopies.newestAvailable(latest ?? record)),
+            Effect.map((snapshot) => ({ snapshot, problem }))
+          )
       })
     )
     if (snapshot === undefined || (problem !== null && !(yield* Effect.isSuccess(read(snapshot.index))))) {
@@ -64,7 +68,9 @@ const save = Effect.fnUntraced(
       (digest) => Effect.map(read(digest), (bytes) => ({ digest, bytes })),
       { concurrency: 4 }
     )
-    const isLatest = problem !== null && snapshot === record.snapshots[0]
+    const isLatest = problem !== null &&
+      (snapshot.at === record.snapshots[0]?.at ||
+        (snapshot.hasStaleBuckets === true && !record.snapshots.some(({ at }) => at === snapshot.at)))
     return {
       saved: { ...saved, snapshot, problem, ...isLatest && { isLatest } },
       blobs: Stream.orDie(blobs),

@@ -5,6 +5,7 @@ import type * as AssetPack from "./AssetPack.ts"
 import type { Problem } from "./Diagnostic.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
+import type { Choices } from "./workerd/Config.ts"
 import type { Settings as WorkerdSettings } from "./workerd/Project.ts"
 
 /** The modules that a deploy generates for a project that declares its handlers. None of them exists on disk. */
@@ -77,6 +78,9 @@ export interface Options {
   /** Compiles a Cloudflare project for workerd. */
   readonly workerd?: {
     readonly settings: WorkerdSettings
+    readonly choices?: Choices
+    /** Set by `shoal dev`. */
+    readonly isLocal?: boolean | undefined
     /** The key-value bindings that `function.json` declares. */
     readonly kv: ReadonlyArray<string>
     readonly onProgress?: (text: string) => void

@@ -39,6 +39,7 @@ import * as Exposure from "./Exposure.ts"
 import { check as checkFeature, type FeatureUnavailable, isOpen } from "./FeatureGate.ts"
 import * as IdleWait from "./IdleWait.ts"
 import type * as Kind from "./Kind.ts"
+import * as NewMigrations from "./NewMigrations.ts"
 import type { Redundancy } from "./Redundancy.ts"
 import * as StartCommand from "./StartCommand.ts"
 
@@ -67,6 +68,8 @@ export interface Staged {
   readonly manifest: Manifest.Manifest
   /** Says how the version's command differs from the live version's. */
   readonly warnings?: ReadonlyArray<string>
+  /** The D1 migrations that the live version lacks. */
+  readonly migrations?: ReadonlyArray<string>
   /** Replicates the version and moves its alias, completing the deploy. */
   readonly publish: Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
 }
@@ -406,6 +409,7 @@ const stage = Effect.fnUntraced(function*(
   const hasAssets = yield* node.assets.admit(name, bundle)
   const next = { ...input, bundle: digest }
   const warnings = [...yield* StartCommand.check(node, next), ...yield* Exposure.check(node, next)]
+  const migrations = yield* NewMigrations.find(node, next)
   const { alias: moved, ...rest } = input
   const options = {
     draft: { ...rest, bundle: digest, size: bundle.length },
@@ -415,7 +419,7 @@ const stage = Effect.fnUntraced(function*(
     ...yield* authorField
   }
   const manifest = yield* node.writer.manifest(options.draft)
-  return { manifest, warnings, publish: publish(node, cluster, options, hasAssets) }
+  return { manifest, warnings, migrations, publish: publish(node, cluster, options, hasAssets) }
 })
 
 const remove = Effect.fnUntraced(function*(

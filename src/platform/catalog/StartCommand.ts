@@ -101,7 +101,8 @@ const compare = Effect.fnUntraced(
       if (Result.isFailure(gate)) return yield* new Invalid({ detail: gate.failure.message })
     }
     const live = CatalogState.liveManifest(recordStore.state, name)
-    if (live === undefined || live.bundle === digest) return []
+    // The command that starts workerd is Shoal's own.
+    if (live === undefined || live.bundle === digest || (options?.workerd ?? live.options?.workerd)) return []
     const previous = live.options?.runtime === "process" ? yield* read(bundles, live.bundle) : {}
     const before = previous && format(previous)
     const after = next && format(next)

@@ -48,7 +48,9 @@ export type Dependencies =
   | Volumes.Loader
 
 export interface Request
-  extends Deployment, Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "keepEnv" | "node" | "rollout">
+  extends
+    Deployment,
+    Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "keepEnv" | "node" | "rollout" | "skipSnapshot">
 {
   readonly grant?: Grant | undefined
   /** Set for an update, which must not replace any version but the one that it is based on. */
@@ -171,7 +173,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
 
   // Prepare the volume, run the release command, check that the version starts and keeps running, and then publish it.
   const goesLive = alias === Manifest.live
-  warnings.push(...yield* VolumeDeploy.prepare(placer, staged.manifest, { isLive: goesLive, node: request.node }))
+  warnings.push(...yield* VolumeDeploy.prepare(placer, staged, { ...request, isLive: goesLive }))
   if (starter === undefined) return yield* publish(undefined)
   yield* TaskDeploy.release(placer, staged.manifest)
   const { self } = yield* (yield* ClusterManager).view

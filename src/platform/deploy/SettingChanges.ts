@@ -1,7 +1,10 @@
 /** Compares and edits the limits and options of a version, without knowing the individual settings. PURE. */
 import * as Predicate from "effect/Predicate"
+import * as Struct from "effect/Struct"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
+import * as WorkerdLink from "../functions/protocol/WorkerdLink.ts"
+import * as Publication from "../functions/Publication.ts"
 
 type Tree = Readonly<Record<string, unknown>>
 type Settings = Pick<Manifest.Manifest, "limits" | "options">
@@ -48,8 +51,13 @@ const findMissing = (before: unknown, after: unknown, path: string): ReadonlyArr
 export const lost = (before: Settings, after: Settings): ReadonlyArray<string> => {
   const limits: Tree = after.limits
   const unchanged = Object.entries(before.limits).filter(([name, value]) => limits[name] === value)
-  // The CLI infers the first option from the build, and a deploy carries over the second.
-  const { hashedAssets: _, volumes: __, ...declared } = explicitOptions(before)
+  // A deploy carries over the volumes, and the CLI generates the other values.
+  const declared = Struct.omit(explicitOptions(before), [
+    "volumes",
+    "hashedAssets",
+    ...before.options?.staticDirectory?.endsWith(Publication.directory) === true ? ["staticDirectory"] : [],
+    ...before.options?.health === WorkerdLink.healthPath ? ["health"] : []
+  ])
   return findMissing(
     { ...explicitLimits(before), ...declared },
     { ...Object.fromEntries(unchanged), ...explicitLimits(after), ...explicitOptions(after) },

@@ -4,10 +4,11 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { abridge } from "../../os/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
-import { Catalog } from "../catalog/Catalog.ts"
+import { Catalog, type Staged } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
@@ -106,36 +107,64 @@ export const chooseNode = Effect.fnUntraced(
   }
 )
 
-/** Takes a snapshot before a version changes the data. Unless `isRequired`, a volume that is too large or a full disk is
+/** The changes that must not happen without a snapshot. */
+interface Risks {
+  readonly isUpgrade?: boolean
+  readonly migrations?: ReadonlyArray<string>
+}
+
+/** Takes a snapshot before a version changes the data. Without any risks, a volume that is too large or a full disk is
  * only a warning. */
-const takeSnapshot = Effect.fnUntraced(function*(name: Manifest.FunctionName, owner: string, isRequired: boolean) {
-  yield* ProgressStream.step(`taking a snapshot of the volume of ${name}`)
-  return yield* Effect.catchIf(
-    (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "release" }),
-    ({ isFull, reason }) => reason === "too-large" || isFull === true,
-    ({ message }) =>
-      isRequired
-        ? Effect.fail(badRequest(`a change of workerd needs a snapshot, but ${message}`))
-        : Effect.succeed([message])
-  )
-})
+const takeSnapshot = Effect.fnUntraced(
+  function*(name: Manifest.FunctionName, owner: string, { isUpgrade = false, migrations = [] }: Risks) {
+    yield* ProgressStream.step(`taking a snapshot of the volume of ${name}`)
+    return yield* Effect.catchIf(
+      (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "release" }),
+      ({ isFull, reason }) => reason === "too-large" || isFull === true,
+      ({ hasSavedDatabases = false, message }) => {
+        if (isUpgrade) return Effect.fail(badRequest(`a change of workerd needs a snapshot, but ${message}`))
+        if (hasSavedDatabases || migrations.length === 0) {
+          return Effect.as(ProgressStream.step(`warning: ${message}`), [message])
+        }
+        return Effect.fail(badRequest(
+          `nothing was changed, because running ${abridge(migrations, 10)} needs a snapshot, but ${message}. ` +
+            "To migrate without one, repeat the deploy with --skip-snapshot"
+        ))
+      }
+    )
+  }
+)
 
 /** Checks that a Worker can run on its volume's node, and saves the data before another workerd or new migrations. */
-const prepareWorkerd = Effect.fnUntraced(function*(placer: Placer["Service"], { name, options }: Manifest.Manifest) {
-  const next = options?.workerd
-  const record = next && (yield* VolumePeers.find(name))
-  if (next === undefined || record === undefined) return []
-  const owner = yield* chooseNode(placer, { node: yield* requireOwner(name, record), platform: next.platform })
-  const live = (yield* findLive(name))?.options?.workerd
-  const isUpgrade = live?.version !== next.version
-  return isUpgrade || live.schema !== next.schema ? yield* takeSnapshot(name, owner, isUpgrade) : []
+const prepareWorkerd = Effect.fnUntraced(
+  function*(placer: Placer["Service"], { name, options }: Manifest.Manifest, migrations: ReadonlyArray<string>) {
+    const next = options?.workerd
+    const record = next && (yield* VolumePeers.find(name))
+    if (next === undefined || record === undefined) return []
+    const owner = yield* chooseNode(placer, { node: yield* requireOwner(name, record), platform: next.platform })
+    const live = (yield* findLive(name))?.options?.workerd
+    const isUpgrade = live?.version !== next.version
+    return isUpgrade || live.schema !== next.schema ? yield* takeSnapshot(name, owner, { isUpgrade, migrations }) : []
+  }
+)
+
+/** Cloudflare replicates every write, so its users do not expect to lose any. */
+const explainLoss = Effect.fnUntraced(function*(name: string, owner: string) {
+  const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
+  const isAlone = nodes.every(({ id }) => Twins.machineOf(id) === Twins.machineOf(owner))
+  const loss = isAlone
+    ? "all D1, R2 and Durable Object data that is not in a backup, or with a second machine, up to an hour of writes"
+    : "up to an hour of writes to D1, R2 and Durable Objects"
+  yield* ProgressStream.step(
+    `losing ${owner} would cost ${loss}. To shorten that to a minute, run \`shoal volume set ${name} --interval 1m\``
+  )
 })
 
 /** Creates the version's volume or its new paths, and takes a snapshot before a release command. Returns warnings. */
 export const prepare = Effect.fnUntraced(function*(
   placer: Placer["Service"],
-  manifest: Manifest.Manifest,
-  { isLive, node }: { readonly isLive: boolean; readonly node: string | undefined }
+  { manifest, migrations = [] }: Staged,
+  { isLive, node, skipSnapshot }: { readonly isLive: boolean; readonly node?: string; readonly skipSnapshot?: boolean }
 ) {
   const { name, options } = manifest
   if (
@@ -159,14 +188,15 @@ export const prepare = Effect.fnUntraced(function*(
     ? chooseNode(placer, { node, platform: options.workerd?.platform })
     : requireOwner(name, record)
   const warnings = [
-    ...yield* prepareWorkerd(placer, manifest),
+    ...yield* prepareWorkerd(placer, manifest, skipSnapshot === true ? [] : migrations),
     ...yield* send(owner, { _tag: "Prepare", manifest, holder: self })
   ]
   yield* ProgressStream.step(
     `${record === undefined ? "created a" : "using the"} volume for ${options.volumes.join(", ")} on ${owner}`
   )
+  if (record === undefined && options.workerd !== undefined) yield* explainLoss(name, owner)
   if (record === undefined || options.release === undefined) return warnings
-  const flaws = yield* takeSnapshot(name, owner, false)
+  const flaws = yield* takeSnapshot(name, owner, {})
   if (Volume.isExclusive(manifest) && record.settings?.stopsForRelease === undefined) {
     yield* ProgressStream.step(
       `the app keeps running during its release command; if they cannot share the data, run \`shoal volume set ${name} --release stop\``
@@ -180,7 +210,7 @@ export const checkRollback = Effect.fnUntraced(function*(placer: Placer["Service
   const { name, options, version } = target
   const live = yield* findLive(name)
   const missing = live?.options?.volumes?.filter((path) => options?.volumes?.includes(path) !== true) ?? []
-  if (missing.length === 0) return yield* Effect.asVoid(prepareWorkerd(placer, target))
+  if (missing.length === 0) return yield* Effect.asVoid(prepareWorkerd(placer, target, []))
   return yield* badRequest(
     `version ${version.slice(0, 12)} would run without the volume for ${
       missing.join(", ")

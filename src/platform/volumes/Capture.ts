@@ -97,10 +97,12 @@ const knownOf = (read: Blobs["read"], has: Blobs["has"], index: string) =>
 /** `overflow` names the node that takes the blobs for which this one has no room. */
 export const open = Effect.fnUntraced(function*(
   { disk, snapshots }: { readonly disk: Disk; readonly snapshots: SnapshotStore },
-  { copy, overflow, record }: {
+  { copy, overflow, record, skipped }: {
     readonly copy: Copies.Copy
     readonly record: VolumeRecord
     readonly overflow?: string | undefined
+    /** A directory that keeps its content from the previous snapshot. */
+    readonly skipped?: string
   }
 ) {
   const isCompact = yield* VolumePeers.hasV4
@@ -110,10 +112,13 @@ export const open = Effect.fnUntraced(function*(
   yield* snapshots.audit
   // Without its base, which may be an imported archive in any order, a snapshot only takes longer.
   const fromScratch = () =>
-    Effect.andThen(Effect.sync(() => base = undefined), disk.read(Copies.nameOf(copy), Stream.empty))
+    Effect.andThen(Effect.sync(() => base = undefined), disk.read(Copies.nameOf(copy), Stream.empty, skipped))
   const reader = yield* base === undefined
     ? fromScratch()
-    : Effect.catch(disk.read(Copies.nameOf(copy), knownOf(snapshots.readLocal, session.has, base.index)), fromScratch)
+    : Effect.catch(
+      disk.read(Copies.nameOf(copy), knownOf(snapshots.readLocal, session.has, base.index), skipped),
+      fromScratch
+    )
 
   const readOnce = Effect.fnUntraced(function*(kind: Volume.Pass) {
     const at = yield* Clock.currentTimeMillis

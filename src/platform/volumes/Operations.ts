@@ -16,6 +16,7 @@ import { CatalogNode } from "../catalog/CatalogNode.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
+import * as Buckets from "./Buckets.ts"
 import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
 import * as HiddenFiles from "./HiddenFiles.ts"
@@ -205,14 +206,18 @@ export interface SnapshotRequest {
 export const snapshot = Effect.fnUntraced(function*(parts: Parts, { isLast = false, name, reason }: SnapshotRequest) {
   const record = isLast ? yield* VolumePeers.find(name) : (yield* locate(parts, name)).record
   if (record === undefined) return yield* noVolume(name)
-  const capture = yield* Capture.open(parts, { record, copy: yield* parts.copies.verify(name, record) })
-  const recordSize = Effect.flatMap(
-    capture.measure,
-    ({ bytes }) =>
-      isLast || bytes === record.oversize ? Effect.void : amend(parts, name, record, { ...record, oversize: bytes })
-  )
+
+  const source = { record, copy: yield* parts.copies.verify(name, record) }
+  const whole = yield* Capture.open(parts, source)
+  const { bytes } = yield* whole.measure
+  const partial = (yield* Effect.isSuccess(whole.checkSize)) ? undefined : yield* Buckets.openWithout(parts, source)
+  const capture = partial ?? whole
+  const recordSize = isLast || bytes === record.oversize
+    ? Effect.void
+    : amend(parts, name, record, { ...record, oversize: bytes })
   // The size is only for display, so the error to report is that there is no snapshot.
   yield* Effect.tapError(capture.checkSize, () => Effect.ignore(recordSize))
+
   const captured = yield* capture.inUse
   if (isLast && captured.index === record.snapshots[0]?.index) return []
   const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
@@ -220,21 +225,29 @@ export const snapshot = Effect.fnUntraced(function*(parts: Parts, { isLast = fal
   const failures = yield* parts.snapshots.copyTo(peers, [captured.index])
   const taken = {
     ...Capture.toSnapshot(captured, reason),
+    ...partial && { hasStaleBuckets: true as const },
     ...failures.length === peers.length && { isUncopied: true as const }
   }
   yield* capture.session.record(
     Effect.timeoutOrElse(
-      amend(parts, name, record, { ...Struct.omit(record, ["oversize"]), snapshots: retain(record.snapshots, taken) }),
+      amend(parts, name, record, {
+        ...Struct.omit(record, ["oversize"]),
+        ...partial && { oversize: bytes },
+        snapshots: retain(record.snapshots, taken)
+      }),
       {
         duration: isLast ? lastCommitMs : Infinity,
         orElse: () => new VolumeError({ reason: "unavailable", message: "no master recorded it in time" })
       }
     )
   )
+  const flaws = yield* reportFlaws(name, captured)
+  if (partial !== undefined) return yield* Buckets.unprotected(name, taken, bytes)
+
   yield* Metric.update(Metric.withAttributes(lastSnapshot, { function: name }), taken.at / 1000)
   yield* Metric.update(Metric.withAttributes(size, { function: name }), taken.bytes)
   return [
-    ...yield* reportFlaws(name, captured),
+    ...flaws,
     ...captured.emptied.length === 0 ? [] : [Copies.describeEmptied(name, captured.emptied)],
     ...peers.length === 0 ? [`the snapshot is stored only on ${parts.self}, because no other machine is running`] : [],
     ...failures.map((cause) => `a copy of the snapshot is missing: ${cause}`)

@@ -14,6 +14,7 @@ import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
 import * as Twins from "../functions/protocol/Twins.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
+import * as Buckets from "./Buckets.ts"
 import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
 import { commit, damagedKey, type Input, locate, makeId, type Parts, readLatest } from "./Operations.ts"
@@ -153,20 +154,24 @@ export const move = Effect.fnUntraced(function*(parts: Parts, { name, to }: Targ
 }, Effect.scoped)
 
 /** Stops the app, and saves its data if that is possible. A restore must also work on a volume that cannot be saved. */
-const stopAndSave = Effect.fnUntraced(function*(parts: Parts, options: Parameters<typeof Capture.open>[1]) {
-  const prepared = yield* Capture.open(parts, options).pipe(
-    Effect.tap(({ checkSize, pass }) => Effect.andThen(checkSize, pass({ _tag: "raw" }))),
-    Effect.option
-  )
-  yield* parts.freeze(options.copy.name)
-  yield* parts.disk.dropBallast
-  if (Option.isNone(prepared)) return undefined
-  const { pass, session } = prepared.value
-  return yield* Effect.orElseSucceed(
-    Effect.map(pass({ _tag: "stopped" }), (last) => ({ last, session })),
-    () => undefined
-  )
-})
+const stopAndSave = Effect.fnUntraced(
+  function*(parts: Parts, options: Parameters<typeof Capture.open>[1] & { readonly isUnlimited: boolean }) {
+    const prepared = yield* Capture.open(parts, options).pipe(
+      Effect.tap(({ checkSize, pass }) =>
+        Effect.andThen(options.isUnlimited ? Effect.void : checkSize, pass({ _tag: "raw" }))
+      ),
+      Effect.option
+    )
+    yield* parts.freeze(options.copy.name)
+    yield* parts.disk.dropBallast
+    if (Option.isNone(prepared)) return undefined
+    const { pass, session } = prepared.value
+    return yield* Effect.orElseSucceed(
+      Effect.map(pass({ _tag: "stopped" }), (last) => ({ last, session })),
+      () => undefined
+    )
+  }
+)
 
 /** Adds the content that `kept` has at `paths` to a snapshot. */
 const graft = Effect.fnUntraced(function*(
@@ -196,9 +201,12 @@ export const restore = Effect.fnUntraced(function*(parts: Parts, { name, to }: T
   const others = from.paths.length === 0 ? [] : record?.paths.filter((path) => !from.paths.includes(path)) ?? []
   const paths = [...new Set([...record?.paths ?? [], ...from.paths])].sort()
   const next = yield* begin(parts, { name, to }, { before, paths })
-  if (others.length === 0) yield* next.finish(from.snapshot.index, from.holder)
+  const keepsBuckets = from.snapshot.hasStaleBuckets === true && copy !== undefined
+  if (others.length === 0 && !keepsBuckets) yield* next.finish(from.snapshot.index, from.holder)
+
   const overflow = to === parts.self ? undefined : to
-  const saved = record && copy && (yield* stopAndSave(parts, { copy, record, overflow }))
+  const saved = record && copy && (yield* stopAndSave(parts, { copy, record, overflow, isUnlimited: keepsBuckets }))
+  let replaced = saved && Capture.toSnapshot(saved.last, "replaced")
   let content = from.snapshot
   if (others.length > 0) {
     const kept = saved?.last.index ?? (copy === undefined ? record?.snapshots[0]?.index : undefined)
@@ -206,9 +214,23 @@ export const restore = Effect.fnUntraced(function*(parts: Parts, { name, to }: T
       return yield* failed(`cannot keep ${others.join(", ")}, because the volume cannot be saved; see \`shoal doctor\``)
     }
     if (kept !== undefined) content = yield* graft(parts, content, { kept, paths: others })
-    yield* next.finish(content.index, from.holder)
+    if (!keepsBuckets) yield* next.finish(content.index, from.holder)
   }
-  const history = retain(record?.snapshots ?? [], saved && Capture.toSnapshot(saved.last, "replaced"))
+
+  if (keepsBuckets) {
+    if (replaced === undefined) {
+      return yield* failed("cannot copy the R2 buckets, which the snapshot lacks; free some space, or pass --to NODE")
+    }
+    const { blobs } = parts.snapshots
+    const installed = yield* Buckets.combine(blobs, { rest: content.index, buckets: replaced.index })
+    yield* parts.send(to, { _tag: "Keep", indexes: [content.index], holder: from.holder })
+    yield* next.finish(installed.index, parts.self)
+    // The current buckets live on in the new copy, and may still be too large for the history.
+    const reduced = yield* Buckets.combine(blobs, { rest: replaced.index, buckets: content.index })
+    replaced = { ...replaced, ...reduced, hasStaleBuckets: true }
+  }
+
+  const history = retain(record?.snapshots ?? [], replaced)
   // The restored snapshot comes first, because the newest snapshot is what a later restore falls back to.
   const snapshots = retain(history.filter(({ at }) => at !== content.at), content)
   const settings = record?.settings ?? from.settings
@@ -216,5 +238,7 @@ export const restore = Effect.fnUntraced(function*(parts: Parts, { name, to }: T
   const warnings = yield* saved?.session.record(choosing) ?? choosing
   if (content.damaged === undefined) yield* Problems.resolve(damagedKey(name))
   yield* Effect.annotateLogs(Effect.logInfo("restored a volume"), { function: name, node: to })
-  return warnings
+  if (content.hasStaleBuckets !== true) return warnings
+  const outcome = keepsBuckets ? "were left as they are" : "are empty, or as of the last snapshot that they fit in"
+  return [...warnings, `the R2 buckets were too large for the snapshot, so they ${outcome}`]
 }, Effect.scoped)

@@ -51,6 +51,7 @@ export const all = Catalog.use(({ values }) =>
 
 /** Whether the cluster may use the commands and the snapshot format of feature level 4. */
 export const hasV4 = Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v4, "this"))
+export const hasV7 = Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v7, "this"))
 
 export const make = Effect.gen(function*() {
   const { view, views } = yield* ClusterManager

@@ -19,6 +19,8 @@ export const Snapshot = Schema.Struct({
   reason: Reason,
   /** Whether the files show one moment. Absent if that is unknown, as it is before 0.6.0. */
   isAtomic: Schema.optionalKey(Schema.Boolean),
+  /** Set if the R2 buckets did not fit, so that they are those of an earlier snapshot, if any. */
+  hasStaleBuckets: Schema.optionalKey(Schema.Literal(true)),
   /** The number of paths that could not be read. */
   omitted: Schema.optionalKey(Schema.Int),
   /** How many of those are damaged SQLite databases, which the snapshot has as they were, with their journals. */
@@ -43,7 +45,7 @@ export const VolumeRecord = Schema.Struct({
   paths: Schema.Array(Schema.String),
   /** Newest first. */
   snapshots: Schema.Array(Snapshot),
-  /** The size of the data when it was last found to exceed the limit. The next snapshot removes it. */
+  /** The size of the data when it was last found to exceed the limit. The next whole snapshot removes it. */
   oversize: Schema.optionalKey(Schema.Finite),
   settings: Schema.optionalKey(Settings),
   isRemoved: Schema.optionalKey(Schema.Literal(true))
@@ -108,6 +110,7 @@ export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | und
     ...hourly.slice(0, 3),
     all.find(({ isUncopied }) => isUncopied !== true),
     all.find(isIntact),
+    all.find(({ hasStaleBuckets }) => hasStaleBuckets !== true),
     all.find(({ isAtomic, omitted }) => isAtomic !== false && omitted === undefined),
     all.find(({ isAtomic, isUncopied, omitted }) => isAtomic !== false && (omitted ?? isUncopied) === undefined),
     ...all.filter(({ reason }) => reason !== "hourly").slice(0, 10)

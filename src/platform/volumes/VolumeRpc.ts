@@ -12,6 +12,8 @@ import { Settings } from "./VolumeSettings.ts"
 export class VolumeError extends Schema.TaggedError<VolumeError>()("VolumeError", {
   reason: Schema.Literals(["bad-request", "no-volume", "too-large", "unavailable", "volume-failed"]),
   message: Schema.String,
+  /** Set with `too-large`, if a snapshot has saved everything except the changes to R2 buckets. */
+  hasSavedDatabases: Schema.optionalKey(Schema.Literal(true)),
   /** Set if a disk lacks the space. */
   isFull: Schema.optionalKey(Schema.Literal(true))
 }) {}

@@ -67,10 +67,12 @@ export interface Disk {
   ) => Effect.Effect<ReadonlyArray<TopEntry>, VolumeError>
   /** Durably adds a directory with only `Copies.emptiedNotice` to the top of a copy, unless it exists. */
   readonly recreate: (copy: string, name: string) => Effect.Effect<void, VolumeError>
-  /** Opens a copy for reading. The first pass finds the changes since `known`. */
+  /** Opens a copy for reading. The first pass finds the changes since `known`. The directory `skipped` is neither
+   * measured nor read, and counts as unchanged. */
   readonly read: (
     copy: string,
-    known: Stream.Stream<Volume.Known, VolumeError>
+    known: Stream.Stream<Volume.Known, VolumeError>,
+    skipped?: string
   ) => Effect.Effect<Reader, VolumeError, Scope.Scope>
   /** The bytes that snapshots may still use. The rest of the free space is reserved for apps and the node. */
   readonly room: Effect.Effect<number>

@@ -35,10 +35,16 @@ export const namesIn = (directory: string): ReadonlyArray<string> => {
 }
 
 /** Lists `paths` and everything below them, in the order of `Volume.precedes`. */
-export function* list(root: string, paths: ReadonlyArray<string>, onError: OnError, parent = ""): Generator<Found> {
+export function* list(
+  root: string,
+  paths: ReadonlyArray<string>,
+  onError: OnError,
+  { parent = "", skipped = "/" } = {}
+): Generator<Found> {
   const journals = new Set(paths.filter((name) => sidecars.some((suffix) => name.endsWith(suffix))))
   for (const name of paths.toSorted()) {
     const path = parent + name
+    if (path === skipped) continue
     const file = `${root}/${parent}${name}`
     let stats: Fs.Stats | undefined = undefined
     let names: ReadonlyArray<string> = []
@@ -51,7 +57,7 @@ export function* list(root: string, paths: ReadonlyArray<string>, onError: OnErr
     }
     if (stats === undefined || !(stats.isFile() || stats.isDirectory() || stats.isSymbolicLink())) continue
     yield { path, file, stats, sidecars: journals.size === 0 ? [] : sidecars.filter((_) => journals.has(name + _)) }
-    if (names.length > 0) yield* list(root, names, onError, `${path}/`)
+    if (names.length > 0) yield* list(root, names, onError, { parent: `${path}/`, skipped })
   }
 }
 

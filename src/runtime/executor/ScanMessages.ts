@@ -5,6 +5,7 @@ import type { Request } from "./Scanner.ts"
 export type Input =
   /** Comes first, and may be repeated. */
   | { readonly _tag: "Known"; readonly known: ReadonlyArray<Volume.Known> }
+  | { readonly _tag: "Skip"; readonly path: string }
   | { readonly _tag: "Measure" }
   | { readonly _tag: "Pass" } & Request
   /** Answers `Pause`. */

@@ -62,6 +62,8 @@ const isUntouched = ({ file, stats }: Scan.Found): boolean => {
 }
 
 export class Scanner {
+  /** A directory that is not read, and stays as it is known. */
+  skipped = ""
   readonly #root: string
   readonly #scratch: string
   readonly #send: (change: Volume.Change) => Promise<void>
@@ -107,7 +109,7 @@ export class Scanner {
 
   /** A snapshot has only directories at its top. The node reports any other entry there. */
   #list(onError: Scan.OnError): Iterable<Scan.Found> {
-    return Scan.list(this.#root, Scan.namesIn(this.#root), onError)
+    return Scan.list(this.#root, Scan.namesIn(this.#root), onError, { skipped: this.skipped })
       .filter(({ path, stats }) => path.includes("/") || stats.isDirectory())
   }
 
@@ -152,6 +154,10 @@ export class Scanner {
     }
   }
 
+  #unlisted(before: Volume.Known): Step {
+    return `${before.path}/`.startsWith(`${this.skipped}/`) ? { before } : { before, isRemoved: true }
+  }
+
   *#survey({ mapped, pass }: Omit<Request, "room">, stage?: Stage): Generator<Step> {
     const journals = new Set<string>()
     const linked = new Map<bigint, string>()
@@ -162,7 +168,7 @@ export class Scanner {
       const { file, path, stats } = found
       if (journals.delete(path)) continue
       for (; next !== undefined && next.path !== path && Volume.precedes(next.path, path); next = known.next().value) {
-        yield { before: next, isRemoved: true }
+        yield this.#unlisted(next)
       }
       const before = next?.path === path ? next : undefined
       if (before !== undefined) next = known.next().value
@@ -184,7 +190,7 @@ export class Scanner {
         ? { before }
         : { before, changed: { ...found, sidecars, stamp, changedAt, sameAs, isMapped } }
     }
-    for (; next !== undefined; next = known.next().value) yield { before: next, isRemoved: true }
+    for (; next !== undefined; next = known.next().value) yield this.#unlisted(next)
   }
 
   /** Sends a file, and returns what is then known of it. The node hashes what it receives, so a chunk is hashed here

@@ -28,7 +28,7 @@ interface Miniflare {
   convertV4MiniflareOptions(options: object): object
 }
 
-const { output, settings, wrangler: home }: Request = JSON.parse(process.argv[2] ?? "")
+const { isLocal, output, settings, wrangler: home }: Request = JSON.parse(process.argv[2] ?? "")
 const load = createRequire(Path.join(home, "package.json"))
 const wrangler: Wrangler = load("wrangler")
 const inOutput = (name: string): string => Path.join(output, name)
@@ -55,7 +55,8 @@ const buildWorker = async (config: WranglerConfig): Promise<Built> => {
     "--dry-run",
     ...settings.main === undefined ? [] : [config.main],
     ...flag("config", settings.config),
-    ...flag("env", settings.environment)
+    // Without the flag, Wrangler would take CLOUDFLARE_ENV from the project's `.env`.
+    ...flag("env", settings.environment ?? "")
   )
   // Other bindings may demand settings for local development.
   const local = { ...config, hyperdrive: [], containers: undefined }
@@ -139,13 +140,25 @@ const withoutPreviews = (config: WranglerConfig): WranglerConfig => {
   return { ...config, kv_namespaces: strip("kv_namespaces"), r2_buckets: strip("r2_buckets") }
 }
 
+const readConfig = (env: string | undefined, useRedirectIfAvailable: boolean): WranglerConfig =>
+  wrangler.unstable_readConfig(
+    { config: settings.config && Path.resolve(settings.config), env },
+    { useRedirectIfAvailable, hideWarnings: true }
+  )
+
+/** Unlike a Worker's deploy, a Pages deploy applies `env.production` by default. */
+const chooseEnvironment = (): string | undefined => {
+  if (settings.environment !== undefined || isLocal) return settings.environment
+  const { definedEnvironments = [], pages_build_output_dir: site = settings.pages } = readConfig(undefined, true)
+  return site !== undefined && definedEnvironments.includes("production") ? "production" : undefined
+}
+
 const compile = async (): Promise<void> => {
-  const read = (useRedirectIfAvailable: boolean): WranglerConfig =>
-    wrangler.unstable_readConfig(
-      { config: settings.config && Path.resolve(settings.config), env: settings.environment },
-      { useRedirectIfAvailable, hideWarnings: true }
-    )
-  const config = { ...read(true), ...settings.main !== undefined && { main: Path.resolve(settings.main) } }
+  const environment = chooseEnvironment()
+  const config = {
+    ...readConfig(environment, true),
+    ...settings.main !== undefined && { main: Path.resolve(settings.main) }
+  }
   const usesVite = Fs.existsSync("package.json") &&
     Fs.readFileSync("package.json").includes(`"@cloudflare/vite-plugin"`)
   if (usesVite && settings.config === undefined && config.configPath === config.userConfigPath) {
@@ -153,7 +166,7 @@ const compile = async (): Promise<void> => {
       `it uses Cloudflare's Vite plugin, so run its build first, or set "workerd.config" in function.json`
     )
   }
-  const source = config.userConfigPath === undefined ? config : read(false)
+  const source = config.userConfigPath === undefined ? config : readConfig(environment, false)
   const bindings = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(withoutPreviews(config))
   const pages = settings.pages ?? config.pages_build_output_dir
   const { assets, ...built } = await (pages === undefined

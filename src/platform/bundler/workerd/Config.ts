@@ -34,16 +34,39 @@ export interface Store {
   readonly name: string
 }
 
+export interface Migration {
+  readonly name: string
+  readonly file: string
+  /** Set by the launcher, to record the migration without running it. */
+  readonly isMarked?: boolean
+}
+
 export interface Database {
   readonly binding: string
   /** See `Store`. */
   readonly name: string
   /** The table that lists the applied migrations. */
   readonly table: string
-  readonly migrations: ReadonlyArray<{ readonly name: string; readonly file: string }>
+  readonly migrations: ReadonlyArray<Migration>
+}
+
+/** The user's answer for a database whose history does not show which migrations have run. */
+export interface Choices {
+  /** The last migration that each database has had, as `NAME` or `DATABASE:NAME`. */
+  readonly markApplied?: ReadonlyArray<string> | undefined
+  readonly runMigrations?: boolean | undefined
+}
+
+/** The options of a `shoal d1` command. */
+export interface CommandOptions extends Choices {
+  /** Lets one statement of a query report the changes of its neighbors, which is much faster. */
+  readonly sumsChanges?: boolean
 }
 
 export interface Plan extends Config {
+  /** The first field of the file. It is absent in 0.8.0, whose launcher `shoal d1` does not use. */
+  readonly revision?: 2
+  readonly choices?: Choices
   readonly stores: ReadonlyArray<Store>
   /** The names of the stores that are no longer needed. */
   readonly retired: ReadonlyArray<string>
@@ -52,7 +75,6 @@ export interface Plan extends Config {
   readonly privateNetwork: boolean
 }
 
-export const planFile = "plan.json"
 export const launcherFile = "launcher.mjs"
 /** Packages are uploaded apart from a project's own files, so all Workers share the binary's parts. */
 export const binaryFile = "node_modules/workerd/workerd"

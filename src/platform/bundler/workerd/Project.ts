@@ -46,6 +46,8 @@ export interface WranglerConfig {
   readonly configPath?: string
   /** Differs from `configPath` if a build has generated the configuration. */
   readonly userConfigPath?: string
+  readonly definedEnvironments?: ReadonlyArray<string>
+  readonly targetEnvironment?: string
   readonly pages_build_output_dir?: string
   readonly compatibility_date?: string
   readonly compatibility_flags: ReadonlyArray<string>
@@ -81,6 +83,8 @@ export interface Project {
 
 /** The argument of `CompileMain`. */
 export interface Request {
+  /** As under `wrangler pages dev`, a Pages project then has its top-level settings. */
+  readonly isLocal: boolean
   readonly settings: Settings
   /** Wrangler's package directory. */
   readonly wrangler: string

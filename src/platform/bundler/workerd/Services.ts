@@ -8,9 +8,6 @@ import type { Stores } from "./Stores.ts"
 import * as Toolchain from "./Toolchain.ts"
 import type { Embed } from "./Upload.ts"
 
-/** The directory of the deployed assets. */
-export const siteDirectory = "site"
-
 const cache = "cache:0"
 const site = {
   disk: "assets:storage:app",
@@ -134,7 +131,7 @@ const ownWorker = ({ embed, gate }: Parts, name: string, bindings: ReadonlyArray
 })
 
 const siteOf = (parts: Parts, { files, manifest }: Assets.Index): ReadonlyArray<Service> => [
-  { name: site.disk, disk: { path: siteDirectory, allowDotfiles: true } },
+  { name: site.disk, disk: { path: WorkerdLink.siteDirectory, allowDotfiles: true } },
   borrow(parts, site.files, { name: "ASSETS_REVERSE_MAP", json: parts.embed(JSON.stringify(files)) }),
   borrow(parts, site.server, { name: "ASSETS_MANIFEST", data: parts.embed(manifest) }),
   ...parts.project.routes === undefined ? [borrow(parts, site.router, bind("USER_WORKER", names.app))] : []

@@ -5,6 +5,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
 import * as SystemError from "../../../os/SystemError.ts"
+import * as TextFile from "../../../os/TextFile.ts"
 import { cacheDirectory } from "../HashCache.ts"
 import * as Packages from "../Packages.ts"
 
@@ -59,23 +60,44 @@ export const run = (program: string, args: ReadonlyArray<string>, cwd: string): 
     }).stdin?.end()
   })
 
-type OnProgress = ((text: string) => void) | undefined
+interface Options {
+  readonly project: string
+  readonly onProgress: ((text: string) => void) | undefined
+}
+
+/** These override any of the user's settings that would change where the packages go. */
+const layoutFlags = ["--install-strategy=hoisted", "--location=project", "--global=false", "--include=optional"]
+const npmFlags = [...layoutFlags, "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1"]
+
+/** Installs from the registry in the project's `.npmrc`. It may hold only private packages, so the user's comes next. */
+const runNpm = async (args: ReadonlyArray<string>, staged: string, { onProgress, project }: Options): Promise<void> => {
+  const npm = (): Promise<void> => run("npm", ["install", ...args, `--prefix=${staged}`, ...npmFlags], staged)
+  const text = TextFile.readSync(Path.join(Packages.workspaceOf(project) ?? Packages.projectOf(project), ".npmrc"))
+  const lines = text?.match(/^[ \t]*(?:(?:@[\w.-]+:)?registry\s*=|\/\/).*/gm)
+  if (!lines) return npm()
+
+  const file = Path.join(staged, ".npmrc")
+  Fs.writeFileSync(file, lines.join("\n"), { mode: 0o600 })
+  await npm().finally(() => Fs.rmSync(file)).catch((cause: unknown) => {
+    onProgress?.(`${SystemError.messageOf(cause)}\ntrying again without the project's .npmrc`)
+    return npm()
+  })
+}
 
 /** Returns the `node_modules` directory that holds a package. It appears only once the installation is complete. */
-const install = async (name: string, version: string, onProgress: OnProgress): Promise<string> => {
+const install = async (name: string, version: string, options: Options): Promise<string> => {
   const directory = Path.join(cacheDirectory(), "tools", `${Path.basename(name)}-${version}`)
   const packages = Path.join(directory, "node_modules")
   const isInstalled = (): boolean => Fs.existsSync(Path.join(packages, name, "package.json"))
   if (isInstalled()) return packages
-  onProgress?.(`installing ${name} ${version} in ${directory}; this happens only once`)
+  options.onProgress?.(`installing ${name} ${version} in ${directory}; this happens only once`)
   Fs.mkdirSync(Path.dirname(directory), { recursive: true })
   const staged = Fs.mkdtempSync(`${directory}.`)
   try {
     Fs.writeFileSync(Path.join(staged, "package.json"), "{}")
-    const flags = ["--ignore-scripts", "--include=optional", "--no-audit", "--no-fund", "--fetch-retries=1"]
     // Without --force, npm refuses the binary of another platform.
     const force = name === "wrangler" ? [] : ["--force"]
-    await run("npm", ["install", `${name}@${version}`, `--prefix=${staged}`, ...flags, ...force], staged)
+    await runNpm([`${name}@${version}`, ...force], staged, options)
     // npm skips an optional package that it fails to download.
     if (name === "wrangler") {
       await run(process.execPath, ["-e", `require("workerd"); require("esbuild").transformSync("")`], staged)
@@ -103,12 +125,12 @@ export interface Toolchain {
   readonly binary: string
 }
 
-export const load = async (platform: string, onProgress: OnProgress): Promise<Toolchain> => {
+export const load = async (platform: string, options: Options): Promise<Toolchain> => {
   const name = binaries.get(platform)
   if (name === undefined) {
     throw new Error(`workerd has no build for ${platform}. Use nodes that run ${[...binaries.keys()].join(", ")}`)
   }
-  const packages = await install("wrangler", wranglerVersion, onProgress)
-  const owner = Fs.existsSync(Path.join(packages, name)) ? packages : await install(name, workerdVersion, onProgress)
+  const packages = await install("wrangler", wranglerVersion, options)
+  const owner = Fs.existsSync(Path.join(packages, name)) ? packages : await install(name, workerdVersion, options)
   return { wrangler: Path.join(packages, "wrangler"), binary: Path.join(owner, name, "bin/workerd") }
 }

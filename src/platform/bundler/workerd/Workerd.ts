@@ -12,6 +12,7 @@ import * as ShippedCode from "../ShippedCode.ts"
 import * as Assets from "./Assets.ts"
 import * as Compilation from "./Compilation.ts"
 import * as Config from "./Config.ts"
+import * as ReplayGuard from "./launcher/ReplayGuard.ts"
 import * as Project from "./Project.ts"
 import * as Services from "./Services.ts"
 import * as Stores from "./Stores.ts"
@@ -54,10 +55,14 @@ const noticesOf = ({ config }: Project.Project, withheld: ReadonlyArray<string> 
     `the Worker runs with the compatibility date ${Toolchain.newestDate}, which is the newest that this workerd supports`
   ].filter((notice) => notice !== false)
 
-const compile = async (directory: string, { kv, onProgress, settings }: Request, { envFiles = [] }: Options) => {
+const compile = async (
+  directory: string,
+  { choices = {}, isLocal = false, kv, onProgress, settings }: Request,
+  { envFiles = [] }: Options
+) => {
   const platform = settings.platform ?? NativeTarget.own()
-  const { binary, wrangler } = await Toolchain.load(platform, onProgress)
-  const { form, inputs, project, recorded } = await Compilation.run(directory, { settings, wrangler })
+  const { binary, wrangler } = await Toolchain.load(platform, { project: directory, onProgress })
+  const { form, inputs, project, recorded } = await Compilation.run(directory, { settings, wrangler, isLocal })
   checkSupport(project, settings)
   const files = new Map<string, AssetPack.Input>([[Config.binaryFile, { path: Config.binaryFile, source: binary }]])
   const add = (path: string, content: string | Uint8Array): string => {
@@ -71,12 +76,14 @@ const compile = async (directory: string, { kv, onProgress, settings }: Request,
     : Assets.select(Services.assetsOf(recorded), { site, project: directory, envFiles })
   const published = Object.values(assets?.files ?? {}).map(({ filePath }) => filePath).sort()
   for (const file of published) {
-    const path = `${Services.siteDirectory}/${file}`
+    const path = `${WorkerdLink.siteDirectory}/${file}`
     files.set(path, { path, source: Path.join(site ?? "", file) })
   }
   const stores = Stores.make(project, settings, kv)
   const gate = await ShippedCode.of(new URL("./gate/GateMain.ts", import.meta.url))
   const plan: Config.Plan = {
+    revision: 2,
+    choices,
     ...Services.make({ project, stores, recorded, ...await Upload.read(form, embed), gate, assets, embed }),
     stores: stores.all,
     retired: stores.retired,
@@ -87,12 +94,14 @@ const compile = async (directory: string, { kv, onProgress, settings }: Request,
     largeHeap: settings.largeHeap === true,
     privateNetwork: settings.privateNetwork === true
   }
+  ReplayGuard.validate(plan.databases, choices)
+
   const launch: Launch.Launch = {
     command: ["/bin/sh", add(WorkerdLink.script, script)],
     isWorkerd: true,
-    directories: [Services.siteDirectory]
+    directories: [WorkerdLink.siteDirectory]
   }
-  add(Config.planFile, JSON.stringify(plan))
+  add(WorkerdLink.planFile, JSON.stringify(plan))
   add(Config.launcherFile, await ShippedCode.of(new URL("./launcher/LauncherMain.ts", import.meta.url)))
   const entry = add(Launch.fileName, JSON.stringify(launch))
   const migrations = stores.databases.flatMap((each) =>

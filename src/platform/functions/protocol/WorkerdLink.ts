@@ -4,6 +4,21 @@
 /** The volume's path, which holds every store. */
 export const dataPath = "workerd"
 
+/** The directory of the R2 buckets in the volume, with their indexes. */
+export const bucketsPath = `${dataPath}/r2`
+
+export const planFile = "plan.json"
+
+/** The directory of the deployed assets. */
+export const siteDirectory = "site"
+
+/** Starts the notices with which the launcher names the migrations that it has run or recorded. */
+export const migrationNotice = "migrations of "
+
+/** The first and the last line of the output of `shoal d1 export`. */
+export const startOfExport = "-- shoal d1 export"
+export const endOfExport = "-- end of export"
+
 /** Precedes the name of each of the function's variables, so that none of them affects workerd itself. */
 export const variablePrefix = "WORKER_"
 

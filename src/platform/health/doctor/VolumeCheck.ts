@@ -3,6 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import { iso } from "../../api/RolloutView.ts"
+import * as OffsiteState from "../../backup/OffsiteState.ts"
 import * as VolumeCopies from "../../volumes/VolumeCopies.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
 import * as VolumeSettings from "../../volumes/VolumeSettings.ts"
@@ -49,6 +50,8 @@ export const examine = Effect.gen(function*() {
       check,
       "one machine",
       "the snapshots are on the same machine as the volumes",
-      "Add a machine, or schedule backups with `shoal offsite enable`."
+      (yield* OffsiteState.read).settings?.plan
+        ? "Add a machine. Until then, losing this one loses the writes since the last off-site backup."
+        : "Add a machine, or schedule backups with `shoal offsite enable`."
     )]
 })

@@ -2,11 +2,12 @@
 import * as SystemError from "../../../../os/SystemError.ts"
 import type * as Config from "../Config.ts"
 import * as Migrations from "./Migrations.ts"
+import * as ReplayGuard from "./ReplayGuard.ts"
 import * as Sql from "./Sql.ts"
 import * as Staging from "./Staging.ts"
 
 /** A transaction of workerd's would hold the whole export in memory. */
-const load = async (file: string, script: AsyncIterable<string>): Promise<number> => {
+export const load = async (file: string, script: AsyncIterable<string> | Iterable<string>): Promise<number> => {
   let count = 0
   // An export lists its tables in any order.
   await Staging.transact(file, { hasForeignKeys: false }, async (database) => {
@@ -28,9 +29,17 @@ const load = async (file: string, script: AsyncIterable<string>): Promise<number
 }
 
 /** The caller must hold the lock. */
-export const run = (plan: Config.Plan, database: Config.Database, script: AsyncIterable<string>) =>
-  Staging.replace(plan, database, async ({ staged }) => ({
-    database: database.name,
-    statements: await load(staged, script),
-    migrations: await Migrations.apply(plan, database, staged)
-  }))
+export const run = (
+  plan: Config.Plan,
+  database: Config.Database,
+  { script, ...choices }: Config.Choices & { readonly script: AsyncIterable<string> }
+) =>
+  Staging.replace(plan, database, async ({ staged }) => {
+    ReplayGuard.validate([database], choices)
+    const statements = await load(staged, script)
+
+    const files = { live: staged, staged: `${staged}.trial` }
+    const checked = await ReplayGuard.check(files, database, { ...choices, isImport: true })
+    const names = await Migrations.apply(plan, checked, staged)
+    return { database: database.name, statements, ...Migrations.classify(checked, names) }
+  })

@@ -1,6 +1,7 @@
 /** Applies all of a D1 database's pending migrations or none, so that a failure leaves it as the live version needs it. */
 import * as Fs from "node:fs"
 import * as SystemError from "../../../../os/SystemError.ts"
+import { quote } from "../../../functions/Scripts.ts"
 import type * as Config from "../Config.ts"
 import * as Databases from "./Databases.ts"
 import * as Sql from "./Sql.ts"
@@ -10,6 +11,14 @@ type Pending = ReadonlyArray<{ readonly name: string; readonly statements: Reado
 
 /** Ends a trial run, so that its transaction is rolled back. */
 const abort = "SELECT end_of_trial_run"
+
+export const statementsOf = ({ file, isMarked, name }: Config.Migration): ReadonlyArray<string> => {
+  try {
+    return isMarked === true ? [] : Sql.split(Fs.readFileSync(file, "utf8"))
+  } catch (cause) {
+    throw new Error(`the migration ${name} is invalid: ${SystemError.messageOf(cause)}`, { cause })
+  }
+}
 
 /** Returns the statements that apply a database's pending migrations, by migration. */
 const findPending = async (run: Databases.Run, { binding, migrations, table }: Config.Database): Promise<Pending> => {
@@ -22,13 +31,9 @@ const findPending = async (run: Databases.Run, { binding, migrations, table }: C
     ]
   })
   const names = new Set(applied?.results.map((row) => row["name"]))
-  return migrations.filter(({ name }) => !names.has(name)).map(({ file, name }) => {
-    const record = `INSERT INTO ${Sql.quoteName(table)} (name) VALUES (${Sql.quoteText(name)})`
-    try {
-      return { name, statements: [...Sql.split(Fs.readFileSync(file, "utf8")), record] }
-    } catch (cause) {
-      throw new Error(`the migration ${name} is invalid: ${SystemError.messageOf(cause)}`, { cause })
-    }
+  return migrations.filter(({ name }) => !names.has(name)).map((migration) => {
+    const record = `INSERT INTO ${Sql.quoteName(table)} (name) VALUES (${Sql.quoteText(migration.name)})`
+    return { name: migration.name, statements: [...statementsOf(migration), record] }
   })
 }
 
@@ -40,7 +45,10 @@ const failure = (database: string, migration: string | undefined, cause: unknown
 
 const applyBatch = async (run: Databases.Run, { binding, name }: Config.Database, pending: Pending): Promise<void> => {
   const send = (count: number, ...more: ReadonlyArray<string>) =>
-    run({ binding, statements: [...pending.slice(0, count).flatMap((each) => each.statements), ...more] })
+    run({
+      binding,
+      statements: [...pending.slice(0, count).flatMap((each) => Sql.group(each.statements).map(Sql.join)), ...more]
+    })
   try {
     if (pending.length > 0) await send(pending.length)
   } catch (cause) {
@@ -49,7 +57,11 @@ const applyBatch = async (run: Databases.Run, { binding, name }: Config.Database
       send(count, abort).catch((error: Error) => error.message.includes("end_of_trial_run"))
     let passed = 0
     while (passed < pending.length - 1 && await passes(passed + 1)) passed++
-    throw failure(name, pending[passed]?.name, cause)
+
+    const failed = pending[passed]?.name
+    const mark = quote(`${name}:${failed}`)
+    const advice = `If the database has had it already, repeat the command with --mark-applied ${mark}`
+    throw failure(name, failed, `${SystemError.messageOf(cause)}\n${advice}`)
   }
 }
 
@@ -86,6 +98,15 @@ export const apply = async (
     })
   } else await applyToFile(file, database.name, pending)
   return names
+}
+
+/** Splits the result of `apply` into the migrations that ran, and those that were only recorded. */
+export const classify = (
+  { migrations }: Config.Database,
+  names: ReadonlyArray<string>
+): Readonly<Record<"marked" | "migrations", ReadonlyArray<string>>> => {
+  const marked = migrations.filter(({ isMarked }) => isMarked).map(({ name }) => name)
+  return { marked, migrations: names.filter((name) => !marked.includes(name)) }
 }
 
 /** No transaction spans databases, so if several have pending migrations, all but the first are tried on a copy. The

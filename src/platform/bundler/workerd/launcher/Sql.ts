@@ -9,7 +9,7 @@ const closers: Readonly<Record<string, string>> = { "'": "'", "\"": "\"", "`": "
 const isTransaction = (words: string): boolean => /^(?:BEGIN|COMMIT|END)\b/i.test(words)
 
 /** Returns the complete statements, and the text that follows them. */
-const scan = (text: string) => {
+const scan = (text: string, onTransaction?: (isOpen: boolean) => void) => {
   const token = /--|\/\*|[\w$\u0080-\uffff]+|\S/g
   const statements: Array<string> = []
   let restAt = 0
@@ -28,7 +28,8 @@ const scan = (text: string) => {
     }
     // The statements in a trigger's body end with semicolons too.
     if (word === ";" && (!/^CREATE (?:TEMP\w* )?TRIGGER\b/i.test(first.join(" ")) || /^;END$/i.test(last.join("")))) {
-      if (first.length > 0 && !isTransaction(first.join(" "))) statements.push(text.slice(start, match.index))
+      if (isTransaction(first.join(" "))) onTransaction?.(first[0]?.toUpperCase() === "BEGIN")
+      else if (first.length > 0) statements.push(text.slice(start, match.index))
       restAt = token.lastIndex
       first = []
       continue
@@ -47,22 +48,29 @@ export const split = (text: string): ReadonlyArray<string> => {
   return statements
 }
 
-/** Splits a script of any size. Unless it ends with a semicolon, it may be truncated, so it is rejected. */
+/** Splits a script of any size. It is rejected as truncated if it ends inside a statement or a transaction. */
 export async function* stream(chunks: AsyncIterable<string> | Iterable<string>): AsyncGenerator<ReadonlyArray<string>> {
   let pending = ""
   let scanned = 0
+  const transaction = { isOpen: false }
+  const track = (isOpen: boolean): void => void (transaction.isOpen = isOpen)
+
   for await (const chunk of chunks) {
     pending += chunk
     // A long statement is scanned again only once its text has doubled.
     if (pending.length < 2 * scanned) continue
-    const { rest, statements } = scan(pending)
+    const { rest, statements } = scan(pending, track)
     if (rest.length > maxStatementLength) throw new Error(`a statement exceeds ${maxStatementLength / 2 ** 20} MiB`)
     pending = rest
     scanned = rest.length
     yield statements
   }
-  const { rest, statements } = scan(`${pending}\n`)
+
+  const { rest, statements } = scan(`${pending}\n`, track)
   if (split(rest).length > 0) throw new Error("the last statement has no semicolon, so the file may be truncated")
+  // A final COMMIT needs no semicolon.
+  scan(`${rest};`, track)
+  if (transaction.isOpen) throw new Error("the file has a BEGIN but no COMMIT, so it may be truncated: export it again")
   yield statements
 }
 
@@ -75,6 +83,34 @@ export const rebuildsTable = (statements: ReadonlyArray<string>): boolean =>
     /^ALTER\b.*\bRENAME\s+TO\b|^INSERT\b[^']*\bSELECT\b/is
   ]
     .every((pattern) => statements.some((statement) => pattern.test(statement)))
+
+/** Stays below D1's limit of 100 kB, at three bytes per character. */
+const maxGroupLength = 30_000
+
+const returnsNothing = (statement: string): boolean =>
+  /^(?:INSERT|REPLACE|UPDATE|DELETE)\b/i.test(statement) && !/\bRETURNING\b/i.test(statement)
+
+/** Groups consecutive writes. D1 spends far longer on each entry of a batch than SQLite does on a short statement. */
+export const group = (statements: ReadonlyArray<string>): ReadonlyArray<ReadonlyArray<string>> => {
+  const groups: Array<Array<string>> = []
+  let room = 0
+  for (const statement of statements) {
+    const length = returnsNothing(statement) ? statement.length + 2 : maxGroupLength
+    if (length > room) {
+      groups.push([])
+      room = maxGroupLength
+    }
+    groups.at(-1)?.push(statement)
+    room -= length
+  }
+  return groups
+}
+
+/** A statement may end with a line comment. */
+export const join = (statements: ReadonlyArray<string>): string => statements.join("\n;")
+
+/** Matches the rows of `sqlite_schema` that belong to the user. */
+export const isOwn = "name NOT GLOB '_cf_*' AND name NOT GLOB 'sqlite_*'"
 
 /** Fails unless the input ends with `mark`. A pipe also ends when its writer dies, and part of a script may be valid. */
 export async function* requireEnd(

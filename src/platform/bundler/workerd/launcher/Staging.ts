@@ -14,11 +14,17 @@ export const directory = `${dataPath}/staging`
 /** Deletes the files of an interrupted change. */
 export const cleanUp = (): void => Fs.rmSync(directory, { recursive: true, force: true })
 
-const openFile = (file: string): DatabaseSync =>
-  new (process.getBuiltinModule("node:sqlite").DatabaseSync)(file, {
+export const openFile = (file: string, { readOnly = false } = {}): DatabaseSync => {
+  // A dump writes to `sqlite_schema` and to the tables behind a full-text index, which the defensive mode forbids.
+  const options = {
+    readOnly,
+    defensive: false,
+    timeout: 10_000,
     enableForeignKeyConstraints: false,
     enableDoubleQuotedStringLiterals: true
-  })
+  }
+  return new (process.getBuiltinModule("node:sqlite").DatabaseSync)(file, options)
+}
 
 /** Moves the write-ahead log into the database, which makes it one file. */
 const checkpoint = (file: string): void => {
@@ -52,8 +58,16 @@ export interface Files {
   readonly live: string
 }
 
-const probe = (plan: Config.Plan, { binding }: Config.Database): Promise<unknown> =>
-  Databases.open(plan, directory, (run) => run({ binding, statements: ["SELECT count(*) FROM sqlite_schema"] }))
+const probe = (plan: Config.Plan, { binding }: Config.Database, path = directory): Promise<unknown> =>
+  Databases.open(plan, path, (run) => run({ binding, statements: ["SELECT count(*) FROM sqlite_schema"] }))
+
+/** Creates an empty database in a new directory, which shows the name that workerd derives for its file. */
+export const locate = async (plan: Config.Plan, database: Config.Database, path: string): Promise<Files> => {
+  await probe(plan, database, path)
+  const name = Fs.globSync("*/*.sqlite", { cwd: path }).find((each) => /\/[\da-f]{64}\./.test(each))
+  if (name === undefined) throw new Error("workerd created no database file")
+  return { staged: Path.join(path, name), live: Path.join(Databases.directory, name) }
+}
 
 /** Stages an empty database for as long as `use` runs. The caller must hold the lock. */
 export const stage = async <A>(
@@ -63,12 +77,7 @@ export const stage = async <A>(
 ): Promise<A> => {
   cleanUp()
   try {
-    // workerd derives the file's name from that of the database.
-    await probe(plan, database)
-    const name = Fs.globSync("*/*.sqlite", { cwd: directory }).find((path) => /\/[\da-f]{64}\./.test(path))
-    if (name === undefined) throw new Error("workerd created no database file")
-    const staged = Path.join(directory, name)
-    const live = Path.join(Databases.directory, name)
+    const { live, staged } = await locate(plan, database, directory)
     // SQLite would apply an old log to the file that replaces its database.
     for (const file of [staged, live]) if (Fs.existsSync(`${file}-wal`)) checkpoint(file)
     return await use({ staged, live })

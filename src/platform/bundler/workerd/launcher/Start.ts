@@ -1,14 +1,17 @@
 /** Prepares a start of workerd: checks the stores, applies migrations, and completes the configuration with what only the
  * node knows. The caller must hold the lock. */
-import { hash } from "node:crypto"
+import { hash, X509Certificate } from "node:crypto"
 import * as Fs from "node:fs"
 import { rootCertificates } from "node:tls"
+import * as SystemError from "../../../../os/SystemError.ts"
+import { warningPrefix } from "../../../functions/Lifecycle.ts"
 import * as KvNames from "../../../functions/protocol/KvNames.ts"
-import { dataPath, syncVariable, variablePrefix } from "../../../functions/protocol/WorkerdLink.ts"
+import { dataPath, migrationNotice, syncVariable, variablePrefix } from "../../../functions/protocol/WorkerdLink.ts"
 import * as Config from "../Config.ts"
 import * as Databases from "./Databases.ts"
 import * as History from "./History.ts"
 import * as Migrations from "./Migrations.ts"
+import * as ReplayGuard from "./ReplayGuard.ts"
 import * as Staging from "./Staging.ts"
 
 type Environment = Readonly<Record<string, string | undefined>>
@@ -33,6 +36,23 @@ const withVariables = (service: Config.Service, variables: ReadonlyMap<string, s
   }
 }
 
+/** Logs a line that the deploy repeats. */
+const announce = (text: string): void => console.log(JSON.stringify({ level: "warn", message: warningPrefix + text }))
+
+/** As in Node.js, a file that cannot be used is only a warning. */
+const readCertificates = (env: Environment): ReadonlyArray<string> => {
+  const file = env[`${variablePrefix}NODE_EXTRA_CA_CERTS`]
+  if (!file) return []
+  try {
+    const found = Fs.readFileSync(file, "latin1").match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)
+    if (found === null) throw new Error("it has no certificate in PEM format")
+    return found.map((text) => new X509Certificate(text).toString())
+  } catch (cause) {
+    announce(`the file in NODE_EXTRA_CA_CERTS is ignored: ${SystemError.codeOf(cause) ?? SystemError.messageOf(cause)}`)
+    return []
+  }
+}
+
 const servicesOf = ({ privateNetwork, services }: Config.Plan, env: Environment): ReadonlyArray<Config.Service> => {
   const variables = Object.keys(env).filter((name) => name.startsWith(variablePrefix))
     .map((name) => name.slice(variablePrefix.length)).filter((name) => !name.startsWith("SHOAL_"))
@@ -50,9 +70,33 @@ const servicesOf = ({ privateNetwork, services }: Config.Plan, env: Environment)
     { name: Config.names.sync, external: { address: `unix:${env[syncVariable]}`, http: {} } },
     {
       name: "internet",
-      network: { allow, tlsOptions: { trustBrowserCas: true, trustedCertificates: rootCertificates } }
+      network: {
+        allow,
+        tlsOptions: { trustBrowserCas: true, trustedCertificates: [...rootCertificates, ...readCertificates(env)] }
+      }
     }
   ]
+}
+
+/** Checks every database before it changes the first. */
+const migrate = async (plan: Config.Plan): Promise<void> => {
+  const options = { ...plan.choices, isImport: false }
+  const databases: Array<Config.Database> = []
+  for (const database of plan.databases.filter(({ migrations }) => migrations.length > 0)) {
+    databases.push(await Staging.stage(plan, database, (files) => ReplayGuard.check(files, database, options)))
+  }
+  await Migrations.rehearse({ ...plan, databases })
+
+  for (const database of databases) {
+    const { marked, migrations } = Migrations.classify(database, await Migrations.apply(plan, database))
+    for (const [action, names] of Object.entries({ "marked as applied": marked, ran: migrations })) {
+      // A deploy repeats a limited number of lines, and cuts long ones.
+      for (const line of names.join(", ").match(/\S.{0,379}(?:,|$)/g) ?? []) {
+        announce(`${migrationNotice}${database.name}: ${action} ${line}`)
+      }
+    }
+    for (const name of migrations) console.log(`applied the migration ${name} to ${database.name}`)
+  }
 }
 
 export const prepare = async (plan: Config.Plan, env: Environment): Promise<void> => {
@@ -63,12 +107,7 @@ export const prepare = async (plan: Config.Plan, env: Environment): Promise<void
   Staging.cleanUp()
   for (const kind of ["d1", "r2", "do"]) Fs.mkdirSync(`${dataPath}/${kind}`, { recursive: true })
   const migrations = hash("sha256", JSON.stringify(databases))
-  if (migrations !== history.migrations) await Migrations.rehearse(plan)
-  for (const database of migrations === history.migrations ? [] : databases) {
-    for (const name of await Migrations.apply(plan, database)) {
-      console.log(`applied the migration ${name} to ${database.name}`)
-    }
-  }
+  if (migrations !== history.migrations) await migrate(plan)
   History.write({ stores, migrations })
   const sockets = [
     { name: "http", address: `${env["HOST"]}:${env["PORT"]}`, http: {}, service: { name: Config.names.gate } },

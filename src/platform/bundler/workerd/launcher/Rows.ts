@@ -1,0 +1,50 @@
+/** Reads and compares the rows of a SQLite database, without holding them in memory. */
+import { hash } from "node:crypto"
+import type { DatabaseSync } from "node:sqlite"
+import * as Sql from "./Sql.ts"
+
+export interface Fingerprint {
+  readonly table: string
+  readonly columns: ReadonlyArray<string>
+  readonly digest: bigint
+}
+
+export const namesOf = (database: DatabaseSync, sql: string, ...values: ReadonlyArray<string>): ReadonlyArray<string> =>
+  database.prepare(sql).all(...values).map((row) => String(row["name"]))
+
+/** Leaves out the tables behind a virtual one, whose layout can change while its rows do not. */
+export const tablesOf = (database: DatabaseSync): ReadonlyArray<string> =>
+  namesOf(database, `SELECT name FROM pragma_table_list WHERE type IN ('table', 'virtual') AND ${Sql.isOwn}`)
+
+/** Leaves out generated columns. */
+export const columnsOf = (database: DatabaseSync, table: string): ReadonlyArray<string> =>
+  namesOf(database, "SELECT name FROM pragma_table_info(?)", table)
+
+/** Yields each row as a list of SQL literals. */
+export function* literalsOf(database: DatabaseSync, table: string, columns: ReadonlyArray<string>): Generator<string> {
+  // `quote` ends a text at a NUL, and editors change carriage returns.
+  const literals = columns.map(Sql.quoteName).map((column) =>
+    `CASE WHEN typeof(${column}) = 'text' AND (instr(${column}, char(0)) OR instr(${column}, char(13))) ` +
+    `THEN 'CAST(' || quote(CAST(${column} AS BLOB)) || ' AS TEXT)' ELSE quote(${column}) END`
+  )
+  const select = database.prepare(`SELECT concat_ws(',', ${literals.join()}) AS row FROM ${Sql.quoteName(table)}`)
+  for (const { row } of select.iterate()) yield String(row)
+}
+
+/** A sum does not depend on the order of the rows. It is zero for an empty table. */
+const digestOf = (database: DatabaseSync, table: string, columns: ReadonlyArray<string>): bigint =>
+  literalsOf(database, table, columns).reduce((sum, row) => sum + BigInt(`0x${hash("sha256", row)}`), 0n)
+
+/** Describes each table that has rows. */
+export const fingerprint = (database: DatabaseSync): ReadonlyArray<Fingerprint> =>
+  tablesOf(database).flatMap((table) => {
+    const columns = columnsOf(database, table)
+    const digest = digestOf(database, table, columns)
+    return digest === 0n ? [] : [{ table, columns, digest }]
+  })
+
+/** Names the tables whose rows differ. A new column is not a difference. */
+export const findChanged = (database: DatabaseSync, before: ReadonlyArray<Fingerprint>): ReadonlyArray<string> =>
+  before.filter(({ columns, digest, table }) =>
+    !new Set(columns).isSubsetOf(new Set(columnsOf(database, table))) || digestOf(database, table, columns) !== digest
+  ).map(({ table }) => table)

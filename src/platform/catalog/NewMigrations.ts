@@ -1,0 +1,34 @@
+/** Finds the D1 migrations that a version has, and the live one lacks. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as Manifest from "../functions/Manifest.ts"
+import { planFile } from "../functions/protocol/WorkerdLink.ts"
+import type { Bundles } from "./Bundles.ts"
+import * as CatalogState from "./CatalogState.ts"
+import { type Dependencies, expand, readText } from "./ExtractedAssets.ts"
+
+const Plan = Schema.fromJsonString(Schema.Struct({
+  databases: Schema.Array(
+    Schema.Struct({ name: Schema.String, migrations: Schema.Array(Schema.Struct({ name: Schema.String })) })
+  )
+}))
+
+const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
+  yield* bundles.ensure(digest)
+  const stored = yield* Effect.fromNullishOr(yield* bundles.index(digest))
+  const index = yield* Effect.fromResult(yield* expand(bundles, stored))
+  const file = yield* Effect.fromNullishOr(index.files.find(({ path }) => path === planFile))
+  const { databases } = yield* Schema.decodeEffect(Plan)(yield* readText(bundles, index, file))
+  return new Set(databases.flatMap(({ migrations, name }) => migrations.map((each) => `${name}:${each.name}`)))
+})
+
+/** If a version cannot be read, any migration may be new. */
+export const find = Effect.fnUntraced(function*(
+  { bundles, recordStore }: Pick<Dependencies, "bundles" | "recordStore">,
+  { bundle, name, options }: Pick<Manifest.Manifest, "bundle" | "name" | "options">
+) {
+  const live = CatalogState.liveManifest(recordStore.state, name)
+  if (options?.workerd === undefined || live?.options?.workerd === undefined) return []
+  if (options.workerd.schema === live.options.workerd.schema) return []
+  return [...(yield* read(bundles, bundle)).difference(yield* read(bundles, live.bundle))]
+}, Effect.orElseSucceed(() => ["any new migration"]))
