@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import { abridge, pluralize } from "../../os/Phrase.ts"
 import type { Plan } from "../../platform/bundler/Bundled.ts"
+import * as Decisions from "../../platform/bundler/Decisions.ts"
 import type * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
@@ -55,6 +56,7 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
     ...Object.entries(options.kv ?? {}).map(([name, to]) =>
       `kv: ${name} (${to === true ? "private" : `shared as ${to}`})`
     ),
+    ...plan.environment === undefined ? [] : [`Wrangler environment: ${plan.environment}`],
     ...plan.stores ?? [],
     ...options.group === undefined ? [] : [`group: ${options.group}`],
     ...plan.handler === undefined ? [] : [`handler: ${plan.handler}`],
@@ -140,7 +142,7 @@ export const plan = (
 }
 
 /** Formats a plan, with one line for each of the user's files and for each package. */
-export const formatPlan = ({ bytes, domains, env, files, name }: ReturnType<typeof plan>): string => {
+export const formatPlan = ({ bytes, domains, env, files, name, public: site }: ReturnType<typeof plan>): string => {
   const groups = Map.groupBy(
     files,
     ({ path }) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+\//.exec(path)?.[0] ?? path
@@ -149,6 +151,13 @@ export const formatPlan = ({ bytes, domains, env, files, name }: ReturnType<type
     ...[...groups].map(([path, group]) =>
       `${size(group.reduce((sum, file) => sum + file.bytes, 0)).padStart(10)}  ${Table.clean(path)}`
     ),
+    ...site?.decisions?.map((each) => Table.clean(Decisions.describe(each))) ?? [],
+    ...site?.explicit === undefined
+      ? []
+      : [
+        "to make this selection explicit, add to function.json:",
+        Table.clean(`  "public": ${JSON.stringify(site.explicit)}`)
+      ],
     ...(env.length === 0 ? [] : [`variables: ${env.join(", ")}`]),
     ...(domains.length === 0 ? [] : [`domains: ${domains.join(", ")}`]),
     `would deploy ${name} (${

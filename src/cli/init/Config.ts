@@ -1,11 +1,9 @@
 /** Reads other platforms' configuration files, whose values may have any shape. */
 import * as Predicate from "effect/Predicate"
 import * as Fs from "node:fs"
-import * as Path from "node:path"
-import * as Toml from "smol-toml"
 import * as Yaml from "yaml"
-import * as JsonText from "../../os/JsonText.ts"
 import * as TextFile from "../../os/TextFile.ts"
+import * as ConfigText from "../../platform/bundler/ConfigText.ts"
 import { fileError } from "../../platform/bundler/Diagnostic.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 
@@ -65,12 +63,6 @@ const tags = "Ref Sub GetAtt Join If Equals Not And Or Select Split FindInMap Im
     ]
   })
 
-const parseJson = (file: string, source: string): unknown => {
-  const parsed = JsonText.parse(source, { lenient: true })
-  if (!("cause" in parsed)) return parsed.value
-  throw fileError(file, `cannot be parsed at line ${parsed.line}, column ${parsed.column}: ${parsed.cause}`)
-}
-
 const variableTables = /^(?:environment|params|Variables|Parameters|Mappings)$/
 
 /** A variable is text, so one such as `01234` or `1.10` stays as it is written. */
@@ -102,16 +94,12 @@ export const readLoosely = (file: string): string => {
 /** Parses JSON with comments, TOML or YAML. Errors name the file and the line. */
 export const parse = (file: string): unknown => {
   const source = readText(file)
-  if (/\.jsonc?$/.test(file)) return source.trim() === "" ? {} : parseJson(file, source)
-  const lines = source.replace(/\r\n?/g, "\n")
+  if (/\.(?:jsonc?|toml)$/.test(file)) return ConfigText.parse(file, source)
   try {
-    return Path.extname(file) === ".toml"
-      ? Toml.parse(lines)
-      : parseYaml(lines)
+    return parseYaml(source.replace(/\r\n?/g, "\n"))
   } catch (cause) {
     const [message = ""] = (cause instanceof Error ? cause.message : String(cause)).split("\n")
-    const place = cause instanceof Toml.TomlError ? ` at line ${cause.line}, column ${cause.column}` : ""
-    throw fileError(file, `cannot be parsed: ${message.replace(/:$/, "")}${place}`)
+    throw fileError(file, `cannot be parsed: ${message.replace(/:$/, "")}`)
   }
 }
 

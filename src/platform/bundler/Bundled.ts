@@ -2,6 +2,7 @@
 import type { Launch } from "../functions/Launch.ts"
 import type { Options as FunctionOptions } from "../functions/options/Options.ts"
 import type * as AssetPack from "./AssetPack.ts"
+import type { Explanation } from "./Decisions.ts"
 import type { Problem } from "./Diagnostic.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
@@ -33,9 +34,11 @@ export interface Plan {
     readonly export?: string | undefined
     readonly blocked?: string | undefined
   }>
+  /** The environment in Wrangler's configuration. */
+  readonly environment?: string | undefined
   /** Describes each store of a Worker on workerd. */
   readonly stores?: ReadonlyArray<string>
-  readonly public?: { readonly directory: string; readonly files: ReadonlyArray<string> }
+  readonly public?: Explanation & { readonly directory: string; readonly files: ReadonlyArray<string> }
 }
 
 export interface Options {

@@ -104,7 +104,9 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
 
 const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
   const bundled = await packCode(entry, options)
-  return bundled.style === "server" ? bundled : { ...bundled, plan: { handler: HandlerGuess.describe(entry) } }
+  return bundled.style === "server"
+    ? bundled
+    : { ...bundled, plan: { ...bundled.plan, handler: HandlerGuess.describe(entry) } }
 }
 
 const packRouted = async (path: string, routing: Routing.Routing, options: Options): Promise<Bundled> => {

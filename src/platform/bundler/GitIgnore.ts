@@ -1,34 +1,37 @@
 /** Checks paths against `.gitignore` files. It does not need Git, or even a repository. */
+import ignore from "ignore"
 import { existsSync } from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/TextFile.ts"
+import * as FileTree from "./FileTree.ts"
 
-interface Rule {
-  readonly matches: (path: string) => boolean
-  readonly ignores: boolean
+/** Whether one file's rules ignore a path or exempt it. Undefined if none of them matches. */
+type Rules = (path: string) => boolean | undefined
+
+const rulesIn = (folder: string): ReadonlyArray<Rules> => {
+  const text = TextFile.readSync(Path.join(folder, ".gitignore"))
+  if (text === undefined) return []
+
+  const rules = ignore({ ignorecase: false }).add(text)
+  const byDepth = new Map<number, typeof rules>()
+  return [(path) => {
+    const name = FileTree.relativeTo(folder, path)
+    // The caller has decided the directories above, which another file may have exempted.
+    const depth = name.split("/").length - 1
+    const own = byDepth.get(depth) ?? ignore({ ignorecase: false, allowRelativePaths: true }).add(rules)
+      .add(Array.from({ length: depth }, (_, at) => `!/${"*/".repeat(at + 1)}`))
+    byDepth.set(depth, own)
+
+    const { ignored, unignored } = own.test(FileTree.isDirectory(path) ? `${name}/` : name)
+    return ignored || unignored ? ignored : undefined
+  }]
 }
-
-// Wildcards in globs do not match a leading dot, but in Git they do.
-const visible = (text: string): string => text.replaceAll(".", "\u00b7")
-
-const rulesIn = (folder: string): ReadonlyArray<Rule> =>
-  (TextFile.readSync(Path.join(folder, ".gitignore")) ?? "").split("\n").map((line) => line.trim())
-    .filter((line) => !/^(?:#|$)/.test(line)).map((line) => {
-      const pattern = line.replace(/^!|\/$/g, "")
-      const glob = visible(pattern.includes("/") ? pattern.replace(/^\//, "") : `**/${pattern}`)
-      // Globs are slow, so test the longest literal part first.
-      const [literal = ""] = pattern.split(/\[.*\]|\{.*\}|[*?/\\]/).sort((a, b) => b.length - a.length)
-      const matches = (path: string): boolean =>
-        path.includes(literal) &&
-        Path.posix.matchesGlob(visible(Path.relative(folder, path).replaceAll(Path.sep, "/")), glob)
-      return { matches, ignores: !line.startsWith("!") }
-    })
 
 /** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. */
 export const make = (): (path: string, root?: string) => string | undefined => {
-  const rules = new Map<string, ReadonlyArray<Rule>>()
+  const rules = new Map<string, ReadonlyArray<Rules>>()
   const found = new Map<string, string | undefined>()
-  const rulesFor = (folder: string): ReadonlyArray<Rule> => {
+  const rulesFor = (folder: string): ReadonlyArray<Rules> => {
     const all = rules.get(folder) ?? [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder)]
     rules.set(folder, all)
     return all
@@ -36,7 +39,7 @@ export const make = (): (path: string, root?: string) => string | undefined => {
   const find = (path: string, root?: string): string | undefined => {
     if (found.has(path) || path === root || isTop(path)) return found.get(path)
     const folder = Path.dirname(path)
-    const isMatch = () => rulesFor(folder).findLast(({ matches }) => matches(path))?.ignores === true
+    const isMatch = () => rulesFor(folder).flatMap((test) => test(path) ?? []).at(-1) === true
     return found.set(path, find(folder, root) ?? (isMatch() ? path : undefined)).get(path)
   }
   return find

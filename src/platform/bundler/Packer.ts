@@ -7,6 +7,8 @@ import * as Publication from "../functions/Publication.ts"
 import * as Scripts from "../functions/Scripts.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Generated, Options } from "./Bundled.ts"
+import type { Decision } from "./Decisions.ts"
+import * as Decisions from "./Decisions.ts"
 import { Dependencies } from "./Dependencies.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
@@ -75,12 +77,12 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
   const candidates = PublicTree.make(output, project, options)
   const { tree } = candidates
   const backend = SiteBackend.separate(build, candidates, options)
-  for (const path of backend.withheld) tree.remove(Path.join(output, path))
+  for (const { path } of backend.decisions.filter(Decisions.withholds)) tree.remove(Path.join(output, path))
   const entry = Path.join(output, "index.html")
   const site = Site.pack(output, tree.list(output), {
     directory: options.directory ?? project,
     rules: options.routing ?? {}
-  }, candidates.record)
+  }, (published) => candidates.record(published, backend.decisions))
   const described = describeTree(tree, site.assets)
   described.notices.push(...site.notices, ...output === project ? IgnoredFiles.describe(tree, output) : [])
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
@@ -91,12 +93,20 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
     )
   }
   described.notices.push(...candidates.notices, ...backend.notices)
+
+  const files = site.assets.listing.map(({ path }) => path)
+  const hidden = [...site.hidden].map((path): Decision => ({ path, rule: "protected" }))
+  const explanation = Decisions.explain(
+    files,
+    [...candidates.omitted, ...backend.decisions, ...hidden],
+    candidates.base
+  )
   return {
     ...described,
     runtime: "static",
     reason: `${displayPath(output)} has an index.html and no server`,
     name: Entry.nameOf(project),
-    plan: { public: { directory: displayPath(output), files: site.assets.listing.map(({ path }) => path) } },
+    plan: { public: { directory: displayPath(output), files, ...explanation } },
     style: isSpa ? "spa" : undefined,
     entry
   }
@@ -129,13 +139,14 @@ const addServed = (
   cwd: string,
   options: Options,
   assets?: Frameworks.Server["assets"]
-): Required<Pick<Bundled, "notices" | "options">> => {
-  const { notices = [], served } = options.staticDirectory === undefined
+): Required<Pick<Bundled, "notices" | "options">> & Pick<Bundled, "plan"> => {
+  const { notices = [], plan, served } = options.staticDirectory === undefined
     ? {}
     : addStatic(tree, options.staticDirectory, { ...options, cwd })
   const relative = (path: string): string => FileTree.relativeTo(tree.rootWith(cwd), path)
   return {
     notices,
+    ...plan && { plan },
     options: {
       ...served === undefined ? {} : { staticDirectory: relative(served) },
       ...assets === undefined ? {} : { hashedAssets: { directory: relative(assets[0]), path: assets[1] } }
@@ -165,9 +176,10 @@ const addStatic = (tree: FileTree.FileTree, files: string, { cwd, ...options }: 
   const candidates = PublicTree.make(files, boundary, options)
   const sources = PublicTree.sourcesOf(candidates, files)
   const content = { paths: [...sources.keys()], unlisted: candidates.unlisted, isBuilt: false }
-  const code = holdsApp
-    ? [...SiteBackend.findIn(files, content, options)].filter((path) => !candidates.isNamed(path))
+  const decisions = holdsApp
+    ? SiteBackend.findIn(files, content, options).filter(({ path }) => !candidates.isNamed(path))
     : []
+  const code = decisions.filter(Decisions.withholds).map(({ path }) => path)
   for (const path of code) sources.delete(path)
   const notices = code.length === 0 ? candidates.notices : [
     ...candidates.notices,
@@ -175,8 +187,12 @@ const addStatic = (tree: FileTree.FileTree, files: string, { cwd, ...options }: 
       listPaths(code.map((path) => Path.join(files, path)), Publication.maxListed)
     }. To publish one, add its exact path to "public" in function.json`
   ]
-  for (const [path, source] of PublicTree.copiesOf(candidates, cwd, sources)) tree.add(path, source)
-  return { served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined, notices }
+  for (const [path, source] of PublicTree.copiesOf(candidates, cwd, sources, decisions)) tree.add(path, source)
+
+  const published = [...sources.keys()]
+  const explanation = Decisions.explain(published, [...candidates.omitted, ...decisions], candidates.base)
+  const plan = { public: { directory: displayPath(files), files: published, ...explanation } }
+  return { served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined, notices, plan }
 }
 
 /** Like `addServed`, for a project that declares its handlers. */
@@ -246,7 +262,7 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     runtime: "process" as const,
     adviseFor: advisor(bundle, required),
     isDebuggable: options.inspectPort !== undefined && compiler.modules.size > 0,
-    options: served.options,
+    ...served,
     databases: findDatabases(tree, cwd, listed),
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
     command: commandOf(start, cwd),
@@ -294,7 +310,7 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
   const { notices, ...described } = describeTree(tree, ProcessApp.pack({ tree, cwd, start }))
   return {
     ...described,
-    options: served.options,
+    ...served,
     databases: findDatabases(tree, cwd, listed),
     notices: [...notices, ...local, ...python.notices, ...served.notices],
     runtime: "process",

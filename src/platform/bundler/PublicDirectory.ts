@@ -8,6 +8,8 @@ import * as Publication from "../functions/Publication.ts"
 import * as SiteHeaders from "../functions/SiteHeaders.ts"
 import * as SiteIndex from "../functions/SiteIndex.ts"
 import type { Generated, Options, Plan } from "./Bundled.ts"
+import type { Decision } from "./Decisions.ts"
+import * as Decisions from "./Decisions.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
@@ -35,10 +37,6 @@ export interface PublicDirectory {
   readonly inputs: ReadonlyArray<string>
 }
 
-/** The files in a project's root that configure tools. */
-const toolFile =
-  /^(?:package(?:-lock)?\.json|(?:yarn|bun|deno)\.lockb?|pnpm-.*\.yaml|[jt]sconfig.*\.json|(?:vercel|now)\.json|netlify\.toml|wrangler\..*|Procfile)$/
-
 /** Splits the files of the static directory into public files and server code, by their paths in that directory. */
 const select = async (output: string, { directory, findCode, options, routes }: Project) => {
   const boundary = Packages.workspaceOf(directory) ?? directory
@@ -52,26 +50,43 @@ const select = async (output: string, { directory, findCode, options, routes }: 
   const candidates = PublicTree.make(output, boundary, options)
   const { isNamed, tree, unlisted } = candidates
   const sources = PublicTree.sourcesOf(candidates, output)
+  const decisions = [...candidates.omitted]
   for (const path of sources.keys()) {
-    const isTool = Path.dirname(Path.join(output, path)) === directory && toolFile.test(Path.basename(path))
-    if (isTool && !isNamed(path)) sources.delete(path)
+    const isTool = Path.dirname(Path.join(output, path)) === directory && Publication.toolFile.test(Path.basename(path))
+    if (!isTool || isNamed(path)) continue
+    sources.delete(path)
+    decisions.push({ path, rule: "tool" })
   }
+
   const handlers = routes.flatMap(({ source }) => source ?? [])
   // A handler may import a page or a data file from a directory that is meant to be public.
   const holdsCode = FileTree.isInside(output, directory) || handlers.some((file) => FileTree.isInside(output, file))
   const code = new Set(holdsCode ? [...handlers, ...await findCode()] : [])
-  const guessed = SiteBackend.findIn(output, {
+  const found = SiteBackend.findIn(output, {
     paths: [...sources.keys()],
     unlisted,
     isBuilt: !holdsCode,
     code: [...code].map((file) => FileTree.relativeTo(output, file))
   }, options)
+  const guessed = new Map(found.filter(Decisions.withholds).map((each) => [each.path, each]))
   const isServer = ([path, source]: readonly [string, string]): boolean =>
     (code.has(source) || guessed.has(path)) &&
     (handlers.includes(source) || !(listed.includes(source) || isNamed(path)))
   const { server = [], visible = [] } = Object.groupBy(sources, (file) => isServer(file) ? "server" : "visible")
   const withheld = server.map(([, source]) => source).filter((source) => !handlers.includes(source))
-  return { candidates, sources: new Map(visible), withheld, inputs: [...tree.sources, ...tree.directories] }
+
+  const published = new Map(visible)
+  const reasons = server.map(([path, source]): Decision =>
+    handlers.includes(source) ? { path, rule: "server" } : guessed.get(path) ?? { path, rule: "imported" }
+  )
+  const kept = found.filter((each) => !Decisions.withholds(each) && published.has(each.path))
+  return {
+    candidates,
+    sources: published,
+    decisions: decisions.concat(reasons, kept),
+    withheld,
+    inputs: [...tree.sources, ...tree.directories]
+  }
 }
 
 const read = (file: string | undefined): string => {
@@ -82,9 +97,10 @@ const read = (file: string | undefined): string => {
 
 export const make = async (project: Project): Promise<PublicDirectory> => {
   const { directory, options: { staticDirectory: output }, routes, routing } = project
-  const { candidates, inputs = [], sources = new Map<string, string>(), withheld = [] } = output === undefined
-    ? {}
-    : await select(output, project)
+  const { candidates, decisions = [], inputs = [], sources = new Map<string, string>(), withheld = [] } =
+    output === undefined
+      ? {}
+      : await select(output, project)
   const own = { redirects: read(sources.get("_redirects")), headers: read(sources.get("_headers")) }
   for (const each of ["_redirects", "_headers"]) sources.delete(each)
   const table = RouteTable.make(routes.map((route) => ({ ...route, methods: Routing.methodsOf(route) })))
@@ -95,7 +111,9 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
   })
   const routeOf = (path: string) => table("GET", SiteIndex.encodePath(`/${path}`))?.route
   for (const path of sources.keys()) {
-    if (rules.hidden.has(path) || routeOf(path)?.blocked !== undefined) sources.delete(path)
+    if (!rules.hidden.has(path) && routeOf(path)?.blocked === undefined) continue
+    sources.delete(path)
+    decisions.push({ path, rule: "protected" })
   }
   const shadows = [...sources].filter(([path]) => {
     const route = routeOf(path.replace(/\bindex\.html$/, ""))
@@ -127,16 +145,18 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
     !isRuled(`/${path}`) && !isRuled(`/${path.replace(/\bindex\.html$/, "")}`)
   )
   const types = Object.fromEntries(sources.keys().map((path) => [`/${path}`, MediaType.of(`/${path}`)]))
+  const files = [...sources.keys()]
+  const explanation = candidates && Decisions.explain(files, decisions, candidates.base)
   return {
     pages: { ...rules.texts, sharedHeaders, types, spa: routing.spa === true, emulation: routing.emulation },
     files: candidates !== undefined && hasFiles
       ? {
-        copies: PublicTree.copiesOf(candidates, directory, sources),
+        copies: PublicTree.copiesOf(candidates, directory, sources, decisions),
         ...isPlain && { served: Path.join(directory, Publication.directory) }
       }
       : {},
     plan: output !== undefined && hasFiles
-      ? { public: { directory: displayPath(output), files: [...sources.keys()] } }
+      ? { public: { directory: displayPath(output), files, ...explanation } }
       : {},
     notices,
     inputs

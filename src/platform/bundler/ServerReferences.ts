@@ -15,6 +15,8 @@ const pythonImport = /^[ \t]*(?:from \.*([\w.]+) )?import ([\w.]+)/gm
 const maxWildcards = 3
 /** The text before a string that is a URL or a message. */
 const beforeText = /\b(?:fetch|axios(?:\.\w+)?|redirect|console\.\w+|Error)\(\s*$/
+/** The text before a string that a response consists of, or has in a field. */
+const beforeResponse = /(?:\.json|\.send|\bResponse|\bJSON\.stringify)\(\s*(?:\{[^()]*:\s*)?$/
 /** The text before a string that is the value of a variable or a constant. */
 const beforeValue = /(?:[^=!<>]=|\bdefine\(\s*["']\w+["'],)[\w\s$.+/()]*$/
 
@@ -39,6 +41,7 @@ function* namesIn(source: string): Generator<Name> {
   for (const { 2: body = "", 3: continued, index } of text.matchAll(literal)) {
     const before = text.slice(Math.max(0, index - 40), index)
     if (beforeText.test(before)) continue
+    if (body.startsWith("/") && beforeResponse.test(text.slice(Math.max(0, index - 200), index))) continue
     const whole = (body.replace(placeholder, "*") + (continued === undefined ? "" : "*")).replace(/\*+/g, "*")
       .replace(/^(?:sqlite3?|file):/, "")
     const name = whole.replace(/^(?:\*?\/)+|\?\w+=.*/g, "")

@@ -196,7 +196,11 @@ export const pack = (
   inputs: ReadonlyArray<AssetPack.Input>,
   declared: Declared = { directory: output, rules: {} },
   record?: PublicTree["record"]
-): { readonly assets: AssetPack.AssetPack; readonly notices: ReadonlyArray<string> } => {
+): {
+  readonly assets: AssetPack.AssetPack
+  readonly hidden: ReadonlySet<string>
+  readonly notices: ReadonlyArray<string>
+} => {
   const notices: Array<string> = []
   const redirectsFile = Path.join(output, "_redirects")
   const headersFile = Path.join(output, "_headers")
@@ -236,6 +240,7 @@ export const pack = (
       ...(hasRules && { optionalFeature: "applying _redirects and _headers" }),
       ...(texts.extensions === true && { hasExtensionRules: true })
     },
+    hidden,
     notices
   }
 }

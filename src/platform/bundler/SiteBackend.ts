@@ -1,13 +1,18 @@
 /** Separates the server code in a site's directory from its public files.
  *
  * A file is withheld only on evidence: its location, its text, or server code that depends on it. The absence of a
- * reference is not evidence, because browsers load chunks, workers and search indexes by computed names. */
+ * reference is not evidence, because browsers load chunks, workers and search indexes by computed names.
+ *
+ * These rules are frozen, because any change to them alters existing sites. `public` and `private` correct them. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/TextFile.ts"
 import * as Publication from "../functions/Publication.ts"
 import type { Options } from "./Bundled.ts"
-import { listPaths } from "./Diagnostic.ts"
+import * as ConfigText from "./ConfigText.ts"
+import type { Decision } from "./Decisions.ts"
+import * as Decisions from "./Decisions.ts"
+import { fileError, listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
 import type { PublicTree } from "./PublicTree.ts"
@@ -85,16 +90,15 @@ const accompanies = ({ read }: SiteReferences.Files, server: string, path: strin
 /** Lists the directories of functions that `netlify.toml` declares, each with a trailing slash. */
 const declaredDirectories = ({ paths, read }: SiteReferences.Files): ReadonlyArray<string> => {
   const text = paths.has("netlify.toml") ? read("netlify.toml") : ""
-  const values = text.matchAll(/^[ \t]*(?:(?:edge_)?functions|(?:functions\.)?directory)\s*=\s*["']([^"'\n]+)/gm)
-  return Array.from(values, ([, value = ""]) => Path.posix.join(".", value, "/"))
+  return ConfigText.find("netlify.toml", text, ["functions", "edge_functions", "directory"])
+    .map((value) => Path.posix.join(".", value, "/"))
 }
 
 /** Lists the entry points that Wrangler's files declare. By its text alone, a Worker may be a service worker. */
 const declaredWorkers = ({ paths, read }: SiteReferences.Files): ReadonlyArray<string> =>
-  [...paths].filter((path) => /(?:^|\/)wrangler\.(?:[\w-]+\.)?(?:toml|jsonc?)$/.test(path)).flatMap((file) => {
-    const values = read(file).replace(/^[ \t]*(?:#|\/\/).*/gm, "").matchAll(/\bmain"?\s*[=:]\s*["']([^"'\n]+)/g)
-    return Array.from(values, ([, value = ""]) => Path.posix.join(file, "..", value)).filter((path) => paths.has(path))
-  })
+  [...paths].filter((path) => /(?:^|\/)wrangler\.(?:[\w-]+\.)?(?:toml|jsonc?)$/.test(path))
+    .flatMap((file) => ConfigText.find(file, read(file), ["main"]).map((value) => Path.posix.join(file, "..", value)))
+    .filter((path) => paths.has(path))
 
 /** Finds the scripts that answer no requests, such as a build or a link check. A handler's modules are not tools. */
 const toolsAmong = (
@@ -148,9 +152,8 @@ interface Content extends Pick<PublicTree, "unlisted"> {
   readonly code?: ReadonlyArray<string>
 }
 
-/** Lists the server code among a site's files, with the modules, settings and data that only it uses. */
-const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }: Content): ReadonlyArray<string> => {
-  const paths = [...files.paths]
+const classifyAll = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyMap<string, Kind> => {
+  const { paths } = files
   const kinds = new Map<string, Kind>()
   for (const path of paths) {
     const kind = classify(files, path, isBuilt)
@@ -160,7 +163,14 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
     for (const path of paths) if (path.startsWith(directory)) kinds.set(path, "function")
   }
   for (const path of declaredWorkers(files)) if (kinds.get(path) !== "server") kinds.set(path, "function")
+  return kinds
+}
+
+/** Lists the server code among a site's files, with the modules, settings and data that only it uses. */
+const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }: Content): ReadonlyArray<Decision> => {
+  const kinds = classifyAll(files, isBuilt)
   if (kinds.size + code.length === 0) return []
+
   const { executed, guessed, mayCompute, mayExecute, named, offered } = SiteReferences.find(
     { ...files, paths: new Set(listed) },
     { isServer: (path) => kinds.has(path), isHandler: handlerTest(files, kinds) }
@@ -171,21 +181,36 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
       kinds.get(path) === "php" && sampleDirectory.test(path) && !activePhp.test(files.read(path))
     )
   )
-  const evidence = { php: samples, function: executed, lookalike: executed, suspect: named.union(guessed) }
+  const evidence = {
+    php: samples,
+    function: executed,
+    lookalike: executed,
+    suspect: named.union(guessed).union(offered)
+  }
   const servers = [...kinds]
     .filter(([path, kind]) => kind === "server" || !evidence[kind].has(path))
     .filter(([path, kind]) => kind !== "lookalike" || !mayCompute(path))
     .map(([path]) => path)
+  const decisions = new Map<string, Decision>(kinds.keys().map((path) => [path, { path, rule: "sample" }]))
+  const found = new Set<string>()
+  const decide = (decision: Decision): void => {
+    if (found.has(decision.path)) return
+    decisions.set(decision.path, decision)
+    if (Decisions.withholds(decision)) found.add(decision.path)
+  }
+  for (const path of servers) decide({ path, rule: "server" })
+  for (const path of code) if (files.paths.has(path)) decide({ path, rule: "imported" })
+
   const isLoaded = (path: string): boolean =>
     named.has(path) || (mayExecute(path) && !kinds.has(path)) || /\.(?:html?|css)$/.test(path)
   // Any other computed URL is weak evidence. It outweighs a file's location, but not its use by withheld code.
   const mayBeLoaded = (path: string): boolean =>
     (guessed.has(path) || mayCompute(path)) && !servers.some((each) => files.read(each).includes(Path.basename(path)))
-  const companions = paths.filter((path) =>
-    !kinds.has(path) && !isLoaded(path) && servers.some((server) => accompanies(files, server, path)) &&
-    !mayBeLoaded(path)
-  )
-  const found = new Set([...servers, ...companions, ...code.filter((path) => files.paths.has(path))])
+  for (const path of files.paths.values().filter((each) => !kinds.has(each) && !isLoaded(each))) {
+    const because = servers.find((server) => accompanies(files, server, path))
+    if (because !== undefined && !mayBeLoaded(path)) decide({ path, rule: "companion", because })
+  }
+
   const tools = toolsAmong(files, kinds, { withheld: found, mayServe: (text) => servingVocabulary.test(text) })
   // An HTTP client has that vocabulary too, so it does not outweigh a computed URL.
   const possibleTools = toolsAmong(files, kinds, { withheld: found, mayServe: ServerSource.answersRequests })
@@ -195,10 +220,16 @@ const find = (files: SiteReferences.Files, { code = [], isBuilt, paths: listed }
   for (const program of found) {
     if (!ServerSource.isScript(program) && kinds.get(program) !== "php" && !otherLanguage.test(program)) continue
     for (const path of usesOf(files, program, tools.has(program))) {
-      if (!isLoaded(path) && !(possibleTools.has(program) && mayBeContent(path))) found.add(path)
+      const isPublic = isLoaded(path) || (possibleTools.has(program) && mayBeContent(path))
+      decide({ path, rule: isPublic ? "loaded" : "used", because: program })
     }
   }
-  return listed.filter((path) => found.has(path) || found.has(path.replace(copySuffix, ""))).sort()
+
+  for (const path of listed) {
+    const because = path.replace(copySuffix, "")
+    if (found.has(because)) decide({ path, rule: "copy", because })
+  }
+  return listed.toSorted().flatMap((path) => decisions.get(path) ?? [])
 }
 
 /** Lists the middleware that a project keeps next to its site's directory. */
@@ -220,21 +251,53 @@ const filesIn = (output: string, paths: ReadonlyArray<string>, { domains = [] }:
 })
 
 /** Finds the server code in a published directory. */
-export const findIn = (output: string, content: Content, options: Options): ReadonlySet<string> =>
-  new Set(find(filesIn(output, [...content.paths, ...content.unlisted], options), content))
+export const findIn = (output: string, content: Content, options: Options): ReadonlyArray<Decision> =>
+  find(filesIn(output, [...content.paths, ...content.unlisted], options), content)
+
+/** Like `findIn`, for a Worker on workerd. It cannot open files, so its bundle shows exactly which ones it uses. */
+export const findBundled = (
+  output: string,
+  { code, paths }: Required<Pick<Content, "code" | "paths">>,
+  options: Options
+): ReadonlyArray<Decision> => {
+  const files = filesIn(output, paths, options)
+  const bundled = new Set(code.filter((path) => files.paths.has(path) && !webAsset.test(path)))
+  if (bundled.size === 0) return []
+
+  const isServer = (path: string): boolean => bundled.has(path)
+  const { guessed, mayCompute, named } = SiteReferences.find(files, { isServer, isHandler: () => false })
+  const isLoaded = (path: string): boolean =>
+    named.has(path) || guessed.has(path) || (mayCompute(path) && !SiteReferences.confidential.test(path))
+  return [...bundled].sort().map((path) => ({ path, rule: isLoaded(path) ? "sample" : "imported" }))
+}
+
+/** Throws if the site has a `_worker.js` that turns visitors away. */
+const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void => {
+  const guard = withheld.filter((path) => path.startsWith("_worker.js")).map((path) => Path.join(output, path))
+    .find((file) => /\b40[13]\b|authorization|password/i.test(FileTree.read(file).toString()))
+  if (guard === undefined) return
+  throw fileError(
+    guard,
+    "checks access, but a static site does not run it, so every page would be public. To run it, use " +
+      `\`shoal init --force\`. To publish the site without it, add "private": ["_worker.js"] to function.json`
+  )
+}
 
 /** Chooses which of a site's files to withhold. Also returns warnings, as complete sentences. */
 export const separate = (
   site: Frameworks.Site,
   { isNamed, tree, unlisted }: PublicTree,
   { domains, files: listed = [], runtime }: Options
-): { readonly withheld: ReadonlySet<string>; readonly notices: ReadonlyArray<string> } => {
+): { readonly decisions: ReadonlyArray<Decision>; readonly notices: ReadonlyArray<string> } => {
   const locate = (path: string): string => Path.join(site.output, path)
   const isListed = (path: string): boolean =>
     listed.some((each) => !FileTree.isInside(each, site.output) && FileTree.isInside(each, locate(path)))
   const paths = tree.list(site.output).map(({ path }) => path)
-  const found = [...findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, { domains })]
-    .filter((path) => !isListed(path) && !isNamed(path))
+  const decisions = findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, { domains })
+    .filter(({ path }) => !isListed(path) && !isNamed(path))
+  const found = decisions.filter(Decisions.withholds).map(({ path }) => path)
+  if (runtime !== "static") requireUnguarded(site.output, found)
+
   const guards = [
     ...[...found, ...unlisted].filter((path) => middleware.test(path)).map(locate),
     ...middlewareBeside(site)
@@ -243,14 +306,14 @@ export const separate = (
     `a static site does not run middleware, so any access check in ${listPaths(guards)} is not applied and ` +
     `every page is public. To protect the pages, serve them from an app that makes the check`
   ]
-  if (found.length === 0) return { withheld: new Set(), notices }
+  if (found.length === 0) return { decisions, notices }
   const names = listPaths(found.map(locate), Publication.maxListed)
   if (runtime === "static") {
     notices.push(
       `the static runtime was requested, so anyone can download what looks like server code: ${names}. ` +
         `To leave a file out, add "files": ["!PATH"] to function.json`
     )
-    return { withheld: new Set(), notices }
+    return { decisions: [], notices }
   }
   const subject = found.length === 1 ? "is the source of a server, so it was" : "belong to a server, so they were"
   const handlers = found.some(ServerSource.isScript)
@@ -261,5 +324,5 @@ export const separate = (
       `To run a server, ${Frameworks.suggestCommand(site.output)}. ` +
       `To publish a file, list it under "files" in function.json`
   )
-  return { withheld: new Set(found), notices }
+  return { decisions, notices }
 }

@@ -48,6 +48,9 @@ const download =
 const inclusion = /\]\(([^\s()]{1,500})\s+["']:(?:include|ignore)\b/g
 const importMap = /<script\s[^<>]{0,200}\btype=["']?importmap\b[^<>]{0,200}>([^<]*)/gi
 const mapping = /"([^"\n]{1,500})"\s*:\s*"((?:\.{0,2}\/)(?!\/)[^"\n]{0,500})"/g
+/** The page's own origin at the start of a URL, which is the same URL without it. */
+const ownOrigin =
+  /(?<![\w$.])(?:(?:window|self|document)\.)?location\.origin\s*\+\s*(?=["'`]\/)|(?<=`)\$\{(?:(?:window|self|document)\.)?location\.origin\}(?=\/)/g
 const comment = /<!--[^]{0,10000}?-->|^[ \t]*\/\/.*/gm
 
 const resolve = (directory: string, url: string): string =>
@@ -94,8 +97,9 @@ const linksIn = (text: string, link: RegExp, directories: ReadonlyArray<string>)
   Array.from(text.matchAll(link), ([, url = ""]) => url).filter((url) => !url.includes("?"))
     .flatMap((url) => directories.map((from) => resolve(from, url)))
 
-const inclusionsIn = ({ paths, read }: Files): ReadonlyArray<string> =>
-  [...paths].flatMap((page) => /\.md$/i.test(page) ? linksIn(read(page), inclusion, [Path.dirname(page), ""]) : [])
+const inclusionsIn = ({ paths, read }: Files, isLoaded: (page: string) => boolean): ReadonlyArray<string> =>
+  [...paths].filter((page) => /\.md$/i.test(page) && isLoaded(page))
+    .flatMap((page) => linksIn(read(page), inclusion, [Path.dirname(page), ""]))
 
 const startsWithAny = (path: string, prefixes: ReadonlySet<string>): boolean =>
   prefixes.values().some((prefix) => path.startsWith(prefix))
@@ -109,7 +113,7 @@ export const find = (
   const executed = new Set<string>()
   const named = new Set<string>()
   const guessed = new Set<string>()
-  const offered = new Set(inclusionsIn(files))
+  const offered = new Set<string>()
   const prefixes = { all: new Set<string>(), executed: new Set<string>() }
   const pages = [...files.paths].filter((path) => /\.html?$/i.test(path))
   // Maps each file to the directory of the first page that leads to it. The map grows as it is read.
@@ -118,7 +122,7 @@ export const find = (
   const templates = new Set<string>()
   for (const [file, directory] of queue) {
     const isScript = ServerSource.isScript(file)
-    const text = files.read(file).replace(comment, "")
+    const text = files.read(file).replace(comment, "").replace(ownOrigin, "")
     const declared = isScript ? undefined : /<base\s+href=["']?([^"'\s>:]*\/)/i.exec(text)?.[1]
     const base = declared === undefined ? directory : resolve(directory, declared)
     const own = isScript ? Path.dirname(file) : base
@@ -164,12 +168,17 @@ export const find = (
       templates.add(key)
     }
   }
+
+  const mayCompute = (path: string): boolean => startsWithAny(path, prefixes.all)
+  // Docsify loads any Markdown file that a visitor asks for.
+  const hasDocsify = queue.keys().some((file) => files.read(file).includes("docsify"))
+  const included = inclusionsIn(files, (page) => hasDocsify || named.has(page) || guessed.has(page) || mayCompute(page))
   return {
     executed,
     guessed,
-    offered,
-    named: named.union(offered),
-    mayCompute: (path) => startsWithAny(path, prefixes.all),
+    offered: offered.union(new Set(inclusionsIn(files, () => true))),
+    named: new Set([...named, ...offered, ...included]),
+    mayCompute,
     mayExecute: (path) => /\.m?js$/.test(path) && !confidential.test(path) && startsWithAny(path, prefixes.executed)
   }
 }

@@ -68,6 +68,8 @@ export interface Staged {
   readonly manifest: Manifest.Manifest
   /** Says how the version's command differs from the live version's. */
   readonly warnings?: ReadonlyArray<string>
+  /** Names the public files that appear and disappear. */
+  readonly changes?: ReadonlyArray<string>
   /** The D1 migrations that the live version lacks. */
   readonly migrations?: ReadonlyArray<string>
   /** Replicates the version and moves its alias, completing the deploy. */
@@ -408,7 +410,8 @@ const stage = Effect.fnUntraced(function*(
   )
   const hasAssets = yield* node.assets.admit(name, bundle)
   const next = { ...input, bundle: digest }
-  const warnings = [...yield* StartCommand.check(node, next), ...yield* Exposure.check(node, next)]
+  const { changes, warnings: exposed } = yield* Exposure.check(node, next)
+  const warnings = [...yield* StartCommand.check(node, next), ...exposed]
   const migrations = yield* NewMigrations.find(node, next)
   const { alias: moved, ...rest } = input
   const options = {
@@ -419,7 +422,7 @@ const stage = Effect.fnUntraced(function*(
     ...yield* authorField
   }
   const manifest = yield* node.writer.manifest(options.draft)
-  return { manifest, warnings, migrations, publish: publish(node, cluster, options, hasAssets) }
+  return { manifest, warnings, changes, migrations, publish: publish(node, cluster, options, hasAssets) }
 })
 
 const remove = Effect.fnUntraced(function*(

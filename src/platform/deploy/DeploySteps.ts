@@ -8,6 +8,7 @@ import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
+import * as ProgressStream from "../api/ProgressStream.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import { Catalog, type Deployment, type Staged, type Stamp } from "../catalog/Catalog.ts"
 import { AdminDomain } from "../domains/AdminDomain.ts"
@@ -147,6 +148,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
   const env = isEmbedded ? request.env : domains.environment(request.env)
   const staged = yield* (yield* Catalog).stage({ ...request, env, alias })
+  yield* Effect.forEach(staged.changes ?? [], ProgressStream.step)
 
   const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {
     // The group may have gained a member during the startup check.

@@ -10,11 +10,21 @@ export const fileName = `${directory}.json`
 /** The most files that a warning names. */
 export const maxListed = 200
 
+/** The files in a project's root that configure tools. */
+export const toolFile =
+  /^(?:package(?:-lock)?\.json|(?:yarn|bun|deno)\.lockb?|pnpm-.*\.yaml|[jt]sconfig.*\.json|(?:vercel|now)\.json|netlify\.toml|wrangler\..*|Procfile)$/
+
 export const Publication = Schema.Struct({
   /** The published directory, relative to the project. */
   root: Schema.String,
   /** The files and directories in it that are not public. */
-  withheld: Schema.Array(Schema.String)
+  withheld: Schema.Array(Schema.String),
+  /** The files among them that only a guess withholds. Absent before 0.9.0. */
+  guessed: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** The prefix of the paths under `public` and `private`, if the next comparison may ask for those lists. */
+  base: Schema.optionalKey(Schema.String),
+  /** Set on workerd, if `public` lists the files. */
+  isListed: Schema.optionalKey(Schema.Boolean)
 })
 export type Publication = typeof Publication.Type
 

@@ -13,6 +13,8 @@ export interface Compilation {
   readonly project: Project
   readonly form: Buffer<ArrayBuffer>
   readonly recorded: Config
+  /** The modules in the bundle. */
+  readonly modules: ReadonlyArray<string>
   /** The files and directories that the result depends on. */
   readonly inputs: ReadonlyArray<string>
 }
@@ -27,13 +29,21 @@ const listTree = (root: string): ReadonlyArray<string> => {
 const watchedBy = ({ build }: Project["config"]): ReadonlyArray<string> =>
   build.command === undefined ? [] : [build.watch_dir ?? []].flat()
 
+/** Returns the directory that the bundler's paths start in. */
+const baseOf = (directory: string, { config, routes, site = "" }: Project): string =>
+  routes === undefined
+    ? Path.resolve(directory, Path.dirname(config.configPath ?? ""))
+    : Fs.existsSync(Path.join(site, "_worker.js"))
+    ? site
+    : Path.join(directory, "functions")
+
 const inputsOf = (directory: string, { config, routes, site }: Project, sources: ReadonlyArray<string>) => {
-  const base = routes === undefined ? Path.dirname(config.configPath ?? "") : Path.join(directory, "functions")
+  const base = Path.join(directory, "functions")
   const built = watchedBy(config)
   const trees = [site ?? [], routes === undefined ? built : base].flat().map((path) => Path.resolve(directory, path))
   const paths = [
     ...[config.configPath, config.userConfigPath, config.main].flatMap((path) => path ?? []),
-    ...sources.map((path) => Path.resolve(base, path)),
+    ...sources,
     ...trees.flatMap(listTree)
   ]
   return [...new Set(paths)].filter((path) => !FileTree.isThirdParty(path) && Fs.existsSync(path)).slice(0, maxInputs)
@@ -62,7 +72,9 @@ export const run = async (directory: string, request: Omit<Request, "output">): 
     const isBundled = Fs.existsSync(Path.join(output, outputs.sources))
     const sources = isBundled ? Object.keys(JSON.parse(read(outputs.sources).toString()).inputs) : []
     const recorded: Config = JSON.parse(read(outputs.services).toString())
-    const compilation = { project, form: read(outputs.form), recorded, inputs: inputsOf(directory, project, sources) }
+    const modules = sources.map((path) => Path.resolve(baseOf(directory, project), path))
+    const inputs = inputsOf(directory, project, modules)
+    const compilation = { project, form: read(outputs.form), recorded, modules, inputs }
     // A build command changes the inputs itself.
     const validAt = project.config.build.command === undefined ? startedAt : changedAt(output)
     // So may the user during the build. Only one more build follows, in case the command writes among its sources.

@@ -5,9 +5,10 @@ import * as NativeTarget from "../../../os/NativeTarget.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as Launch from "../../functions/Launch.ts"
 import * as WorkerdLink from "../../functions/protocol/WorkerdLink.ts"
+import * as Publication from "../../functions/Publication.ts"
 import * as AssetPack from "../AssetPack.ts"
 import type { Bundled, Options } from "../Bundled.ts"
-import { displayPath, fileError, listPaths } from "../Diagnostic.ts"
+import { fileError } from "../Diagnostic.ts"
 import * as ShippedCode from "../ShippedCode.ts"
 import * as Assets from "./Assets.ts"
 import * as Compilation from "./Compilation.ts"
@@ -47,22 +48,27 @@ const checkSupport = (project: Project.Project, { without = [] }: Project.Settin
   )
 }
 
-const noticesOf = ({ config }: Project.Project, withheld: ReadonlyArray<string> = []): ReadonlyArray<string> =>
-  [
-    withheld.length > 0 &&
-    `these assets are not deployed, because they may contain credentials: ${listPaths(withheld)}`,
-    (config.compatibility_date ?? "") > Toolchain.newestDate &&
+const noticesOf = ({ config }: Project.Project): ReadonlyArray<string> =>
+  (config.compatibility_date ?? "") <= Toolchain.newestDate ? [] : [
     `the Worker runs with the compatibility date ${Toolchain.newestDate}, which is the newest that this workerd supports`
-  ].filter((notice) => notice !== false)
+  ]
+
+const describeStores = (stores: Stores.Stores): ReadonlyArray<string> => [
+  ...stores.databases.map(({ migrations: { length }, name }) =>
+    `d1: ${name} (${length || "no"} migration${length === 1 ? "" : "s"})`
+  ),
+  ...stores.all.filter(({ kind }) => kind === "r2").map(({ name }) => `r2: ${name}`),
+  ...stores.classes.keys().map((name) => `durable object: ${name}`)
+]
 
 const compile = async (
   directory: string,
   { choices = {}, isLocal = false, kv, onProgress, settings }: Request,
-  { envFiles = [] }: Options
+  options: Options
 ) => {
   const platform = settings.platform ?? NativeTarget.own()
   const { binary, wrangler } = await Toolchain.load(platform, { project: directory, onProgress })
-  const { form, inputs, project, recorded } = await Compilation.run(directory, { settings, wrangler, isLocal })
+  const { form, inputs, modules, project, recorded } = await Compilation.run(directory, { settings, wrangler, isLocal })
   checkSupport(project, settings)
   const files = new Map<string, AssetPack.Input>([[Config.binaryFile, { path: Config.binaryFile, source: binary }]])
   const add = (path: string, content: string | Uint8Array): string => {
@@ -70,15 +76,17 @@ const compile = async (
     return path
   }
   const embed: Upload.Embed = (content) => ({ embed: add(`modules/${hash("sha256", content).slice(0, 32)}`, content) })
-  const { site } = project
+
+  const { config: { main }, site } = project
   const assets = site === undefined
     ? undefined
-    : Assets.select(Services.assetsOf(recorded), { site, project: directory, envFiles })
-  const published = Object.values(assets?.files ?? {}).map(({ filePath }) => filePath).sort()
-  for (const file of published) {
+    : Assets.select(Services.assetsOf(recorded), { ...options, site, project: directory, main, modules })
+  if (assets !== undefined) add(Publication.fileName, JSON.stringify(assets.record))
+  for (const file of assets?.plan.files ?? []) {
     const path = `${WorkerdLink.siteDirectory}/${file}`
     files.set(path, { path, source: Path.join(site ?? "", file) })
   }
+
   const stores = Stores.make(project, settings, kv)
   const gate = await ShippedCode.of(new URL("./gate/GateMain.ts", import.meta.url))
   const plan: Config.Plan = {
@@ -118,17 +126,12 @@ const compile = async (
       hasObjects: stores.classes.size > 0
     },
     plan: {
-      stores: [
-        ...stores.databases.map(({ migrations: { length }, name }) =>
-          `d1: ${name} (${length || "no"} migration${length === 1 ? "" : "s"})`
-        ),
-        ...stores.all.filter(({ kind }) => kind === "r2").map(({ name }) => `r2: ${name}`),
-        ...stores.classes.keys().map((name) => `durable object: ${name}`)
-      ],
-      ...site !== undefined && { public: { directory: displayPath(site), files: published } }
+      stores: describeStores(stores),
+      environment: project.config.targetEnvironment,
+      ...assets && { public: assets.plan }
     },
     inputs: [...inputs, ...stores.databases.map((each) => each.directory), ...migrations],
-    notices: noticesOf(project, assets?.withheld)
+    notices: [...assets?.notices ?? [], ...noticesOf(project)]
   }
 }
 
