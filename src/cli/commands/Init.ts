@@ -1,8 +1,9 @@
 /** `shoal init`: creates a starter function, or the settings for an existing app or another platform's
- * project. It never overwrites a file. */
+ * project. It overwrites only `function.json`, and only on request. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
+import { existsSync, globSync } from "node:fs"
 import { mkdir, readdir, realpath, writeFile } from "node:fs/promises"
 import { basename, join, resolve } from "node:path"
 import * as SystemError from "../../os/SystemError.ts"
@@ -16,6 +17,7 @@ import { defaultServer } from "../client/Client.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError, UsageError } from "../Failure.ts"
+import * as Previous from "../init/Previous.ts"
 import * as Templates from "../init/Templates.ts"
 import * as DeployOption from "../options/DeployOption.ts"
 import * as Table from "../output/Table.ts"
@@ -27,6 +29,18 @@ const nameOf = (directory: string): string =>
     .replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-|-$/g, "") || "hello"
 
 const appMarkers = /^(?:Procfile|index\.html|go\.mod|(?:app|main|manage)\.py|(?:next|nuxt|vite|astro)\.config\.\w+)$/
+
+const sourceFiles = [
+  "{,*/,*/*/}*.{py,rb,go,php,rs,java,kt,cs,ex,html,js,mjs,cjs,jsx,ts,tsx,vue,svelte}",
+  "{pyproject.toml,requirements.txt,Gemfile,Cargo.toml,pom.xml,build.gradle,composer.json,Dockerfile}"
+]
+
+/** Finds a sign of an app that Shoal does not recognize. The settings of tools and other functions do not count. */
+const findSource = (directory: string): string | undefined => {
+  const exclude = (path: string): boolean =>
+    basename(path) === "node_modules" || (path !== "." && existsSync(join(directory, path, "function.json")))
+  return globSync(sourceFiles, { cwd: directory, exclude }).sort().find((path) => !/\.(?:config|d)\.\w+$/.test(path))
+}
 
 const hasEntry = (directory: string): boolean =>
   (Entry.startScriptOf(directory) ?? Entry.findIn(directory) ?? Entry.findNested(directory)) !== undefined
@@ -41,7 +55,14 @@ interface Flags {
   readonly stage?: string | undefined
   readonly runtime?: string | undefined
   readonly template?: string | undefined
+  readonly site?: string | undefined
+  readonly force?: boolean
   readonly json: boolean
+}
+
+interface Request extends Flags {
+  /** The fields of the previous `function.json` that stay. */
+  readonly kept: Previous.Fields
 }
 
 interface Outcome {
@@ -71,13 +92,13 @@ const attempt = <A>(directory: string, run: () => Promise<A>): Effect.Effect<A, 
   })
 
 /** Without a template, the directory has an app already. */
-const create = (directory: string, template: Templates.Template | undefined): Outcome => {
+const create = (directory: string, template: Templates.Template | undefined, kept: Previous.Fields): Outcome => {
   const hasApp = template === undefined
-  const name = nameOf(directory)
+  const name = typeof kept["name"] === "string" ? kept["name"] : nameOf(directory)
   const others = Platforms.findOthers(directory)
   const unsupported = Platforms.findUnsupported(directory)
   const warnings = unsupported.map(({ files, message }) => `${files.join(", ")}: ${message}`)
-  const fields = { name, ...template?.fields, ...warnings.length > 0 && { warnings } }
+  const fields = { name, ...template?.fields, ...kept, ...warnings.length > 0 && { warnings } }
   const contents = {
     ...template?.files,
     "function.json": `${Formatter.formatJson(fields, { space: 2 })}\n`
@@ -101,7 +122,7 @@ const pathToTry = (routes: ReadonlyArray<Routing.Route>): string | null =>
 const translate = Effect.fnUntraced(function*(
   directory: string,
   found: readonly [Platforms.Found, ...Array<Platforms.Found>],
-  { hasApp, stage, ...flags }: Flags & { readonly hasApp: boolean }
+  { hasApp, kept, stage, ...flags }: Request & { readonly hasApp: boolean }
 ) {
   const Translation = yield* attempt(directory, () => import("../init/Translation.ts"))
   const runtime = yield* DeployOption.decodeFlag(
@@ -109,9 +130,20 @@ const translate = Effect.fnUntraced(function*(
     Schema.UndefinedOr(Schema.Literals(Translation.runtimes)),
     flags.runtime
   )
-  const translated = yield* attempt(directory, () => Translation.make(directory, found, stage, runtime))
+  const translated = yield* attempt(
+    directory,
+    () => Translation.make(directory, found, stage, { runtime, site: flags.site })
+  )
   const { draft, notes, platform } = translated
-  const { fields: { name = nameOf(directory), static: site }, routes } = draft
+  const { fields, routes } = draft
+  const name = typeof kept["name"] === "string" ? kept["name"] : fields.name ?? nameOf(directory)
+  const site = fields.static ?? fields.workerd?.["pages"]
+  if (flags.site !== undefined && (site === undefined || resolve(directory, site) !== resolve(directory, flags.site))) {
+    return yield* new UsageError({
+      message: "--site takes a directory inside a Pages project, whose Wrangler configuration does not name one"
+    })
+  }
+
   const sections = Translation.sectionsOf(notes, "  ")
   if (routes.length === 0 && site === undefined && draft.fields.workerd === undefined && !hasApp) {
     const problem = `found nothing to run in this project for ${platform.name}, so no files were created`
@@ -123,20 +155,24 @@ const translate = Effect.fnUntraced(function*(
     ...site === undefined ? [] : [`  static files from ${draft.fields.public?.join(", ") ?? site}`]
   ]
   const environments = [...translated.environments.keys()]
-  const chosen = draft.stage === undefined ? "the project's top-level settings" : `the stage ${draft.stage}`
-  const stages = environments.length === 0 && draft.stage === undefined ? [] : [
+  const chosen = draft.stage ?? draft.defaultStage
+  const stages = environments.length === 0 && chosen === undefined ? [] : [
     [
-      `The top-level settings are from ${chosen}.${environments.length === 0 ? "" : " The others are environments:"}`,
+      chosen === undefined
+        ? "The project's stages are environments:"
+        : `The top-level settings are from the stage ${chosen}.${
+          environments.length === 0 ? "" : " The others are environments:"
+        }`,
       ...environments.map((each) => `  shoal deploy ${quote(directory)} --environment ${quote(each)}`)
     ].map(Table.clean).join("\n")
   ]
   const outcome: Outcome = {
     name,
-    contents: { "function.json": Translation.format(translated, name) },
+    contents: { "function.json": Translation.format(translated, name, kept) },
     summary: [[` from the project for ${platform.name}`, ...lines.map(Table.clean)].join("\n"), ...stages, ...sections]
       .join("\n\n"),
     path: site !== undefined || routes.length === 0 ? "" : pathToTry(routes),
-    environment: isProduction(draft.stage) ? undefined : environments.find(isProduction),
+    environment: isProduction(chosen) ? undefined : environments.find(isProduction),
     details: {
       from: platform.id,
       routes,
@@ -153,7 +189,8 @@ const exists = (directory: string, file: string): CommandError =>
   new CommandError({
     reason: "exists",
     message: `${join(directory, file)} already exists, so no files were created`,
-    remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
+    remedy: (file === "function.json" ? "Pass --force to replace it, choose" : "Choose") +
+      ` another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
   })
 
 /** Decides what to create from the `names` of the files in the directory. */
@@ -161,7 +198,7 @@ const detect = Effect.fnUntraced(
   function*(
     directory: string,
     names: ReadonlyArray<string>,
-    flags: Flags & { readonly from: Platforms.Id | undefined }
+    flags: Request & { readonly from: Platforms.Id | undefined }
   ) {
     const { from } = flags
     const { isApp, platforms: [first, ...others] } = yield* attempt(directory, () => {
@@ -171,15 +208,34 @@ const detect = Effect.fnUntraced(
         : [Platforms.describe(directory, from)]
       return Promise.resolve({ isApp, platforms })
     })
-    if (first === undefined && names.includes("index.ts")) return yield* exists(directory, "index.ts")
+    if (first === undefined && names.includes("index.ts") && flags.force !== true) {
+      return yield* exists(directory, "index.ts")
+    }
     if (first?.marker === "" && !["google", "netlify", "vercel"].includes(first.id)) {
-      return yield* new CommandError({ message: `${directory} has no configuration file for ${first.name}` })
+      return yield* new CommandError({
+        message: `${directory} has no configuration file for ${first.name}`,
+        ...first.id === "cloudflare" && {
+          remedy: `Write a wrangler.toml with "name", "compatibility_date", and "main" or "pages_build_output_dir".`
+        }
+      })
     }
     // A starter function would be deployed in place of an app that is already there.
     const hasApp = isApp || names.some((file) => appMarkers.test(file))
     if (first !== undefined) return yield* translate(directory, [first, ...others], { ...flags, hasApp })
+    if (flags.site !== undefined) return yield* new UsageError({ message: "--site needs a Cloudflare Pages project" })
+
     const isEmpty = !hasApp && !(yield* attempt(directory, () => hasBuild(directory)))
-    return create(directory, isEmpty ? Templates.all.typescript : undefined)
+    const source = isEmpty ? yield* attempt(directory, () => Promise.resolve(findSource(directory))) : undefined
+    const outcome = create(
+      directory,
+      isEmpty && source === undefined ? Templates.all.typescript : undefined,
+      flags.kept
+    )
+    if (source === undefined) return outcome
+
+    const advice = `found ${source}, but not how the app starts. Add a Procfile with a line such as "web: COMMAND", ` +
+      `or set "main" in function.json. For a starter function, pass --force --template typescript`
+    return { ...outcome, warning: [outcome.warning ?? [], advice].flat().join(" ") }
   }
 )
 
@@ -200,14 +256,23 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   }
   yield* attempt(directory, () => mkdir(directory, { recursive: true }))
   const names = yield* attempt(directory, () => readdir(directory))
-  const taken = ["function.json", ...Object.keys(template?.files ?? {})].find((file) => names.includes(file))
+  const taken = [...flags.force ? [] : ["function.json"], ...Object.keys(template?.files ?? {})].find((file) =>
+    names.includes(file)
+  )
   if (taken !== undefined) return yield* exists(directory, taken)
+  const replaces = names.includes("function.json")
+  const kept = replaces
+    ? Previous.keptOf(yield* attempt(directory, () => Promise.resolve(Previous.read(directory))))
+    : {}
+
   const { contents, details, environment, name, path = "", summary, warning } = template === undefined
-    ? yield* detect(directory, names, { ...flags, from })
-    : create(directory, template)
+    ? yield* detect(directory, names, { ...flags, from, kept })
+    : create(directory, template, kept)
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {
-    yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))
+    if (replaces && file === "function.json") {
+      yield* DeployReport.warn(yield* attempt(directory, () => Promise.resolve(Previous.replace(directory, text))))
+    } else yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))
   }
   const files = Object.keys(contents).map((file) => join(directory, file))
   const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))

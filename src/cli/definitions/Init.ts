@@ -1,5 +1,5 @@
 /** Flags and help for `shoal init`. */
-import { Command, optionalArgument, text } from "../parser/Cli.ts"
+import { Command, optionalArgument, text, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
 export const init = Command.make("init", {
@@ -28,6 +28,13 @@ export const init = Command.make("init", {
     description: "Run a Cloudflare project as a handler, or on workerd",
     default: "handler, unless it needs more than KV"
   }),
+  site: text({
+    flag: "site",
+    metavar: "DIR",
+    description: "The directory that a Pages project publishes, if its configuration names none",
+    default: "detected"
+  }),
+  force: toggle("force", "Replace function.json, keeping its name, domains and lists of files"),
   json: client.json
 }, (flags) => loadAndRun(() => import("../commands/Init.ts"), (_) => _.init(flags))).pipe(
   Command.withDescription("Create a starter function, or translate another platform's project"),

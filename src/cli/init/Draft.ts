@@ -39,6 +39,12 @@ export class Draft {
   readonly ledger: Ledger
   /** The stage to translate. If that is undefined, a translator that has stages sets it to the project's default. */
   stage: string | undefined
+  /** The stage that the platform deploys by default, if that also stays an environment of its own. */
+  defaultStage: string | undefined
+  /** The directory of a Pages site, if the user has named it. */
+  site: string | undefined
+  /** The file of each local variable, which becomes a secret if the code mentions it. */
+  readonly localVariables = new Map<string, string>()
   /** Every stage that the project mentions. */
   readonly stages = new Set<string>()
   readonly routes: Array<Routing.Route> = []
@@ -62,6 +68,7 @@ export class Draft {
     static?: string | undefined
     public?: ReadonlyArray<string> | undefined
     spa?: boolean
+    keepPrefix?: boolean
     independent?: boolean
     stage?: string
     redirectStatus?: number

@@ -86,7 +86,7 @@ const globalsOf = ({ file, text }: Code.Source): ReadonlyArray<string> => {
 
 /** A call that only a storage or service binding has. Such a binding may exist only in Cloudflare's dashboard. */
 const bindingCall =
-  /\benv\.(\w+)\??\.(?:prepare|batch|exec|get\w*|put|delete|list|head|idFrom\w+|send\w*|fetch|run|query|limit|write\w+)\(/g
+  /\benv(?:\.|\[["'])(\w+)(?:["']\])?\??\.(?:prepare|batch|exec|get\w*|put|delete|list|head|idFrom\w+|send\w*|fetch|run|query|limit|write\w+)\(/g
 
 const inspectBindings = (draft: Draft, { text }: Code.Source): void => {
   for (const [, name = ""] of text.matchAll(bindingCall)) {
@@ -96,7 +96,7 @@ const inspectBindings = (draft: Draft, { text }: Code.Source): void => {
       "broken",
       `env.${name}`,
       `is a binding that the project does not declare. If it is KV, add it to "kv". For D1, R2 or a Durable Object, ` +
-        `declare it in wrangler.toml${draft.fields.workerd === undefined ? " and run `shoal init` again" : ""}`
+        `declare it in wrangler.toml${draft.fields.workerd === undefined ? " and run `shoal init --force`" : ""}`
     )
   }
 }
@@ -120,6 +120,14 @@ const accountNote = "Google's client libraries no longer get the function's proj
 const computedRead = /\benv(?:\[|\.get\()\s*[\w$`]/
 const variableName = /(?<=\(\s{0,20}["'])[A-Z][A-Z\d]*_[A-Z\d_]+(?=["'])/g
 
+const addLocalVariables = (draft: Draft, modules: ReadonlyArray<Code.Source>): void => {
+  for (const [name, file] of draft.localVariables) {
+    if (draft.variables.explained.has(name) || name === "NODE_ENV") continue
+    if (modules.some(({ text }) => new RegExp(`\\b${name}\\b`).test(text))) draft.variables.add(file, name, undefined)
+    else draft.note("todo", `${file}: ${name}`, `not found in the code. Add any that the Worker needs to "secrets"`)
+  }
+}
+
 /** Lists what the handlers need that the project's settings do not show. */
 export const inspect = (draft: Draft, reach: Reach): void => {
   const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
@@ -129,7 +137,8 @@ export const inspect = (draft: Draft, reach: Reach): void => {
   const isWorker = draft.modules.length > 0 || draft.routes.some(({ type }) => type === "cloudflare")
   const isLambda = draft.routes.some(({ type }) => type?.startsWith("lambda"))
   const isGoogle = draft.routes.some(({ type }) => type === "google")
-  const modules = reach(files)
+  const modules = reach(files).map((each) => ({ ...each, text: Syntax.withoutComments(each.text, each.file) }))
+  addLocalVariables(draft, modules)
   // A helper may take a variable's name as its argument.
   const computesNames = modules.some(({ text }) => computedRead.test(text))
   for (const module of modules) {

@@ -44,6 +44,8 @@ const fieldsOf = (draft: Draft): Fields => {
   return {
     blocked: draft.blockers.join("; "),
     workerd,
+    ...workerd && { kv },
+    keepPrefix: draft.fields.keepPrefix,
     ...routes.length === 0 ? site : routed,
     public: directory && draft.fields.public,
     private: directory === undefined ? [] : draft.hidden,
@@ -63,6 +65,7 @@ const fieldsOf = (draft: Draft): Fields => {
 /** The values that undo a top-level field. The other fields can only be replaced. */
 const cleared: Fields = {
   spa: false,
+  keepPrefix: false,
   independent: false,
   guardRoutes: false,
   redirectStatus: 301,
@@ -107,19 +110,22 @@ export interface Translated {
 }
 
 /** The notes outlast the terminal: the serious ones as `warnings`, and the rest as comments. */
-export const format = ({ draft, environments, notes }: Translated, name: string): string => {
+export const format = ({ draft, environments, notes }: Translated, name: string, kept: Fields = {}): string => {
   const base = fieldsOf(draft)
+  const hidden = Config.texts(kept["private"])
   const isSerious = ({ level, source }: Notes.Note): boolean => level === "broken" && source !== "function.json"
   const settings = {
     name,
     warnings: notes.filter(isSerious).map(Notes.lineOf),
     ...base,
+    ...kept,
+    private: [...Config.texts(base["private"]).filter((rule) => !hidden.includes(rule)), ...hidden],
     environments: Object.fromEntries(
       environments.entries().map(([stage, own]) => [stage, environmentOf(stage, fieldsOf(own), base, name)])
     )
   }
   const fields = Object.entries(settings).filter(([key, value]) =>
-    key === "workerd" ? value !== undefined : Config.isSet(value)
+    key === "workerd" || key in kept ? value !== undefined : Config.isSet(value)
   )
     .map(([key, value]) => `"${key}": ${formatValue(value)}`)
   const comments = Notes.sectionsOf(notes.filter(({ level }) => level !== "broken"), "- ")

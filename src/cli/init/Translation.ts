@@ -84,7 +84,9 @@ const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Rea
   if (!is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
   if (draft.fields.workerd === undefined) {
     // Without routes, a deploy would warn that the file is not applied.
-    if (draft.routes.length === 0 && /^[^/]+\.\w+$/.test(marker) && id !== "google") draft.excluded.push(marker)
+    if (draft.routes.length === 0 && /^[^/]+\.\w+$/.test(marker) && id !== "google" && marker !== "package.json") {
+      draft.excluded.push(marker)
+    }
     keepServer(draft)
   }
   PlatformLimits.apply(draft, platform)
@@ -109,14 +111,16 @@ interface Options {
   /** The first platform's configuration, if that is a program. */
   readonly evaluated: Config.Table | undefined
   readonly stage: string | undefined
+  readonly site: string | undefined
   /** Set to translate a Cloudflare project for workerd. Lists the reasons. */
   readonly workerd?: ReadonlyArray<string>
 }
 
 /** Uses the first of the `found` platforms that has handlers, or else the first one. */
-const choose = (directory: string, found: Found, { evaluated, stage, workerd }: Options) => {
+const choose = (directory: string, found: Found, { evaluated, site, stage, workerd }: Options) => {
   const translate = (platform: Platforms.Found, name = stage, ledger = new Ledger()) => {
     const draft = new Draft(directory, ledger, name)
+    draft.site = site
     const translator = workerd === undefined ? translators[platform.id] : Workerd.translate
     translator(draft, platform.marker, platform === found[0] ? evaluated : undefined)
     return { platform, draft }
@@ -135,7 +139,7 @@ const choose = (directory: string, found: Found, { evaluated, stage, workerd }: 
     draft.note(
       "unapplied",
       marker,
-      `is not applied. To translate it instead, delete function.json and pass --from ${id}`
+      `is not applied. To translate it instead, pass --force --from ${id}`
     )
   }
   for (const file of platform.id === "openfaas" ? [] : Platforms.filesOf(draft.directory, platform.id)) {
@@ -188,10 +192,12 @@ export const make = (
   given: string,
   found: Found,
   stage?: string,
-  runtime?: Runtime
+  { runtime, site }: { readonly runtime?: Runtime | undefined; readonly site?: string | undefined } = {}
 ): Promise<ReturnType<typeof choose>> => {
   const directory = Fs.realpathSync(given)
   const [{ marker }] = found
   const evaluation = ConfigProgram.isProgram(marker) ? ConfigProgram.run(Path.join(directory, marker)) : undefined
-  return Promise.resolve(evaluation).then((evaluated) => chooseRuntime(directory, found, { evaluated, stage }, runtime))
+  return Promise.resolve(evaluation).then((evaluated) =>
+    chooseRuntime(directory, found, { evaluated, site, stage }, runtime)
+  )
 }

@@ -20,7 +20,7 @@ export const explain = (needs: ReadonlyArray<string>): string =>
     needs.length === 0 ? "" : `, because it uses ${needs.join(", ")}`
   }. It has one instance, ` +
   "which lives on one node with its data, without failover, and needs about 100 MB of memory and 650 MB of disk. The " +
-  "first deploy downloads Wrangler. For a handler on every node, run `shoal init --runtime handler` instead"
+  "first deploy downloads Wrangler. For a handler on every node, run `shoal init --force --runtime handler` instead"
 
 const addDatabase = (draft: Draft, database: Setting): void => {
   const pattern = database.at("migrations_pattern").text() ??
@@ -49,7 +49,12 @@ const addBindings = (draft: Draft, { own }: Wrangler.Worker): void => {
       ? [key]
       : [...names, ...consumed]
     if (absent.length > 0) {
-      draft.drop(setting, `Shoal has no ${key}, so a deploy needs "without": ${JSON.stringify(absent)} under "workerd"`)
+      draft.drop(
+        setting,
+        `Shoal has no ${Wrangler.kindOf(key, setting)}, so a deploy needs "without": ${
+          JSON.stringify(absent)
+        } under "workerd"`
+      )
     } else if (Wrangler.isKv(key) && names.length > 0) draft.note("changed", setting, Wrangler.kvNote)
   }
   for (const database of own.at("d1_databases").list()) addDatabase(draft, database)
@@ -74,7 +79,7 @@ export const translate = (draft: Draft, file: string): void => {
   const isImplied = !isPages && !get("main").exists && get("compatibility_date").exists && !root.at("type").exists
   const implied = isImplied ? draft.findModule("src/index") ?? draft.findModule("index") : undefined
   const main = get("main").text() ?? implied
-  if (!isPages && main === undefined) return
+  if (worker.isScript || (!isPages && main === undefined)) return
   draft.fields.workerd = {
     environment: draft.stage,
     main: implied,
@@ -83,13 +88,14 @@ export const translate = (draft: Draft, file: string): void => {
   if (main !== undefined && draft.hasFile(main)) draft.modules.push(main)
   const site = get("assets").at("directory").text()
   const isBuilt = (main === undefined || draft.hasFile(main)) &&
-    (site === undefined || draft.glob(`${site}/**`).length > 0)
+    (site === undefined || site.includes("node_modules/") || draft.glob(`${site}/**`).length > 0)
   if (Wrangler.usesVite(draft) || (!isBuilt && !get("build").at("command").exists)) {
     draft.note("todo", file, "build the project before each deploy")
   }
   for (const cron of get("triggers").at("crons").texts()) draft.checkCron(get("triggers"), Cron.fromSundayFirst(cron))
   Wrangler.addSecrets(draft, worker)
   addBindings(draft, worker)
+  if (isPages) CloudflarePages.addScriptBindings(draft)
   Wrangler.addAccess(draft, worker)
   for (const each of new Set([own, root])) {
     for (const key of applied) each.at(key).use()

@@ -3,14 +3,18 @@ import * as Path from "node:path"
 import * as JsonText from "../../os/JsonText.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Stores from "../../platform/bundler/workerd/Stores.ts"
+import * as Toolchain from "../../platform/bundler/workerd/Toolchain.ts"
 import * as Secrets from "../../platform/functions/options/Secrets.ts"
 import * as SiteRedirects from "../../platform/functions/SiteRedirects.ts"
 import * as CloudflarePages from "./CloudflarePages.ts"
 import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
+import * as PagesScripts from "./PagesScripts.ts"
 import { because, type Setting } from "./Setting.ts"
+import * as WranglerSecrets from "./WranglerSecrets.ts"
 
 export interface Worker {
   /** The stage's own settings. Variables and bindings are not inherited. */
@@ -57,17 +61,15 @@ const addVariables = (draft: Draft, { own }: Worker): void => {
   }
 }
 
-export const addSecrets = (draft: Draft, { get, own }: Worker): void => {
-  const required = get("secrets").at("required")
-  const addSecret = (source: string, name: string): void => {
-    if (!draft.variables.has(name) && !own.at("vars", name).exists) draft.variables.add(source, name, undefined)
-  }
-  for (const name of required.texts()) addSecret(required.source, name)
-  for (const file of draft.glob(".dev.vars{,.example}")) {
-    for (const name of Config.readText(draft.path(file)).match(/(?<=^[ \t]*(?:export +)?)\w+(?=\s*=)/gm) ?? []) {
-      addSecret(file, name)
-    }
-  }
+export const addSecrets = (draft: Draft, { get, own }: Worker): void =>
+  WranglerSecrets.add(draft, { secrets: get("secrets"), vars: own.at("vars") })
+
+/** The bindings under `unsafe` have their kind in a field. */
+export const kindOf = (key: string, setting: Setting): string => {
+  const types = key === "unsafe"
+    ? setting.at("bindings").list().flatMap((each) => Config.text(each.at("type").raw) ?? [])
+    : []
+  return types.length === 0 ? key : `${[...new Set(types)].join(" or ")} binding`
 }
 
 /** The bindings that workerd provides, and a handler lacks. */
@@ -82,7 +84,7 @@ export const isKv = (key: string): boolean => /^kv[-_]namespaces$/.test(key)
 /** The settings that may look like bindings, but are not. */
 export const isPlain = (key: string): boolean => /^(?:assets|vars|env|define|alias|containers|previews)$/.test(key)
 
-export const kvNote = "starts empty. To copy its data, see `shoal kv import`"
+export const kvNote = "starts empty. To copy its data, see `shoal kv pull`"
 
 /** Two bindings of one namespace must keep sharing it. */
 const addNamespaces = (draft: Draft, setting: Setting): void => {
@@ -113,7 +115,10 @@ const addBindings = (draft: Draft, { own }: Worker): void => {
     const need = Object.hasOwn(storage, key) ? storage[key] : undefined
     if (need !== undefined) draft.workerdNeeds.add(need)
     if (isKv(key)) addNamespaces(draft, setting)
-    else draft.drop(setting, `${need === undefined ? "Shoal" : "a handler"} has no ${key}, so ${outcome}`)
+    else {draft.drop(
+        setting,
+        `${need === undefined ? "Shoal" : "a handler"} has no ${kindOf(key, setting)}, so ${outcome}`
+      )}
   }
 }
 
@@ -128,6 +133,8 @@ export const addAccess = (draft: Draft, { get }: Worker): void => {
     const patterns = each.list().map((route) => route.at("pattern").text() ?? route.text() ?? "")
     for (const route of each.list()) route.ignore(because.account, "zone_id zone_name custom_domain")
     const partial = patterns.filter((pattern) => /[^/:]\/(?!\*$)/.test(pattern))
+    // Cloudflare passes on the whole URL.
+    if (partial.length > 0) draft.fields.keepPrefix = true
     if (partial.length === 0) draft.note("todo", each, `is not applied. List its hosts under "domains"`)
     else {draft.note(
         "broken",
@@ -209,7 +216,7 @@ const addWorker = (draft: Draft, file: string, { get }: Worker): void => {
   if (module === undefined) {
     if (first.isOn) draft.block(`the Worker in ${file} runs before the assets, but its module is missing`, first)
     if (named !== undefined) {
-      draft.drop(file, `the project has no module ${named}. Build it and run \`shoal init\` again`)
+      draft.drop(file, `the project has no module ${named}. Build it and run \`shoal init --force\``)
     }
     return
   }
@@ -232,15 +239,25 @@ const addWorker = (draft: Draft, file: string, { get }: Worker): void => {
 }
 
 export const open = (draft: Draft, file: string) => {
-  const isConfigured = !file.startsWith("functions")
-  const root = isConfigured ? draft.read(file) : draft.ledger.open(file, {})
+  const isConfigured = file.startsWith("wrangler.")
+  const isScript = Platforms.isWorkerScript(file)
+  const root = isConfigured ? draft.read(file) : draft.ledger.open(file, isScript ? { main: file } : {})
   for (const [name] of root.at("env").entries()) draft.stages.add(name)
-  const own = draft.stage === undefined ? root : root.at("env", draft.stage)
+
+  const has = (key: string): boolean => root.at(key).exists || root.at("env", draft.stage ?? "", key).exists
+  const hasPagesFiles = (): boolean =>
+    draft.glob("functions/**/*.{js,ts}").length > 0 ||
+    (!has("type") && CloudflarePages.findWorkers(draft).length + PagesScripts.read(draft).length > 0)
+  const isPages = has("pages_build_output_dir") ||
+    (!has("main") && !has("assets") && (!isConfigured || hasPagesFiles()))
+  // Unlike a Worker's deploy, a Pages deploy applies this environment by default.
+  if (isPages && draft.stages.has("production")) draft.defaultStage = "production"
+
+  const stage = draft.stage ?? draft.defaultStage
+  const own = stage === undefined ? root : root.at("env", stage)
+  if (draft.defaultStage !== undefined) root.ignore(because.local, "vars kv_namespaces d1_databases r2_buckets")
   const worker: Worker = { own, get: (key) => own === root ? root.at(key) : own.at(key).or(root.at(key)) }
-  const { get } = worker
-  const hasFunctions = !get("main").exists && !get("assets").exists && draft.glob("functions/**/*.{js,ts}").length > 0
-  const isPages = hasFunctions || get("pages_build_output_dir").exists
-  return { ...worker, root, isConfigured, isPages }
+  return { ...worker, root, isConfigured, isPages, isScript }
 }
 
 export const accountFields =
@@ -251,22 +268,27 @@ export const usesVite = (draft: Draft): boolean =>
 
 export const translate = (draft: Draft, file: string): void => {
   const worker = open(draft, file)
-  const { get, isConfigured, isPages, own, root } = worker
+  const { get, isPages, isScript, own, root } = worker
   if (usesVite(draft)) draft.workerdNeeds.add("Cloudflare's Vite plugin")
   for (const each of [get("rules"), get("alias"), get("wasm_modules"), get("text_blobs"), get("data_blobs")]) {
     if (!each.isEmpty) draft.workerdNeeds.add(`Wrangler's ${each.path}`)
   }
-  if (isConfigured) addAssets(draft, worker)
-  else CloudflarePages.findSite(draft)
+
+  addAssets(draft, worker)
+  if (isPages && !get("pages_build_output_dir").exists) CloudflarePages.findSite(draft)
   if (isPages) CloudflarePages.addFunctions(draft)
-  if (isConfigured && draft.routes.length === 0) addWorker(draft, file, worker)
-  else if (isConfigured && draft.fields.static === undefined) CloudflarePages.findSite(draft)
+  if (isScript || (worker.isConfigured && draft.routes.length === 0)) addWorker(draft, file, worker)
+  if (isScript) {
+    const lines = `name = "NAME", main = "${file}", compatibility_date = "${Toolchain.newestDate}"`
+    draft.note("todo", file, `if it needs D1, R2 or workerd, write a wrangler.toml with ${lines} and its bindings`)
+  }
   if (isPages) CloudflarePages.addFallback(draft)
   addRedirectStatus(draft)
   addVariables(draft, worker)
   addConstants(draft, worker)
   addSecrets(draft, worker)
   addBindings(draft, worker)
+  if (isPages) CloudflarePages.addScriptBindings(draft)
   addAccess(draft, worker)
   draft.build(get("build").at("command"))
   for (const each of new Set([own, root])) {

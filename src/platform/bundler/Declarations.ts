@@ -86,6 +86,7 @@ export const ofPlatforms = (project: string, { directory, excluded = [] }: Optio
   Platforms.find(project, { isApp: bundled !== undefined }).flatMap(({ id, marker, name }): ReadonlyArray<Problem> => {
     const file = Path.join(project, marker)
     if (excluded.includes(file) || (id === "google" && bundled?.runtime === "process")) return []
+    if (id === "cloudflare" && marker === "package.json" && bundled !== undefined) return []
     if (id === "openfaas" && bundled === undefined && !hasScripts(project)) {
       const remedy =
         `Run each function as a server that listens on $PORT, with a Procfile or "command" in function.json`

@@ -29,11 +29,25 @@ const namedListener = new RegExp(
 /** The files that may hold the command that deploys a Google function. */
 export const googleScripts = "{Makefile,*.sh,scripts/*.sh,cloudbuild.y*ml,.github/workflows/*.y*ml,{README,readme}.md}"
 
+/** Matches a Worker in the service worker format. A browser's service worker is installed or activated. */
+const fetchListener =
+  /^(?![^]*(?:\bexport default\b|\bmodule\.exports\b|["'](?:install|activate)["']))(?:[^]*\n)?(?:self\.)?addEventListener\(\s*["']fetch["']/
+
+/** The files that may be a Worker without a configuration file. */
+export const isWorkerScript = (marker: string): boolean => /^(?:src\/)?(?:index|worker)\.[jt]s$/.test(marker)
+
 const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Marker>]> = {
-  cloudflare: ["Cloudflare", ["wrangler.{json,jsonc,toml}"], [
-    "functions/**/*.{js,ts}",
-    /^export\s+(?:const|(?:async\s+)?function)\s+onRequest/m
-  ]],
+  cloudflare: [
+    "Cloudflare",
+    ["wrangler.{json,jsonc,toml}"],
+    [
+      "functions/**/*.{js,ts}",
+      /^export\s+(?:const|(?:async\s+)?function)\s+onRequest/m
+    ],
+    ["{,*/}_worker.js"],
+    ["package.json", /\bwrangler\S* pages (?:deploy|publish|dev)\b/],
+    ["{,src/}{index,worker}.{js,ts}", fetchListener]
+  ],
   serverless: ["the Serverless Framework", ["serverless.{yml,yaml,json}"], [
     "serverless.{,c,m}{js,ts}",
     /\bprovider\b[^]*\bfunctions\b|\bfunctions\b[^]*\bprovider\b/
@@ -72,7 +86,11 @@ const markersOf = (directory: string, id: Id): IteratorObject<string> => {
 
 /** Lists a platform's configuration files, starting with the one that its tools prefer. */
 export const filesOf = (directory: string, id: Id): ReadonlyArray<string> =>
-  id === "google" ? [] : [...new Set(markersOf(directory, id))].filter((file) => /\.(?:jsonc?|toml|ya?ml)$/.test(file))
+  id === "google"
+    ? []
+    : [...new Set(markersOf(directory, id))].filter((file) =>
+      file !== "package.json" && /\.(?:jsonc?|toml|ya?ml)$/.test(file)
+    )
 
 /** Returns a platform, with an empty marker if the project has none of its files. */
 export const describe = (directory: string, id: Id): Found => {
@@ -89,6 +107,13 @@ const isPlainSite = (directory: string): boolean =>
   Fs.globSync("{,public/}index.html", { cwd: directory }).length > 0 &&
   !matches(Path.join(directory, "package.json"), /"start"\s*:/)
 
+/** Whether a sign of Cloudflare belongs to something else: a site's service worker, or a server's build for Pages. */
+const isIncidental = (directory: string, marker: string, isApp: boolean): boolean =>
+  isWorkerScript(marker)
+    ? Fs.globSync("{,public/,src/}index.html", { cwd: directory }).length > 0
+    : isApp && (marker === "package.json" || marker.endsWith("/_worker.js")) &&
+      !matches(Path.join(directory, "package.json"), /"start"\s*:\s*"[^"]*\bwrangler\b/)
+
 /** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
@@ -96,6 +121,7 @@ export const find = (directory: string, { isApp }: { readonly isApp: boolean }):
       ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) &&
         Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
       : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions")) &&
+        !(id === "cloudflare" && isIncidental(directory, marker, isApp)) &&
         (marker !== ".vercelignore" || (!isApp && isPlainSite(directory))) &&
         !(marker === ".gcloudignore" && isGoogleServer(directory))
   )

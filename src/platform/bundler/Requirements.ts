@@ -8,6 +8,7 @@ import { BundleError, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import { isDirectory, isFile, isInside } from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import * as VirtualEnv from "./VirtualEnv.ts"
 
 export interface Requirements {
   /** The files that the commands name. */
@@ -70,7 +71,11 @@ const builtins =
 
 /** Throws if a command's program is missing because the project has not been installed or built. */
 const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => {
-  const folders = [cwd, Path.join(cwd, "bin"), ...(process.env["PATH"] ?? "").split(Path.delimiter)]
+  const environments = (isDirectory(cwd) ? Fs.readdirSync(cwd) : []).map((name) => Path.join(cwd, name)).filter(
+    VirtualEnv.isVirtualEnv
+  )
+  const bins = [cwd, ...environments].map((folder) => Path.join(folder, "bin"))
+  const folders = [cwd, ...bins, ...(process.env["PATH"] ?? "").split(Path.delimiter)]
   if (folders.some((folder) => isFile(Path.join(folder, program)))) return
   const module = /^module\s+(\S+)/m.exec(TextFile.readSync(Path.join(cwd, "go.mod")) ?? "")?.[1]
   if (module !== undefined && Path.basename(module) === Path.basename(program)) {

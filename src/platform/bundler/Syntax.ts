@@ -40,6 +40,10 @@ export const parse = (source: string, file: string): Node | undefined => {
   return undefined
 }
 
+/** Replaces each comment with a space. */
+export const withoutComments = (source: string, file: string): string =>
+  edit(source, parseSync(file, source).comments.map(({ end, start }) => ({ start, end, text: " " })))
+
 /** Visits each node in preorder, passing its ancestors from the root down. */
 export const walk = (root: Node, visit: (node: Node, around: ReadonlyArray<Node>) => void): void => {
   const around: Array<Node> = []

@@ -3,6 +3,7 @@ import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as Adapter from "./Adapter.ts"
 import { extend, find, runScheduled, scheduledOf } from "./FetchAdapters.ts"
 import * as WorkerHttp from "./WorkerHttp.ts"
+import * as WorkerKv from "./WorkerKv.ts"
 
 /** The parsed values of the variables in `jsonEnv`. */
 export const typedVariables: Record<string, unknown> = {}
@@ -80,6 +81,7 @@ export const prepareCloudflare = ({ define, emulation, jsonEnv = [] }: Settings)
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
   allowStreams()
+  WorkerKv.install()
   if (emulation >= 2) addExtensions()
   if (emulation >= 3) WorkerHttp.install()
   // A cache may always miss.

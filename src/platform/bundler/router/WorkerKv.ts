@@ -1,0 +1,37 @@
+/** Converts the arguments of a Worker's KV calls as workerd does. Shoal's own bindings reject them instead. */
+import * as RouterLink from "../../functions/protocol/RouterLink.ts"
+import * as Adapter from "./Adapter.ts"
+
+type Values = ReadonlyArray<unknown>
+
+let hasWarned = false
+
+const withKeys = ([key, ...rest]: Values): Values => [Array.isArray(key) ? key.map(String) : String(key), ...rest]
+
+const conversions: Readonly<Record<string, (values: Values) => Values>> = {
+  get: withKeys,
+  getWithMetadata: withKeys,
+  delete: ([key, ...rest]) => [String(key), ...rest],
+  put: ([key, value, options]) => {
+    // workerd throws here, but handlers have always stored the key.
+    if (options !== undefined && typeof options !== "object" && !hasWarned) {
+      hasWarned = true
+      console.warn("the options of a KV put() are not an object, so the key never expires. Pass { expirationTtl }")
+    }
+    return [String(key), value === null || typeof value === "bigint" ? String(value) : value, options]
+  },
+  list: ([options]) => {
+    const [cursor, limit, prefix] = ["cursor", "limit", "prefix"].map((name) => Adapter.fieldOf(options, name) ?? "")
+    return [{ cursor, prefix: String(prefix), limit: Math.max(0, Math.trunc(Number(limit)) || 0) }]
+  }
+}
+
+/** Changes the function's own bindings, which `env`, the globals and `cloudflare:workers` all share. */
+export const install = (): void => {
+  for (const binding of Object.values<object>(Reflect.get(process, RouterLink.bindings)?.() ?? {})) {
+    for (const [name, convert] of Object.entries(conversions)) {
+      const method = Adapter.methodOf(binding, name)
+      Reflect.set(binding, name, async (...values: Values) => method?.(...convert(values)))
+    }
+  }
+}
