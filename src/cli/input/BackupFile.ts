@@ -9,12 +9,7 @@ import * as Path from "node:path"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import { abridge, pluralize } from "../../os/Phrase.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import {
-  describeNamespace,
-  type SavedFunction,
-  type SavedNamespace,
-  type SavedVolume
-} from "../../platform/api/BackupSchemas.ts"
+import { describeNamespace, type SavedNamespace, type SavedVolume } from "../../platform/api/BackupSchemas.ts"
 import * as Archive from "../../platform/backup/Archive.ts"
 import type { OffsiteError } from "../../platform/backup/offsite/Destination.ts"
 import * as Encryption from "../../platform/backup/offsite/Encryption.ts"
@@ -29,7 +24,7 @@ type Bytes = Stream.Stream<Uint8Array, CommandError | OffsiteError>
 
 /** A list of an archive's functions and versions, built up as the archive is read. */
 export class Inventory {
-  readonly functions = new Map<string, { readonly saved: SavedFunction; readonly missing: ReadonlyArray<string> }>()
+  readonly functions = new Map<string, Extract<Archive.Event, { readonly _tag: "End" }>>()
   readonly secrets: Array<SecretSchemas.Saved> = []
   readonly tokens: Array<TokenRecord> = []
   readonly volumes: Array<SavedVolume> = []

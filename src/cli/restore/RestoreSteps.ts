@@ -11,6 +11,7 @@ import { type Restore, Restored, type SavedVolume } from "../../platform/api/Bac
 import type * as Archive from "../../platform/backup/Archive.ts"
 import * as BackupPlan from "../../platform/backup/offsite/BackupPlan.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
+import * as AssetIndex from "../../platform/functions/AssetIndex.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as RolloutState from "../../platform/rollout/RolloutState.ts"
 import type * as SecretSchemas from "../../platform/secrets/SecretSchemas.ts"
@@ -225,9 +226,24 @@ export const importVolumes = Effect.fnUntraced(function*({ server, sources }: Jo
   }
 })
 
+/** Lists the needed parts that the archive stores with another function, which may not be restored itself. */
+const findShared = Effect.fnUntraced(function*(job: Job, source: Source) {
+  const needed = new Set<string>()
+  for (const name of source.functions) {
+    const { shared } = source.inventory.functions.get(name) ?? {}
+    const request = requestFor(job, source, name)
+    if (shared === undefined || request === undefined) continue
+
+    const { missing } = yield* post(job.server, { ...request, dryRun: true })
+    for (const digest of missing.length === 0 ? [] : shared) needed.add(digest)
+  }
+  return needed
+})
+
 /** Restores one source's functions, each after its code. */
 export const functions = Effect.fnUntraced(function*(job: Job, source: Source, into: Results) {
   const { server } = job
+  const shared = yield* findShared(job, source)
   let current: { readonly request: Restore; readonly missing: ReadonlyArray<string> } | undefined
   const begin = Effect.fnUntraced(function*(name: string) {
     const request = requestFor(job, source, name)
@@ -243,13 +259,20 @@ export const functions = Effect.fnUntraced(function*(job: Job, source: Source, i
       return begin(event.saved.function.name)
     }
     if (event._tag === "End" && current !== undefined) return finish(current)
-    if (event._tag !== "Blob" || current === undefined || current.missing.length === 0) return Effect.void
+    if (event._tag !== "Blob") return Effect.void
     const { bytes, digest, kind } = event.blob
+    if (!shared.has(digest) && (current === undefined || current.missing.length === 0)) return Effect.void
     return send(server, `PUT /system/${kind}/:digest`, { params: { digest }, payload: bytes })
   }
+
+  // Asking about parts keeps them. If that fails and they are lost, restoring their function reports it.
+  const renewShared = Effect.forEach(
+    Arr.chunksOf(shared, AssetIndex.maxParts),
+    (digests) => Effect.ignore(send(server, "POST /system/files", { payload: { digests } }))
+  )
   // A dry run keeps the node from collecting a function's first bundles before the last ones arrive.
   yield* Effect.suspend(() =>
     current === undefined ? Effect.void : Effect.ignore(post(server, { ...current.request, dryRun: true }))
-  ).pipe(Effect.delay("2 minutes"), Effect.forever, Effect.forkScoped)
+  ).pipe(Effect.andThen(renewShared), Effect.delay("2 minutes"), Effect.forever, Effect.forkScoped)
   if (source.functions.size > 0) yield* Stream.runForEach(source.events, apply)
 }, Effect.scoped)

@@ -275,12 +275,12 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     error
   }).annotateMerge(summary("Upload one part of a function's assets", { access: ["deploy", "always"] })),
   HttpApiEndpoint.get("backup", "/system/backup", {
-    query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
+    query: { allowMissing: Schema.optionalKey(Schema.Boolean), format: Schema.optionalKey(Schema.Int) },
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error
   }).annotateMerge(summary("Stream a backup of all functions, including their secrets")),
   HttpApiEndpoint.post("backupWithPassphrase", "/system/backup", {
-    query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
+    query: { allowMissing: Schema.optionalKey(Schema.Boolean), format: Schema.optionalKey(Schema.Int) },
     payload: SecretSchemas.PassphraseKey,
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error

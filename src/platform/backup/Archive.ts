@@ -13,8 +13,8 @@
  *     end.json                          the number of entries in these directories
  *
  * Each entry is named after its checksum, so the reader can detect corruption. `end.json` records the number of
- * entries, so the reader can also detect truncation. A function's directory contains all of its code and assets. Only
- * one entry is held in memory at a time. */
+ * entries, so the reader can also detect truncation. A function's directory contains all of its code and assets, except
+ * that format 4 omits the parts that an earlier function has. Only one entry is held in memory at a time. */
 import * as Digest from "effect/crypto/Digest"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
@@ -32,11 +32,13 @@ import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import { TokenRecord } from "../tokens/TokenRecord.ts"
 
 /** A backup uses the oldest format that can hold its data, so that earlier releases can read it. */
-const format = 3
+export const format = 4
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
 /** The maximum combined number of secrets, private keys and tokens. */
 const maxCredentials = 40_000
+/** A smaller saving does not justify a format that earlier releases cannot read. */
+const minSharedBytes = 2 ** 20
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 
 const kvPath = /^kv\/(record|\d{1,9})\/([0-9a-f]{64})$/
@@ -45,7 +47,7 @@ const volumePath = /^volumes\/([a-z0-9-]{1,63})\/(record|blobs)\/([0-9a-f]{64})$
 const FormatJson = Schema.fromJsonString(Schema.Struct({ format: Schema.Int }))
 const HeaderJson = Schema.fromJsonString(
   Schema.Struct({
-    format: Schema.Literals([1, 2, format]),
+    format: Schema.Literals([1, 2, 3, format]),
     createdAt: Schema.DateTimeUtcFromString,
     functions: Schema.Int
   })
@@ -89,8 +91,8 @@ const fromJson = <A>(
 ): Effect.Effect<A, ArchiveError> =>
   Effect.mapError(Schema.decodeEffect(schema)(new TextDecoder().decode(bytes)), () => corrupt(`${path} is malformed`))
 
-const partsOf = (bundle: Uint8Array): ReadonlyArray<string> =>
-  Result.getOrUndefined(AssetIndex.decodeStored(bundle))?.parts.map(({ digest }) => digest) ?? []
+const partsOf = (bundle: Uint8Array): AssetIndex.Stored["parts"] =>
+  Result.getOrUndefined(AssetIndex.decodeStored(bundle))?.parts ?? []
 
 export type KvItem =
   | { readonly _tag: "KvPart"; readonly copy: number; readonly bytes: Uint8Array }
@@ -104,16 +106,41 @@ export interface Contents<E> {
   /** Each volume's record is followed by its blobs. */
   readonly volumes?: ReadonlyArray<readonly [SavedVolume, Stream.Stream<Omit<Blob, "kind">, E>]>
   readonly kv?: Stream.Stream<KvItem, E> | undefined
+  /** Selects format 4. See `isWorthSharing`. */
+  readonly sharesParts?: boolean
   /** Loads a bundle or an asset part. If it is not found, it is left out of the archive, and `read` later reports the
    * affected versions as missing. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
 }
 
-const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Stream<Blob, E> => {
-  const seen = new Set<string>()
+/** Whether several functions have the same large parts, as all Workers on workerd do. */
+export const isWorthSharing = Effect.fnUntraced(
+  function*<E>({ functions, load }: Pick<Contents<E>, "functions" | "load">) {
+    const earlier = new Set<string>()
+    let sharedBytes = 0
+    for (const { function: { versions } } of functions) {
+      const sizes = new Map<string, number>()
+      const apps = versions.filter(({ options }) => (options?.runtime ?? options?.static) !== undefined)
+      for (const bundle of new Set(apps.map((each) => each.bundle))) {
+        for (const { digest, size } of Option.toArray(yield* load(bundle)).flatMap(partsOf)) sizes.set(digest, size)
+      }
+
+      for (const [digest, size] of sizes) {
+        if (earlier.has(digest)) sharedBytes += size
+        earlier.add(digest)
+      }
+      if (sharedBytes >= minSharedBytes) return true
+    }
+    return false
+  }
+)
+
+/** Skips the parts in `files`, and adds the others to it. */
+const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"], files: Set<string>): Stream.Stream<Blob, E> => {
+  const seen = { files, bundles: new Set<string>() }
   const once = (kind: Blob["kind"], digest: string): Stream.Stream<Blob, E> => {
-    if (seen.has(kind + digest)) return Stream.empty
-    seen.add(kind + digest)
+    if (seen[kind].has(digest)) return Stream.empty
+    seen[kind].add(digest)
     return Stream.fromIterableEffect(
       Effect.map(load(digest), (found) => Option.toArray(found).map((bytes) => ({ kind, digest, bytes })))
     )
@@ -122,7 +149,7 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Str
     Stream.flatMap(({ bundle }) => once("bundles", bundle)),
     Stream.flatMap((bundle) =>
       Stream.fromIterable(partsOf(bundle.bytes)).pipe(
-        Stream.flatMap((part) => once("files", part)),
+        Stream.flatMap((part) => once("files", part.digest)),
         Stream.concat(Stream.succeed(bundle))
       )
     )
@@ -131,10 +158,11 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Str
 
 /** Encodes a backup. Blobs are loaded only as fast as the output is consumed. */
 export const write = <E>(
-  { createdAt, functions, kv, load, secrets = [], tokens = [], volumes = [] }: Contents<E>
+  { createdAt, functions, kv, load, secrets = [], sharesParts = false, tokens = [], volumes = [] }: Contents<E>
 ): Stream.Stream<Uint8Array, E | Tar.TarError> =>
   Stream.suspend(() => {
     let entries = secrets.length + tokens.length
+    const written = new Set<string>()
     const file = (path: string, bytes: Uint8Array): Tar.Entry =>
       Tar.file(path, bytes, { mode: 0o600, mtime: DateTime.toDateUtc(createdAt) })
     const directory = <A>(name: string, schema: Schema.Codec<A, string>, items: ReadonlyArray<A>) =>
@@ -146,7 +174,7 @@ export const write = <E>(
       const record = toJson(RecordJson, saved)
       return Stream.fromEffect(checksum(record)).pipe(
         Stream.map((digest) => ({ kind: "record", digest, bytes: record })),
-        Stream.concat(blobsOf(saved, load)),
+        Stream.concat(blobsOf(saved, load, sharesParts ? written : new Set())),
         Stream.map(({ bytes, digest, kind }) => {
           entries++
           return file(`functions/${saved.function.name}/${kind}/${digest}`, bytes)
@@ -165,7 +193,7 @@ export const write = <E>(
       return Stream.succeed(file(`kv/${item.copy}/${Sha256.hex(item.bytes)}`, item.bytes))
     })
     const header = {
-      format: kv !== undefined ? format : volumes.length > 0 ? 2 : 1,
+      format: sharesParts ? format : kv !== undefined ? 3 : volumes.length > 0 ? 2 : 1,
       createdAt,
       functions: functions.length
     } as const
@@ -191,14 +219,27 @@ export type Event =
   | { readonly _tag: "VolumeBlob"; readonly name: string; readonly digest: string; readonly bytes: Uint8Array }
   | { readonly _tag: "Begin"; readonly saved: SavedFunction }
   | { readonly _tag: "Blob"; readonly blob: Blob }
-  /** `missing` lists the versions whose code or assets are not in the archive. */
-  | { readonly _tag: "End"; readonly saved: SavedFunction; readonly missing: ReadonlyArray<string> }
+  /** `missing` lists the versions whose code or assets are not in the archive, and `shared` the parts that came
+   * with an earlier function. */
+  | {
+    readonly _tag: "End"
+    readonly saved: SavedFunction
+    readonly missing: ReadonlyArray<string>
+    readonly shared?: ReadonlyArray<string>
+  }
 
 interface Reader {
   phase: "header" | "body" | "done"
   entries: number
   /** The function being read, and the digests of the asset parts and complete bundles that have been read for it. */
-  current?: { readonly saved: SavedFunction; readonly files: Set<string>; readonly bundles: Set<string> }
+  current?: {
+    readonly saved: SavedFunction
+    readonly files: Set<string>
+    readonly bundles: Set<string>
+    readonly shared: Set<string>
+  }
+  /** In format 4, the parts of all functions so far. */
+  files?: Set<string>
 }
 
 type Step = Effect.fn.Return<ReadonlyArray<Event>, ArchiveError, Digest.Digest>
@@ -206,7 +247,8 @@ type Step = Effect.fn.Return<ReadonlyArray<Event>, ArchiveError, Digest.Digest>
 const endFunction = ({ current }: Reader): ReadonlyArray<Event> => {
   if (current === undefined) return []
   const missing = current.saved.function.versions.filter(({ bundle }) => !current.bundles.has(bundle))
-  return [{ _tag: "End", saved: current.saved, missing: missing.map(({ version }) => version) }]
+  const shared = current.shared.size > 0 && { shared: [...current.shared] }
+  return [{ _tag: "End", saved: current.saved, missing: missing.map(({ version }) => version), ...shared }]
 }
 
 const readHeader = Effect.fnUntraced(function*(reader: Reader, bytes: Uint8Array): Step {
@@ -216,6 +258,7 @@ const readHeader = Effect.fnUntraced(function*(reader: Reader, bytes: Uint8Array
     return yield* new ArchiveError({ reason: "newer-format", message })
   }
   reader.phase = "body"
+  if (found.format === format) reader.files = new Set()
   return [{ _tag: "Header", ...yield* fromJson(HeaderJson, bytes, headerPath) }]
 })
 
@@ -264,12 +307,16 @@ const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, byte
     const saved = yield* fromJson(RecordJson, bytes, path)
     if (saved.function.name !== name) return yield* unexpected()
     const ended = endFunction(reader)
-    reader.current = { saved, files: new Set(), bundles: new Set() }
+    reader.current = { saved, files: new Set(), bundles: new Set(), shared: new Set() }
     return [...ended, { _tag: "Begin", saved }]
   }
   if (current?.saved.function.name !== name) return yield* unexpected()
   if (current[kind].size >= current.saved.function.versions.length * AssetIndex.maxParts) return yield* unexpected()
-  if (kind === "bundles" && !partsOf(bytes).every((part) => current.files.has(part))) return []
+
+  const absent = kind === "files" ? [] : partsOf(bytes).filter((part) => !current.files.has(part.digest))
+  if (!absent.every((part) => reader.files?.has(part.digest))) return []
+  for (const part of absent) current.shared.add(part.digest)
+  if (kind === "files") reader.files?.add(digest)
   current[kind].add(digest)
   return [{ _tag: "Blob", blob: { kind, digest, bytes } }]
 })

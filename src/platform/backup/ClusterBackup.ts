@@ -18,12 +18,15 @@ import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as SealedBackup from "../secrets/SealedBackup.ts"
 import type { PassphraseKey } from "../secrets/SecretSchemas.ts"
 import * as TokenStore from "../tokens/TokenStore.ts"
+import * as VolumePeers from "../volumes/VolumePeers.ts"
 import * as Archive from "./Archive.ts"
 import * as KvBackup from "./KvBackup.ts"
 import type { Lacking } from "./OffsiteRecord.ts"
 import * as VolumeBackup from "./VolumeBackup.ts"
 
 interface Options {
+  /** The newest format that the reader knows. Any reader gets format 3 if the data needs it. */
+  readonly format: number
   readonly allowMissing: boolean
   /** How long the snapshots of the volumes may take. */
   readonly withinMs: number
@@ -35,7 +38,7 @@ export const sealed = SealedBackup.make([SealedBackup.secrets, ...CertificateBac
 
 /** Prepares the archive. Without `allowMissing`, it fails if a volume's snapshot does, and the stream fails if a blob
  * or a namespace cannot be read. `problems` and `lacking` are complete once the stream has ended. */
-export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, withinMs }: Options) {
+export const prepare = Effect.fnUntraced(function*({ allowMissing, format, passphrase, withinMs }: Options) {
   const catalog = yield* Catalog
   const { hasJoined } = yield* catalog.backup.catchUp
   if (!hasJoined && (yield* catalog.count) === 0) {
@@ -88,12 +91,14 @@ export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, w
     return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has the bundle or asset ${digest}` })
   })
   yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
+  const mayShare = format >= Archive.format && (yield* VolumePeers.hasV7)
   const archive = Archive.write<AdminError | NoCopy>({
     createdAt: yield* DateTime.now,
     functions,
     secrets,
     volumes,
     kv,
+    sharesParts: mayShare && (yield* Archive.isWorthSharing({ functions, load: catalog.backup.read })),
     tokens: yield* TokenStore.records,
     load
   })

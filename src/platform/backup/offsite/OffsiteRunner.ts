@@ -18,6 +18,7 @@ import * as SystemError from "../../../os/SystemError.ts"
 import * as AdminError from "../../api/AdminError.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
+import * as Archive from "../Archive.ts"
 import * as ClusterBackup from "../ClusterBackup.ts"
 import * as KvBackup from "../KvBackup.ts"
 import * as Lineage from "../Lineage.ts"
@@ -73,7 +74,12 @@ const reserveName = Effect.fnUntraced(function*({ at: now, clusterId }: Round, n
 const upload = Effect.fnUntraced(function*(destination: Destination, options: Upload.Options) {
   // One volume that is down must not leave everything else without a backup.
   const backup = yield* Effect.mapError(
-    ClusterBackup.prepare({ allowMissing: true, withinMs: snapshotsMs, passphrase: options.passphrase }),
+    ClusterBackup.prepare({
+      allowMissing: true,
+      format: Archive.format,
+      withinMs: snapshotsMs,
+      passphrase: options.passphrase
+    }),
     (failure) => new OffsiteError({ message: AdminError.from(failure).detail })
   )
   return { backup, stored: yield* Effect.exit(Upload.store(destination, backup.body, options)) }
