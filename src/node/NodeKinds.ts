@@ -29,6 +29,7 @@ export const withoutRules: ReadonlyArray<string> = [
   "machine",
   "offsite",
   "offsiteholds",
+  "offsiterestore",
   "offsiterun"
 ]
 

@@ -110,6 +110,7 @@ interface EnableFlags extends DestinationFlags {
   readonly keep?: string | undefined
   readonly schedule?: string | undefined
   readonly adopt?: boolean
+  readonly discardNewer?: boolean
   readonly dryRun?: boolean
 }
 
@@ -118,6 +119,7 @@ export const enable = Effect.fn("Offsite.enable")(function*(flags: EnableFlags) 
   const named: Enable = {
     ...destination !== undefined && { url: yield* BackupLocation.decodeUrl(destination) },
     ...flags.adopt === true && { adopt: true },
+    ...flags.discardNewer === true && { discardNewer: true },
     ...keep !== undefined && { keep: yield* decodeFlag("keep", Plan.fields.keep, Number(keep)) },
     ...schedule !== undefined && { schedule: yield* decodeFlag("schedule", Plan.fields.schedule, schedule) }
   }

@@ -4,11 +4,12 @@ import * as Effect from "effect/Effect"
 import { pluralize } from "../../os/Phrase.ts"
 import { problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
-import { CommandError, UsageError } from "../Failure.ts"
+import { CommandError, render, UsageError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
+import * as RestoreGuard from "../restore/RestoreGuard.ts"
 import * as RestoreKeys from "../restore/RestoreKeys.ts"
 import * as RestoreSources from "../restore/RestoreSources.ts"
 import * as RestoreSteps from "../restore/RestoreSteps.ts"
@@ -107,6 +108,7 @@ const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags 
     () => `restoring: ${progressOf(plan, done)}`,
     Effect.forEach(job.sources, (source) => RestoreSteps.functions(job, source, done))
   )
+  yield* RestoreGuard.record(job, done)
 })
 
 const conclude = Effect.fnUntraced(function*(
@@ -168,11 +170,17 @@ export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
   const { printError } = yield* Session
   const server = yield* AdminClient.server(flags)
   const passphrase = yield* BackupSecrets.open(flags.passphraseFile, server)
-  const { missing, sources } = yield* RestoreSources.open(server, flags, passphrase)
+  const { doubt, missing, sources } = yield* RestoreSources.open(server, flags, passphrase)
   const job = { server, flags, sources, targets, passphrase }
   const plan = RestoreSteps.noResults()
   yield* Progress.unless(json, () => `comparing: ${plan.functions.length} functions`, RestoreSteps.preview(job, plan))
   const omitted = yield* RestoreKeys.preview(job, plan)
+  yield* Effect.catchIf(
+    RestoreGuard.check(job, plan, doubt),
+    () => dryRun,
+    (error) => printError(`shoal: warning: without --dry-run, this command stops:\n${render(error)}\n`)
+  )
+
   if (!json) yield* printError(renderPlan(job, plan))
   const saved = sources.flatMap(RestoreSteps.savedVolumes)
   const gaps = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]

@@ -44,6 +44,7 @@ const enable = Command.make("enable", {
   }),
   keep: text({ flag: "keep", metavar: "COUNT", description: "Number of backups to keep", default: "14" }),
   adopt: toggle("adopt", "Treat every backup with this cluster's ID as its own, even if a copy of the cluster took it"),
+  discardNewer: toggle("discard-newer", "With --adopt, keep this cluster's data even if those backups may be newer"),
   dryRun: toggle("dry-run", "Show the new settings and the backups that they would delete"),
   ...bucket,
   ...client

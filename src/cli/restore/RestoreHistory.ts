@@ -4,6 +4,8 @@ import { isSameUrl } from "../../platform/api/OffsiteSchemas.ts"
 import * as Lineage from "../../platform/backup/Lineage.ts"
 import * as BackupPlan from "../../platform/backup/offsite/BackupPlan.ts"
 import { backupsIn, lostIn, markOf } from "../../platform/backup/offsite/Destination.ts"
+import * as Fork from "../../platform/backup/offsite/Fork.ts"
+import type { Summary } from "../../platform/backup/offsite/Summary.ts"
 import { CommandError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import * as BackupLocation from "../input/BackupLocation.ts"
@@ -55,11 +57,22 @@ const namesOf = (backups: ReadonlyArray<BackupPlan.Stored>): string => BackupFil
 interface Place<E> {
   readonly url: string
   readonly names: ReadonlyArray<string>
-  readonly lineageOf: (backup: BackupPlan.Stored) => Effect.Effect<Lineage.Lineage | undefined, E>
+  readonly summaryOf: (backup: BackupPlan.Stored) => Effect.Effect<Summary | undefined, E>
 }
 
+/** The evidence that the chosen history lacks the newest data. `chosen` is the address of its newest backup. */
+export type Doubt =
+  | {
+    readonly _tag: "Forked"
+    readonly chosen: string
+    readonly other: string
+    readonly fork: Fork.Fork
+    readonly summary: Summary | undefined
+  }
+  | { readonly _tag: "Lost"; readonly chosen: string; readonly name: string }
+
 /** Returns the marked backups of one history, newest first: the cluster's own, or else that of the newest backup. */
-export const choose = Effect.fnUntraced(function*<E>(server: URL, { lineageOf, names, url }: Place<E>, flags: Flags) {
+export const choose = Effect.fnUntraced(function*<E>(server: URL, { names, summaryOf, url }: Place<E>, flags: Flags) {
   const own = yield* BackupLocation.ownBackups(server)
   const stored = backupsIn(names)
   const byAddress = `give its full address, as in ${url}/NAME`
@@ -70,7 +83,7 @@ export const choose = Effect.fnUntraced(function*<E>(server: URL, { lineageOf, n
   const all = yield* chooseCluster(own, { all: stored.filter(({ mark }) => mark !== undefined), url }, flags)
   const isOwnId = all[0]?.clusterId === own.clusterId
   const ownLineage = isOwnId ? own.lineage : undefined
-  const lineage = ownLineage ?? (all[0] && (yield* lineageOf(all[0])))
+  const lineage = ownLineage ?? (all[0] && (yield* summaryOf(all[0]))?.lineage)
   const isRelated = (backup: BackupPlan.Stored): boolean => lineage === undefined || Lineage.includes(lineage, backup)
   const backups = all.filter(isRelated)
   const foreign = namesOf(all.filter((backup) => !isRelated(backup)))
@@ -97,5 +110,14 @@ export const choose = Effect.fnUntraced(function*<E>(server: URL, { lineageOf, n
     { clusterId, name }
   ) => clusterId === newest.clusterId && name > newest.name)
   if (lost !== undefined) yield* warn(`the newest backup, ${lost.name}, is gone from ${url}, so an older one is used`)
-  return backups
+
+  const chosen = `${url}/${newest.name}`
+  const fork = lineage && (yield* Fork.find(lineage, all, summaryOf))
+  const name = (lost ?? unmarked.find((each) => each.name === expected && each.at > newest.at))?.name
+  const doubt: Doubt | undefined = fork !== undefined
+    ? { _tag: "Forked", chosen, fork, other: `${url}/${fork.ahead.name}`, summary: yield* summaryOf(fork.ahead) }
+    : name === undefined
+    ? undefined
+    : { _tag: "Lost", chosen, name }
+  return { backups, doubt }
 })

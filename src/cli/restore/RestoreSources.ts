@@ -77,8 +77,11 @@ const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase
   const { destination, url } = yield* BackupLocation.open(flags.file, flags)
   const summaryOf = (backup: BackupPlan.Stored) =>
     Marks.read(destination, backup, BackupFile.keyFor(`${url}/${backup.name}`, passphrase))
-  const lineageOf = (backup: BackupPlan.Stored) => Effect.map(summaryOf(backup), (summary) => summary?.lineage)
-  const backups = yield* RestoreHistory.choose(server, { url, names: yield* destination.list, lineageOf }, flags)
+  const { backups, doubt } = yield* RestoreHistory.choose(
+    server,
+    { url, names: yield* destination.list, summaryOf },
+    flags
+  )
   const found: Array<Candidate> = []
   const skipped: Array<Skipped> = []
   /** Verifies the backups that the plan needs. Dropping a damaged one can make it need another. */
@@ -117,7 +120,7 @@ const search = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase
   }
   yield* dropDamaged
   yield* reportSkipped(skipped, found, flags)
-  return found
+  return { candidates: found, doubt }
 }, Effect.catchTag("OffsiteError", BackupLocation.toCommandError))
 
 const statOf = (path: string) => Effect.promise(() => Fs.stat(path).catch(() => undefined))
@@ -133,13 +136,16 @@ const findCandidates = Effect.fnUntraced(function*(server: URL, flags: Flags, pa
   }
   if (isBucket && name !== undefined) {
     const { destination } = yield* BackupLocation.open(file.slice(0, -name.length), flags)
-    return [yield* scan({ path: file, bytes: destination.read(name), mayBePlain: false }, flags, passphrase)]
+    return {
+      candidates: [yield* scan({ path: file, bytes: destination.read(name), mayBePlain: false }, flags, passphrase)],
+      doubt: undefined
+    }
   }
   const incomplete = BackupFile.incompletePath(file)
   if (((yield* statOf(incomplete))?.mtimeMs ?? 0) > (stats?.mtimeMs ?? Infinity)) {
     yield* warn(`${incomplete} is newer, but lacks the current data of some volume or namespace`)
   }
-  return [yield* scan(yield* BackupFile.open(file), flags, passphrase)]
+  return { candidates: [yield* scan(yield* BackupFile.open(file), flags, passphrase)], doubt: undefined }
 })
 
 const nouns = { function: "code", volume: "volume", namespace: "keys" }
@@ -160,7 +166,7 @@ const explainSkip = ({ at, kind, name, skipped }: BackupPlan.Choice<Candidate>):
 /** Returns the backups to restore from, newest first. Fails if they lack a requested name. Also fails if some code or
  * a whole volume or namespace is missing, unless --allow-missing is set. */
 export const open = Effect.fnUntraced(function*(server: URL, flags: Flags, passphrase: Passphrase | undefined) {
-  const candidates = yield* findCandidates(server, flags, passphrase)
+  const { candidates, doubt } = yield* findCandidates(server, flags, passphrase)
   const { choices } = BackupPlan.restore(candidates, flags)
   const labelOf = ({ kind, name }: BackupPlan.Subject): string => kind === "namespace" ? describeNamespace(name) : name
   const found = new Set(choices.map(labelOf))
@@ -187,7 +193,7 @@ export const open = Effect.fnUntraced(function*(server: URL, flags: Flags, passp
     })
   }
   const missing = sources.flatMap((source) => source.inventory.missing(source))
-  if (missing.length === 0 || flags.allowMissing) return { sources, missing }
+  if (missing.length === 0 || flags.allowMissing) return { sources, missing, doubt }
   return yield* new CommandError({
     reason: "incomplete",
     message: `${flags.file} is missing code or data for ${BackupFile.list(missing)}; nothing was restored`,

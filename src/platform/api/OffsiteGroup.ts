@@ -4,7 +4,7 @@ import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as Schema from "effect/Schema"
 import { error, summary } from "./EndpointParts.ts"
 import { Lineage } from "./LineageSchema.ts"
-import { Enable, Listed, Preview, Status } from "./OffsiteSchemas.ts"
+import { Enable, Listed, Preview, Restored, Status } from "./OffsiteSchemas.ts"
 
 const status = { success: Status, error }
 const redactedError = "expected JSON with a valid url, schedule, keep and passphrase, and credentials for a bucket"
@@ -27,6 +27,8 @@ export class OffsiteGroup extends HttpApiGroup.make("offsite").add(
     .annotateMerge(
       summary("Get the record that tells this cluster's backups from a copy's", { access: ["read", "clusterWide"] })
     ),
+  HttpApiEndpoint.put("restored", "/system/offsite/restored", { payload: Restored, success: Restored, error })
+    .annotateMerge(summary("Record the restore of a copy's backup, so that its history can be adopted")),
   HttpApiEndpoint.post("run", "/system/offsite/run", status)
     .annotateMerge(summary("Start an off-site backup", { idempotent: true })),
   HttpApiEndpoint.delete("disable", "/system/offsite", status).annotateMerge(summary("Stop taking off-site backups"))

@@ -54,9 +54,14 @@ export const Enable = Schema.Struct({
   passphrase: Schema.optionalKey(PassphraseKey),
   credentials: Secrets.fields.credentials,
   /** Makes every backup with this cluster's ID in the destination its own, so that it can be deleted and restored. */
-  adopt: Schema.optionalKey(Schema.Boolean)
+  adopt: Schema.optionalKey(Schema.Boolean),
+  /** Lets `adopt` proceed although those backups may have newer data than the cluster. */
+  discardNewer: Schema.optionalKey(Schema.Boolean)
 })
 export type Enable = typeof Enable.Type
+
+/** Names a backup that has been restored. */
+export const Restored = Schema.Struct({ name: Schema.String.check(Schema.isMaxLength(100)) })
 
 export const Retention = Schema.Struct({ schedule: Plan.fields.schedule, keep: Plan.fields.keep })
 export type Retention = typeof Retention.Type
@@ -71,7 +76,7 @@ export const isSameUrl = (a: string, b: string): boolean => normalize(a) === nor
  * addressing belong to one bucket. Returns undefined if there is no destination. */
 export const applyChange = (
   current: Plan | null,
-  { adopt: _adopt, credentials: _credentials, passphrase: _passphrase, ...change }: Enable,
+  { adopt: _adopt, credentials: _credentials, discardNewer: _discardNewer, passphrase: _passphrase, ...change }: Enable,
   former?: Retention & { readonly url: string }
 ): Plan | undefined => {
   const url = change.url ?? current?.url

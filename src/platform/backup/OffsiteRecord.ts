@@ -75,6 +75,8 @@ export type Attempt = typeof Attempt.Type
 
 export const settings = Kind.make({ name: "offsite", schema: Settings })
 export const attempt = Kind.make({ name: "offsiterun", schema: Attempt })
+/** The last backup of another history whose data the cluster has taken over. */
+export const restored = Kind.make({ name: "offsiterestore", schema: OffsiteSchemas.Restored })
 
 const retryMs = 15 * 60_000
 

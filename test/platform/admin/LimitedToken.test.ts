@@ -145,6 +145,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "GET /system/offsite",
     "GET /system/offsite/lineage",
     "PUT /system/offsite",
+    "PUT /system/offsite/restored",
     "DELETE /system/offsite",
     "POST /system/offsite/run",
     "POST /system/offsite/preview",

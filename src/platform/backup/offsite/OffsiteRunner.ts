@@ -51,6 +51,7 @@ interface Round extends OffsiteRecord.Known {
   readonly clusterId: string
   readonly at: number
   readonly round: string
+  readonly wasOverdue: boolean
   /** The number of uploads that have failed in a row. */
   readonly failedUploads: number
 }
@@ -121,7 +122,7 @@ const takeBackup = Effect.fnUntraced(
     const { holds } = yield* Effect.tap(OffsiteSetup.nextHolds(plan), OffsiteSetup.saveHolds)
     const options = {
       ...plan,
-      ...Struct.pick(round, ["clusterId", "round"]),
+      ...Struct.pick(round, ["clusterId", "round", "wasOverdue"]),
       ...yield* reserveName(round, names),
       holds,
       passphrase
@@ -162,6 +163,10 @@ const failed = (cause: Cause.Cause<unknown>): Outcome => ({
   error: SystemError.messageOf(Cause.squash(cause))
 })
 
+/** Whether a scheduled time passed between the last stored backup and the start of this process. */
+const wasOverdue = (plan: OffsiteRecord.Plan, last: OffsiteRecord.Attempt | undefined): boolean =>
+  backupsIn([last?.lastStored?.name ?? ""]).some(({ at }) => OffsiteRecord.nextAfter(plan, at) < performance.timeOrigin)
+
 const attempt = Effect.fnUntraced(function*(
   { clusterId, plan, requests }: OffsiteRecord.Settings & { readonly plan: OffsiteRecord.Plan },
   last: OffsiteRecord.Attempt | undefined
@@ -197,6 +202,7 @@ const attempt = Effect.fnUntraced(function*(
       clusterId,
       round,
       at: startedAt,
+      wasOverdue: wasOverdue(plan, last),
       ...OffsiteRecord.knownOf(plan, last),
       failedUploads: retried?.failedUploads ?? 0
     }),

@@ -16,6 +16,7 @@ import * as OffsiteSchemas from "../../api/OffsiteSchemas.ts"
 import { iso } from "../../api/RolloutView.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
+import { quote } from "../../functions/Scripts.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
 import * as Lineage from "../Lineage.ts"
@@ -25,6 +26,7 @@ import * as BackupPlan from "./BackupPlan.ts"
 import * as Destination from "./Destination.ts"
 import { OffsiteError } from "./Destination.ts"
 import * as Encryption from "./Encryption.ts"
+import * as Fork from "./Fork.ts"
 import * as Holds from "./Holds.ts"
 import * as Identity from "./Identity.ts"
 import * as Marks from "./Marks.ts"
@@ -100,6 +102,7 @@ const resolve = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
     clusterId: settings?.clusterId ?? "",
     lineage: yield* OffsiteState.lineage,
     isActive: current !== null,
+    restored: Option.getOrUndefined(yield* (yield* Catalog).value(OffsiteRecord.restored, OffsiteRecord.name))?.name,
     knowsRetention: isSamePlace ||
       (settings?.former !== undefined && OffsiteSchemas.isSameUrl(settings.former.url, plan.url)),
     passphrase: stored?.passphrase,
@@ -134,6 +137,30 @@ const survey = Effect.fnUntraced(function*(
   return { plan, stored, lineage, warnings }
 })
 
+/** Adopting takes a backup, which would rank stale data first and let the newer backups expire. Returns the choices. */
+const checkAdoption = Effect.fnUntraced(function*(
+  destination: Destination.Destination,
+  change: OffsiteSchemas.Enable,
+  { clusterId, lineage, plan, restored, passphrase = change.passphrase }: Effect.Success<ReturnType<typeof resolve>>
+) {
+  if (change.adopt !== true || change.discardNewer === true) return undefined
+  const fork = yield* Fork.find(
+    lineage,
+    Pruning.storedBy(clusterId, yield* destination.list),
+    (backup) => passphrase ? Marks.read(destination, backup, () => Effect.succeed(passphrase.key)) : Effect.undefined
+  )
+  if (fork === undefined || fork.ahead.name === restored) return undefined
+
+  const address = quote(`${plan.url.replace(/\/$/, "")}/${fork.ahead.name}`)
+  const endpoint = plan.endpoint === undefined ? "" : ` --endpoint ${quote(plan.endpoint)}`
+  return [
+    `${Fork.describe(fork)}. Restore it before you adopt it:`,
+    `  shoal restore ${address}${endpoint} --overwrite --overwrite-volumes --overwrite-keys --passphrase-file FILE`,
+    "To keep this cluster's data instead, and let that backup expire:",
+    "  shoal offsite enable --adopt --discard-newer"
+  ].join("\n")
+})
+
 export const enable = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable) {
   yield* FeatureCheck.ensure(FeatureLevel.v4, "an off-site backup")
   const resolved = yield* resolve(change)
@@ -144,12 +171,18 @@ export const enable = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable)
   }
   const text = Result.getOrThrow(Schema.encodeResult(SecretsJson)({ passphrase, ...credentials && { credentials } }))
   const sealed = yield* (yield* Sealing).seal(Redacted.make(text))
-  const { lineage, mountPoint, plan } = yield* use(Effect.fnUntraced(function*(destination, found) {
+  const { lineage, mountPoint, plan, question } = yield* use(Effect.fnUntraced(function*(destination, found) {
     // Lowering `--keep` is the way to make room, so it must work when not even the probe fits.
     const isExcused = ({ isFull }: OffsiteError): boolean => isFull === true && resolved.expected !== undefined
     yield* Effect.catchIf(Upload.probe(destination), isExcused, () => Effect.void)
-    return { ...yield* survey(destination, change, resolved), mountPoint: found }
+    return {
+      ...yield* survey(destination, change, resolved),
+      mountPoint: found,
+      question: yield* checkAdoption(destination, change, resolved)
+    }
   }))
+  if (question !== undefined) return yield* AdminError.badRequest(`nothing was adopted, because ${question}`)
+
   const view = yield* (yield* ClusterManager).view
   if (change.adopt === true) {
     yield* OffsiteState.extendLineage(lineage)
@@ -177,6 +210,12 @@ export const preview = Effect.fnUntraced(function*(change: OffsiteSchemas.Enable
   const holds = change.adopt === true ? [] : (yield* nextHolds(resolved.plan)).holds
   return yield* use(Effect.fnUntraced(function*(destination) {
     const { lineage, plan, stored, warnings } = yield* survey(destination, change, resolved)
+    if ((yield* checkAdoption(destination, change, resolved)) !== undefined) {
+      warnings.push(
+        "those backups may have newer data than this cluster, so --adopt needs a restore first, or --discard-newer"
+      )
+    }
+
     const newest = stored.find(({ mark }) => mark !== undefined)
     const origin = { ...Lineage.next(lineage, stored, { now, writer: undefined, fresh: "" }), clusterId }
     const added = { ...origin, name: Destination.nameOf(origin), mark: "verified" } as const

@@ -33,8 +33,8 @@ export const checkOrigins = (
   return newest === undefined ? [] : [
     `no backups are being deleted, because this cluster did not take ${newest.name}` +
     `${older.length > 0 ? ` and ${older.length} more` : ""} with its ID. If a copy of the cluster did, give the copy ` +
-    "another destination and move its backups there; `shoal offsite list` shows them. To make them this cluster's " +
-    "own, run `shoal offsite enable --adopt`"
+    "another destination and move its backups there; `shoal offsite list` shows them. If this machine returned to " +
+    "an earlier image, restore the newest of them first. To make them this cluster's own, run `shoal offsite enable --adopt`"
   ]
 }
 

@@ -9,6 +9,8 @@ export const Summary = Schema.Struct({
   round: Schema.optionalKey(Schema.String),
   /** Names the backup and its predecessors. Absent before 0.8.0, and in a mark that replaced a lost one. */
   lineage: Schema.optionalKey(Lineage),
+  /** Set if the backup was due before its node started. Absent before 0.9.0. */
+  wasOverdue: Schema.optionalKey(Schema.Literal(true)),
   functions: Schema.Array(Schema.String),
   volumes: Schema.Array(Schema.Struct({
     name: Schema.String,

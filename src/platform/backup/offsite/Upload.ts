@@ -41,6 +41,7 @@ export const probe = Effect.fnUntraced(function*({ list, put, read, remove }: De
 /** The lineage must already include the new backup. */
 export interface Options extends Pruning.Rules, Lineage.Origin {
   readonly round: string
+  readonly wasOverdue?: boolean
 }
 
 export const store = Effect.fnUntraced(function*<E>(
@@ -60,7 +61,7 @@ export const store = Effect.fnUntraced(function*<E>(
     // If this fails too, a later backup examines the object.
     Effect.tapError(() => Effect.ignore(remove(name)))
   )
-  const summary = { ...contents, round, lineage }
+  const summary = { ...contents, round, lineage, ...options.wasOverdue === true && { wasOverdue: true as const } }
   const mark = yield* Marks.write(destination, name, { summary, passphrase })
   const warnings = yield* Pruning.run(destination, { name, clusterId, at, writer, mark, summary }, options)
   return { name, bytes, warnings: [...warnings, ...yield* destination.warnings] }
