@@ -46,7 +46,7 @@ const stdin = Effect.map(Session, ({ input }) =>
   ))
 
 /** Says how far a change got if it fails or is interrupted. */
-const unlessFinished = (progress: () => string) => <A, E, R>(change: Effect.Effect<A, E, R>) =>
+export const unlessFinished = (progress: () => string) => <A, E, R>(change: Effect.Effect<A, E, R>) =>
   Effect.onError(
     change,
     () =>
@@ -265,7 +265,8 @@ export const importKeys = Effect.fn("KvData.importKeys")(function*(flags: FileFl
   const counts = KvUpload.noCounts()
   const upload = KvUpload.make(yield* AdminClient.server(flags), { namespace, overwrite }, counts)
   yield* upload.flush
-  const remedy = "Use a file from `shoal kv export`, or one for `wrangler kv bulk put`."
+  const remedy = "Use a file from `shoal kv export`, or one for `wrangler kv bulk put`. The output of " +
+    "`wrangler kv bulk get` lacks lifetimes and garbles binary values, so copy from Cloudflare with `shoal kv pull`."
   let total = 0
   if (file !== "-") {
     const check = forEachBatch(

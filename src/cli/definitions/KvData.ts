@@ -54,6 +54,16 @@ const importKeys = Command.make("import", {
   Command.withExamples([{ command: "shoal kv import shop/SESSIONS sessions.json" }])
 )
 
+const pull = Command.make("pull", {
+  namespace,
+  id: argument("id", "ID of the namespace on Cloudflare"),
+  overwrite: toggle("overwrite", "Replace existing keys"),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/KvPull.ts"), (_) => _.pull(flags))).pipe(
+  Command.withDescription("Copy a namespace from Cloudflare, using CLOUDFLARE_ACCOUNT_ID and CLOUDFLARE_API_TOKEN"),
+  Command.withExamples([{ command: "shoal kv pull shop/SESSIONS 0f2ac74b498b48028cb68387c421e279" }])
+)
+
 const limit = Command.make(
   "limit",
   { namespace, size: argument("size", "A size such as 100MiB, or `none`"), ...client },
@@ -69,4 +79,4 @@ const remove = Command.make(
   (flags) => runClient(flags, load, (_) => _.remove(flags))
 ).pipe(Command.withDescription("Delete a namespace that is no longer in use"))
 
-export const commands = [list, get, put, deleteKey, exportKeys, importKeys, limit, remove] as const
+export const commands = [list, get, put, deleteKey, exportKeys, importKeys, pull, limit, remove] as const
