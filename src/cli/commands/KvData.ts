@@ -21,6 +21,7 @@ import * as Client from "../client/Client.ts"
 import * as KvUpload from "../client/KvUpload.ts"
 import { explain, timeout } from "../client/KvUpload.ts"
 import * as OldNodes from "../client/OldNodes.ts"
+import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import { size } from "../input/BackupFile.ts"
@@ -239,12 +240,14 @@ export const exportKeys = Effect.fn("KvData.exportKeys")(function*({ file, names
   return yield* Inspect.report(flags, { namespace, file, keys, bytes }, summary)
 }, Effect.scoped)
 
+/** Returns the number of entries with extra fields. */
 const forEachBatch = Effect.fnUntraced(function*(
   { bytes, path }: { readonly path: string; readonly bytes: Stream.Stream<Uint8Array, CommandError> },
   remedy: string,
   use: (entries: ReadonlyArray<BulkJson.Entry>) => Effect.Effect<unknown, CommandError>
 ) {
-  const decoder = new BulkJson.Decoder()
+  let extended = 0
+  const decoder = new BulkJson.Decoder(() => void extended++)
   const reject = (error: unknown): CommandError =>
     new CommandError({
       reason: "bad-value",
@@ -256,6 +259,7 @@ const forEachBatch = Effect.fnUntraced(function*(
     return Effect.flatMap(Effect.try({ try: () => decoder.push(chunk), catch: reject }), use)
   })
   yield* Effect.try({ try: () => decoder.end(), catch: reject })
+  return extended
 })
 
 /** Checks a whole file before it writes the first key. Stdin can be read only once. */
@@ -277,10 +281,11 @@ export const importKeys = Effect.fn("KvData.importKeys")(function*(flags: FileFl
     yield* Progress.unless(json, () => `checking: ${pluralize(total, "key")}`, check)
   }
   const describe = (): string => KvUpload.describe(counts, "--overwrite")
-  yield* Progress.unless(
+  const extended = yield* Progress.unless(
     json,
     () => `importing${total === 0 ? "" : ` ${pluralize(total, "key")}`}: ${describe()}`,
-    Effect.andThen(forEachBatch(input, remedy, upload.add), upload.flush)
+    Effect.tap(forEachBatch(input, remedy, upload.add), upload.flush)
   ).pipe(unlessFinished(() => `wrote at least ${pluralize(counts.written, "key")}`))
+  if (extended > 0) yield* DeployReport.warn(`ignored the unknown fields of ${pluralize(extended, "key")}`)
   yield* Inspect.report(flags, { namespace, ...counts }, `${namespace}: ${describe()}`)
 }, Effect.scoped)

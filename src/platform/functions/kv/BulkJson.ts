@@ -79,12 +79,17 @@ const metadataOf = (text: string, parsed: unknown): string => {
   return JSON.stringify(JSON.parse(text, keepDigits).metadata)
 }
 
-const decodeEntry = (text: string): Entry => {
+type OnUnknownField = (problem: string) => void
+
+const decodeEntry = (text: string, onUnknownField: OnUnknownField): Entry => {
   const parsed: Operations.Fields = JSON.parse(text)
   const { base64, expiration, expiration_ttl: ttl, key, metadata = null, value } = parsed
   if (typeof key !== "string" || typeof value !== "string") return invalid(`"key" and "value" must both be strings`)
-  if (Object.keys(parsed).some((name) => !fields.includes(name))) {
-    invalid(`the entry has an unknown field; use only ${fields.join(", ")}`)
+  const unknown = Object.keys(parsed).filter((name) => !fields.includes(name))
+  if (unknown.length > 0) {
+    // Ignoring a misspelled field would lose a lifetime, metadata or an encoding.
+    const report = unknown.some((name) => /exp|ttl|meta|64/i.test(name)) ? invalid : onUnknownField
+    report(`the entry has an unknown field; use only ${fields.join(", ")}`)
   }
   if (typeof (base64 ?? false) !== "boolean") invalid(`"base64" must be true or false`)
   if ([expiration, ttl].some((seconds) => typeof (seconds ?? 0) !== "number")) {
@@ -119,6 +124,11 @@ export class Decoder {
   #line = 1
   #entryLine = 1
   #entries = 0
+  readonly #onUnknownField: OnUnknownField
+
+  constructor(onUnknownField: OnUnknownField = invalid) {
+    this.#onUnknownField = onUnknownField
+  }
 
   push(bytes: Uint8Array): ReadonlyArray<Entry> {
     if (bytes.length === 0) return []
@@ -188,7 +198,7 @@ export class Decoder {
     this.#pending = ""
     this.#state = "after"
     try {
-      return decodeEntry(text)
+      return decodeEntry(text, this.#onUnknownField)
     } catch (error) {
       // A syntax error would quote the value.
       return this.#reject(error instanceof KvError ? error.message : "the entry is not valid JSON")
