@@ -147,8 +147,8 @@ export const Submission = Schema.Struct({
 })
 export type Submission = typeof Submission.Type
 
-/** The median time for which the primary waits for a holder. */
-export const Latency = Schema.Struct({ node: Schema.String, ms: Schema.Finite })
+/** The median time for which the primary waits for a holder, and its upper quartile. */
+export const Latency = Schema.Struct({ node: Schema.String, ms: Schema.Finite, highMs: Schema.Finite })
 export type Latency = typeof Latency.Type
 
 /** `verifying`: the node is opening its file. `stalled`: its disk is not keeping up, so its report may be out of date.
