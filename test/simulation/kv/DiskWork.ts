@@ -48,5 +48,9 @@ export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
     } as StatementSync
   }
 
-  return { prepare, exec: (sql: string) => database.exec(sql) } as DatabaseSync
+  return {
+    prepare,
+    function: database.function.bind(database),
+    exec: (sql: string) => database.exec(sql)
+  } as DatabaseSync
 }

@@ -5,6 +5,7 @@ import * as SqliteError from "../../../os/SqliteError.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as CopyState from "../CopyState.ts"
 import type { Payload } from "../KvRpc.ts"
+import * as Layout from "../Layout.ts"
 import { Copy, defaultLimits, type Limits } from "./Copy.ts"
 import { hasSchema } from "./Format.ts"
 import { Closed, Mismatch, Stale } from "./Refusals.ts"
@@ -109,11 +110,12 @@ export const make = (
 ): (command: Command) => Reply => {
   let copy: Copy | undefined
   // A file is only reopened after a sign of damage, often another copy's. Counting its rows explains most such signs. If
-  // they go on, they would keep starting the background verification over, so the whole file is verified first.
+  // there are more than copies, they would keep starting the background verification over, so the whole file is verified
+  // first.
   let signs = 0
   const open = (): Copy => {
     if (copy !== undefined) return copy
-    const loaded = load(file, signs > 1 ? thorough(limits) : limits)
+    const loaded = load(file, signs > Layout.copies ? thorough(limits) : limits)
     if (signs > 0) loaded.countOnce()
     return copy = loaded
   }

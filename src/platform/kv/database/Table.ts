@@ -89,6 +89,7 @@ export class Table {
 
   constructor(database: DatabaseSync) {
     this.#database = database
+    database.function("crc32", (text) => crc32(String(text)))
     const found = this.#number("PRAGMA user_version")
     if (found === 0) database.exec(`BEGIN; ${schema} COMMIT`)
     else if (found !== format) throw new Error(`it has format ${found}, so a newer release of Shoal wrote it`)
@@ -363,10 +364,11 @@ export class Table {
     // A cached page could hide a bad one in the file.
     this.#database.exec("PRAGMA shrink_memory")
     type Sums = Totals & { readonly blobs: number; readonly ids: number }
-    const ids = "sum(rowid % 1000003) AS ids"
+    // An outdated page of the index may have the right number of entries, and even the right row IDs.
+    const ids = "sum(crc32(rowid || path) % 1000003) AS ids"
     const checksums = `coalesce(sum(checksum), 0) % ${modulus} AS checksum`
     const [found] = this.#all<Sums>(`SELECT count(*) AS rows, count(blob) AS blobs, ${ids}, ${checksums} FROM rows`)
-    // This reads only the index, in which an outdated page may have the right number of entries.
+    // This reads only the index.
     const [indexed] = this.#all<Sums>(`SELECT count(path) AS rows, ${ids} FROM rows`)
     const { checksum, rows } = this.totals
     if (

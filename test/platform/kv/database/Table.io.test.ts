@@ -95,3 +95,26 @@ it("gives no wrong result and deletes nothing, whichever bit of an index is flip
   }
   expect(wrong).toEqual([])
 })
+
+it("notices an outdated index page whose row ID has been reused", () => {
+  const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
+  onTestFinished(() => Fs.rmSync(dir, { recursive: true }))
+  const file = Path.join(dir, "store.db")
+  const database = new DatabaseSync(file)
+  const table = new Table(database)
+  const replace = (old: string, path: string) =>
+    table.transact(() => table.change({ removed: [old], rows: [Rows.make(path, { writer: "w", sequence: 1 })] }))
+  const index = database.prepare("SELECT rootpage FROM sqlite_schema WHERE name = 'sqlite_autoindex_rows_1'").get()
+  const start = (Number(index?.["rootpage"]) - 1) * 4096
+
+  replace("", "n a")
+  const before = Fs.readFileSync(file)
+  replace("n a", "n b")
+  table.verifyTotals()
+  const after = Fs.readFileSync(file)
+  before.copy(after, start, start, start + 4096)
+  Fs.writeFileSync(file, after)
+
+  expect(() => table.verifyTotals()).toThrow(Rows.Damage)
+  database.close()
+})
