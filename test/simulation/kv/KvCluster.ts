@@ -15,6 +15,7 @@ export const decode = (value: Uint8Array) => new TextDecoder().decode(value).tri
 
 export class KvCluster extends Fleet {
   readonly paused = new Set<number>()
+  resumedAt = -Infinity
   /** Names each machine's side, from the start of a partition until the cluster has settled. */
   readonly sides = new Map<number, string>()
   /** The machines that are stopping, and so receive no new calls. */
@@ -138,6 +139,7 @@ export class KvCluster extends Fleet {
 
   setPaused(machine: number, isPaused: boolean): void {
     this.paused[isPaused ? "add" : "delete"](machine)
+    if (!isPaused) this.resumedAt = this.world.now
     this.machine(machine).setPaused(isPaused)
   }
 

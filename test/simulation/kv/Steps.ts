@@ -70,10 +70,11 @@ export const steps = {
     copies: lessOne,
     run: ({ cluster, holders, load, wait }) => {
       const victim = cluster.pick(holders)
+      const isTimed = holders.length > 2 && cluster.below(2) === 0
+      // A witness that has just been paused gives the master up to ten seconds. See `Patience`.
+      if (isTimed && cluster.world.now < cluster.resumedAt + 10_000) cluster.world.runFor(10_000)
       cluster.setPaused(victim, true)
-      if (holders.length > 2 && cluster.below(2) === 0) {
-        expectWrite(cluster, cluster.pick(othersThan(cluster, victim)), 9000)
-      }
+      if (isTimed) expectWrite(cluster, cluster.pick(othersThan(cluster, victim)), 9000)
       wait(10_000)
       cluster.setPaused(victim, false)
       load.probe(victim)
