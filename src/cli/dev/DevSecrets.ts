@@ -20,14 +20,17 @@ export const readOverrides = Effect.fnUntraced(function*(bundle: Bundle) {
 })
 
 /** Sets the named secrets from the environment, the current directory's `.env` file, or the `.env` or Wrangler's
- * `.dev.vars` in the function's directory, in that order. Secrets with no value in any of them are skipped. */
+ * `.dev.vars` in the function's directory, or its `.env.local`, in that order. Secrets without a value are skipped. */
 export const provide = Effect.fnUntraced(function*(server: URL, names: ReadonlyArray<string>, directory: string) {
   if (names.length === 0) return
   const paths = [join(directory, ".dev.vars"), join(directory, ".env"), ".env"].filter((path) => isFile(path))
   const files = yield* Effect.forEach(paths, EnvFile.read)
   const values = new Map([...files, (yield* Session).env].flatMap((each) => Object.entries(each)))
+
+  const localFile = join(directory, ".env.local")
+  const local = names.some((name) => !values.has(name)) && isFile(localFile) ? yield* EnvFile.read(localFile) : {}
   for (const name of names) {
-    const value = values.get(name) ?? ""
+    const value = values.get(name) ?? local[name] ?? ""
     if (value !== "") yield* Secret.store(server, { name, value })
   }
 })

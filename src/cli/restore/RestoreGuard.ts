@@ -8,6 +8,7 @@ import { backupsIn } from "../../platform/backup/offsite/Destination.ts"
 import * as Fork from "../../platform/backup/offsite/Fork.ts"
 import { quote } from "../../platform/functions/Scripts.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import type * as Connection from "../client/Connection.ts"
 import type * as Backup from "../commands/Backup.ts"
 import { CommandError } from "../Failure.ts"
 import * as BackupLocation from "../input/BackupLocation.ts"
@@ -16,7 +17,7 @@ import type * as RestoreSources from "./RestoreSources.ts"
 import * as RestoreSteps from "./RestoreSteps.ts"
 import type { Job, Results } from "./RestoreSteps.ts"
 
-type Flags = RestoreSources.Flags & RestoreSteps.Flags & Backup.Flags
+type Flags = RestoreSources.Flags & RestoreSteps.Flags & Backup.Flags & Partial<Connection.Flags>
 
 /** Repeats the command for one backup. */
 const commandFor = (address: string, { flags, targets }: Job & { readonly flags: Flags }): string => {
@@ -34,7 +35,8 @@ const commandFor = (address: string, { flags, targets }: Job & { readonly flags:
     "addressing",
     "passphraseFile",
     "server",
-    "context"
+    "context",
+    "keyFile"
   ])
   const words = Object.entries(options).flatMap(([name, value]) => {
     const flag = `--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`

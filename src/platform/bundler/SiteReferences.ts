@@ -48,9 +48,13 @@ const download =
 const inclusion = /\]\(([^\s()]{1,500})\s+["']:(?:include|ignore)\b/g
 const importMap = /<script\s[^<>]{0,200}\btype=["']?importmap\b[^<>]{0,200}>([^<]*)/gi
 const mapping = /"([^"\n]{1,500})"\s*:\s*"((?:\.{0,2}\/)(?!\/)[^"\n]{0,500})"/g
-/** The page's own origin at the start of a URL, which is the same URL without it. */
-const ownOrigin =
-  /(?<![\w$.])(?:(?:window|self|document)\.)?location\.origin\s*\+\s*(?=["'`]\/)|(?<=`)\$\{(?:(?:window|self|document)\.)?location\.origin\}(?=\/)/g
+const origin = String.raw`(?:(?:window|self|document)\.)?location\.origin`
+const wholePath = String.raw`/[^\s"'\x60$?#]{1,500}\.\w+[?#"'\x60]`
+/** The page's own origin before a whole path, which is the same URL without it. */
+const ownOrigin = new RegExp(
+  String.raw`(?<![\w$.])${origin}\s*\+\s*(?=["'\x60]${wholePath})|(?<=\x60)\$\{${origin}\}(?=${wholePath})`,
+  "g"
+)
 const comment = /<!--[^]{0,10000}?-->|^[ \t]*\/\/.*/gm
 
 const resolve = (directory: string, url: string): string =>

@@ -1,4 +1,4 @@
-/** A Worker with D1 on one node. */
+/** Workers with D1. */
 import * as Fs from "node:fs"
 import { call, cgroup, cluster, deploy, diskMb, dataDir, kills, paced, processes, range, scratch, shoal, summary } from "./Rig.js"
 
@@ -6,9 +6,7 @@ const worker = `export default { fetch: async ({ method }, { DB }) => Response.j
   await DB.prepare(method === "POST" ? "INSERT INTO hits DEFAULT VALUES RETURNING id" : "SELECT max(id) AS id FROM hits").first("id")
 ) }`
 
-/** Eight visitors send `requests`, of which every tenth writes. Passes if all succeed, and the kernel kills nothing. */
-export const workerd = async ({ requests = 200_000, ...options }) => {
-  await cluster(options, 1)
+const writeApp = () => {
   const app = `${scratch}/hits`
   const config = { name: "hits", main: "index.js", compatibility_date: "2026-01-01", d1_databases: [{ binding: "DB" }] }
   Fs.mkdirSync(`${app}/migrations`, { recursive: true })
@@ -16,6 +14,13 @@ export const workerd = async ({ requests = 200_000, ...options }) => {
   Fs.writeFileSync(`${app}/wrangler.json`, JSON.stringify(config))
   Fs.writeFileSync(`${app}/function.json`, `{ "workerd": {} }`)
   Fs.writeFileSync(`${app}/index.js`, worker)
+  return app
+}
+
+/** Eight visitors send `requests`, of which every tenth writes. Passes if all succeed, and the kernel kills nothing. */
+export const workerd = async ({ requests = 200_000, ...options }) => {
+  await cluster(options, 1)
+  const app = writeApp()
   await deploy("hits", app)
   const samples = []
   let sent = 0
@@ -40,4 +45,41 @@ export const workerd = async ({ requests = 200_000, ...options }) => {
   const killed = cgroup ? kills(1) : 0
   console.log(`${failed} failed requests, ${lost} lost rows, ${restarts} restarts, ${killed} kernel kills`)
   return [failed, lost, restarts, killed].every((count) => count === 0)
+}
+
+/** Compares `rounds` minutes of visits at each snapshot interval, with 100,000 rows of `bytes` bytes. */
+export const interval = async ({ bytes = 500, rounds = 3, ...options }) => {
+  await cluster(options)
+  const owner = await deploy("hits", writeApp())
+  const inserts = range(100_000).map((id) => `INSERT INTO filler (id, body) VALUES (${id}, randomblob(${bytes}));\n`)
+  Fs.writeFileSync(`${scratch}/seed.sql`, `CREATE TABLE filler (id INTEGER PRIMARY KEY, body);\n${inserts.join("")}`)
+  const seeded = await shoal(1, "d1", "query", "hits", "--file", `${scratch}/seed.sql`)
+  console.log(`${seeded.text} in ${Math.round(seeded.ms)} ms`)
+
+  const all = []
+  for (const every of ["1h", "1m"]) {
+    await shoal(1, "volume", "snapshot", "hits")
+    await shoal(1, "volume", "set", "hits", "--interval", every)
+    for (const _ of range(rounds)) {
+      const visits = await paced(50, 62_000, (id) => call(owner, "hits", id % 10 === 0 ? { body: "" } : {}))
+      console.log(`${every}: ${summary(visits)}`)
+      all.push(...visits)
+    }
+  }
+  console.log((await shoal(1, "volume", "list", "hits")).text)
+  return seeded.ok && all.every(({ status }) => status === 200)
+}
+
+/** Passes if a backup of `count` Workers is barely larger than one of the first. */
+export const backup = async ({ count = 10, ...options }) => {
+  await cluster(options, 1)
+  const app = writeApp()
+  const sizes = []
+  for (const at of range(count)) {
+    Fs.appendFileSync(`${app}/index.js`, `\nglobalThis.version = ${at}`)
+    await deploy(`hits${at}`, app)
+    if (at === 0 || at === count - 1) sizes.push(JSON.parse((await shoal(1, "backup", `${scratch}/all.tar`, "--json")).out).bytes)
+  }
+  console.log(`one Worker: ${sizes[0]} bytes; ${count} Workers: ${sizes[1]} bytes`)
+  return sizes[1] < 1.5 * sizes[0]
 }

@@ -5,9 +5,9 @@ import { network } from "./Rig.js"
 import { soak } from "./Soak.js"
 import * as Visitors from "./Visitors.js"
 import { volume } from "./Volume.js"
-import { workerd } from "./Workerd.js"
+import * as Workerd from "./Workerd.js"
 
-const scenarios = { ...Network, ...Machines, ...Visitors, soak, volume, workerd }
+const scenarios = { ...Network, ...Machines, ...Visitors, ...Workerd, soak, volume }
 const [name, ...pairs] = process.argv.slice(2)
 if (!(name in scenarios)) {
   console.error(`usage: npm run bench -- conditions ${Object.keys(scenarios).join("|")} [name=value...]`)

@@ -74,8 +74,8 @@ export const make = () => {
     bundle,
     start,
     /** Runs `shoal init`, and returns what it printed and wrote. */
-    init: async (directory: string) => {
-      const { printed } = await run(init({ directory, json: false }))
+    init: async (directory: string, flags: Partial<Parameters<typeof init>[0]> = {}) => {
+      const { printed } = await run(init({ directory, json: false, ...flags }))
       const text = Fs.readFileSync(Path.join(directory, "function.json"), "utf8")
       return {
         printed: printed.stdout + printed.stderr,

@@ -14,7 +14,7 @@ const pages = { "wrangler.json": { pages_build_output_dir: "." }, "index.html": 
 const init = (files: Projects.Files) => projects.init(projects.write(files))
 const force = (files: Projects.Files, runtime: "handler" | "workerd") => {
   const directory = projects.write(files)
-  return Translation.make(directory, [Platforms.describe(directory, "cloudflare")], undefined, runtime)
+  return Translation.make(directory, [Platforms.describe(directory, "cloudflare")], undefined, { runtime })
 }
 
 it.each<[string, Projects.Files]>([

@@ -58,6 +58,44 @@ describe("Archive", () => {
       assert.deepStrictEqual(events.at(-1), { _tag: "End", saved, missing: [] })
     }))
 
+  it.effect.each([
+    { size: 2 ** 20, isLost: false, copies: 1, missing: [] },
+    { size: 2 ** 20, isLost: true, copies: 0, missing: [sha("v0")] },
+    { size: 100, isLost: false, copies: 10, missing: [] }
+  ])(
+    "stores $copies copies of a part of $size bytes that ten functions have",
+    ({ copies, isLost, missing, size }) =>
+      Effect.gen(function*() {
+        const large = new Uint8Array(size)
+        const digest = sha(large)
+        const bundle = AssetIndex.encode({
+          entry: "a",
+          parts: [{ digest, size }],
+          files: [{ path: "a", slices: [[0, 0, size]] }]
+        })
+        const functions = Array.from({ length: 10 }, (_, at): SavedFunction => {
+          const name = Manifest.FunctionName.make(`w${at}`)
+          const changes = { name, bundle: sha(bundle), options: { runtime: "process" } } as const
+          return {
+            function: {
+              ...saved.function,
+              name,
+              versions: saved.function.versions.slice(0, 1).map((each) => ({ ...each, ...changes }))
+            }
+          }
+        })
+        const load = (wanted: string) =>
+          wanted === digest && isLost ? Effect.succeedNone : Effect.succeedSome(wanted === digest ? large : bundle)
+
+        const sharesParts = yield* Archive.isWorthSharing({ functions, load })
+        const events = yield* Stream.runCollect(
+          Archive.read(Archive.write({ createdAt: DateTime.makeUnsafe(0), functions, load, sharesParts }))
+        )
+        assert.lengthOf(events.filter((event) => event._tag === "Blob" && event.blob.kind === "files"), copies)
+        assert.deepInclude(events.at(-1), { missing, ...copies === 1 && { shared: [digest] } })
+      })
+  )
+
   it.effect("reports the versions that lack code or assets", () =>
     Effect.gen(function*() {
       assert.deepInclude((yield* read(yield* write([code, index]))).at(-1), { missing: [sha("v0")] })
@@ -92,7 +130,7 @@ describe("Archive", () => {
   it.effect("tells a newer format from a file that is not a backup", () =>
     Effect.gen(function*() {
       const bytes = Buffer.from(yield* write())
-      bytes.write(`"format":4`, bytes.indexOf(`"format":1`))
+      bytes.write(`"format":5`, bytes.indexOf(`"format":1`))
       assert.strictEqual(yield* reasonFor(bytes), "newer-format")
       for (const other of [new Uint8Array(0), code, Buffer.alloc(4096, "x"), bytes.subarray(1024)]) {
         assert.strictEqual(yield* reasonFor(other), "not-a-backup")

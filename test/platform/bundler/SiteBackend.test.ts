@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
+import * as Decisions from "../../../src/platform/bundler/Decisions.ts"
 import * as Project from "./Project.ts"
 
 type Files = Record<string, string | Uint8Array>
@@ -189,6 +190,28 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "report.php": `<?php $db = new PDO("mysql:host=db", "app", "hunter2");`,
     "tools/purge.js": purge
   }],
+  ["a URL on the page's own origin", {
+    "index.html":
+      "<script>fetch(location.origin + '/products.json'); fetch(`${window.location.origin}/tax.json`)</script>",
+    "products.json": "",
+    "tax.json": ""
+  }, { "netlify/functions/pay.js": `require("../../products.json"); require("../../tax.json")` }],
+  ["a link that a handler returns", { "downloads/app-1.zip": "" }, {
+    "netlify/functions/a.js": "Response.json({ url: `/downloads/app-${n}.zip`, size: read(`/paid/app-${n}.zip`) })",
+    "paid/app-1.zip": ""
+  }],
+  ["a README that no page loads", { "README.md": "[settings](settings.json ':ignore')" }, {
+    "api/a.js": `import "../settings.json"; ${handler}`,
+    "settings.json": ""
+  }],
+  ["a README that Docsify loads", {
+    ...loading("//cdn.test/docsify.js"),
+    "README.md": "[a](menu.json ':include')",
+    "menu.json": ""
+  }, {
+    "api/a.js": `import "../menu.json"; ${handler}`
+  }],
+  ["declarations in malformed files", { "netlify.toml": `[build\nfunctions = "lambda"` }, { "lambda/a.js": "" }],
   ["browser scripts", {
     ...loading("/api/my%20cache.js?v=1"),
     "api/my cache.js": "export default (blob) => new Response(blob)",
@@ -208,9 +231,16 @@ describe("A site's server code", () => {
   it.live.each(cases)("is told from public files: %s", ([, published, withheld]) =>
     Effect.gen(function*() {
       const site = { "index.html": "", ...published }
-      const bundled = yield* Bundler.bundle(yield* Project.of({ ...site, ...withheld }))
+      const directory = yield* Project.of({ ...site, ...withheld })
+      const bundled = yield* Bundler.bundle(directory)
       assert.sameMembers([...Project.pathsOf(bundled)], Object.keys(site))
       for (const path of Object.keys(withheld)) assert.include(bundled.notices?.join(), path)
+
+      const { decisions = [], explicit } = bundled.plan?.public ?? {}
+      assert.sameMembers(decisions.filter(Decisions.withholds).map(({ path }) => path), Object.keys(withheld))
+      const frozen = yield* Bundler.bundle(directory, { visibility: { public: explicit } })
+      assert.sameMembers([...Project.pathsOf(frozen)], Object.keys(site))
+      assert.isUndefined(frozen.plan?.public?.explicit)
     }).pipe(Effect.scoped))
 
   it.live.each(["", "dist/"])("is reported if it guards the pages in %j", (output) =>
@@ -234,6 +264,14 @@ describe("A site's server code", () => {
         assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(site, { domains })), published)
       }).pipe(Effect.scoped)
   )
+
+  it.live("fails the deploy if it is a _worker.js that turns visitors away", () =>
+    Effect.gen(function*() {
+      const site = yield* Project.of({ "index.html": "", "_worker.js": "new Response(null, { status: 401 })" })
+      assert.include((yield* Effect.flip(Bundler.bundle(site))).message, "every page would be public")
+      const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
+      assert.deepStrictEqual(Project.pathsOf(accepted), ["index.html"])
+    }).pipe(Effect.scoped))
 
   it.live("is published on request", () =>
     Effect.gen(function*() {

@@ -112,7 +112,7 @@ it("publishes no symlink to a repository's history, or out of the project", () =
   const link = (filePath: string, target: string) => {
     Fs.symlinkSync(target, `${site}/${filePath}`)
     const index = { manifest: Buffer.alloc(60), files: { ["0".repeat(32)]: { filePath } } }
-    return Object.values(Assets.select(index, { project, site, envFiles: [] }).files)
+    return Object.values(Assets.select(index, { project, site, modules: [] }).files)
   }
   expect([link("a", "../a.txt"), link("b", "../.git/config")]).toEqual([[{ filePath: "a" }], []])
   expect(() => link("c", import.meta.filename)).toThrow("outside the project")

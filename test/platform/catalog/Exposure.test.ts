@@ -5,7 +5,7 @@ import * as Launch from "../../../src/platform/functions/Launch.ts"
 import * as Publication from "../../../src/platform/functions/Publication.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
-/** Deploys a server with static files, and returns the warnings. */
+/** Deploys a server with static files, and returns what it reports before the switch. */
 const deploy = Effect.fnUntraced(function*(cluster: CatalogCluster, contents: Record<string, string>) {
   const catalog = cluster.catalog("a")
   const files = Object.entries({ [Launch.fileName]: `{"entry":"app.js"}`, "public/index.html": "", ...contents })
@@ -13,12 +13,12 @@ const deploy = Effect.fnUntraced(function*(cluster: CatalogCluster, contents: Re
   const { index, parts } = AssetPack.pack({ source: "", entry: Launch.fileName, files })
   for (const digest of parts.keys()) yield* catalog.receivePart(digest, parts.get(digest) ?? Buffer.alloc(0))
   const options = { runtime: "process", staticDirectory: "public" } as const
-  const { publish, warnings = [] } = yield* catalog.stage({ name: "shop", bundle: index, options })
+  const { publish, changes = [] } = yield* catalog.stage({ name: "shop", bundle: index, options })
   yield* publish
-  return warnings.join()
+  return changes.join()
 })
 
-it("names every new file except hashed assets while the live version has no record", () => {
+it("names the files that appear and disappear, and lets no guess remove one", () => {
   const cluster = new CatalogCluster({ seed: 1, ids: ["a", "b"] })
   cluster.tellMembers()
   cluster.reign(1, "a", { replicas: ["b"] })
@@ -30,5 +30,13 @@ it("names every new file except hashed assets while the live version has no reco
   }
   expect(cluster.get(deploy(cluster, {}))).toBe("")
   expect(cluster.get(deploy(cluster, next))).toContain("the previous version did not: a.csv. ")
-  expect(cluster.get(deploy(cluster, { ...next, "public/b.csv": "" }))).toBe("")
+  expect(cluster.get(deploy(cluster, { ...next, "public/b.csv": "" }))).toBe("new public files: b.csv")
+
+  const guessing = {
+    ...next,
+    [Publication.fileName]: JSON.stringify({ root: "public", withheld: ["b.csv"], guessed: ["b.csv"], base: "public/" })
+  }
+  expect(cluster.get(Effect.flip(deploy(cluster, guessing))).message).toContain(`"private": ["/public/b.csv"]`)
+  expect(cluster.get(deploy(cluster, next))).toBe("no longer public: b.csv")
+  expect(cluster.get(deploy(cluster, guessing))).toBe("")
 })

@@ -45,7 +45,7 @@ const site = pick(["", "public/"])
 const pages = { [`${site}index.html`]: "", [`${site}robots.txt`]: "public" }
 
 /** Each marked file is one that the platform would not serve. */
-const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | "cloudflare-pages", Files> = {
+const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | `cloudflare-${string}`, Files> = {
   vercel: {
     ...pages,
     ...plant("api/", `${site}drafts/`),
@@ -81,13 +81,40 @@ const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | "cloudfl
     ...plant("", site),
     ...pages,
     [`${site}.assetsignore`]: "*\n!robots.txt",
-    "wrangler.json": json({ main: "a.js", assets: { directory: `./${site}` } }),
+    "wrangler.json": json({
+      name: "a",
+      compatibility_date: "2025-06-01",
+      main: "a.js",
+      assets: { directory: `./${site}`, binding: "ASSETS" }
+    }),
     "a.js": `${mark} export default { fetch: (request, env) => env.ASSETS.fetch(request) }`
   },
   "cloudflare-pages": {
     ...pages,
     ...plant("functions/"),
     "functions/a.js": `export const onRequest = () => new Response() ${mark}`
+  },
+  "cloudflare-dashboard": {
+    ...plant("", "public/"),
+    "package.json": json({ scripts: { deploy: "wrangler pages deploy build" } }),
+    "index.html": mark,
+    "build/robots.txt": "public",
+    "functions/a.js": `export const onRequest = () => new Response() ${mark}`
+  },
+  "cloudflare-guarded": {
+    ...plant(site),
+    ...pages,
+    [`${site}lib/open.js`]: `export default /robots|lib/ ${mark}`,
+    [`${site}_worker.js`]: `import open from "./lib/open.js"; export default { fetch: (request, env) =>
+      open.test(request.url) ? env.ASSETS.fetch(request) : new Response(null, { status: 401 }) } ${mark}`
+  },
+  "cloudflare-root": {
+    ...plant("drafts/"),
+    "function.json": json({ private: ["drafts"] }),
+    "index.html": "",
+    "robots.txt": "public",
+    "lib/settings.js": `export default "" ${mark}`,
+    "functions/a.js": `import text from "../lib/settings.js"\nexport const onRequest = () => new Response(text) ${mark}`
   },
   serverless: {
     ...plant("", "public/"),
@@ -108,11 +135,14 @@ const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | "cloudfl
   }
 }
 
-it.each(Object.entries(projects))(
+const onWorkerd = Object.entries(projects).filter(([name]) => name.startsWith("cloudflare"))
+  .map(([name, files]): [string, Files] => [`${name}-workerd`, files])
+
+it.each([...Object.entries(projects), ...onWorkerd])(
   `serves no private file of a %s project (SHOAL_TEST_SEED=${seed})`,
   async (name, files) => {
     const folder = write(name, files)
-    await run("init", folder)
+    await run("init", folder, "--force", ...name.endsWith("-workerd") ? ["--runtime=workerd"] : [])
     await deploy(folder)
     const hasSite = Object.values(files).includes("public")
     await expect.poll(() => node.call(`/function/${name}/robots.txt`)).toMatchObject({

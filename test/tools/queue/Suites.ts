@@ -76,6 +76,9 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/Renewals.test.ts": needing("pebble"),
   "test/system/e2e/Features.test.ts": online,
   "test/system/e2e/GuideApps.test.ts": online,
+  "test/system/e2e/Histories.test.ts": online,
+  "test/system/e2e/PublicFiles.test.ts": online,
+  "test/system/e2e/WorkerData.test.ts": online,
   "test/system/e2e/Workerd.test.ts": online
 }
 

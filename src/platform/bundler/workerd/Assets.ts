@@ -94,7 +94,8 @@ const listOthers = (output: string, visible: ReadonlySet<string>, parent = ""): 
 const findCode = (output: string, paths: ReadonlyArray<string>, options: Options): ReadonlyArray<Decision> => {
   const { main, modules, project, site } = options
   // A Worker may import a page or a data file from a directory that is meant to be public.
-  if (!FileTree.isInside(output, project) && !FileTree.isInside(site, main ?? "")) return []
+  const holdsEntry = FileTree.isInside(site, main ?? "") || Fs.existsSync(Path.join(site, "_worker.js"))
+  if (!FileTree.isInside(output, project) && !holdsEntry) return []
   const code = modules.map((file) => FileTree.relativeTo(output, file))
   return SiteBackend.findBundled(output, { paths, code }, options).map((each) =>
     Decisions.withholds(each) && Path.join(site, each.path) === main ? { ...each, rule: "server" } : each

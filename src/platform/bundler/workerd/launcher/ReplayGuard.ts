@@ -73,8 +73,9 @@ const findDoubt = (
 
   const { name } = migration
   const vanished = recorded.filter((each) => !migrations.some((known) => known.name === each))
+  const isNext = migration === migrations.find((each) => !recorded.includes(each.name))
   const rival = vanished.find((each) =>
-    parseInt(each) === parseInt(name) || titleOf(each) === titleOf(name) || each === recorded.at(-1)
+    parseInt(each) === parseInt(name) || titleOf(each) === titleOf(name) || (isNext && each === recorded.at(-1))
   )
   if (rival !== undefined) return `has had ${rival}, which the project no longer has`
 
@@ -151,7 +152,9 @@ export const check = async (
   throw new Error([
     `${subject} ${doubts[first]}, so ${abridge(names, 5)} might run a second time.`,
     `${harm}. Nothing was changed. Repeat the command with one of:`,
-    `  --mark-applied ${mark}  if that is the last migration that the data has had`,
+    `  --mark-applied ${mark}  if that is the last migration that the data has had${
+      names.length > 1 ? "; otherwise, name the last" : ""
+    }`,
     "  --run-migrations  if the data has had none of these"
   ].join("\n"))
 }
