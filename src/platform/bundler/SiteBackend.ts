@@ -261,7 +261,14 @@ export const findBundled = (
   options: Options
 ): ReadonlyArray<Decision> => {
   const files = filesIn(output, paths, options)
-  const bundled = new Set(code.filter((path) => files.paths.has(path) && !webAsset.test(path)))
+  // Wrangler does not list the modules of a `_worker.js`.
+  const reached = new Set(
+    ["_worker.js", "_worker.js/index.js"].filter((path) => FileTree.isFile(Path.join(output, path)))
+  )
+  for (const script of reached.values().filter(ServerSource.isScript)) {
+    for (const path of SiteReferences.importsOf(files, script)) reached.add(path)
+  }
+  const bundled = new Set([...code, ...reached].filter((path) => files.paths.has(path) && !webAsset.test(path)))
   if (bundled.size === 0) return []
 
   const isServer = (path: string): boolean => bundled.has(path)

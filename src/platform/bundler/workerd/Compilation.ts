@@ -30,11 +30,9 @@ const watchedBy = ({ build }: Project["config"]): ReadonlyArray<string> =>
   build.command === undefined ? [] : [build.watch_dir ?? []].flat()
 
 /** Returns the directory that the bundler's paths start in. */
-const baseOf = (directory: string, { config, routes, site = "" }: Project): string =>
+const baseOf = (directory: string, { config, routes }: Project): string =>
   routes === undefined
     ? Path.resolve(directory, Path.dirname(config.configPath ?? ""))
-    : Fs.existsSync(Path.join(site, "_worker.js"))
-    ? site
     : Path.join(directory, "functions")
 
 const inputsOf = (directory: string, { config, routes, site }: Project, sources: ReadonlyArray<string>) => {
