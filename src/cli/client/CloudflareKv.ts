@@ -65,13 +65,18 @@ const failure = (reply: Reply): CommandError =>
       : "Check the network, and try again later."
   })
 
+const send = ({ token, url }: Source, path: string, signal: AbortSignal): Promise<Response> =>
+  fetch(url + path, { signal, redirect: "manual", headers: { authorization: `Bearer ${Redacted.value(token)}` } })
+
 const attempt = Effect.fnUntraced(
-  function*({ token, url }: Source, path: string) {
+  function*(source: Source, path: string) {
     const describe = (error: unknown): string =>
       SystemError.messageOf(error instanceof Error ? error.cause ?? error : error)
     const signal = yield* Effect.abortSignal
-    const init = { signal, redirect: "manual", headers: { authorization: `Bearer ${Redacted.value(token)}` } } as const
-    const { body, headers, status } = yield* Effect.tryPromise({ try: () => fetch(url + path, init), catch: describe })
+    const { body, headers, status } = yield* Effect.tryPromise({
+      try: () => send(source, path, signal),
+      catch: describe
+    })
     const limit = { maxBytes: maxValueBytes, tooLarge: () => `a response exceeds ${maxValueBytes} bytes` }
     return {
       status,

@@ -1,4 +1,5 @@
 /** Converts the arguments of a Worker's KV calls as workerd does. Shoal's own bindings reject them instead. */
+import { warningPrefix } from "../../functions/Lifecycle.ts"
 import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as Adapter from "./Adapter.ts"
 
@@ -16,12 +17,14 @@ const conversions: Readonly<Record<string, (values: Values) => Values>> = {
     // workerd throws here, but handlers have always stored the key.
     if (options !== undefined && typeof options !== "object" && !hasWarned) {
       hasWarned = true
-      console.warn("the options of a KV put() are not an object, so the key never expires. Pass { expirationTtl }")
+      console.warn(`${warningPrefix}a KV put() ignores options that are not an object. Pass { expirationTtl }`)
     }
     return [String(key), value === null || typeof value === "bigint" ? String(value) : value, options]
   },
   list: ([options]) => {
-    const [cursor, limit, prefix] = ["cursor", "limit", "prefix"].map((name) => Adapter.fieldOf(options, name) ?? "")
+    const [cursor, limit, prefix] = ["cursor", "limit", "prefix"].map((name): unknown =>
+      Adapter.fieldOf(options, name) ?? ""
+    )
     return [{ cursor, prefix: String(prefix), limit: Math.max(0, Math.trunc(Number(limit)) || 0) }]
   }
 }
