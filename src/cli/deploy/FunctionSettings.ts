@@ -132,7 +132,7 @@ const select = (root: JsonText.Value, environment: string | undefined): Environm
   if (blocked === undefined) return selection
   throw new ValidationError(
     at("blocked"),
-    `blocks this deploy: ${blocked}. Once the handlers make that check or do not need it, remove "blocked"`
+    `blocks this deploy: ${blocked}. Once that is resolved or does not matter, remove "blocked"`
   )
 }
 

@@ -179,7 +179,10 @@ const chooseRuntime = (directory: string, found: Found, options: Options, runtim
   const needs = new Set([handler.draft, ...handler.environments.values()].flatMap((each) => [...each.workerdNeeds]))
   if (runtime === "handler" || (runtime === undefined && needs.size === 0)) return handler
   const { id, marker } = handler.platform
-  const compiled = id === "cloudflare" ? choose(directory, found, { ...options, workerd: [...needs] }) : handler
+  const others = found.filter((each) => each !== handler.platform)
+  const compiled = id === "cloudflare"
+    ? choose(directory, [handler.platform, ...others], { ...options, workerd: [...needs] })
+    : handler
   if (compiled.draft.fields.workerd !== undefined) return compiled
   if (runtime === undefined) return handler
   throw fileError(

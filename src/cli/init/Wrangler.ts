@@ -239,7 +239,7 @@ const addWorker = (draft: Draft, file: string, { get }: Worker): void => {
 }
 
 export const open = (draft: Draft, file: string) => {
-  const isConfigured = file.startsWith("wrangler.")
+  const isConfigured = /\.(?:jsonc?|toml)$/.test(file) && file !== "package.json"
   const isScript = Platforms.isWorkerScript(file)
   const root = isConfigured ? draft.read(file) : draft.ledger.open(file, isScript ? { main: file } : {})
   for (const [name] of root.at("env").entries()) draft.stages.add(name)

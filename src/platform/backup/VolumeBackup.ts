@@ -68,9 +68,8 @@ const save = Effect.fnUntraced(
       (digest) => Effect.map(read(digest), (bytes) => ({ digest, bytes })),
       { concurrency: 4 }
     )
-    const isLatest = problem !== null &&
-      (snapshot.at === record.snapshots[0]?.at ||
-        (snapshot.hasStaleBuckets === true && !record.snapshots.some(({ at }) => at === snapshot.at)))
+    const position = record.snapshots.findIndex(({ at }) => at === snapshot.at)
+    const isLatest = problem !== null && (position === 0 || (position === -1 && snapshot.hasStaleBuckets === true))
     return {
       saved: { ...saved, snapshot, problem, ...isLatest && { isLatest } },
       blobs: Stream.orDie(blobs),

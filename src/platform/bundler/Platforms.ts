@@ -114,6 +114,10 @@ const isIncidental = (directory: string, marker: string, isApp: boolean): boolea
     : isApp && (marker === "package.json" || marker.endsWith("/_worker.js")) &&
       !matches(Path.join(directory, "package.json"), /"start"\s*:\s*"[^"]*\bwrangler\b/)
 
+/** Another platform's configuration outweighs a script for Cloudflare. */
+const isIndirect = ({ id, marker }: Found): boolean =>
+  id === "cloudflare" && !/^(?:wrangler\.|functions\/)/.test(marker)
+
 /** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
@@ -124,7 +128,7 @@ export const find = (directory: string, { isApp }: { readonly isApp: boolean }):
         !(id === "cloudflare" && isIncidental(directory, marker, isApp)) &&
         (marker !== ".vercelignore" || (!isApp && isPlainSite(directory))) &&
         !(marker === ".gcloudignore" && isGoogleServer(directory))
-  )
+  ).sort((a, b) => Number(isIndirect(a)) - Number(isIndirect(b)))
 
 /** Lists the files that suggest a function project where `find` recognizes none, such as one in a subdirectory. */
 export const findOthers = (directory: string): ReadonlyArray<string> => {

@@ -30,6 +30,11 @@ it.each<[string, Projects.Files, object]>([
     ...scripts({ a: "wrangler pages deploy www" })
   }, { main: "www" }],
   ["a script that publishes the root", { ...built, ...scripts({ a: "wrangler pages deploy ." }) }, { static: "." }],
+  ["Netlify's configuration before a script", {
+    "index.html": "",
+    "netlify.toml": `build.publish = "www"`,
+    ...scripts({ a: "wrangler pages deploy ." })
+  }, { main: "www" }],
   ["a root without a rival", pages, { static: "." }],
   ["a root beside a build", built, asks],
   ["an unbuilt project", { ...pages, ...scripts({ build: "vite build" }), "functions/_middleware.js": "" }, asks],
