@@ -54,7 +54,9 @@ export const interval = async ({ bytes = 500, rounds = 3, ...options }) => {
   const inserts = range(100_000).map((id) => `INSERT INTO filler (id, body) VALUES (${id}, randomblob(${bytes}));\n`)
   Fs.writeFileSync(`${scratch}/seed.sql`, `CREATE TABLE filler (id INTEGER PRIMARY KEY, body);\n${inserts.join("")}`)
   const seeded = await shoal(1, "d1", "query", "hits", "--file", `${scratch}/seed.sql`)
-  console.log(`${seeded.text} in ${Math.round(seeded.ms)} ms`)
+  const { mb, pid } = processes(owner).find(({ command }) => command[0].endsWith("/workerd"))
+  const cpuMs = parseInt(Fs.readFileSync(`/proc/${pid}/schedstat`, "utf8")) / 1e6
+  console.log(`${seeded.text} in ${Math.round(seeded.ms)} ms; workerd: ${Math.round(cpuMs)} ms of CPU, ${Math.round(mb)} MB`)
 
   const all = []
   for (const every of ["1h", "1m"]) {
