@@ -3,11 +3,12 @@ import * as Machines from "./Machines.js"
 import * as Network from "./Network.js"
 import { network } from "./Rig.js"
 import { soak } from "./Soak.js"
+import * as Stateful from "./Stateful.js"
 import * as Visitors from "./Visitors.js"
 import { volume } from "./Volume.js"
 import { workerd } from "./Workerd.js"
 
-const scenarios = { ...Network, ...Machines, ...Visitors, soak, volume, workerd }
+const scenarios = { ...Network, ...Machines, ...Stateful, ...Visitors, soak, volume, workerd }
 const [name, ...pairs] = process.argv.slice(2)
 if (!(name in scenarios)) {
   console.error(`usage: npm run bench -- conditions ${Object.keys(scenarios).join("|")} [name=value...]`)

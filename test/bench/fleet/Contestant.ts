@@ -1,4 +1,4 @@
-/** Starts and saturates the servers that `spread` and `curve` compare. */
+/** Starts and saturates the servers that the scenarios compare. */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import { promisify } from "node:util"
@@ -72,7 +72,8 @@ export const verify = async ({ hasPorts, name, nodes }: Contestant, names: Reado
 
 export const load = async (
   contestant: Contestant,
-  { connections, functions, seconds }: Record<"connections" | "functions" | "seconds", number>
+  { connections, functions, seconds }: Record<"connections" | "functions" | "seconds", number>,
+  queries: ReadonlyArray<string> = ["q=1"]
 ): Promise<Sample> => {
   const { hasPorts = false, nodes, pids } = contestant
   // A thread of wrk calls one port.
@@ -87,8 +88,11 @@ export const load = async (
       threads = threads + 1
     end
     function init()
-      for i = 1, ${functions} do
-        all[i] = wrk.format("GET", "/function/f" .. (i - 1) .. "?q=1", { ["User-Agent"] = "wrk" })
+      math.randomseed(wrk.port)
+      local queries = { ${queries.map((query) => JSON.stringify(query)).join()} }
+      for i = 1, ${Math.max(functions, queries.length)} do
+        local path = "/function/f" .. (i % ${functions}) .. "?" .. queries[1 + i % #queries]
+        all[i] = wrk.format("GET", path, { ["User-Agent"] = "wrk" })
       end
     end
     function request() return all[math.random(#all)] end`

@@ -133,17 +133,25 @@ export interface DeployOptions {
   /** An empty string means no group. */
   readonly group?: string
   readonly node?: number
+  readonly options?: object
 }
 
 /** Deploys through the admin API, which saves a CLI start and a build for each function. */
-export const deploy = (service: string, code: string, { group = "", node = 0 }: DeployOptions = {}): Promise<Reply> => {
+export const deploy = (
+  service: string,
+  code: string,
+  { group = "", node = 0, options }: DeployOptions = {}
+): Promise<Reply> => {
   const bundle = Buffer.from(code).toString("base64")
   return admin(
     node,
     "/system/functions",
-    JSON.stringify({ service, bundle, ...group !== "" && { options: { group } } })
+    JSON.stringify({ service, bundle, options: group === "" ? options : { ...options, group } })
   )
 }
+
+/** The options that make a group fast. */
+export const tuning = { placement: "local", groupChecks: "sampled" }
 
 /** Deploys, and throws if that fails. */
 export const mustDeploy = async (service: string, code: string, options?: DeployOptions): Promise<void> => {

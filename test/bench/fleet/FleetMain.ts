@@ -6,10 +6,12 @@ import * as Curve from "./Curve.ts"
 import * as Density from "./Density.ts"
 import * as Growth from "./Growth.ts"
 import * as Hogs from "./Hogs.ts"
+import * as Light from "./Light.ts"
 import * as Policy from "./Policy.ts"
 import * as Realistic from "./realistic/Realistic.ts"
 import * as Spread from "./Spread.ts"
 import * as Starts from "./Starts.ts"
+import * as Stateful from "./Stateful.ts"
 import * as Trace from "./Trace.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
@@ -31,6 +33,8 @@ const formats: Readonly<Record<string, RegExp>> = {
   steps: new RegExp(`^(?!.*upgrade.*upgrade)${step}(,${step})*$`),
   driver: /^(in-place|processes)$/,
   kind: /^(handler|app|command)$/,
+  kinds: /^(plain|read|write)(,(plain|read|write))*$/,
+  tuned: /^[01]$/,
   root: /^[01]$/,
   handler: /^(trivial|hono)$/,
   group: /./,
@@ -52,6 +56,8 @@ const scenarios = new Map([
   ["policy", async () => Policy.run(parse(Policy.defaults))],
   ["starts", () => Starts.run(parse(Starts.defaults))],
   ["spread", () => Spread.run(parse(Spread.defaults))],
+  ["stateful", () => Stateful.run(parse(Stateful.defaults))],
+  ["light", () => Light.run(parse(Light.defaults))],
   ["curve", () => Curve.run(parse(Curve.defaults))],
   ["density", () => Density.run(parse(Density.defaults))],
   ["growth", () => Growth.run(parse(Growth.defaults))],

@@ -29,8 +29,8 @@ const serve = async (file: string, node: number, argument: string): Promise<numb
 const stop = (pids: ReadonlyArray<number>) => (): void => Store.signal(pids.flatMap(ProcessTree.pids), "SIGKILL")
 
 /** A primary and two replicas, which all sync a write before it is acknowledged. */
-export const valkey = async (node: number, keys: number): Promise<Contestant & Disposable> => {
-  const servers = await Fleet.inTurn([0, 1, 2], async (index) => {
+const startValkey = (): Promise<ReadonlyArray<number>> =>
+  Fleet.inTurn([0, 1, 2], async (index) => {
     const directory = Fs.mkdtempSync(`${Fleet.scratch}/valkey-`)
     const pid = launch(
       "valkey-server",
@@ -43,6 +43,27 @@ export const valkey = async (node: number, keys: number): Promise<Contestant & D
     await waitUntil("Valkey starts", () => Fs.existsSync(`${directory}/appendonlydir`))
     return pid
   })
+
+/** Serves the functions from one process for each node, with Valkey. Returns all process IDs. */
+export const hono = async (
+  nodes: ReadonlyArray<number>,
+  functions: ReadonlyMap<string, string>
+): Promise<ReadonlyArray<number>> => {
+  const directory = Fs.mkdtempSync(`${Fleet.scratch}/handlers-`)
+  for (const [name, code] of functions) Fs.writeFileSync(`${directory}/${name}.mjs`, code)
+
+  const servers = await startValkey()
+  const callers = await Fleet.inTurn(nodes, async (node) => {
+    const { port } = new URL(Fleet.urlOf(node))
+    const pid = launch(process.execPath, [`${process.env["BASELINES"]}/hono.js`, port, `${valkeyPort}`, directory])
+    await waitUntil("the server listens", async () => (await Fleet.request(node, "/function/f0?kind=plain")).status > 0)
+    return pid
+  })
+  return [...servers, ...callers]
+}
+
+export const valkey = async (node: number, keys: number): Promise<Contestant & Disposable> => {
+  const servers = await startValkey()
   const caller = await serve("valkey.js", node, `${valkeyPort}`)
   const clocks = () => ({ callers: treeMicros([caller]), servers: treeMicros(servers) })
   return { name: "Valkey", nodes: [node], keys, clocks, [Symbol.dispose]: stop([caller, ...servers]) }
