@@ -120,6 +120,15 @@ export const Direct = Schema.Struct(
       false
     ),
     group: field(stored.group, "Shares an instance with the other handlers in this [group](groups.md).", "group"),
+    groupChecks: field(
+      stored.groupChecks,
+      "How often its group [checks shared objects](groups.md#make-a-group-fast).",
+      "groupChecks",
+      { text: "strict" }
+    ),
+    placement: field(stored.placement, "Selects [where it runs](scaling.md#local-placement).", "placement", {
+      text: "auto"
+    }),
     jobs: field(Jobs, "The settings of [background jobs](jobs.md#retries-and-dead-letters)."),
     keepPrefix: field(
       Schema.Boolean,

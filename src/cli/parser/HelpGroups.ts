@@ -18,7 +18,7 @@ const functionFlags: Groups = {
   "KEEPING SETTINGS": "environment keep keep-env replace save",
   RUNTIME: "runtime type spa start-script external startup-timeout shutdown-grace detach-volume accept-route",
   REQUESTS: "timeout body buffering keep-prefix affinity",
-  SCALING: "concurrency instances min-instances single-instance idle group",
+  SCALING: "concurrency instances min-instances single-instance placement idle group group-checks",
   "RELEASE COMMAND AND BACKGROUND PROCESSES": "release release-timeout process scale procfile no-web",
   "CANARY ROLLOUT": "share hold calls by-hand deadline",
   SCHEDULES: "schedule timezone schedule-path schedule-command missed missed-window overlap",

@@ -12,6 +12,7 @@ import type * as Schemas from "../api/Schemas.ts"
 import { Catalog, type Deployment, type Staged, type Stamp } from "../catalog/Catalog.ts"
 import { AdminDomain } from "../domains/AdminDomain.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as LocalPlacement from "../functions/options/LocalPlacement.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
@@ -132,6 +133,8 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
   yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
+  const conflict = LocalPlacement.findConflict(name, request.options)
+  if (conflict !== undefined) return yield* Effect.fail(AdminError.badRequest(conflict))
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   yield* GroupDeploy.authorize(grant, request)
   yield* KvDeploy.authorize(grant, request)

@@ -172,3 +172,36 @@ describe.runIf(process.platform === "linux")("An optional stop", () => {
     expect(cluster.warm.size).toBe(0)
   })
 })
+
+describe.runIf(process.platform === "linux")("Local placement", () => {
+  const local: Link.Version = { ...Fakes.manifestOf("local"), options: { placement: "local" } }
+
+  it("keeps a copy on each node that gets calls, for which no call waits", async () => {
+    await using cluster = await start(3, { functions: [local, plain] })
+    for (let round = 0; round < 12; round++) {
+      for (const via of ["n1", "n2", "n2"]) for (const name of ["local", "plain"]) await cluster.call(name, via)
+      await cluster.clock.advance(20_000)
+    }
+    expect([cluster.hostsOf("local").toSorted(), cluster.hostsOf("plain").length]).toEqual([["n1", "n2"], 1])
+    expect((await cluster.call("local", "n2")).headers["x-shoal-node"]).toBe("n2")
+    expect([cluster.failures, cluster.waited.size]).toEqual([[], 0])
+  })
+
+  it("gives way before an idle function, and does not return to a full node", async () => {
+    const large = Fakes.manifestOf("large")
+    const apps = Object.fromEntries(["local", "timer", "large"].map((name) => [name, { mb: 300, startMs: 500 }]))
+    await using cluster = await WarmCluster.start(2, { functions: [local, timer, large], apps, totalMb: 1000 })
+    await cluster.deploy(local, "n1")
+    await cluster.deploy(timer, "n2")
+    await cluster.clock.advance(6000)
+    const stop = cluster.visit(["local"], 500)
+    await cluster.clock.advance(20_000)
+    expect(cluster.hostsOf("local")).toHaveLength(2)
+
+    await cluster.deploy(large, "n2")
+    await cluster.clock.advance(minute)
+    await stop()
+    expect(["local", "timer", "large"].map((name) => cluster.hostsOf(name))).toEqual([["n1"], ["n2"], ["n2"]])
+    expect([cluster.starts, cluster.failures]).toEqual([4, []])
+  })
+})

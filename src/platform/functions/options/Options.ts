@@ -83,6 +83,10 @@ export const Options = Schema.Struct({
   singleInstance: Schema.optionalKey(Schema.Literal(true)),
   /** Handlers with the same group share an instance on each node. */
   group: Schema.optionalKey(Group),
+  /** With `sampled`, a group looks less often for the version's changes to shared objects. Added in 0.9.0. */
+  groupChecks: Schema.optionalKey(Schema.Literals(["strict", "sampled"])),
+  /** With `local`, each node that gets calls for the version starts an instance. Added in 0.9.0. */
+  placement: Schema.optionalKey(Schema.Literals(["auto", "local"])),
   /** The path that an instance must answer with a 2xx or 3xx status. */
   health: Schema.optionalKey(Health),
   /** How long an instance may take to start and pass its health check. */

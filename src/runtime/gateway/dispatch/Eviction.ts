@@ -91,7 +91,9 @@ export class Eviction {
 
   /** The instances that run only because nothing needs their room. */
   get expired(): { readonly instances: number; readonly mb: number } {
-    const pools = [...this.#cluster.pools.values()].filter(({ slots }) => slots.some(({ isLingering }) => isLingering))
+    const pools = [...this.#cluster.pools.values()].filter(({ locality, slots }) =>
+      locality.isSpare || slots.some(({ isLingering }) => isLingering)
+    )
     const expired = this.#listIdle(pools).filter(({ isExpired }) => isExpired)
     return { instances: expired.length, mb: totalMb(expired) }
   }
@@ -232,7 +234,7 @@ export class Eviction {
       slot,
       usage: pool.usage,
       sizeMb: slot.instance.memoryMb ?? Executor.guessMemoryMb(pool.manifest),
-      isExpired: slot.isLingering,
+      isExpired: slot.isLingering || pool.locality.isSpare,
       isLast: pool.slots.length === 1 && pool.stage === "current"
     }
   }
@@ -304,7 +306,12 @@ export class Eviction {
     const { executor: { isFull, limit: { cause, max, remedy } }, link, log, metrics, now } = this.#options
     if (pool.parked === slot) return pool.stopIfIdle(slot, "evicted to make room for another function")
     const warm = WarmSet.describe(pool, now())
-    if (!await pool.stopIfIdle(slot, isExpired ? "idle" : "evicted to make room for another function")) return false
+    if (
+      !await pool.stopIfIdle(
+        slot,
+        isExpired && !pool.locality.isSpare ? "idle" : "evicted to make room for another function"
+      )
+    ) return false
     Bounded.set(this.#displaced, warm.version, { warm, at: now() }, maxDisplaced)
     if (isExpired) return true
     this.#evictedAt = now()

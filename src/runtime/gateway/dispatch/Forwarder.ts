@@ -123,12 +123,14 @@ export class Forwarder {
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
   }
 
-  /** Starts an instance in the background if calls keep crossing a slow link. Sessions and WebSockets often rely on one
-   * process's memory, so they are never split just to save time. */
+  /** Starts an instance in the background if `Locality` asks for one. Sessions and WebSockets often rely on one process's
+   * memory, so they are not split just to save time, unless the deploy has chosen that. */
   #followVisitors({ info, pool }: Call, distanceMs: number, now: number): void {
     pool.hasWebSockets ||= info.upgrade === true
-    if (!pool.locality.forwarded(distanceMs, now) || pool.isSticky || pool.hasWebSockets) return
-    if (this.canaries === undefined) void pool.warmTo(1, "distance")
+    if (!pool.locality.forwarded(distanceMs, now) || pool.isSticky || this.canaries !== undefined) return
+
+    if (pool.locality.isLocal) pool.startSpare()
+    else if (!pool.hasWebSockets) void pool.warmTo(1, "distance")
   }
 
   #onOpen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream | undefined): void {

@@ -12,6 +12,7 @@ import { lingerMs } from "./KeepWarm.ts"
  * - `check`: a deploy warms up further nodes, or a restarted node proves that the version still starts.
  * - `spread`: a node has picked this one to take some of the calls.
  * - `distance`: the visitors are far from the other instances.
+ * - `local`: the version has local placement, and its visitors call this node.
  * - `minimum`: this node has a share of `minInstances`.
  * - `schedule`: a run is about to be due.
  * - `replacement`: a running instance needs a successor at once.
@@ -23,6 +24,7 @@ export type StartReason =
   | "check"
   | "spread"
   | "distance"
+  | "local"
   | "minimum"
   | "schedule"
   | "replacement"
@@ -85,6 +87,7 @@ const prevents: Readonly<Record<StartReason, ReadonlyArray<Obstacle>>> = {
   check: ["stopped", "draining"],
   spread: ["stopped", "draining", "standby"],
   distance: ["stopped", "replaced", "draining", "pinned"],
+  local: ["stopped", "replaced", "draining", "pinned"],
   minimum: ["stopped", "removed", "draining", "standby"],
   schedule: ["stopped", "replaced", "draining", "pinned", "own-idle"],
   replacement: ["stopped", "removed", "standby"],

@@ -60,7 +60,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly rules: Lifetime.Rules
   readonly balancer: Balancer
-  readonly locality = new Locality()
+  readonly locality: Locality
   /** True if `StickyRouting` routes the version's calls. */
   readonly isSticky: boolean
   /** WebSockets and long-lived streams that pass through this node, including pending handshakes. */
@@ -95,6 +95,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     super(manifest, owner)
     this.#owner = owner
+    this.locality = new Locality(manifest.options?.placement)
     this.isSticky = this.isPinned || manifest.options?.affinity !== undefined
     this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits, 0)
     this.policy = ScalingPolicy.make(owner.now())
@@ -263,6 +264,15 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (this.#needsInstance()) void this.start({ reason: "call" })
   }
 
+  /** Starts an instance in spare room, for local placement. Calls go to other nodes until it is ready. */
+  startSpare(): void {
+    if (this.slots.length + this.starting > 0 || !this.admits("local")) return
+    if (this.parked === undefined && !(this.canStart() && this.#owner.eviction.offers("spare", this.manifest))) return
+
+    this.locality.isSpare = true
+    void this.startInBackground(1, "local", "spare")
+  }
+
   /** Stops sending calls to up to `count` instances, and returns them. Each stops once it is idle. */
   shrink(count: number): ReadonlyArray<Slot> {
     const active = this.slots.filter(({ use }) => use === "serving")
@@ -419,6 +429,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     // Only the first queued call reports the start as its own. The others count as warm.
     const [first] = this.queue
     if (first !== undefined) {
+      this.locality.isSpare = false
       first.start = instance.start
       first.initMs = instance.initMs
       if (this.slots.length === 1) this.#owner.onColdStart(this.manifest)

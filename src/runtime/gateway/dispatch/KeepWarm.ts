@@ -73,7 +73,7 @@ export const isBusy = ({ gapMs, usedAt, uses }: Usage, now: number): boolean =>
 export interface Candidate {
   readonly usage: Usage
   readonly sizeMb: number
-  /** True if the instance has outlived its idle timeout, or its version gets no more calls. */
+  /** True if the instance has outlived its idle timeout, only saves a hop, or its version gets no more calls. */
   readonly isExpired: boolean
   /** True if the function would be cold on this node without it. */
   readonly isLast: boolean

@@ -8,7 +8,6 @@
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
-import { slowHopMs } from "../dispatch/Locality.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"
 import { rank } from "../dispatch/ScalingPolicy.ts"
 import type { Slot } from "../dispatch/Slot.ts"
@@ -95,6 +94,7 @@ export class Copies {
     }
     next.isSole = others.length === 0
     if (next.isSole) this.#originals.add(slot)
+    pool.locality.isSpare &&= !next.isSole
     if (next.isSole || this.#isSuspended || this.#isJustified(pool, slot, period, others)) return
     next.strikes = period.strikes + 1
     const isPreferred = others.every(({ id }) => rank(version, id) < rank(version, self))
@@ -125,7 +125,9 @@ export class Copies {
     const isLoaded = pool.slots.length + pool.starting + pool.queue.size > 1 ||
       utilization >= Math.min(WarmSet.lightLoad, maxUtilization / (others.length + 1)) ||
       calls * 1000 / (now() - period.since) >= busyCallsPerSecond
-    return isChanging || isLoaded || (calls > 0 && others.every(({ id }) => peers.distanceMs(id) >= slowHopMs))
+    const { locality } = pool
+    const isNearVisitors = calls > 0 && others.every(({ id }) => locality.isWanted(peers.distanceMs(id)))
+    return isChanging || isLoaded || isNearVisitors || locality.isLocal
   }
 
   async #stopIfHarmless(pool: Pool, slot: Slot): Promise<void> {

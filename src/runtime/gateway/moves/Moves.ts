@@ -10,7 +10,6 @@ import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
-import { slowHopMs } from "../dispatch/Locality.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"
 import type { Slot } from "../dispatch/Slot.ts"
 import * as Hop from "../forward/Hop.ts"
@@ -233,7 +232,7 @@ export class Moves {
   /** Whether a move for the sake of balance would cost nothing. */
   async #isFree(pool: Pool, to: string): Promise<boolean> {
     const { now, peers } = this.#options
-    const isNearVisitors = peers.distanceMs(to) >= slowHopMs && now() - pool.balancer.calledAt < visitedMs
+    const isNearVisitors = pool.locality.isWanted(peers.distanceMs(to)) && now() - pool.balancer.calledAt < visitedMs
     const isUnused = () => pool.queue.size + pool.starting === 0 && !pool.isHeld(now())
     if (pool.slots.length === 0 || isNearVisitors || !isUnused()) return false
     const countCalls = () => pool.slots.reduce((sum, { calls }) => sum + calls, 0)

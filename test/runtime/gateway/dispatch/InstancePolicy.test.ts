@@ -48,6 +48,7 @@ describe("InstancePolicy", () => {
     check: "stopped draining left",
     spread: "standby stopped draining left",
     distance: "pinned standby stopped replaced removed draining left",
+    local: "pinned standby stopped replaced removed draining left",
     minimum: "standby stopped removed draining left",
     schedule: "ownIdle pinned standby stopped replaced removed draining left pastOwnIdle",
     replacement: "standby stopped removed",
