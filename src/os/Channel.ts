@@ -5,6 +5,7 @@
  * must be plain data that `structuredClone` accepts. They may contain secrets, so they must never be logged.
  *
  * Invariants: M5 (pending requests, and the messages that wait for a handler, are bounded). */
+import type { MessagePort } from "node:worker_threads"
 import * as Clock from "./Clock.ts"
 
 /** Declares a method that has no response. */
@@ -65,7 +66,7 @@ export type Message =
   | readonly [kind: "read", id: number]
   | readonly [kind: "batch", messages: ReadonlyArray<Message>]
 
-type Transfer = Array<ArrayBuffer> | undefined
+type Transfer = Array<ArrayBuffer | MessagePort> | undefined
 type Post = (message: Message, transfer?: Transfer) => void
 type Untyped = Record<"result" | "chunk" | "reason", unknown>
 

@@ -1,4 +1,5 @@
 /** The methods that a node's gateway and its control plane offer each other. Admin bodies may contain secrets. */
+import type { MessagePort } from "node:worker_threads"
 import type { Channel, Notification, Request } from "../../os/Channel.ts"
 import type { CallHistogram } from "./protocol/CallHistogram.ts"
 import type { CallSample } from "./protocol/CallSample.ts"
@@ -10,7 +11,7 @@ import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
 import type { UnsavedData } from "./UnsavedData.ts"
 
-/** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`, and `Kv` handles `kv`. */
+/** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`, and `Kv` handles `kv` and `kvPort`. */
 export interface ControlApi {
   /** Looks up where a version is warm. If it runs nowhere, the lookup also requests its start lease. */
   readonly locate: Request<string, { readonly nodes: ReadonlyArray<Link.NodeRef>; readonly lease: Link.Lease }>
@@ -38,6 +39,8 @@ export interface ControlApi {
   readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | { readonly shortfall?: JobLink.Shortfall | undefined }>
   /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
   readonly kv: Request<KvLink.Operation, KvLink.Result | KvLink.Oversized>
+  /** Passes a port to the database thread, which answers each `LeasedRead` on it. The port closes with that thread. */
+  readonly kvPort: Notification<MessagePort>
   /** Records that this node has a running instance of a version, and releases the start lease. */
   readonly started: Notification<string>
   /** Removes this node's route after a version's last instance stops. */
@@ -73,6 +76,8 @@ export interface GatewayApi {
   readonly view: Notification<{ readonly epoch: number; readonly members: ReadonlyArray<Link.Member> }>
   /** The whole catalog is sent in batches at startup, followed by incremental updates. */
   readonly catalog: Notification<Link.Functions>
+  /** Renews or revokes the lease on this node's copy of the key-value store. `KvServer` handles it. */
+  readonly kvLease: Notification<KvLink.Lease | undefined>
   /** Responds once all earlier notifications have been applied. */
   readonly sync: Request<void, true>
   /** Starts a version, sends the result as a chunk, and keeps the instance until the request is canceled. The instance

@@ -9,6 +9,7 @@ import * as Batcher from "../jobs/store/Batcher.ts"
 import { download, type Request, type Route, unavailable } from "./engine/Engine.ts"
 import type * as S from "./KvSchemas.ts"
 import * as Paths from "./Paths.ts"
+import { Pipeline } from "./Pipeline.ts"
 import * as Primary from "./Primary.ts"
 import type { StoreView } from "./StoreView.ts"
 
@@ -80,16 +81,20 @@ const putLarge = Effect.fnUntraced(function*(
   return unavailable("its holders keep changing")
 })
 
-interface QueueOptions<A> {
+interface QueueOptions<A> extends Pick<Batcher.Options<A, S.Result, KvLink.Failure>, "gather" | "isPipelined"> {
   readonly sizeOf: (operation: A) => number
   readonly run: (operations: ReadonlyArray<A>, since: number) => Effect.Effect<ReadonlyArray<S.Result>, KvLink.Failure>
 }
 
 /** Operations time out only for lack of progress. If their wait in a moving queue counted, every batch of a long queue
  * would be sent just before its deadline, and be applied after its callers had been told that it failed. */
-const makeQueue = <A>({ fork, now }: Pick<StoreView, "fork" | "now">, { run, sizeOf }: QueueOptions<A>): Queue<A> => {
+const makeQueue = <A>(
+  { fork, now }: Pick<StoreView, "fork" | "now">,
+  { run, sizeOf, ...rest }: QueueOptions<A>
+): Queue<A> => {
   let progressAt = now()
   return Batcher.make({
+    ...rest,
     fork,
     overflow: () => KvLink.failure("overloaded", "too many operations are waiting"),
     sizeOf: ({ operation }) => sizeOf(operation),
@@ -108,16 +113,32 @@ const makeQueue = <A>({ fork, now }: Pick<StoreView, "fork" | "now">, { run, siz
   })
 }
 
+const makeWrites = (store: Pick<StoreView, "fork" | "now">, route: Route, id: string): Queue<S.Write> => {
+  const pipeline = new Pipeline(id, store.now)
+  let attempts = 0
+
+  const run: QueueOptions<S.Write>["run"] = (writes, since) => {
+    const flight = pipeline.begin(writes.reduce((sum, write) => sum + Primary.sizeOf(write), 0))
+    const { number, session } = flight
+    const sent = route("write", (engine, pass) => {
+      pipeline.engine = engine
+      const submit = engine.send({ kind: "write", since }, (term) => {
+        const submission = { session, number, writes, pass, attempt: ++attempts, after: pipeline.predecessorOf(flight) }
+        return (peer) => peer.KvWrite({ term, hops: 1, submission })
+      })
+      // A move may have changed the engine since the submission left.
+      return engine.keepsOrder() ? submit : Effect.andThen(pipeline.awaitFront(flight), submit)
+    })
+    return Effect.onExit(sent, () => Effect.asVoid(pipeline.end(flight)))
+  }
+  return makeQueue(store, { run, sizeOf: Primary.sizeOf, gather: pipeline.awaitTurn, isPipelined: true })
+}
+
 /** `session` must be unique. */
 export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, session: string): Client => {
   const send: Send = (kind, request, since = store.now()) =>
-    route(kind, (engine, pass) => {
-      sessionLength = engine.sessionLength
-      return engine.send({ kind, since }, (term) => request(term, pass))
-    })
-  const counts = { submissions: 0, attempts: 0, blobs: 0 }
-  let sessionLength = Infinity
-  let suffix = ""
+    route(kind, (engine, pass) => engine.send({ kind, since }, (term) => request(term, pass)))
+  let blobs = 0
 
   const makeReads = (): Queue<KvLink.Read> =>
     makeQueue(store, {
@@ -126,18 +147,7 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
     })
   // Listings are costly, so they do not queue ahead of single keys.
   const reads = { Get: makeReads(), List: makeReads() }
-  const writes: Queue<S.Write> = makeQueue(store, {
-    sizeOf: Primary.sizeOf,
-    run: (operations, since) => {
-      const number = ++counts.submissions
-      if (number % sessionLength === 0) suffix = `+${number}`
-      const batch = { session: session + suffix, number, writes: operations }
-      return send("write", (term, pass) => {
-        const submission = { ...batch, pass, attempt: ++counts.attempts }
-        return (peer) => peer.KvWrite({ term, hops: 1, submission })
-      }, since)
-    }
-  })
+  const writes = makeWrites(store, route, session)
 
   const toResult = <A>(exit: Exit.Exit<A, KvLink.Failure>): A | KvLink.Failure =>
     Exit.isSuccess(exit) ? exit.value : Option.getOrElse(Cause.findErrorOption(exit.cause), () => {
@@ -163,7 +173,7 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
     ) {
       return writes.post({ operation, caller, since: store.now() }, finish)
     }
-    const put = putLarge(send, operation, `${session}.${++counts.blobs}`, (write) => submit(writes, write))
+    const put = putLarge(send, operation, `${session}.${++blobs}`, (write) => submit(writes, write))
     store.fork(Effect.map(Effect.exit(put), finish))
   }
 }

@@ -100,6 +100,13 @@ export class Contacts {
     return 2 * (leases.length + 1) > counted.length + 1
   }
 
+  /** When `hasLease` becomes false, unless another response arrives. It looks at most `leaseMs` ahead. */
+  leaseEnd(others: ReadonlyArray<Layout.Seat>, term: number, now: number): number {
+    const expiries = others.flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
+      .flatMap(({ answeredAt, askedAt }) => [answeredAt + leaseMs, askedAt + leaseMs])
+    return Math.min(now + leaseMs, ...[now, ...expiries].filter((at) => at >= now && !this.hasLease(others, term, at)))
+  }
+
   /** Whether gossip agrees that the holders which could know of a later term cannot be asked. */
   isCutOff(others: ReadonlyArray<Layout.Seat>, term: number, now: number, isAlive: (node: string) => boolean): boolean {
     return others.every(({ copy, node }) => {

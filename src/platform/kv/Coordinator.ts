@@ -35,6 +35,7 @@ interface Memory {
 /** A holder that is silent for this long is left out. */
 const surveyTimeoutMs = 4000
 const suspectTimeoutMs = 2000
+const suspectPollMs = 100
 const salvageTimeoutMs = 600_000
 const redialMs = 500
 const candidatesPerRound = 6
@@ -46,12 +47,16 @@ const slowForMs = 3_600_000
 
 const randomId = Effect.map(Random.nextIntBetween(0, 36 ** 8), (number) => number.toString(36))
 
-/** Gossip or the election may already have waited for the node. */
-const timeoutOf = ({ view }: StoreView.StoreView, node: string): number =>
-  node === view.lost || !StoreView.isAlive(view, node) ? suspectTimeoutMs : surveyTimeoutMs
+/** Ends the wait for a node early once gossip or the election has lost it too. */
+const giveUp = Effect.fnUntraced(function*(store: StoreView.StoreView, node: string): Effect.fn.Return<never, KvError> {
+  yield* Effect.sleep(suspectTimeoutMs)
+  while (node !== store.view.lost && StoreView.isAlive(store.view, node)) yield* Effect.sleep(suspectPollMs)
+  return yield* new KvError({ reason: "unreachable", message: `cannot reach ${node}: timed out` })
+})
 
 const ask = (store: StoreView.StoreView, responses: Responses, node: string, began: number): Effect.Effect<unknown> =>
-  store.call(node, (peer) => peer.KvReport({}), { timeoutMs: timeoutOf(store, node) }).pipe(
+  store.call(node, (peer) => peer.KvReport({}), { timeoutMs: surveyTimeoutMs }).pipe(
+    Effect.raceFirst(giveUp(store, node)),
     // A crash first closes the connection. Only a refused one proves the exit, and spares the wait for a lease.
     Effect.retry({ times: 2, while: ({ reason }) => reason === "unreachable" && store.now() < began + redialMs }),
     Effect.map(({ storeTime, wallTime, ...report }) => {

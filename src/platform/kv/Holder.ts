@@ -21,6 +21,7 @@ export interface Options extends Omit<Parts, "now"> {
 
 export interface Service {
   readonly handlers: Omit<Handlers, "KvReview" | "KvProbe">
+  readonly watch: Pick<Watch, "lease" | "renewed">
   /** The node that would now serve a request to these handlers. */
   readonly serverOf: (kind: Timing["kind"]) => string | undefined
 }
@@ -311,5 +312,5 @@ export const make = Effect.fnUntraced(function*(
       ),
     ...passThrough(local)
   }
-  return { handlers, serverOf: (kind) => serverOf(holder, kind) }
+  return { handlers, watch, serverOf: (kind) => serverOf(holder, kind) }
 })

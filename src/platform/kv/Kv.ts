@@ -36,7 +36,7 @@ export class Kv extends Context.Service<Kv, {
 }>()("shoal/kv/Kv") {}
 
 export interface Options {
-  readonly link: Pick<GatewayLink, "handle">
+  readonly link: Pick<GatewayLink, "handle" | "notify">
   readonly maxBytes?: number | undefined
 }
 
@@ -45,16 +45,28 @@ const withNode = Lazy.fromImport(() => import("./KvNode.ts"))
 export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): Layer.Layer<Kv, never, Requirements> =>
   Layer.effect(Kv)(Effect.gen(function*() {
     const catalog = yield* Catalog
-    const { hasCopy } = yield* KvDisk
+    const { connect, hasCopy } = yield* KvDisk
     const fork = yield* FiberSet.makeRuntime()
     let isLeaving = false
     let loaded: KvNode | undefined
+    // Until its first operation, the gateway has no handler for leases.
+    let isLinked = false
+    const onLease = (lease: KvLink.Lease | undefined): void => isLinked ? link.notify("kvLease", lease) : undefined
     const node = yield* Lazy.make(
-      Effect.map(withNode(({ make }) => make({ maxBytes, isLeaving: () => isLeaving })), (made) => loaded = made)
+      Effect.map(
+        withNode(({ make }) => make({ maxBytes, onLease, isLeaving: () => isLeaving })),
+        (made) => loaded = made
+      )
     )
     const post: KvNode["post"] = (...call) =>
       loaded ? loaded.post(...call) : void fork(Effect.map(node.get, (found) => found.post(...call)))
-    link.handle({ kv: (operation, reply) => post(operation, reply.end, reply) })
+    link.handle({
+      kv: (operation, reply) => {
+        isLinked = true
+        post(operation, reply.end, reply)
+      },
+      kvPort: connect
+    })
     if (hasCopy()) node.start()
     const isRecorded = Effect.map(catalog.value(Layout.kind, Layout.recordName), Option.isSome)
     const exists = Effect.map(isRecorded, (yes) => yes || node.isStarted())

@@ -47,6 +47,10 @@ export interface KvNode {
   readonly adopt: (dataDir: string) => Effect.Effect<void>
 }
 
+export interface Options extends Pick<Holder.Options, "isLeaving" | "maxBytes"> {
+  readonly onLease: (lease: KvLink.Lease | undefined) => void
+}
+
 export type Requirements = Catalog | ClusterManager | KvDisk | Peers | Sealing
 
 const recordIntervalMs = 1000
@@ -109,8 +113,22 @@ const handOver = Effect.fnUntraced(function*(store: StoreView.StoreView) {
   yield* Effect.logInfo("no other node took over the key-value store; keep this node's data directory")
 })
 
+/** Keeps the gateway's lease up to date. It revokes the lease as soon as this node hears of a later term. */
+const renewLease = Effect.fnUntraced(function*(
+  { record, store }: Engines.Engines,
+  { watch }: Holder.Service,
+  onLease: Options["onLease"]
+) {
+  while (true) {
+    const { engine, pass } = yield* record
+    const lease = engine === "embedded" ? watch.lease : undefined
+    onLease(lease && { ...lease, pass })
+    yield* Effect.raceFirst(watch.renewed.await, store.superseded(store.known))
+  }
+})
+
 export const make = Effect.fnUntraced(function*(
-  options: Pick<Holder.Options, "isLeaving" | "maxBytes">
+  options: Options
 ): Effect.fn.Return<KvNode, never, Requirements | Scope.Scope> {
   const own = yield* Deferred.make<Handlers>()
   const store = yield* StoreView.make(Deferred.await(own))
@@ -138,6 +156,7 @@ export const make = Effect.fnUntraced(function*(
   const route = Engines.makeRoute(engines)
   yield* Deferred.succeed(own, handlers)
   yield* Supervisor.fork(engines)
+  yield* Background.fork("key-value lease", renewLease(engines, holder, options.onLease))
   const watched = KvHealth.watch(engines, Client.make(store, route, store.view.bootId.toString(36)))
   yield* Background.fork("key-value health", watched.run)
   return {

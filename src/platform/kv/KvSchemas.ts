@@ -137,12 +137,14 @@ export const Result = Schema.Union([
 ])
 export type Result = typeof Result.Type
 
-/** A process sends one submission at a time. A retry has the same `number`, and a higher `attempt`. */
+/** A session sends one submission at a time. A retry has the same `number`, and a higher `attempt`. */
 export const Submission = Schema.Struct({
   session: Schema.String,
   pass: Schema.String,
   number: Schema.Finite,
   attempt: Schema.Finite,
+  /** The submission that must take effect first. Since feature level 7. */
+  after: Schema.optional(Schema.Struct({ session: Schema.String, number: Schema.Finite })),
   writes: Schema.Array(Write)
 })
 export type Submission = typeof Submission.Type

@@ -56,6 +56,8 @@ export class Primary {
   readonly #rooms = new Map<string, number>()
   /** The latest attempt of each session. An earlier one has been abandoned, and must not take effect. */
   readonly #attempts = new Map<string, number>()
+  /** The latest submission of each session that this term has answered. */
+  readonly #answered = new Map<string, number>()
   /** The number of parts of each blob that every holder has. */
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
   /** The waiting submissions whose callers have given up. */
@@ -64,7 +66,7 @@ export class Primary {
   /** A complete copy that must accept an unverified primary's batches before an incomplete one gets them. */
   #voucher: Seat | undefined
   readonly #gathering: Gathering
-  readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result> | undefined, KvError>
+  readonly #batcher: Batcher.Batcher<Submission, Exit.Exit<ReadonlyArray<Result>, KvError>, KvError>
 
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
@@ -74,10 +76,17 @@ export class Primary {
       // A failure has ended the term, which the batch then reports.
       gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#awaitVoucher()), this.#gathering.await)),
       run: (submissions) => {
-        const wanted = submissions.filter((submission) => !this.#abandoned.has(submission))
+        const wanted = this.#select(submissions)
         return Effect.map(this.#write(wanted), ({ results }) => {
           this.#gathering.answer(wanted.length)
-          return submissions.map((submission) => results[wanted.indexOf(submission)])
+          return submissions.map((submission) => {
+            const at = wanted.indexOf(submission)
+            if (results[at] === undefined) {
+              return Exit.fail(at < 0 ? stale("an earlier write is still waiting") : closed())
+            }
+            Bounded.set(this.#answered, submission.session, submission.number, maxTracked)
+            return Exit.succeed(results[at])
+          })
         })
       },
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
@@ -169,6 +178,19 @@ export class Primary {
     }))
   }
 
+  /** Leaves out the submissions that were abandoned, and those that would overtake their predecessor. The gate could
+   * refuse a predecessor with another pass. */
+  #select(submissions: ReadonlyArray<Submission>): ReadonlyArray<Submission> {
+    const selected: Array<Submission> = []
+    for (const submission of submissions) {
+      const { after, pass } = submission
+      const isNext = after === undefined || (this.#answered.get(after.session) ?? 0) >= after.number ||
+        selected.some((each) => each.session === after.session && each.number === after.number && each.pass === pass)
+      if (isNext && !this.#abandoned.has(submission)) selected.push(submission)
+    }
+    return selected
+  }
+
   /** Without submissions, it sweeps. */
   #write(submissions: ReadonlyArray<Submission>) {
     return this.exclusively(Effect.suspend(() => {
@@ -201,10 +223,7 @@ export class Primary {
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
-      this.#batcher.post(
-        submission,
-        (exit) => resume(Effect.filterOrFail(exit, (results) => results !== undefined, closed))
-      )
+      this.#batcher.post(submission, (exit) => resume(Effect.flatten(exit)))
       this.#gathering.add()
       return Effect.sync(() => void this.#abandoned.add(submission))
     })

@@ -1,6 +1,7 @@
 /** Pings the other holders once a second, and asks the master for a review when something is wrong. */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import type * as KvLink from "../functions/protocol/KvLink.ts"
 import { Contacts, leaseMs, type Response } from "./Contacts.ts"
 import * as Layout from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
@@ -16,6 +17,8 @@ export class Watch {
   readonly contacts: Contacts
   /** Starts the next round early. */
   readonly wake: Latch.Latch = Latch.makeUnsafe()
+  /** Releases its waiters whenever `lease` may have been extended. */
+  readonly renewed: Latch.Latch = Latch.makeUnsafe()
   readonly #store: StoreView.StoreView
   readonly #local: LocalCopy
   #roundAt = -Infinity
@@ -70,6 +73,15 @@ export class Watch {
       : undefined
   }
 
+  /** For how long this copy may serve reads without further news. A holder that is cut off or merging has to decide for
+   * each read. */
+  get lease(): Omit<KvLink.Lease, "pass"> | undefined {
+    const layout = this.readable
+    if (layout === undefined || this.#store.known?.diverged.length !== 0 || !this.#hasLease(layout)) return undefined
+    const until = this.contacts.leaseEnd(this.#others(Layout.voters(layout)), layout.term, this.#store.now())
+    return { term: layout.id, until, offset: this.contacts.offset ?? 0 }
+  }
+
   #ping({ copy, node }: Layout.Seat): Effect.Effect<void> {
     const store = this.#store
     const askedAt = store.now()
@@ -99,6 +111,7 @@ export class Watch {
     const others = this.#others(Layout.holders(layout))
     yield* Effect.forEach(others, (seat) => this.#ping(seat), { concurrency: "unbounded", discard: true })
     this.contacts.adjustClock(others, store.wallTime() - store.now())
+    yield* this.renewed.release
   })
 
   readonly run: Effect.Effect<never> = Effect.forever(Effect.gen({ self: this }, function*() {

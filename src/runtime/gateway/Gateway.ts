@@ -305,7 +305,9 @@ interface ControlState {
   canaries?: Link.Canaries | undefined
 }
 
-const makeHandlers = ({ dispatcher, known, masks, metrics, peers, router }: Parts): Channel.Handlers<GatewayApi> => {
+const makeHandlers = (
+  { dispatcher, known, masks, metrics, peers, router }: Parts
+): Channel.Handlers<Omit<GatewayApi, "kvLease">> => {
   const { moves } = dispatcher
   const isKnown = (version: string) => router.directory.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })

@@ -304,6 +304,7 @@ export class FakeControl {
     const { bootId, id } = this.self
     const ignore = () => {}
     return {
+      kvPort: (port) => port.close(),
       kv: (_, reply) => reply.end({ _tag: "Missing" }),
       locate: (version, reply) => {
         const nodes = [...routes.get(version) ?? []].map(([id, bootId]) => ({ id, bootId }))

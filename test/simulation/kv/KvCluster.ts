@@ -1,5 +1,7 @@
 /** Simulated nodes with a key-value store, and the faults that they can suffer. Machines are numbered from 1. */
+import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Operations from "../../../src/platform/functions/kv/Operations.ts"
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
@@ -40,7 +42,21 @@ export class KvCluster extends Fleet {
   }
 
   #run(machine: number, operation: KvLink.Operation) {
-    const fiber = this.machine(machine).embed(Kv.use((kv) => kv.run(operation)))
+    const node = this.machine(machine)
+    // As a binding does, it asks for room only once a value has turned out to be large.
+    const send = (next: KvLink.Operation): Effect.Effect<Outcome> =>
+      Effect.callback((resume) =>
+        void node.kvRouter?.run(next, (result) =>
+          resume(
+            result._tag === "Oversized" && next._tag === "Get"
+              ? send(Operations.enlarge(next, result))
+              : Effect.succeed(result)
+          ))
+      )
+    const isBound = operation._tag === "Get" && operation.maxBytes === undefined
+    const fiber = node.embed(
+      isBound ? send({ ...operation, maxBytes: Operations.smallBytes }) : Kv.use((kv) => kv.run(operation))
+    )
     if (operation._tag === "Delete") fiber?.addObserver(() => this.deletedAt.push(this.world.now))
     return fiber
   }

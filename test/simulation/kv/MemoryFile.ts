@@ -1,8 +1,11 @@
 /** A copy's file in memory, with real SQLite, and a disk that runs its commands in virtual time. */
 import * as Layer from "effect/Layer"
 import { DatabaseSync } from "node:sqlite"
+import type { ControlLink } from "../../../src/platform/functions/LinkApi.ts"
+import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 import * as Executor from "../../../src/platform/kv/database/Executor.ts"
 import { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
+import { KvRouter } from "../../../src/runtime/gateway/kv/KvRouter.ts"
 import type { Gate } from "../../../src/testing/SimDisk.ts"
 import type { World } from "../../../src/testing/World.ts"
 import * as DiskWork from "./DiskWork.ts"
@@ -84,7 +87,7 @@ export class MemoryFile implements Executor.CopyFile {
   }
 
   /** A process can end before a command takes effect, or between that and its reply. */
-  layer(world: World, gate: Gate): Layer.Layer<KvDisk> {
+  attach(world: World, gate: Gate, skew: { readonly rate: number }) {
     const run = Executor.make(this, () => this, { ...limitsOf(world), upfrontBytes: this.isLarge ? 0 : Infinity })
     const queue: Array<() => void> = []
     const later = (delayMs: number, act: () => void) => world.after(delayMs + 0.1 + world.random(), () => gate(act))
@@ -103,12 +106,33 @@ export class MemoryFile implements Executor.CopyFile {
       })
     }
 
-    return Layer.succeed(KvDisk, {
+    const post = (command: () => Executor.Command, done: (reply: Executor.Reply) => void): void => {
+      const start = () => later(0, () => execute(command(), done))
+      if (queue.push(start) === 1) start()
+    }
+
+    const now = () => world.now * skew.rate
+    const route = (link: ControlLink) =>
+      new KvRouter({
+        link: {
+          handle: (handlers) => link.handle(handlers),
+          // The link's own batching uses real time.
+          request: (method, input, _, done) => link.request(method, input, {}, done)
+        },
+        clock: { now, setTimer: (ms, act) => world.after(ms, () => gate(act)) },
+        defer: (job) => job(),
+        readCopy: (request, done) =>
+          post(
+            () => ["readLeased", { ...request, at: now() }],
+            (reply) => done("value" in reply ? reply.value as KvLink.LeasedResults : undefined)
+          )
+      })
+
+    const disk = KvDisk.of({
       hasCopy: this.exists,
-      post: (command, done) => {
-        const start = () => later(0, () => execute(command, done))
-        if (queue.push(start) === 1) start()
-      }
+      connect: (port) => port.close(),
+      post: (command, done) => post(() => command, done)
     })
+    return { route, layer: Layer.succeed(KvDisk, disk) }
   }
 }

@@ -132,6 +132,10 @@ export const all: ReadonlyArray<Mutant> = [
     "contacts.leasedUntil(payload.unfenced)",
     "0"
   ]),
+  mutant("lease-unchecked", "freeze", 3, "fresh", ["database/Copy", "at >= lease.until", "false"]),
+  mutant("lease-overstated", "freeze", 3, "fresh", ["Watch", "layout.id, until,", "layout.id, until: until + 60_000,"]),
+  mutant("writes-overtake", "pipeline", 3, "order", ["Primary", "isNext && ", ""]),
+  mutant("one-receipt-in-flight", "pipeline", 3, "order", ["Pipeline", "lane === 0 ?", "true ?"]),
   mutant("own-clock", "wrong-clock", 3, "durable", [
     "Watch",
     "this.#store.now() + (this.contacts.offset ?? 0)",

@@ -274,6 +274,27 @@ export const strains = {
       expect(page._tag === "Page" && most < 2000, `[overload] a ${page._tag} cost one disk ${most} rows`)
     }
   },
+  /** A node has several submissions in flight when a holder crashes, and they all retry. */
+  pipeline: {
+    minSize: 3,
+    isSeamless: always,
+    run: ({ cluster, holders }) => {
+      const victim = cluster.pick(holders)
+      const caller = cluster.pick(othersThan(cluster, victim))
+      const increment = { _tag: "Increment", namespace, key: `ordered ${cluster.world.now}`, by: 1 } as const
+      using _ = slowDown(cluster, holders, { syncMs: 20 })
+
+      const counts: Array<number | undefined> = []
+      for (let sent = 0; sent < 40; sent++) {
+        if (sent === 10) cluster.crash([victim])
+        cluster.post(caller, increment, (result) => counts[sent] = result._tag === "Written" ? result.count : 0)
+        cluster.world.runFor(10 + cluster.below(30))
+      }
+      cluster.until("answer the increments [responds]", () => Object.keys(counts).length === 40)
+      expect(counts.every((count, at) => count === at + 1), `[order] the increments returned ${counts.join()}`)
+      cluster.start([victim])
+    }
+  },
   /** The last writes of a burst wait for longer than a call's deadline. */
   flood: {
     isSeamless: always,

@@ -48,7 +48,6 @@ export class SimGateway {
   readonly #totals = new Histograms()
   readonly #values = new ValueFeed()
   readonly #app: ReturnType<typeof SimVolumes.makeApp>
-  readonly #link: ControlLink
   /** The versions that have an instance here, with their functions' names. */
   readonly #warm = new Map<string, string>()
   readonly #placement: Image["placement"]
@@ -61,12 +60,13 @@ export class SimGateway {
 
   /** The control plane's end of the link. */
   readonly port: GatewayLink
+  readonly link: ControlLink
 
   constructor(volumes: Store["Service"], fork: (effect: Effect.Effect<unknown>) => unknown, { placement }: Image) {
     const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
     this.#app = SimVolumes.makeApp(volumes, gateway)
     this.port = control
-    this.#link = gateway
+    this.link = gateway
     this.#placement = placement
     gateway.handle({
       ...placement && {
@@ -78,7 +78,7 @@ export class SimGateway {
           write({ _tag: "Started", tookMs: 1 })
         },
         move: ({ to, warm: { name, version } }, { end }) => {
-          if (this.#warm.delete(version)) this.#link.notify("stopped", version)
+          if (this.#warm.delete(version)) this.link.notify("stopped", version)
           placement.startOn(to, name, version)
           end("warm")
         }
@@ -109,7 +109,7 @@ export class SimGateway {
   }
 
   #start({ name, version }: { readonly name: string; readonly version: string }): void {
-    if (!this.#warm.has(version)) this.#link.notify("started", version)
+    if (!this.#warm.has(version)) this.link.notify("started", version)
     this.#warm.set(version, name)
   }
 
@@ -188,7 +188,7 @@ export class SimGateway {
       const peer = this.#warm.has(version) ?
         undefined :
         yield* Effect.callback<string | undefined>((resume) =>
-          void this.#link.request("locate", version, {}, (found) => resume(Effect.succeed(found?.nodes[0]?.id)))
+          void this.link.request("locate", version, {}, (found) => resume(Effect.succeed(found?.nodes[0]?.id)))
         )
       if (peer !== undefined) return { status: 200, body: peer }
       yield* catalog.bundlePath(bundle)
@@ -209,7 +209,7 @@ export class SimGateway {
           yield* monotonicTime
         )
         if (result !== "crashed") continue
-        this.#link.notify("crashed", { name, version: manifest.version, reason: result, hadStarted: true })
+        this.link.notify("crashed", { name, version: manifest.version, reason: result, hadStarted: true })
       }
       return { status: 200, body: "" }
     })
@@ -219,8 +219,8 @@ export class SimGateway {
     for (const [version, name] of this.#warm) {
       if (name !== evicted) continue
       this.#warm.delete(version)
-      this.#link.notify("stopped", version)
-      this.#link.notify("evicted", warmOf({ name, version }))
+      this.link.notify("stopped", version)
+      this.link.notify("evicted", warmOf({ name, version }))
     }
     return Effect.succeed({ status: 200, body: "" })
   }

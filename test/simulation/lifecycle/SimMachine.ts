@@ -22,6 +22,7 @@ import { type Probes, Probing } from "../../../src/platform/health/doctor/LinkPr
 import type { Kv } from "../../../src/platform/kv/Kv.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../../src/platform/upgrade/Infrastructure.ts"
 import { ReleaseSource } from "../../../src/platform/upgrade/ReleaseSource.ts"
+import type { KvRouter } from "../../../src/runtime/gateway/kv/KvRouter.ts"
 import type { SimNet } from "../../../src/testing/SimNet.ts"
 import { TestProcess } from "../../../src/testing/TestProcess.ts"
 import type { Skew } from "../../../src/testing/World.ts"
@@ -59,6 +60,7 @@ interface Process {
   readonly runtime: TestProcess
   readonly shutdown: Deferred.Deferred<void>
   readonly launch: string | undefined
+  kvRouter?: KvRouter
   handler?: SimNode.Handler
   services?: Context.Context<ClusterManager | Kv>
 }
@@ -183,6 +185,10 @@ export class SimMachine {
     return process?.handler && this.#fork(process, process.handler(request))
   }
 
+  get kvRouter(): KvRouter | undefined {
+    return this.#active.slot.process?.kvRouter
+  }
+
   /** Runs the code of an application that embeds the node. */
   embed<A, E>(effect: Effect.Effect<A, E, ClusterManager | Kv>): Fiber.Fiber<A, E> | undefined {
     const { process } = this.#active.slot
@@ -215,6 +221,7 @@ export class SimMachine {
       record(`${logLevel} ${String(message)} ${JSON.stringify(fiber.getRef(References.CurrentLogAnnotations))}`)
     )
     const predecessor = this.#active.slot
+    const kv = storage.kv.attach(world, process.runtime.gate, this.skew)
     const node = SimNode.run({
       name,
       ip,
@@ -224,7 +231,7 @@ export class SimMachine {
       image: this.#image,
       settings: this.settings,
       volumes: this.volumes.store(process.runtime.gate),
-      kv: storage.kv.layer(world, process.runtime.gate),
+      kv: kv.layer,
       tls: { ip, net, servers },
       jobs: {
         table: storage.jobs,
@@ -234,7 +241,8 @@ export class SimMachine {
       seeds: predecessor === slot ? this.#seeds : [predecessor.ip, ...this.#seeds],
       shutdown: process.shutdown,
       listeners: () => this.hasPublicListener ? { public: { host: "", port: 80 } } : {},
-      onListening: (handler, services) => void Object.assign(process, { handler, services }),
+      onListening: (handler, services, link) =>
+        void Object.assign(process, { handler, services, kvRouter: kv.route(link) }),
       onTakeover: () => void (this.#active = { slot, version })
     })
     const store = storage.store(process.runtime.gate)

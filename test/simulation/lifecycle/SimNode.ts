@@ -69,7 +69,11 @@ export interface Options {
   /** Completing it makes the node leave. */
   readonly shutdown: Deferred.Deferred<void>
   readonly listeners: ProbeRpc.Listeners["Service"]
-  readonly onListening: (handler: Handler, services: Context.Context<ClusterManager | Kv>) => void
+  readonly onListening: (
+    handler: Handler,
+    services: Context.Context<ClusterManager | Kv>,
+    link: SimGateway["link"]
+  ) => void
   readonly onTakeover: () => void
 }
 
@@ -192,7 +196,7 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   const context = Context.merge(yield* Effect.context<Store>(), services)
   const saving = Background.supervise("member list saving", SavedMembers.savePeriodically(member))
   yield* Effect.forkScoped(Effect.provideContext(saving, context))
-  options.onListening((request) => Effect.provideContext(gateway.handle(request), context), context)
+  options.onListening((request) => Effect.provideContext(gateway.handle(request), context), context, gateway.link)
 
   yield* Effect.raceAllFirst([Deferred.await(options.shutdown), member.conflict, failed])
   const leave = NodeShutdown.makeLeave({

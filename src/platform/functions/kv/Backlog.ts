@@ -37,6 +37,12 @@ export class Backlog<A extends Waiting> {
   /** Removes about `room` units, or all if there are fewer. */
   take(room: number, now: number): ReadonlyArray<A> {
     if (room <= 0) return []
+    if (this.#items.length === 1) {
+      if (this.#writes.size > 0) this.#writes.clear()
+      this.#lead = 0
+      return this.#items.splice(0)
+    }
+
     const isOverloaded = now > (this.#items[0]?.since ?? now) + maxWaitMs
     const newest = isOverloaded && this.#lead === 0 ? this.#takeNewest(room, now) : []
     const ahead = newest.reduce((sum, { units }) => sum + units, 0)

@@ -1,8 +1,9 @@
 /** The client of the key-value store, for code that has no `env` argument. It has the interface of Workers KV, plus
  * conditional writes and counters. */
 import * as KvNames from "../protocol/KvNames.ts"
+import * as RouterLink from "../protocol/RouterLink.ts"
 import * as Binding from "./Binding.ts"
-import { Client } from "./Client.ts"
+import { Client, type Run } from "./Client.ts"
 import { KvError } from "./KvError.ts"
 import type { Namespace } from "./Namespace.ts"
 
@@ -38,6 +39,10 @@ export const open = (binding: string, env: Readonly<Record<string, string | unde
     const message = `there is no binding ${binding}: add it to "kv" in function.json, and run the code on Shoal`
     return Binding.make(binding, () => Promise.reject(new KvError("unbound", message)))
   }
+
+  const provided: Run | undefined = Reflect.get(process, RouterLink.kvClient)?.(token)
+  if (provided !== undefined) return Binding.make(binding, provided)
+
   const client = clients.get(env) ?? new Client({ url, token })
   clients.set(env, client)
   return Binding.make(binding, client.run)

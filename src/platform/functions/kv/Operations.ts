@@ -26,9 +26,11 @@ export const invalid = (message: string): never => {
   throw new KvError("invalid", message)
 }
 
+export const failure = (reason: Code, message: string): Failure => ({ _tag: "Failure", reason, message })
+
 export const toFailure = (error: unknown): Failure => {
   if (!(error instanceof KvError)) throw error
-  return { _tag: "Failure", reason: error.code, message: error.message }
+  return failure(error.code, error.message)
 }
 
 export const checkSize = (name: string, size: number, max: number): void => {

@@ -1,5 +1,5 @@
 /** The key-value operations that the gateway passes to the control plane. The gateway authorizes and validates them,
- * and the control plane runs them. Keys and values must never be logged. PURE. */
+ * and the control plane runs them, apart from the reads that a `Lease` covers. Keys and values must never be logged. PURE. */
 
 export const maxKeyBytes = 512
 export const maxMetadataBytes = 1024
@@ -114,5 +114,26 @@ export interface Failure {
 }
 
 export type Result = Found | { readonly _tag: "Missing" } | Page | Written | Failure
+
+/** Lets the gateway read this node's copy. The database thread checks it before each batch, so a late renewal or
+ * revocation cannot cause a stale read. */
+export interface Lease {
+  readonly term: string
+  /** The engine's pass. */
+  readonly pass: string
+  /** In milliseconds of `process.hrtime`, which all threads share. */
+  readonly until: number
+  /** The store's time minus that clock's. */
+  readonly offset: number
+}
+
+export interface LeasedRead {
+  readonly lease: Lease
+  /** The namespace and then the key of each read. Objects would take longer to copy between threads. */
+  readonly names: ReadonlyArray<string>
+}
+
+/** Undefined if the copy has refused the lease, or has failed. A value that is stored in parts is `Oversized`. */
+export type LeasedResults = ReadonlyArray<Result | Oversized> | undefined
 
 export const failure = (reason: Failure["reason"], message: string): Failure => ({ _tag: "Failure", reason, message })

@@ -7,6 +7,10 @@ export const onStart: unique symbol = Symbol.for("shoal.onStart")
 /** The method of `process` with this name returns the function's key-value bindings, if it has any. */
 export const bindings: unique symbol = Symbol.for("shoal.bindings")
 
+/** The method of `process` with this name takes the running function's key-value token, and returns the `Run` of its
+ * client. A bundled `shoal/kv` thereby uses the same connections as `env`. */
+export const kvClient: unique symbol = Symbol.for("shoal.kvClient")
+
 export interface About {
   readonly name: string
   readonly memoryMb: number

@@ -13,6 +13,8 @@ export interface Options<A, B, E> {
   readonly fork: (effect: Effect.Effect<unknown>) => unknown
   /** Runs before each batch, so that more items can join it. */
   readonly gather?: Effect.Effect<unknown>
+  /** Lets batches overlap. `gather` must then limit their number. */
+  readonly isPipelined?: boolean
 }
 
 export interface Batcher<A, B, E> {
@@ -26,7 +28,7 @@ const maxBatchSize = 2 * 1024 * 1024
 const maxBacklogSize = 256 * 1024 * 1024
 
 export const make = <A, B, E>(
-  { fork, gather = Effect.yieldNow, overflow, run, sizeOf }: Options<A, B, E>
+  { fork, gather = Effect.yieldNow, isPipelined = false, overflow, run, sizeOf }: Options<A, B, E>
 ): Batcher<A, B, E> => {
   const backlog: Array<{ item: A; size: number; onExit: (exit: Exit.Exit<B, E>) => void }> = []
   let backlogSize = 0
@@ -38,14 +40,14 @@ export const make = <A, B, E>(
     while (count < backlog.length && size < maxBatchSize) size += backlog[count++]?.size ?? 0
     const batch = backlog.splice(0, count)
     backlogSize -= size
-    return Effect.map(Effect.exit(run(batch.map(({ item }) => item))), (exit) => {
+    const finish = Effect.map(Effect.exit(run(batch.map(({ item }) => item))), (exit) => {
       batch.forEach(({ onExit }, i) => onExit(Exit.map(exit, (results) => results[i] as B)))
-      isRunning = backlog.length > 0
     })
+    return isPipelined ? Effect.sync(() => void fork(finish)) : finish
   })
   // By default, yield first, so that fibers resumed by the previous batch can join the next one.
   const drain = Effect.whileLoop({
-    while: () => isRunning,
+    while: () => isRunning = backlog.length > 0,
     body: () => Effect.andThen(gather, runBatch),
     step: () => {}
   })

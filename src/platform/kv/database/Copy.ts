@@ -322,6 +322,20 @@ export class Copy {
     )
   }
 
+  /** `at` is the monotonic time. The lease was issued earlier, so the copy may have been fenced since. */
+  readLeased({ at, lease, names }: KvLink.LeasedRead & { readonly at: number }): KvLink.LeasedResults {
+    if (at >= lease.until) throw new Stale()
+    this.#requireActive(lease.term)
+    const now = this.#admit({ term: lease.term, pass: lease.pass, now: Math.round(at + lease.offset) })
+
+    const results: Array<Result | KvLink.Oversized> = []
+    for (let index = 0; index < names.length; index += 2) {
+      const result = Rows.toResult(this.#table.get(Paths.of(names[index] ?? "", names[index + 1] ?? "")), now)
+      results.push(result._tag === "Found" && result.blob ? { _tag: "Oversized", size: result.blob.size } : result)
+    }
+    return results
+  }
+
   usage(reader: Reader): ReadonlyArray<Usage> {
     this.#admit(reader)
     return this.#table.usage.list()

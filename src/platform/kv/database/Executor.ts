@@ -200,7 +200,7 @@ export const make = (
 
   return (command) => {
     try {
-      const isReadOnly = command[0] === "read" || command[0] === "draft"
+      const isReadOnly = command[0] === "read" || command[0] === "readLeased" || command[0] === "draft"
       const value = file.guard(() => runChecked(command), close, isReadOnly)
       if (copy && (command[0] === "apply" || command[0] === "install")) file.writeMark(markOf(copy.state()))
       return { value, room: isReadOnly ? undefined : file.room() }

@@ -1,7 +1,7 @@
 /** A `KvDisk` on its own thread, so that disk I/O never delays gossip. Only a node with a copy has the thread. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import { Worker } from "node:worker_threads"
+import { type MessagePort, Worker } from "node:worker_threads"
 import * as BufferGarbage from "../../../os/BufferGarbage.ts"
 import { Channel, type Notification, type Request } from "../../../os/Channel.ts"
 import * as IdleHeap from "../../../os/IdleHeap.ts"
@@ -15,6 +15,7 @@ import * as SqliteFile from "./SqliteFile.ts"
 
 export interface ThreadApi {
   readonly run: Request<Command, Reply>
+  readonly connect: Notification<MessagePort>
   readonly close: Notification
 }
 
@@ -32,7 +33,7 @@ const start = (dataDir: string) => {
     workerData: dataDir,
     resourceLimits: { maxYoungGenerationSizeMb: 4 }
   })
-  const channel = new Channel<ThreadApi, unknown>((message) => worker.postMessage(message))
+  const channel = new Channel<ThreadApi, unknown>((message, transfer) => worker.postMessage(message, transfer))
   let failure = "the database thread stopped"
   let pending = 0
   worker.on("message", channel.receive)
@@ -50,6 +51,7 @@ const start = (dataDir: string) => {
         done(reply ?? failed("failed", failure))
       })
     },
+    connect: (port: MessagePort): void => channel.notify("connect", port, [port]),
     close: Effect.promise(() => (channel.notify("close", undefined), exited)).pipe(
       Effect.interruptible,
       Effect.timeoutOrElse({ duration: closeTimeout, orElse: () => Effect.sync(() => worker.unref()) })
@@ -73,6 +75,7 @@ export const layer = (dataDir: string): Layer.Layer<KvDisk> =>
     }
     return {
       hasCopy: (other = dataDir) => SqliteFile.make(other).exists(),
+      connect: (port) => thread?.isRunning() === true ? thread.connect(port) : port.close(),
       post: (command, done) => {
         try {
           send(command, done)

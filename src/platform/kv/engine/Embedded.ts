@@ -1,6 +1,7 @@
 /** The embedded engine as its callers see it: finds the holders, and retries while they change. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import * as DiskPace from "../DiskPace.ts"
 import type * as Holder from "../Holder.ts"
 import type { Handlers } from "../KvRpc.ts"
@@ -168,6 +169,7 @@ export const make = (store: StoreView.StoreView, own: Own): Engine => {
     Effect.suspend(() => send({ kind: "read", since: store.now() }, () => request))
   return {
     sessionLength: Infinity,
+    keepsOrder: () => FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0,
     send,
     usage: (pass) => read((peer) => peer.KvUsage({ hops: 1, pass })),
     snapshot: (pass, namespace) =>

@@ -4,6 +4,7 @@
  *
  * Invariants: M5 (finished resources are forgotten in proportion to those that are added). */
 import process from "node:process"
+import type { Client } from "../guest/FunctionScope.ts"
 
 export interface Timer extends Pick<NodeJS.Timeout, "close" | "hasRef"> {
   readonly _destroyed: boolean
@@ -88,7 +89,12 @@ export class Resources {
   readonly #handles = new Set<WeakRef<Handle>>()
   /** By subscriber, and then by source. */
   readonly #subscriptions = new Map<object, Map<object, () => void>>()
+  readonly #clients: Array<Client> = []
   #pruneSize = minPruneSize
+
+  addClient(client: Client): void {
+    this.#clients.push(client)
+  }
 
   /** Registers the function that ends a subscription. */
   defer(subscriber: object, source: object, end: () => void): void {
@@ -109,18 +115,20 @@ export class Resources {
 
   /** Whether any resource could still run the member's code. */
   get isEmpty(): boolean {
-    return this.#timers.values().every(({ _destroyed }) => _destroyed) && !this.#listHandles().some(isOpen)
+    return this.#timers.values().every(({ _destroyed }) => _destroyed) && !this.#listHandles().some(isOpen) &&
+      !this.#clients.some(({ isBusy }) => isBusy)
   }
 
   /** Whether any resource would keep a thread of the member's own alive. */
   get isReferenced(): boolean {
     return this.#timers.values().some((timer) => !timer._destroyed && timer.hasRef()) ||
-      this.#listHandles().some((handle) => handle.hasRef?.() === true)
+      this.#listHandles().some((handle) => handle.hasRef?.() === true) || this.#clients.some(({ isBusy }) => isBusy)
   }
 
   close(): void {
     const handles = this.#listHandles()
     for (const timer of this.#timers) timer.close()
+    for (const client of this.#clients) client.close()
     this.#timers.clear()
     this.#handles.clear()
     for (const handle of handles) closeHandle(handle)

@@ -1,28 +1,45 @@
 /** Adds a function's key-value bindings to its `env`. A function that has none never loads the client. */
 import process from "node:process"
-import { bindingsVariable } from "../../../platform/functions/protocol/KvNames.ts"
+import type { Run, Shared } from "../../../platform/functions/kv/Client.ts"
+import { bindingsVariable, tokenVariable, urlVariable } from "../../../platform/functions/protocol/KvNames.ts"
 import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 
 const extended = new WeakMap<object, object>()
-const own = FunctionScope.local((): { bindings?: object } => ({}))
+const own = FunctionScope.local((): { bindings?: object; token?: string; run?: Run } => ({}))
+let shared: Shared | undefined
 
-export const areDeclared = ({ env }: Control.StartHead): boolean => env[bindingsVariable] !== undefined
+export const areDeclared = ({ env }: Control.StartHead): boolean =>
+  env[bindingsVariable] !== undefined && URL.canParse(env[urlVariable] ?? "")
 
 /** Lets a function's router find the bindings. A group must call it before it protects its shared objects. */
 export const install = (): void => {
   if (!(RouterLink.bindings in process)) {
     Object.defineProperty(process, RouterLink.bindings, { value: () => own().bindings })
+    const findClient = (token: string): Run | undefined => own().token === token ? own().run : undefined
+    Object.defineProperty(process, RouterLink.kvClient, { value: findClient })
   }
 }
 
 /** Call it in the function's scope, before its code loads. */
 export const open = async ({ env }: Control.StartHead): Promise<void> => {
   // A module that loaded in a member's scope would belong to that member.
-  const Kv = await FunctionScope.run(undefined, () => import("../../../platform/functions/kv/Kv.ts"))
-  const bindings = Object.fromEntries(env[bindingsVariable]?.split(",").map((name) => [name, Kv.open(name, env)]) ?? [])
-  own().bindings = bindings
+  const [Binding, { Client, makeShared }] = await FunctionScope.run(undefined, () =>
+    Promise.all([
+      import("../../../platform/functions/kv/Binding.ts"),
+      import("../../../platform/functions/kv/Client.ts")
+    ]))
+
+  const scope = FunctionScope.current()
+  if (scope !== undefined) shared ??= FunctionScope.run(undefined, makeShared)
+  const token = env[tokenVariable] ?? ""
+  const client = new Client({ url: new URL(env[urlVariable] ?? ""), token }, shared)
+  scope?.resources.addClient(client)
+
+  const names = env[bindingsVariable]?.split(",") ?? []
+  const bindings = Object.fromEntries(names.map((name) => [name, Binding.make(name, client.run)]))
+  Object.assign(own(), { bindings, token, run: client.run })
   extended.set(env, { ...env, ...bindings })
   install()
 }

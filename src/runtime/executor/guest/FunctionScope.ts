@@ -3,7 +3,14 @@
  * Outside a group, there is never a scope, and every piece of state has one value. */
 import { AsyncLocalStorage } from "node:async_hooks"
 
+/** A function's use of connections that belong to the process. */
+export interface Client {
+  readonly isBusy: boolean
+  close(): void
+}
+
 export interface Scope {
+  readonly resources: { addClient(client: Client): void }
   readonly id: number
   /** The values of `local` state. */
   readonly locals: Map<object, { value: unknown }>

@@ -17,8 +17,10 @@ import { listen } from "../http/Listeners.ts"
 import * as WebSocketUpgrade from "../http/WebSocketUpgrade.ts"
 import type { Log } from "../Log.ts"
 import type { Pass } from "../secrets/SecretInjector.ts"
+import * as CopyPort from "./CopyPort.ts"
 import * as KvHttp from "./KvHttp.ts"
-import { KvSession, maxConnections, nodeLargeBytes, Share, transferMs } from "./KvSession.ts"
+import { KvRouter } from "./KvRouter.ts"
+import { KvSession, maxConnections, nodeLargeBytes, Share, transferMs, unauthorized } from "./KvSession.ts"
 import { KvSocket } from "./KvSocket.ts"
 import { Quota } from "./Quota.ts"
 
@@ -32,11 +34,6 @@ export interface Options {
 const host = "127.0.0.1"
 const maxNodeConnections = 8 * maxConnections
 
-const unauthorized: Operations.Failure = {
-  _tag: "Failure",
-  reason: "unauthorized",
-  message: `send the header "Authorization: Bearer $SHOAL_KV_TOKEN" from a running instance`
-}
 const overloaded: Operations.Failure = {
   _tag: "Failure",
   reason: "overloaded",
@@ -56,6 +53,8 @@ class Request extends WebSocketUpgrade.Request {
 export class KvServer {
   readonly #options: Options
   readonly #server: Http.Server
+  readonly #router: KvRouter
+  readonly #upgraded = new Set<Net.Socket>()
   readonly #sessions = new Map<string, KvSession>()
   readonly #shares = new Map<string, Share>()
   readonly #largeBytes = new Quota(nodeLargeBytes)
@@ -64,6 +63,7 @@ export class KvServer {
 
   constructor(options: Options) {
     this.#options = options
+    this.#router = new KvRouter({ ...options, readCopy: CopyPort.make(options.link), defer: queueMicrotask })
     const timeouts = { headersTimeout: transferMs, requestTimeout: 0, keepAliveTimeout: 120_000 }
     this.#server = NodeHttp.createServer<typeof Http.IncomingMessage>({
       ...timeouts,
@@ -85,11 +85,13 @@ export class KvServer {
     const token = randomBytes(24).toString("hex")
     const namespaces = KvNames.byBinding(version)
     const share = this.#shares.get(version.name) ?? new Share(version.name)
-    const session = new KvSession({ ...this.#options, share, namespaces, largeBytes: this.#largeBytes })
+    const { clock } = this.#options
+    const session = new KvSession({ clock, router: this.#router, share, namespaces, largeBytes: this.#largeBytes })
     share.sessions++
     this.#shares.set(version.name, share)
     this.#sessions.set(digestOf(token), session)
     const revoke = (): void => {
+      session.isRevoked = true
       this.#sessions.delete(digestOf(token))
       for (const [socket, user] of share.sockets) if (user === session) socket.destroy()
       if (--share.sessions === 0) this.#shares.delete(version.name)
@@ -104,7 +106,7 @@ export class KvServer {
 
   close(): void {
     this.#server.close().closeAllConnections()
-    for (const { sockets } of this.#shares.values()) for (const socket of sockets.keys()) socket.destroy()
+    for (const socket of this.#upgraded) socket.destroy()
   }
 
   #authenticate({ headers, socket }: Http.IncomingMessage): KvSession | Operations.Failure {
@@ -134,7 +136,12 @@ export class KvServer {
     socket.on("error", () => {}) // An instance may exit at any time, and a client that is alive reports the failure.
     const session = this.#authenticate(request)
     if (session instanceof KvSession) {
-      return new KvSocket(socket, session, (reason) => this.#drop(socket, session, reason)).start(rest)
+      this.#upgraded.add(socket.once("close", () => this.#upgraded.delete(socket)))
+      return new KvSocket(socket, {
+        session,
+        find: (token) => this.#sessions.get(digestOf(token)),
+        drop: (reason) => this.#drop(socket, session, reason)
+      }).start(rest)
     }
     const { message, reason } = session
     socket.once("close", this.#options.clock.setTimer(transferMs, () => socket.destroy(), { ref: false }))

@@ -5,8 +5,8 @@ import type * as Net from "node:net"
 import type * as Clock from "../../../os/Clock.ts"
 import { KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import type { KvRouter } from "./KvRouter.ts"
 import { Quota, type Release } from "./Quota.ts"
 
 /** Each function may have this many reads in flight, and as many writes. */
@@ -18,7 +18,11 @@ export const transferMs = 30_000
 /** The limit on a function's connections, and on its HTTP requests. */
 export const maxConnections = 1024
 
-const unanswered = KvLink.failure("unavailable", "the node is shutting down or overloaded")
+export const unauthorized: Operations.Failure = {
+  _tag: "Failure",
+  reason: "unauthorized",
+  message: `send the header "Authorization: Bearer $SHOAL_KV_TOKEN" from a running instance`
+}
 
 /** The share that all of a function's instances on this node have in common. */
 export class Share {
@@ -26,8 +30,10 @@ export class Share {
   readonly reads = new Quota(maxOperations)
   readonly writes = new Quota(maxOperations)
   readonly largeBytes = new Quota(KvLink.maxValueBytes)
-  /** The session that last used each connection. */
-  readonly sockets = new Map<Net.Socket, KvSession>()
+  /** The session that last used each connection. A shared connection outlives the session that opened it, and has none. */
+  readonly sockets = new Map<Net.Socket, KvSession | undefined>()
+  /** The operations from shared connections that have been read, but not admitted. */
+  parked = 0
   requests = 0
   sessions = 0
 
@@ -37,7 +43,7 @@ export class Share {
 }
 
 export interface Options {
-  readonly link: ControlLink
+  readonly router: KvRouter
   readonly clock: Clock.Clock
   readonly share: Share
   /** The node's budget. */
@@ -48,6 +54,7 @@ export interface Options {
 
 export class KvSession {
   readonly share: Share
+  isRevoked = false
   readonly #options: Options
 
   constructor(options: Options) {
@@ -81,14 +88,9 @@ export class KvSession {
     }
   }
 
-  /** `value` must fill its `ArrayBuffer`, because the link takes all of that. Returns a function that tells the
-   * store that the caller has gone. `done` runs even then. */
-  run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): () => void {
-    const isBatched = Operations.bytesOf(head, value.length) <= Operations.smallBytes
-    const operation = head._tag === "Put" ? Object.assign(head, { value }) : head
-    const transfer = !isBatched && value.length > 0 && value.buffer instanceof ArrayBuffer ? [value.buffer] : undefined
-    return this.#options.link.request("kv", operation, { isBatched, transfer }, (result) => done(result ?? unanswered))
-      .stop
+  /** See `KvRouter.run`. */
+  run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): (() => void) | undefined {
+    return this.#options.router.run(head._tag === "Put" ? Object.assign(head, { value }) : head, done)
   }
 
   limitTransfer(onTimeout: () => void): Clock.Cancel {

@@ -1,36 +1,56 @@
-/** Serves a binding's connection. While an operation waits for its function's share, the socket is not read. */
+/** Serves a binding's connection. While an operation waits for its function's share, the socket is not read.
+ *
+ * The members of a group share connections, and send their own token with each operation. One that has to wait is parked
+ * instead, so that it does not hold up the neighbors. */
 import type * as Net from "node:net"
+import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
+import { KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
 import * as Wire from "../../../platform/functions/kv/Wire.ts"
-import type { KvSession } from "./KvSession.ts"
+import { type KvSession, maxOperations, unauthorized } from "./KvSession.ts"
 import type { Release } from "./Quota.ts"
 
 const maxHeadBytes = 16 * 1024
+const maxTokens = 4096
+/** A binding sends no more than one share at a time, so this allows for several instances of a function. */
+const maxParked = 4 * maxOperations
 
-interface Incoming {
+export interface Options {
+  /** The session that has opened the connection. */
+  readonly session: KvSession
+  readonly find: (token: string) => KvSession | undefined
+  /** Must destroy the socket. */
+  readonly drop: (reason: string) => void
+}
+
+/** One operation, from its header until its response has been written. */
+interface Job {
   readonly header: Wire.Header
+  readonly session: KvSession
   readonly head: Operations.Head | Operations.Failure
-  readonly release: Release
+  state: "waiting" | "parked" | "admitted" | "running"
+  /** The value of a parked operation, once it has been read. */
+  value: Uint8Array | undefined
+  release: Release | undefined
+  abandon: (() => void) | undefined
 }
 
 export class KvSocket {
   readonly #socket: Net.Socket
-  readonly #session: KvSession
-  readonly #drop: (reason: string) => void
+  readonly #options: Options
   readonly #decoder = new Wire.Decoder(maxHeadBytes)
-  readonly #responses: Array<Wire.Frame & { readonly release: Release }> = []
-  /** Abandons each operation that is in the store. */
-  readonly #running = new Map<Release, () => void>()
-  #incoming: Incoming | undefined
-  #isAdmitted = false
+  readonly #responses: Array<Wire.Frame & { readonly job: Job }> = []
+  /** The operations that have no result yet. */
+  readonly #jobs = new Set<Job>()
+  /** The tokens that this connection has already presented. */
+  readonly #sessions = new Map<string, KvSession>()
+  #incoming: Job | undefined
   #cancelUpload: Clock.Cancel | undefined
 
-  /** `drop` must destroy the socket. */
-  constructor(socket: Net.Socket, session: KvSession, drop: (reason: string) => void) {
+  constructor(socket: Net.Socket, options: Options) {
     this.#socket = socket
-    this.#session = session
-    this.#drop = drop
+    this.#options = options
   }
 
   /** `rest` holds the bytes that followed the upgrade request. */
@@ -41,67 +61,120 @@ export class KvSocket {
       this.#read()
     }
     socket.write(Wire.accepted)
-    socket.on("data", onData).on("end", () => socket.destroy()).on("close", () => {
-      this.#cancelUpload?.()
-      this.#incoming?.release()
-      for (const abandon of this.#running.values()) abandon()
-    })
+    socket.on("data", onData).on("end", () => socket.destroy()).on("close", () => this.#onClose())
     onData(rest)
   }
 
+  #onClose(): void {
+    this.#cancelUpload?.()
+    for (const job of this.#jobs) {
+      if (job.state === "parked") job.session.share.parked--
+      if (job.state === "running") job.abandon?.()
+      else job.release?.()
+    }
+  }
+
   #read(): void {
+    const { drop, session } = this.#options
     while (!this.#socket.destroyed && (this.#incoming ??= this.#accept()) !== undefined) {
-      if (!this.#isAdmitted) return void this.#socket.pause()
-      const { head, header: { id, size }, release } = this.#incoming
-      const value = head._tag === "Failure" ? this.#decoder.skipValue(size) : this.#decoder.readValue(size)
+      const job = this.#incoming
+      if (job.state === "waiting") return void this.#socket.pause()
+
+      const { size } = job.header
+      const value = job.head._tag === "Failure" ? this.#decoder.skipValue(size) : this.#decoder.readValue(size)
       if (value === undefined) {
-        this.#cancelUpload ??= this.#session.limitTransfer(() => this.#drop("a value arrived too slowly"))
+        this.#cancelUpload ??= session.limitTransfer(() => drop("a value arrived too slowly"))
         break
       }
+
       this.#cancelUpload?.()
       this.#incoming = this.#cancelUpload = undefined
-      this.#isAdmitted = false
-      if (head._tag === "Failure") this.#respond(id, head, release)
-      else this.#running.set(release, this.#session.run(head, value, (result) => this.#respond(id, result, release)))
+      if (job.state === "parked") job.value = value
+      else this.#run(job, value)
     }
     this.#socket.resume()
   }
 
-  #accept(): Incoming | undefined {
-    const header = this.#decoder.readHeader()
-    if (header === "malformed") this.#drop("a frame was malformed")
-    if (typeof header !== "object") return undefined
-    try {
-      const head = this.#session.authorize(header.fields, header.size)
-      return { header, head, release: this.#session.admit(head, header.size, this.#onAdmitted) }
-    } catch (error) {
-      // An unread rejection uses memory too.
-      return { header, head: Operations.toFailure(error), release: this.#session.share.reads.take(1, this.#onAdmitted) }
+  /** Throws `KvError` if the token is not that of a running instance. */
+  #sessionOf(token: unknown): KvSession {
+    const { find, session: opener } = this.#options
+    let session = typeof token === "string" ? this.#sessions.get(token) : opener
+    if (session === undefined && typeof token === "string") {
+      session = find(token)
+      if (session !== undefined) Bounded.set(this.#sessions, token, session, maxTokens)
+      opener.share.sockets.set(this.#socket, undefined)
     }
+    if (session?.isRevoked !== false) throw new KvError(unauthorized.reason, unauthorized.message)
+    return session
   }
 
-  readonly #onAdmitted = (): void => {
-    this.#isAdmitted = true
-    if (this.#incoming !== undefined) this.#read()
+  #authorize(header: Wire.Header): Job {
+    let { session } = this.#options
+    let head: Job["head"]
+    try {
+      session = this.#sessionOf(header.fields["token"])
+      head = session.authorize(header.fields, header.size)
+    } catch (error) {
+      head = Operations.toFailure(error)
+    }
+    return { header, session, head, state: "waiting", value: undefined, release: undefined, abandon: undefined }
   }
 
-  #respond(id: number, result: Operations.Result, release: Release): void {
+  #accept(): Job | undefined {
+    const header = this.#decoder.readHeader()
+    if (header === "malformed") this.#options.drop("a frame was malformed")
+    if (typeof header !== "object") return undefined
+
+    const job = this.#authorize(header)
+    const { head, session } = job
+    const { share } = session
+    const onAdmitted = (): void => this.#onAdmitted(job)
+    // An unread rejection uses memory too.
+    job.release = head._tag === "Failure"
+      ? share.reads.take(1, onAdmitted)
+      : session.admit(head, header.size, onAdmitted)
+    this.#jobs.add(job)
+
+    const mayPark = this.#sessions.size > 0 && header.size <= Operations.smallBytes && share.parked < maxParked
+    if (job.state === "waiting" && mayPark) {
+      job.state = "parked"
+      share.parked++
+    }
+    return job
+  }
+
+  #onAdmitted(job: Job): void {
+    if (this.#socket.destroyed) return
+    if (job.state === "parked") job.session.share.parked--
+    job.state = "admitted"
+    if (job === this.#incoming) this.#read()
+    else if (job.value !== undefined) this.#run(job, job.value)
+  }
+
+  #run(job: Job, value: Uint8Array): void {
+    job.state = "running"
+    if (job.head._tag === "Failure") this.#respond(job, job.head)
+    else job.abandon = job.session.run(job.head, value, (result) => this.#respond(job, result))
+  }
+
+  #respond(job: Job, result: Operations.Result): void {
+    this.#jobs.delete(job)
     const isFound = result._tag === "Found"
     const head = JSON.stringify(isFound ? { ...result, value: undefined } : result)
-    // The link delivers a batch of results in one callback.
-    const count = this.#responses.push({ id, head, value: isFound ? result.value : Wire.noValue, release })
+    // A batch of results arrives in one callback.
+    const count = this.#responses.push({ id: job.header.id, head, value: isFound ? result.value : Wire.noValue, job })
     if (count === 1) queueMicrotask(this.#flush)
   }
 
   readonly #flush = (): void => {
+    const { drop, session } = this.#options
     const responses = this.#responses.splice(0)
-    for (const { release } of responses) this.#running.delete(release)
     Wire.write(this.#socket, responses, () => {
       cancel?.()
-      for (const { release } of responses) release()
+      for (const { job } of responses) job.release?.()
     })
     const cancel = this.#socket.writableLength === 0
       ? undefined
-      : this.#session.limitTransfer(() => this.#drop("a response was read too slowly"))
+      : session.limitTransfer(() => drop("a response was read too slowly"))
   }
 }

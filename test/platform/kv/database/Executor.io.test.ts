@@ -361,3 +361,21 @@ describe("a large file", () => {
     expect(usage("5-a")).toMatchObject({ keys: 302 })
   })
 })
+
+it("honors a lease only in time, in its term, with its pass and until the copy is fenced", () => {
+  const copy = open()
+  copy.begin()
+  copy.write([{ _tag: "Put", namespace, key: "a", value: valueOf("a"), expiresAt: 5000 }])
+  const read = (at: number, changes = {}) => {
+    const lease = { term: "1-a", pass: "", until: 3000, offset: 0, ...changes }
+    return copy.run("readLeased", { at, lease, names: [namespace, "a"] })?.[0]?._tag
+  }
+  expect([read(2999), read(2999, { offset: 2001 })]).toEqual(["Found", "Missing"])
+  expect(() => read(3000)).toThrow("stale")
+  expect(() => read(0, { term: "0-a" })).toThrow("stale")
+  expect(() => read(0, { pass: "other" })).toThrow("closed")
+
+  const layout = { term: 2, id: "2-a", bases: [], active: [], absent: [], diverged: [] }
+  copy.run("prepare", { layout, copy: "a", over: 1, unfenced: [] })
+  expect(() => read(0)).toThrow("stale")
+})

@@ -2,6 +2,8 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { once } from "node:events"
 import * as Net from "node:net"
+import * as Binding from "../../../../src/platform/functions/kv/Binding.ts"
+import { Client, makeShared } from "../../../../src/platform/functions/kv/Client.ts"
 import * as Kv from "../../../../src/platform/functions/kv/Kv.ts"
 import * as KvStore from "../../../../src/platform/functions/kv/KvStore.ts"
 import * as Wire from "../../../../src/platform/functions/kv/Wire.ts"
@@ -239,5 +241,66 @@ describe("the HTTP API", () => {
     const { first } = await begin(world, `PUT /KV/a HTTP/1.1\r\nContent-Length: ${maxValueBytes + 1}`)
     expect(first).toMatch(/^HTTP\/1.1 413/)
     expect(await world.kv.get("a")).toBe("kept")
+  })
+})
+
+describe("a shared connection", () => {
+  const openGroup = (world: Awaited<ReturnType<typeof KvWorld.make>>) => {
+    const shared = makeShared()
+    return async (...values: Parameters<typeof world.instance>) => {
+      const pass = await world.instance(...values)
+      const client = new Client(pass, shared)
+      return { ...pass, client, kv: Binding.make("KV", client.run) }
+    }
+  }
+
+  it("gives each member only its own namespaces, and outlives the one that opened it", async () => {
+    await using world = await KvWorld.make()
+    const join = openGroup(world)
+    const [a, b] = [await join("a", { KV: true, EXTRA: true }), await join("b")]
+    await Promise.all([a.kv.put("key", "a"), b.kv.put("key", "b")])
+    expect(await Promise.all([a.kv.get("key"), b.kv.get("key")])).toEqual(["a", "b"])
+    for (const name of ["EXTRA", "a/KV"]) {
+      expect(await codeOf(Binding.make(name, b.client.run).get("key"))).toBe("unbound")
+    }
+
+    world.hold(() => true)
+    const pending = b.kv.get("key")
+    await expect.poll(() => world.held.length).toBe(1)
+    a.revoke()
+    expect(await codeOf(a.kv.get("key"))).toBe("unauthorized")
+    world.release()
+    expect(await pending).toBe("b")
+  })
+
+  it("serves a neighbor beside a flood and a large value", async () => {
+    await using world = await KvWorld.make()
+    const join = openGroup(world)
+    const [first, second, neighbor] = [await join("a"), await join("a"), await join("b")]
+    world.hold(({ namespace }) => namespace === "a/KV")
+    const floods = Promise.all([first, second].map(({ kv }, at) => times(1000, () => kv.increment(`n${at}`))))
+    const large = first.kv.put("large", largest)
+    await expect.poll(() => world.held.length).toBe(maxOperations + 1)
+    expect([await neighbor.kv.increment("n"), await neighbor.kv.get("n")]).toEqual([1, "1"])
+
+    world.release()
+    await large
+    for (const counts of await floods) expect(counts).toEqual(Array.from({ length: 1000 }, (_, at) => at + 1))
+  })
+
+  it("neither resumes an unloaded member nor sends its backlog", async () => {
+    await using world = await KvWorld.make()
+    const join = openGroup(world)
+    const [a, b] = [await join("a"), await join("b")]
+    let settled = 0
+    world.hold(() => true)
+    void times(1000, () => a.kv.increment("n").finally(() => settled++))
+    await expect.poll(() => world.held.length).toBe(maxOperations)
+    expect([a.client.isBusy, b.client.isBusy]).toEqual([true, false])
+
+    a.client.close()
+    world.release()
+    for (const count of [1, 2]) expect(await b.kv.increment("n")).toBe(count)
+    expect([settled, world.seen.length]).toEqual([0, maxOperations + 2])
   })
 })

@@ -1,0 +1,99 @@
+/** Sends each operation to the thread that serves it. While this node has a lease, single keys are read from its database
+ * thread. Everything else goes to the control plane, which finds a holder and retries.
+ *
+ * Invariants: K4, M5 (one batch is in flight, and the functions' shares bound the queue). */
+import type * as Clock from "../../../os/Clock.ts"
+import * as Operations from "../../../platform/functions/kv/Operations.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+
+/** Calls `done` exactly once. */
+export type ReadCopy = (request: KvLink.LeasedRead, done: (results: KvLink.LeasedResults) => void) => void
+
+export interface Options {
+  readonly link: Pick<ControlLink, "handle" | "request">
+  readonly clock: Clock.Clock
+  readonly readCopy: ReadCopy
+  /** Runs a job once the current input has been read, so that its reads form one batch. */
+  readonly defer: (job: () => void) => void
+}
+
+type Done = (result: KvLink.Result | KvLink.Oversized) => void
+
+interface Read {
+  readonly get: KvLink.Get
+  readonly done: Done
+}
+
+const maxBatch = 128
+/** After this long, a read is better off on another holder. */
+const stallMs = 400
+
+const unanswered = KvLink.failure("unavailable", "the node is shutting down or overloaded")
+
+export class KvRouter {
+  readonly #options: Options
+  readonly #queued: Array<Read> = []
+  #lease: KvLink.Lease | undefined
+  /** The batch in flight. A stalled one has no reads left. */
+  #sent: { readonly reads: Array<Read>; readonly at: number } | undefined
+  #isWatching = false
+
+  constructor(options: Options) {
+    this.#options = options
+    options.link.handle({ kvLease: (lease) => void (this.#lease = lease) })
+  }
+
+  /** A large value must fill its `ArrayBuffer`, because the link takes all of that. May return a function that tells the
+   * store that the caller has gone. `done` runs even then. */
+  run(operation: KvLink.Operation, done: Done): (() => void) | undefined {
+    const isLeased = operation._tag === "Get" && operation.maxBytes === Operations.smallBytes &&
+      this.#lease !== undefined && this.#sent?.reads.length !== 0
+    if (!isLeased) return this.#pass(operation, done)
+
+    if (this.#queued.push({ get: operation, done }) === 1 && this.#sent === undefined) this.#options.defer(this.#send)
+    return undefined
+  }
+
+  #pass(operation: KvLink.Operation, done: Done): () => void {
+    const value = operation._tag === "Put" ? operation.value : undefined
+    const isBatched = Operations.bytesOf(operation, value?.length ?? 0) <= Operations.smallBytes
+    const transfer = !isBatched && value?.buffer instanceof ArrayBuffer ? [value.buffer] : undefined
+    return this.#options.link.request("kv", operation, { isBatched, transfer }, (result) => done(result ?? unanswered))
+      .stop
+  }
+
+  #passAll(reads: Array<Read>): void {
+    for (const { done, get } of reads.splice(0)) this.#pass(get, done)
+  }
+
+  readonly #send = (): void => {
+    const lease = this.#lease
+    if (this.#sent !== undefined || this.#queued.length === 0) return
+    if (lease === undefined) return this.#passAll(this.#queued)
+
+    const reads = this.#queued.splice(0, maxBatch)
+    const names: Array<string> = []
+    for (const { get } of reads) names.push(get.namespace, get.key)
+    this.#sent = { reads, at: this.#options.clock.now() }
+    if (!this.#isWatching) this.#watch()
+
+    this.#options.readCopy({ lease, names }, (results) => {
+      this.#sent = undefined
+      if (results === undefined && this.#lease === lease) this.#lease = undefined
+      if (results === undefined) this.#passAll(reads)
+      else reads.forEach(({ done }, at) => done(results[at] ?? unanswered))
+      this.#send()
+    })
+  }
+
+  /** One timer serves many batches. */
+  readonly #watch = (): void => {
+    const { clock } = this.#options
+    const sent = this.#sent
+    const leftMs = sent === undefined ? 0 : Math.round(sent.at + stallMs - clock.now())
+    this.#isWatching = leftMs > 0
+    if (this.#isWatching) clock.setTimer(leftMs, this.#watch, { ref: false })
+    else if (sent !== undefined) { for (const reads of [sent.reads, this.#queued]) this.#passAll(reads) }
+  }
+}
