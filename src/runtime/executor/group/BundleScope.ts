@@ -51,6 +51,7 @@ export class BundleScope {
     this.#global = this.#viewOf(owner)
     const own = guard.overrides.of(member, owner)
     own.onChange = (key) => this.#updateVariable(key)
+    own.onAccess = this.#readVariable
     const { bundlePath: path } = member.start
     const module = { exports: {} }
     const commonJs = { __dirname: Path.dirname(path), __filename: path, module, require: this.#createRequire(path) }
@@ -120,7 +121,6 @@ export class BundleScope {
       guard: this.#guard,
       member: this.#member,
       owner,
-      onAccess: owner.object === realGlobal ? this.#readVariable : undefined,
       translate: (key, shared) => {
         if (!Primordials.isObject(shared) || typeof key !== "string") return shared
         if (translated[key]?.shared !== shared) {

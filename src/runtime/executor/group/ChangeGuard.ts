@@ -2,27 +2,28 @@
  *
  * Changes through a `View`, an accessor of `Overrides` or `Object.defineProperty` are intercepted. Any other is found by
  * comparing the shared objects with their `Snapshot`. A comparison is expensive, so the guard only runs one
- * around each load, between two members as often as a budget allows, and within `intervalMs` of any member's code.
+ * around each load, between two members as often as a budget allows, and within `intervalMs` of any member's code. It
+ * runs none between two members that have chosen sampled checks, and have run clean.
  *
- * Invariants: M5 (one timer, and none while no member runs). */
+ * Invariants: M5 (three timers, and none while no member runs). */
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
+import { CheckBudget } from "./CheckBudget.ts"
 import * as Harmless from "./Harmless.ts"
 import type * as Member from "./Member.ts"
 import * as Origin from "./Origin.ts"
 import { Overrides, type Target } from "./Overrides.ts"
 import * as Primordials from "./Primordials.ts"
 import * as Snapshot from "./Snapshot.ts"
+import * as Starvation from "./Starvation.ts"
 
 const intervalMs = 250
-/** The comparisons between two members in each interval. A group that would need more is busy. */
-const maxCredit = 16
-/** A group that has run no code for this long is no longer busy. */
-const calmMs = 1000
-/** The comparisons that are spent on finding the author of a change that no trap can catch. */
-const searchCredit = 1000
-/** The comparisons for the asynchronous part of a load. */
-const loadCredit = 16
+/** The interval while only trusted members run. */
+const sampledIntervalMs = 1000
+/** A member with sampled checks is trusted once this many comparisons after its load have found nothing. */
+const cleanChecks = 3
+/** Lets the node send a response before a comparison competes with it for a core. */
+const idleMs = 2
 /** The most changes whose authors are looked up in the bundles. */
 const maxTraced = 8
 const maxPath = 120
@@ -52,12 +53,13 @@ export class ChangeGuard {
   /** The paths of the properties whose change for all members has been logged. */
   readonly #announced = new Set<string>()
   #latest: Member.Member | undefined
-  #credit = maxCredit
-  #loadCredit = 0
-  #creditedAt = now()
-  /** How often the running member has changed in this interval. */
-  #switches = 0
-  #isScheduled = false
+  /** The member that was `#latest` before an early comparison. It may since have been unloaded. */
+  #cleared: WeakRef<Member.Member> | undefined
+  /** Whether the last change of member suggests that another will follow. */
+  #expectsSwitch = false
+  readonly #budget = new CheckBudget(now(), Starvation.measure())
+  /** The timers that are running, by interval. */
+  readonly #scheduled = Primordials.makeTable<boolean>()
   #isEvaluating = false
   #isReplaced = false
 
@@ -74,20 +76,31 @@ export class ChangeGuard {
   enter(member: Member.Member): void {
     const latest = this.#latest
     if (member === latest || this.#isEvaluating) return
-    if (latest !== undefined && this.#spend(latest.isLoading || member.isLoading)) this.check()
+
+    const previous = latest ?? this.#cleared?.deref()
+    const isTrusted = this.#trusts(member)
+    if (previous !== undefined && previous !== member && !(isTrusted && this.#trusts(previous))) {
+      this.#expectsSwitch = this.#budget.spend(previous.isLoading || member.isLoading)
+      if (this.#expectsSwitch && latest !== undefined) this.check()
+    }
     this.overrides.switchTo(member)
     this.#latest = member
     this.#suspects[member.id] ??= member
-    if (this.#isScheduled) return
-    this.#isScheduled = true
-    this.#earn()
-    FunctionScope.run(undefined, () => LogCapture.currentCall.exit(() => setTimer(this.#onTimer, intervalMs).unref()))
+
+    const ms = isTrusted ? sampledIntervalMs : intervalMs
+    if (this.#schedule(ms, this.#checkEarly) && !isTrusted) this.#budget.earn(now())
+  }
+
+  /** Call it when a member responds. The comparison that the next call would have to wait for then runs while the process
+   * is idle. */
+  anticipate(): void {
+    if (this.#expectsSwitch && this.#budget.hasCredit) this.#schedule(idleMs, this.#onIdle)
   }
 
   /** Runs a bundle's top-level code, and settles its changes before any other code can see them. */
   evaluate<A>(member: Member.Member, job: () => A): A {
     if (Object.values(this.#suspects).some((suspect) => suspect !== member)) this.check()
-    this.#loadCredit = loadCredit
+    this.#cleared = undefined
     this.enter(member)
     return FunctionScope.run(undefined, () =>
       this.overrides.hide(() => {
@@ -97,6 +110,7 @@ export class ChangeGuard {
         } finally {
           this.#isEvaluating = false
           this.check()
+          this.#budget.grantLoad(now())
           this.enter(member)
         }
       }))
@@ -106,14 +120,20 @@ export class ChangeGuard {
   check(): void {
     const suspects = this.#suspects
     this.#suspects = Primordials.makeTable()
-    this.#latest = undefined
+    this.#latest = this.#cleared = undefined
     if (this.#isReplaced) return
     FunctionScope.run(undefined, () => {
       this.overrides.collect()
       const found = Snapshot.revert()
-      if (found.length === 0) return
       const members = Object.values(suspects).filter((each) => each !== undefined)
-      const changes = found.filter((change) => !this.#keepForAll(change, members))
+      // Data that comes with a patch may mark it, and would make the neighbors skip a patch that they do not have.
+      const patched = found.flatMap(({ descriptor, owner }) => typeof descriptor?.value === "function" ? [owner] : [])
+      const changes = found.filter((change) => !this.#keepForAll(change, members, patched.includes(change.owner)))
+      for (const member of members) {
+        member.cleanChecks = changes.length > 0 || member.isLoading
+          ? 0
+          : member.cleanChecks + 1
+      }
       if (changes.length > 0) this.#settle(changes, members)
     })
   }
@@ -135,26 +155,33 @@ export class ChangeGuard {
     this.#options.replaceProcess(`${member?.start.name ?? "a member"} ${action}, which cannot be undone`)
   }
 
-  readonly #onTimer = (): void => {
-    this.#isScheduled = false
-    if (this.#latest !== undefined) this.check()
+  #trusts({ cleanChecks: count, start }: Member.Member): boolean {
+    return start.isSampled === true && count >= cleanChecks && !this.#budget.isSearching
   }
 
-  #spend(isForLoad: boolean): boolean {
-    if (isForLoad && this.#loadCredit-- > 0) return true
-    this.#switches++
-    if (this.#credit < 1) return false
-    this.#credit--
+  /** Returns false if a timer with this interval is already running. */
+  #schedule(ms: number, job: () => void): boolean {
+    if (this.#scheduled[ms] === true) return false
+    this.#scheduled[ms] = true
+    const run = (): void => {
+      this.#scheduled[ms] = false
+      job()
+    }
+    FunctionScope.run(undefined, () => LogCapture.currentCall.exit(() => setTimer(run, ms).unref()))
     return true
   }
 
-  /** A few comparisons would identify nothing in a busy group, which therefore earns none. */
-  #earn(): void {
-    const elapsedMs = now() - this.#creditedAt
-    const isCalm = this.#switches <= maxCredit || elapsedMs > calmMs
-    if (isCalm && this.#credit < maxCredit) this.#credit = maxCredit
-    this.#creditedAt += elapsedMs
-    this.#switches = 0
+  readonly #checkEarly = (): void => {
+    const latest = this.#latest
+    if (latest === undefined) return
+    this.check()
+    this.#cleared = new WeakRef(latest)
+  }
+
+  readonly #onIdle = (): void => {
+    if (this.#latest?.inflight !== 0) return
+    this.#expectsSwitch = false
+    this.#checkEarly()
   }
 
   #isSharedData(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): boolean {
@@ -165,11 +192,13 @@ export class ChangeGuard {
       Harmless.isSharedData(owner, descriptor.value, suspects.flatMap(({ start }) => Object.values(start.env)))
   }
 
-  #keepForAll(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): boolean {
+  #keepForAll(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>, isPatched: boolean): boolean {
     const { descriptor, key, owner } = change
     if (key === undefined) return false
     const path = nameOf(change)
-    if (!Harmless.isForAll(path, descriptor?.value) && !this.#isSharedData(change, suspects)) return false
+    if (!Harmless.isForAll(path, descriptor?.value) && (isPatched || !this.#isSharedData(change, suspects))) {
+      return false
+    }
     Reflect.set(owner.object, key, descriptor?.value)
     Snapshot.redefine(owner, key, Primordials.describe(owner.object, key))
     if (!this.#announced.has(path)) this.#options.warn(`a member has set ${path} for the whole group`)
@@ -204,7 +233,7 @@ export class ChangeGuard {
   /** Prepares to identify the author of a change when it makes that change again. */
   #trap({ descriptor, key, owner }: Snapshot.Change): void {
     if (key === undefined || descriptor === undefined || !this.overrides.trap({ owner, key })) {
-      this.#credit = searchCredit
+      this.#budget.grantSearch()
     }
   }
 

@@ -58,6 +58,7 @@ export class GroupServer implements Member.Group {
         const member = Member.current()
         if (member?.isUnloaded || member?.hasOverrides) FunctionScope.run(undefined, () => onPending(isWhole))
         else onPending(isWhole)
+        options.guard.anticipate()
       }
     })
   }

@@ -75,6 +75,8 @@ const harmlessCalls = /^set(?:Timeout|Interval|Immediate|MaxListeners|SourceMaps
 /** Whether a core module's function may change a setting that no property shows, as `dns.setServers` does. */
 export const isSetter = (name: string): boolean => /^(?:set|register)/.test(name) && !harmlessCalls.test(name)
 
-/** Whether a call to a setter affects only code that asks for the result. */
-export const isCall = (path: string, [first]: ReadonlyArray<unknown>): boolean =>
-  path === "v8.setFlagsFromString" && (first === "--expose-gc" || first === "--expose_gc")
+/** Whether a call to a setter affects only code that asks for the result, or another process than `pid`. */
+export const isCall = (path: string, [first, second]: ReadonlyArray<unknown>, pid: number): boolean =>
+  path === "os.setPriority"
+    ? second !== undefined && first !== 0 && first !== pid
+    : path === "v8.setFlagsFromString" && (first === "--expose-gc" || first === "--expose_gc")

@@ -14,6 +14,7 @@ import type * as Handler from "../guest/Handler.ts"
 import { failLoad } from "../guest/InstanceServer.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
 import type * as Uncaught from "../guest/Uncaught.ts"
+import type * as Primordials from "./Primordials.ts"
 import { Resources } from "./Resources.ts"
 
 const shutdownEvents = ["SIGTERM", "beforeExit", "exit"]
@@ -52,6 +53,10 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   sizeMb = 0
   /** Whether shared objects behave differently in its scope. See `Overrides`. */
   hasOverrides = false
+  /** How many comparisons in a row have found no change after its code ran. */
+  cleanChecks = 0
+  /** The property names whose existence its bundle visibly tests. */
+  tested: Primordials.Table<true> | undefined
   readonly #group: Group
   #state: State
   #isLeaving = false

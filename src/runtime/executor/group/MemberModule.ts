@@ -97,11 +97,10 @@ const readSource = (path: string): string => {
   return path.endsWith(".ts") ? Module.stripTypeScriptTypes(text) : text
 }
 
-const compile = (member: Member.Member, imports: Imports): Vm.SourceTextModule => {
+const compile = (member: Member.Member, imports: Imports, source: string): Vm.SourceTextModule => {
   const { bundlePath: filename } = member.start
   const url = pathToFileURL(filename).href
   const fragment = MemberUrl.fragmentOf(member.id)
-  const source = readSource(filename)
   member.sizeMb = baseMb + sourceFactor * source.length / 2 ** 20
   StackTraces.follow(filename, fragment)
   const resolve = (specifier: string): string =>
@@ -139,7 +138,9 @@ export const load = async (
   measure: (timeoutMs: number, evaluate: () => Promise<void>) => Promise<void>
 ): Promise<unknown> => {
   const imports = new Imports(member, guard)
-  const module = compile(member, imports)
+  const source = readSource(member.start.bundlePath)
+  const module = compile(member, imports, source)
+  const tested = Prelude.findTested(source)
   await module.link((specifier) => {
     if (isBuiltin(specifier)) return imports.get(specifier)
     member.leave(loadsFiles)
@@ -149,7 +150,11 @@ export const load = async (
   const timeoutMs = timeout.at(began)
   const starvedMs = Starvation.measure()
   try {
-    await guard.evaluate(member, () => measure(timeoutMs, () => module.evaluate({ timeout: timeoutMs })))
+    await guard.evaluate(member, () => {
+      // The tests matter only for the properties that the top-level code does not add itself.
+      member.tested = tested
+      return measure(timeoutMs, () => module.evaluate({ timeout: timeoutMs }))
+    })
   } catch (error) {
     if (Reflect.get(Object(error), "code") !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error
     const now = performance.now()

@@ -16,6 +16,8 @@ const maxLate = 12
 export interface Own {
   /** Null stands for a deleted property. */
   readonly descriptors: Primordials.Table<PropertyDescriptor | null>
+  /** Called before a property is used. */
+  onAccess?: (key: Primordials.Key) => void
   onChange?: (key: Primordials.Key) => void
 }
 
@@ -57,6 +59,8 @@ export class Overrides {
   /** The properties that members added after their top-level code. A neighbor may test for one with `in` at any time, so
    * each exists only while one of its holders runs. */
   #late: ReadonlyArray<Slot> = []
+  /** The properties that top-level code added. They stay in place, until a neighbor might test for one. */
+  #early: ReadonlyArray<Slot> = []
   #running: Member.Member | undefined
   #isHiding = false
   readonly #onAssign: OnAssign
@@ -111,6 +115,7 @@ export class Overrides {
       if (--slot.uses > 0) return
       this.#slots.get(owner)?.delete(key)
       this.#late = this.#late.filter((each) => each !== slot)
+      this.#early = this.#early.filter((each) => each !== slot)
       Snapshot.redefine(owner, key, slot.original)
     })
   }
@@ -135,6 +140,7 @@ export class Overrides {
     } finally {
       this.#isHiding = false
       for (const slot of slots) if (slot.uses > 0 && !this.#late.includes(slot)) show(slot, true)
+      if (this.#running !== undefined) this.switchTo(this.#running)
     }
   }
 
@@ -142,9 +148,20 @@ export class Overrides {
   switchTo(member: Member.Member): void {
     this.collect()
     this.#running = member
+    if (!this.#isHiding) this.#concealTested(member)
     for (let at = 0; at < this.#late.length; at++) {
       const slot = this.#late[at] as Slot
       show(slot, slot.holders[member.id] !== undefined)
+    }
+  }
+
+  #concealTested({ id, tested }: Member.Member): void {
+    const early = this.#early
+    for (let at = 0; at < early.length; at++) {
+      const slot = early[at] as Slot
+      if (tested?.[slot.key] !== true || slot.holders[id] !== undefined || this.#late.length >= maxLate) continue
+      this.#late = [...this.#late, slot]
+      this.#early = this.#early.filter((each) => each !== slot)
     }
   }
 
@@ -180,6 +197,7 @@ export class Overrides {
     const slot: Slot = { ...fields, accessor: makeAccessor(fields, this.#onAssign), uses: 0, isShown: false }
     this.#slots.set(owner, (this.#slots.get(owner) ?? new Map()).set(key, slot))
     if (this.#isLate(slot) && this.#late.length < maxLate) this.#late = [...this.#late, slot]
+    else if (owner.kind !== "namespace" && slot.original === undefined) this.#early = [...this.#early, slot]
     show(slot, true)
     return slot
   }

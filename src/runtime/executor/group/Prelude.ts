@@ -1,4 +1,5 @@
 /** Declares a member's globals as variables of its bundle, in a line that is added when the bundle loads. PURE. */
+import * as Primordials from "./Primordials.ts"
 
 /** Accesses one of the declared variables. */
 export interface Variable {
@@ -14,13 +15,25 @@ const always = "globalThis global process console fetch require module exports _
 const maxAssigned = 16
 const assignment = /\bglobal(?:This)?\.([A-Za-z_]\w*)\s*(?:\?\?|\|\|)?=(?!=)/g
 const inCatch = /\bcatch\b[^{}]*\{[^}]*$/
+const existenceTest = /["'](\w+)["']\s*in\b|\bhasOwn[\w.]*\((?:[\w.]+,\s*)?["'](\w+)["']/g
 /** Packages detect a browser by the error that reading one of these throws. */
 const browserNames: ReadonlySet<string> = new Set(["window", "self", "document"])
 
+/** Whether an assignment may depend on the error that reading the missing name throws, given the code before it. */
+const followsProbe = (before: string, name: string): boolean =>
+  inCatch.test(before) || new RegExp(`\\btry\\s*\\{[^{}]*(?<![\\w.])${name}\\b[^{}]*\\}\\s*catch\\b`).test(before)
+
+/** Finds the property names that a bundle visibly tests with `in` or `hasOwn`. */
+export const findTested = (source: string): Primordials.Table<true> => {
+  const names = Primordials.makeTable<true>()
+  for (const [, first, second = ""] of source.matchAll(existenceTest)) names[first ?? second] = true
+  return names
+}
+
 /** Lists the globals that a bundle visibly assigns to, and does not visibly declare. */
 const findAssigned = (source: string): ReadonlyArray<string> => {
-  // An assignment in a `catch` block may depend on the error that reading the missing name throws.
-  const found = source.matchAll(assignment).filter(({ index }) => !inCatch.test(source.substring(index - 400, index)))
+  const found = source.matchAll(assignment)
+    .filter(({ 1: name = "", index }) => !followsProbe(source.substring(index - 400, index), name))
   const names = new Set(found.map(([, name = ""]) => name)).difference(browserNames)
   if (names.size === 0) return []
   const declaration = new RegExp(`\\n(?:var|let|const|class|function) (${[...names].join("|")})[ (;,]`, "g")

@@ -21,7 +21,7 @@ const guardSetters = (guard: ChangeGuard, exports: object, id: string): void => 
     if (typeof original !== "function") continue
     const path = `${id}.${key}`
     const guarded = (...values: ReadonlyArray<unknown>): unknown => {
-      const member = Harmless.isCall(path, values) ? undefined : Member.current()
+      const member = Harmless.isCall(path, values, process.pid) ? undefined : Member.current()
       if (member?.isLoading || member?.isUnloaded) member.refuse(`${Origin.subjectOf(member)} calls ${path}`)
       const result: unknown = Reflect.apply(original, exports, values)
       if (member !== undefined) FunctionScope.run(undefined, () => guard.abandon(member, `calls ${path}`))
@@ -93,7 +93,9 @@ const routeNewGlobals = (guard: ChangeGuard): void => {
   const findOwn = (key: Primordials.Key): PropertyDescriptor | undefined => {
     const member = Member.current()
     const owner = Snapshot.find(global)
-    return (member && owner && guard.overrides.of(member, owner).descriptors[key]) ?? undefined
+    const own = member && owner && guard.overrides.of(member, owner)
+    own?.onAccess?.(key)
+    return own?.descriptors[key] ?? undefined
   }
   const handler: ProxyHandler<object> = {
     has: (target, key) => findOwn(key) !== undefined || key in target,

@@ -32,8 +32,6 @@ export interface Options {
   readonly owner: Snapshot.Shared
   /** Returns the member's counterpart of a shared value. */
   readonly translate: (key: Key, value: unknown) => unknown
-  /** Called before a property is used. */
-  readonly onAccess?: ((key: Key) => void) | undefined
 }
 
 /** The proxy's target holds only the properties that the invariants of proxies require it to have. */
@@ -141,7 +139,7 @@ class Handler implements ProxyHandler<object> {
   }
 
   #findOwn(key: Key): PropertyDescriptor | null | undefined {
-    this.#options.onAccess?.(key)
+    this.#own.onAccess?.(key)
     return this.#own.descriptors[key]
   }
 

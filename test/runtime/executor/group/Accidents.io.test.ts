@@ -137,6 +137,34 @@ describe("A change to a shared object", () => {
     ])
   })
 
+  it("does not hide a missing polyfill, global or patch from a neighbor", async () => {
+    const polyfill = `if (!("last" in Array.prototype)) Array.prototype.last = () => process.env.KEY`
+    const common = `
+      globalThis.rate = 1
+      let has = true; try { Registry } catch { has = false }; if (!has) globalThis.Registry = process.env.KEY
+      if (!Math.helpers) { Math.helpers = 1; Math.double = () => process.env.KEY }`
+    const { a, b, reasons } = await openPair(`${common}; ${polyfill}`, `${common}; await 0; ${polyfill}`)
+    const code = `rate = 5, [[].last(), Registry, Math.double(), new Function("return rate")()].join("")`
+    assert.deepStrictEqual([await evaluateAll([a, b], code), reasons()], [["aaa5", "bbb5"], []])
+  })
+
+  it("may lower a child's priority, but not the group's", async () => {
+    const { a, b, reasons } = await openPair()
+    await evaluate(a, `require("os").setPriority(require("child_process").spawn("sleep", ["5"]).pid, 19)`)
+    assert.deepStrictEqual([await evaluate(b, "calls"), reasons()], [1, []])
+    await evaluate(a, `require("os").setPriority(19)`)
+    await waitUntil("it moves out", () => reasons().includes("a: it calls os.setPriority"))
+  })
+
+  it("is found with sampled checks too, and never reaches a strict neighbor", async () => {
+    const { a, pool, reasons, write } = await openPair()
+    const sampled = await pool.start(write(evaluator, { name: "c", options: { group: "g", groupChecks: "sampled" } }))
+    for (let round = 0; round < 4; round++) for (const member of [sampled, a]) await evaluate(member, "0")
+    await evaluate(sampled, "Object.prototype.leak = 1")
+    assert.strictEqual(await evaluate(a, "({}).leak"), null)
+    await waitUntil("it moves out", () => reasons().includes("c: it changes Object.prototype.leak"))
+  })
+
   it("is shared if it adds plain data to `Math`, but not a variable, a flag or an object", async () => {
     const { a, b, reasons } = await openPair(`
       Math.first ??= "from " + process.env.KEY.toUpperCase()

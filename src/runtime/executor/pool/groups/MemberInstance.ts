@@ -139,9 +139,9 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
 
   /** Loads the bundle. Rejects with `StartError`. */
   init({ began, bundlePath, nice, timeoutMs }: Loading): Promise<Refusal | undefined> {
-    const { env, limits: { memoryMb }, name, version } = this.spec
+    const { env, limits: { memoryMb }, name, options, version } = this.spec
     const { promise, reject, resolve } = Promise.withResolvers<Refusal | undefined>()
-    const start = { name, version, bundlePath, env, memoryMb, nice }
+    const start = { name, version, bundlePath, env, memoryMb, nice, isSampled: options?.groupChecks === "sampled" }
     if (this.isClosed) return Promise.resolve({ _tag: "HostLost" })
     const stream = this.#loading = this.#link.open({ _tag: "Load", member: this.member, start })
     if (stream === undefined) return Promise.reject(oversized())
