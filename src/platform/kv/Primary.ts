@@ -38,7 +38,6 @@ export interface Parts {
 const uploadMs = 30_000
 const maxTracked = 4096
 const sweepIntervalMs = 1000
-const voucherPollMs = 100
 /** Sorts after every namespace. */
 const lastPath = "~"
 
@@ -74,8 +73,10 @@ export class Primary {
     this.#gathering = new Gathering(parts.store.now)
     this.#batcher = Batcher.make({
       // A failure has ended the term, which the batch then reports.
-      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#awaitVoucher()), this.#gathering.await)),
+      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#findVoucher()), this.#gathering.await)),
       run: (submissions) => {
+        if (!this.#mayWrite) return Effect.fail(stale("its copies are being verified or filled; see `shoal kv status`"))
+
         const wanted = this.#select(submissions)
         return Effect.map(this.#write(wanted), ({ results }) => {
           this.#gathering.answer(wanted.length)
@@ -153,27 +154,19 @@ export class Primary {
   /** Only a complete copy checks a batch. Without one, a write could rest on a row that this unverified file has lost,
    * like a counter that starts again from zero, and would replace the good row in an incomplete copy. Writes therefore
    * wait for that copy's fill, or for the verification. If no other copy has rows to lose, a count must do. */
-  #awaitVoucher(): Effect.Effect<void, KvError> {
+  #findVoucher(): Effect.Effect<void, KvError> {
     if (this.#mayWrite) return Effect.void
     const { local, store } = this.parts
     const askOthers = <A>(request: Request<A>) =>
       Effect.forEach(this.layout.active.slice(1), ({ node }) => store.call(node, request))
 
     return this.during(Effect.gen({ self: this }, function*() {
-      while (!this.#mayWrite) {
-        const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
-        if (complete.includes(true)) {
-          if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
-          break
-        }
-
+      const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
+      if (!complete.includes(true)) {
         const others = yield* askOthers((peer) => peer.KvRange({ after: lastPath }))
-        if (others.some(({ totals }) => totals.rows > 0)) yield* Effect.sleep(voucherPollMs)
-        else {
-          yield* local.countRows("countOnce")
-          break
-        }
-      }
+        if (others.some(({ totals }) => totals.rows > 0)) return
+        yield* local.countRows("countOnce")
+      } else if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
       this.#isVouchedFor = true
     }))
   }

@@ -8,8 +8,8 @@ export interface Work {
   scrubbed: number
 }
 
-/** These statements return one row, but read all of them. */
-const readsAll = /integrity_check\(1\)|^SELECT count\(.* FROM rows$/
+/** This statement returns one row, but reads all of them. */
+const readsAll = /integrity_check\(1\)/
 
 export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
   let isDirty = false
@@ -20,8 +20,9 @@ export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
     const charge = (rows: number) => work.rows += Math.max(1, rows, Number(count?.get()?.["n"] ?? 0))
     return {
       get: (...values: Array<SQLInputValue>) => {
-        charge(1)
-        return statement.get(...values)
+        const row = statement.get(...values)
+        charge(Number(row?.["counted"] ?? 1))
+        return row
       },
       all: (...values: Array<SQLInputValue>) => {
         const rows = statement.all(...values)
@@ -50,7 +51,7 @@ export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
 
   return {
     prepare,
-    function: database.function.bind(database),
+
     exec: (sql: string) => database.exec(sql)
   } as DatabaseSync
 }

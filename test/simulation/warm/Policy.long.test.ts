@@ -189,7 +189,7 @@ describe.runIf(process.platform === "linux")("Local placement", () => {
 
   it("gives way before an idle function, and does not return to a full node", async () => {
     const large = Fakes.manifestOf("large")
-    const apps = Object.fromEntries(["local", "timer", "large"].map((name) => [name, { mb: 300, startMs: 500 }]))
+    const apps = Object.fromEntries(["local", "timer", "large"].map((name) => [name, { mb: 280, bootMs: 500 }]))
     await using cluster = await WarmCluster.start(2, { functions: [local, timer, large], apps, totalMb: 1000 })
     await cluster.deploy(local, "n1")
     await cluster.deploy(timer, "n2")

@@ -7,12 +7,13 @@ import { crc32 } from "node:zlib"
 import * as SqliteError from "../../../os/SqliteError.ts"
 import type { Blob, Changes, Part, Row, Totals, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
+import * as Census from "./Census.ts"
 import * as ChangeLog from "./ChangeLog.ts"
 import { additions, columns, format, header, isIndexed, schema } from "./Format.ts"
 import * as Rows from "./Rows.ts"
 import { Tally } from "./Tally.ts"
 
-const modulus = 2 ** 48
+const { modulus } = Census
 /** The approximate size of the longest path in an index. */
 const maxEntryBytes = 600
 /** Verifying a row takes about as long as verifying this many bytes of a value. */
@@ -89,7 +90,6 @@ export class Table {
 
   constructor(database: DatabaseSync) {
     this.#database = database
-    database.function("crc32", (text) => crc32(String(text)))
     const found = this.#number("PRAGMA user_version")
     if (found === 0) database.exec(`BEGIN; ${schema} COMMIT`)
     else if (found !== format) throw new Error(`it has format ${found}, so a newer release of Shoal wrote it`)
@@ -363,16 +363,12 @@ export class Table {
   verifyTotals(): void {
     // A cached page could hide a bad one in the file.
     this.#database.exec("PRAGMA shrink_memory")
-    type Sums = Totals & { readonly blobs: number; readonly ids: number }
-    // An outdated page of the index may have the right number of entries, and even the right row IDs.
-    const ids = "sum(crc32(rowid || path) % 1000003) AS ids"
-    const checksums = `coalesce(sum(checksum), 0) % ${modulus} AS checksum`
-    const [found] = this.#all<Sums>(`SELECT count(*) AS rows, count(blob) AS blobs, ${ids}, ${checksums} FROM rows`)
-    // This reads only the index.
-    const [indexed] = this.#all<Sums>(`SELECT count(path) AS rows, ${ids} FROM rows`)
     const { checksum, rows } = this.totals
+    const found = Census.take(this.#database, "table", rows)
+    const indexed = Census.take(this.#database, "index", rows)
     if (
-      found?.rows !== rows || found.checksum !== checksum || indexed?.rows !== rows || indexed.ids !== found.ids ||
+      found.rows !== rows || found.checksum !== checksum || indexed.rows !== rows ||
+      indexed.entries !== found.entries ||
       this.#number("SELECT count(*) FROM rows WHERE blob IS NOT NULL") !== found.blobs
     ) {
       throw new Rows.Damage("its rows do not match their recorded total")
