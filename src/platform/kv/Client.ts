@@ -126,8 +126,8 @@ const makeWrites = (store: Pick<StoreView, "fork" | "now">, route: Route, id: st
         const submission = { session, number, writes, pass, attempt: ++attempts, after: pipeline.predecessorOf(flight) }
         return (peer) => peer.KvWrite({ term, hops: 1, submission })
       })
-      // A move may have changed the engine since the submission left.
-      return engine.keepsOrder() ? submit : Effect.andThen(pipeline.awaitFront(flight), submit)
+      // The engine may have changed since the submission left.
+      return engine.isPipelined() ? submit : Effect.andThen(pipeline.awaitFront(flight), submit)
     })
     return Effect.onExit(sent, () => Effect.asVoid(pipeline.end(flight)))
   }

@@ -11,14 +11,14 @@ export interface Flight extends Pick<Submission, "number" | "session"> {
 }
 
 const maxFlights = 8
-/** A submission costs far more than a write, so on a fast network, waiting for the response is the better choice. */
+/** A submission costs far more than a write, so each should carry several. */
 const intervalMs = 10
 /** Beyond this size, the time goes to the disks. More submissions would only use up their deadlines in a queue. */
 const maxOverlappedSize = 32 * 1024
 
 export class Pipeline {
   /** The traits of the engine that took the last submission. */
-  engine: { readonly sessionLength: number; readonly keepsOrder: () => boolean } | undefined
+  engine: { readonly sessionLength: number; readonly isPipelined: () => boolean } | undefined
   readonly #session: string
   readonly #now: () => number
   readonly #flights: Array<Flight> = []
@@ -39,7 +39,7 @@ export class Pipeline {
     if (flights.length === 0) return Effect.yieldNow
 
     const size = flights.reduce((sum, flight) => sum + flight.size, 0)
-    const mayOverlap = flights.length < maxFlights && size <= maxOverlappedSize && this.engine?.keepsOrder() === true
+    const mayOverlap = flights.length < maxFlights && size <= maxOverlappedSize && this.engine?.isPipelined() === true
     if (!mayOverlap) return Effect.andThen(this.#landed.await, this.awaitTurn)
 
     const leftMs = Math.round(this.#sentAt + intervalMs - this.#now())

@@ -16,6 +16,7 @@ import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { monotonicMillis } from "../../library/membership/Alarm.ts"
 import type { Peers } from "../../library/peers/Peers.ts"
+import * as Bounded from "../../os/Bounded.ts"
 import { hasExited } from "../catalog/Durability.ts"
 import { type Handlers, KvRpc } from "./KvRpc.ts"
 import { KvError, type Review, type Status } from "./KvSchemas.ts"
@@ -48,6 +49,8 @@ export interface StoreView {
   readonly learn: (layout: Layout.Layout | undefined) => void
   /** Waits until this node has heard of a later layout. */
   readonly superseded: (layout: Layout.Layout | undefined) => Effect.Effect<void>
+  /** Whether a node has lately responded so fast that the network hardly matters. */
+  readonly isNear: (node: string) => boolean
   /** Also works for this node. */
   readonly call: <A>(node: string, request: Request<A>, options?: CallOptions) => Effect.Effect<A, KvError>
   readonly review: (review?: Review, after?: number) => Effect.Effect<Status, KvError>
@@ -58,6 +61,7 @@ export interface StoreView {
 const defaultTimeoutMs = 10_000
 const reviewTimeoutMs = 15_000
 const reviewPauseMs = 100
+const near = { withinMs: 5, forMs: 30_000, maxNodes: 64 }
 
 const isKvError = Schema.is(KvError)
 const isUnreachable = Schema.is(PeerClient.Unreachable)
@@ -110,6 +114,21 @@ const review = (store: StoreView, cluster: ClusterManager["Service"], given: Rev
     )
   })
 
+const trackDistances = (now: () => number) => {
+  const nearAt = new Map<string, number>()
+  return {
+    isNear: (node: string): boolean => now() < (nearAt.get(node) ?? -Infinity) + near.forMs,
+    timed: <A, E>(node: string, call: Effect.Effect<A, E>): Effect.Effect<A, E> =>
+      Effect.suspend(() => {
+        const began = now()
+        return Effect.map(call, (result) => {
+          if (now() < began + near.withinMs) Bounded.set(nearAt, node, began, near.maxNodes)
+          return result
+        })
+      })
+  }
+}
+
 /** `own` returns this node's handlers. */
 export const make = Effect.fnUntraced(function*(
   own: Effect.Effect<Handlers>
@@ -118,6 +137,7 @@ export const make = Effect.fnUntraced(function*(
   const clock = yield* Clock.Clock
   const client = yield* PeerClient.make(KvRpc)
   const view = yield* cluster.view
+  const { isNear, timed } = trackDistances(() => store.now())
   const wake = Latch.makeUnsafe()
   let changed = Deferred.makeUnsafe<void>()
   const store: StoreView = {
@@ -152,8 +172,12 @@ export const make = Effect.fnUntraced(function*(
       const lane = isBulk === true ? "kv-bulk" : "kv"
       return id === store.self
         ? Effect.timeoutOrElse(Effect.flatMap(own, request), { duration: within, orElse: () => onError("timed out") })
-        : Effect.mapError(client.call({ id, lane, within, confirmsExit }, request<KvError | RpcClientError>), onError)
+        : Effect.mapError(
+          timed(id, client.call({ id, lane, within, confirmsExit }, request<KvError | RpcClientError>)),
+          onError
+        )
     },
+    isNear: (id) => id === store.self || isNear(id),
     review: (given = {}, after) => review(store, cluster, given, after),
     nudge: () => void wake.openUnsafe()
   }

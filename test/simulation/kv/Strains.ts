@@ -282,7 +282,9 @@ export const strains = {
       const victim = cluster.pick(holders)
       const caller = cluster.pick(othersThan(cluster, victim))
       const increment = { _tag: "Increment", namespace, key: `ordered ${cluster.world.now}`, by: 1 } as const
-      using _ = slowDown(cluster, holders, { syncMs: 20 })
+      const { conditions, conditions: { latency } } = cluster.net
+      conditions.latency = [10, 25]
+      cluster.world.runFor(31_000)
 
       const counts: Array<number | undefined> = []
       for (let sent = 0; sent < 40; sent++) {
@@ -292,6 +294,7 @@ export const strains = {
       }
       cluster.until("answer the increments [responds]", () => Object.keys(counts).length === 40)
       expect(counts.every((count, at) => count === at + 1), `[order] the increments returned ${counts.join()}`)
+      conditions.latency = latency
       cluster.start([victim])
     }
   },

@@ -6,6 +6,14 @@ export const format = 1
 export const header = "path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata"
 export const columns = `${header}, value`
 
+/** Names the values of `header` or `columns`. */
+export const toRow = (values: ReadonlyArray<unknown>): object => {
+  const [path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value] = values
+  return value === undefined
+    ? { path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata }
+    : { path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value }
+}
+
 export const schema = `
   CREATE TABLE records (name TEXT PRIMARY KEY, checksum INTEGER, json TEXT);
   CREATE TABLE rows (

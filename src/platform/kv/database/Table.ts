@@ -9,7 +9,7 @@ import type { Blob, Changes, Part, Row, Totals, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import * as Census from "./Census.ts"
 import * as ChangeLog from "./ChangeLog.ts"
-import { additions, columns, format, header, isIndexed, schema } from "./Format.ts"
+import { additions, columns, format, header, isIndexed, schema, toRow } from "./Format.ts"
 import * as Rows from "./Rows.ts"
 import { Tally } from "./Tally.ts"
 
@@ -130,6 +130,8 @@ export class Table {
     const known = this.#statements.get(sql)
     if (known !== undefined) return known
     const statement = this.#database.prepare(sql)
+    // The objects that Node.js builds are slow to create and to read. Node.js 23 has no alternative.
+    if (sql === selectRow || sql === selectHeader) statement.setReturnArrays?.(true)
     this.#statements.set(sql, statement)
     return statement
   }
@@ -143,9 +145,12 @@ export class Table {
   }
 
   #find<A extends Rows.Header>(sql: string, path: string): A | undefined {
-    const row = this.#prepare(sql).get(path) as A | undefined
-    if (row !== undefined && row.path !== path) throw new Rows.Damage("an index leads to the wrong row")
-    return row && Rows.verify(row)
+    const found: unknown = this.#prepare(sql).get(path)
+    if (found === undefined) return undefined
+
+    const row = toRow(Array.isArray(found) ? found : Object.values(Object(found))) as A
+    if (row.path !== path) throw new Rows.Damage("an index leads to the wrong row")
+    return Rows.verify(row)
   }
 
   /** Returns once the changes are synced. */

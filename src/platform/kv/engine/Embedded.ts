@@ -163,13 +163,17 @@ const requireMajority = Effect.fnUntraced(function*(store: StoreView.StoreView) 
   return yield* Effect.fail(unavailable(`a move needs most of its holders; ${advice}`))
 })
 
+/** A holder pings all the others, whereas another node may only ever call the primary. */
+const isDistant = ({ hasCopy, isNear, known }: StoreView.StoreView): boolean =>
+  known?.active.some(({ node }, index) => (hasCopy || index === 0) && !isNear(node)) === true
+
 export const make = (store: StoreView.StoreView, own: Own): Engine => {
   const send = makeSend(store, own)
   const read = <A>(request: StoreView.Request<A>) =>
     Effect.suspend(() => send({ kind: "read", since: store.now() }, () => request))
   return {
     sessionLength: Infinity,
-    keepsOrder: () => FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0,
+    isPipelined: () => isDistant(store) && FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0,
     send,
     usage: (pass) => read((peer) => peer.KvUsage({ hops: 1, pass })),
     snapshot: (pass, namespace) =>

@@ -30,8 +30,8 @@ export interface Snapshot {
 export interface Engine {
   /** How many of a client's submissions may reuse the row of one receipt. */
   readonly sessionLength: number
-  /** Whether it honors the `after` field of a submission. */
-  readonly keepsOrder: () => boolean
+  /** Whether it honors the `after` field of a submission, and is far enough away for that to save time. */
+  readonly isPipelined: () => boolean
   /** Retries a request for up to `deadlineMs`. */
   readonly send: <A>(timing: Timing, request: (term: string) => Request<A>) => Effect.Effect<A, Refusal>
   readonly usage: (pass: string) => Effect.Effect<ReadonlyArray<Usage>, Refusal>

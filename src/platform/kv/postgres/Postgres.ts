@@ -107,7 +107,7 @@ export const make = (options: Options): Postgres => {
     .pipe(limit("too many exports and backups are running"))
   return {
     sessionLength: 128,
-    keepsOrder: () => false,
+    isPipelined: () => false,
     send: ({ since }, request) => retry(options, Effect.suspend(() => request(Tables.writer)(calls)), since),
     usage: (pass) => retry(options, use((query) => Reads.usage(query, pass))),
     snapshot: (pass, namespace) =>
