@@ -29,6 +29,7 @@ const readConflicts = (cluster: KvCluster) => {
 function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<string, string>): Generator<string> {
   const size = cluster.running.length
   const holders = cluster.settle()
+  const wasRecovered = cluster.log.some((line) => line.includes("continues without its latest copy"))
   const load = new Workload(cluster, prefix)
   const wait = (maxMs: number) => {
     cluster.world.runFor(maxMs * cluster.world.random() * cluster.pick([0, 0.05, 1, 1]))
@@ -46,11 +47,13 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
     if (key !== undefined) yield `[converges] ${key} is ${final.get(key)} and ${other.get(key)}`
   }
   for (const [key, value] of settled) if (final.get(key) !== value) yield `[durable] ${key} is ${final.get(key)}`
+  const mayDiverge = step.mayDiverge?.(size) === true
+  // No history covers a key that was taken from an incomplete copy, so only its tombstone shows that it was deleted.
+  const mayReturn = wasRecovered && mayDiverge && cluster.deletedAt.length > limitsOf(cluster.world).tombstones
   for (const [key, value] of final) {
-    if (!key.startsWith(prefix) && !settled.has(key)) yield `[deleted] ${key} is back`
+    if (!key.startsWith(prefix) && !settled.has(key) && !mayReturn) yield `[deleted] ${key} is back`
     settled.set(key, value)
   }
-  const mayDiverge = step.mayDiverge?.(size) === true
   yield* Checker.check(load.history, {
     ...limitsOf(cluster.world),
     deletedAt: cluster.deletedAt,
