@@ -38,7 +38,6 @@ export interface Parts {
 const uploadMs = 30_000
 const maxTracked = 4096
 const sweepIntervalMs = 1000
-const voucherPollMs = 100
 /** Sorts after every namespace. */
 const lastPath = "~"
 
@@ -56,6 +55,8 @@ export class Primary {
   readonly #rooms = new Map<string, number>()
   /** The latest attempt of each session. An earlier one has been abandoned, and must not take effect. */
   readonly #attempts = new Map<string, number>()
+  /** The latest submission of each session that this term has answered. */
+  readonly #answered = new Map<string, number>()
   /** The number of parts of each blob that every holder has. */
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
   /** The waiting submissions whose callers have given up. */
@@ -64,7 +65,7 @@ export class Primary {
   /** A complete copy that must accept an unverified primary's batches before an incomplete one gets them. */
   #voucher: Seat | undefined
   readonly #gathering: Gathering
-  readonly #batcher: Batcher.Batcher<Submission, ReadonlyArray<Result> | undefined, KvError>
+  readonly #batcher: Batcher.Batcher<Submission, Exit.Exit<ReadonlyArray<Result>, KvError>, KvError>
 
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
@@ -72,12 +73,21 @@ export class Primary {
     this.#gathering = new Gathering(parts.store.now)
     this.#batcher = Batcher.make({
       // A failure has ended the term, which the batch then reports.
-      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#awaitVoucher()), this.#gathering.await)),
+      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#findVoucher()), this.#gathering.await)),
       run: (submissions) => {
-        const wanted = submissions.filter((submission) => !this.#abandoned.has(submission))
+        if (!this.#mayWrite) return Effect.fail(stale("its copies are being verified or filled; see `shoal kv status`"))
+
+        const wanted = this.#select(submissions)
         return Effect.map(this.#write(wanted), ({ results }) => {
           this.#gathering.answer(wanted.length)
-          return submissions.map((submission) => results[wanted.indexOf(submission)])
+          return submissions.map((submission) => {
+            const at = wanted.indexOf(submission)
+            if (results[at] === undefined) {
+              return Exit.fail(at < 0 ? stale("an earlier write is still waiting") : closed())
+            }
+            Bounded.set(this.#answered, submission.session, submission.number, maxTracked)
+            return Exit.succeed(results[at])
+          })
         })
       },
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
@@ -144,29 +154,34 @@ export class Primary {
   /** Only a complete copy checks a batch. Without one, a write could rest on a row that this unverified file has lost,
    * like a counter that starts again from zero, and would replace the good row in an incomplete copy. Writes therefore
    * wait for that copy's fill, or for the verification. If no other copy has rows to lose, a count must do. */
-  #awaitVoucher(): Effect.Effect<void, KvError> {
+  #findVoucher(): Effect.Effect<void, KvError> {
     if (this.#mayWrite) return Effect.void
     const { local, store } = this.parts
     const askOthers = <A>(request: Request<A>) =>
       Effect.forEach(this.layout.active.slice(1), ({ node }) => store.call(node, request))
 
     return this.during(Effect.gen({ self: this }, function*() {
-      while (!this.#mayWrite) {
-        const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
-        if (complete.includes(true)) {
-          if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
-          break
-        }
-
+      const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
+      if (!complete.includes(true)) {
         const others = yield* askOthers((peer) => peer.KvRange({ after: lastPath }))
-        if (others.some(({ totals }) => totals.rows > 0)) yield* Effect.sleep(voucherPollMs)
-        else {
-          yield* local.countRows("countOnce")
-          break
-        }
-      }
+        if (others.some(({ totals }) => totals.rows > 0)) return
+        yield* local.countRows("countOnce")
+      } else if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
       this.#isVouchedFor = true
     }))
+  }
+
+  /** Leaves out the submissions that were abandoned, and those that would overtake their predecessor. The gate could
+   * refuse a predecessor with another pass. */
+  #select(submissions: ReadonlyArray<Submission>): ReadonlyArray<Submission> {
+    const selected: Array<Submission> = []
+    for (const submission of submissions) {
+      const { after, pass } = submission
+      const isNext = after === undefined || (this.#answered.get(after.session) ?? 0) >= after.number ||
+        selected.some((each) => each.session === after.session && each.number === after.number && each.pass === pass)
+      if (isNext && !this.#abandoned.has(submission)) selected.push(submission)
+    }
+    return selected
   }
 
   /** Without submissions, it sweeps. */
@@ -201,10 +216,7 @@ export class Primary {
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
-      this.#batcher.post(
-        submission,
-        (exit) => resume(Effect.filterOrFail(exit, (results) => results !== undefined, closed))
-      )
+      this.#batcher.post(submission, (exit) => resume(Effect.flatten(exit)))
       this.#gathering.add()
       return Effect.sync(() => void this.#abandoned.add(submission))
     })
