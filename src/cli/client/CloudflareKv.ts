@@ -66,6 +66,7 @@ const failure = (reply: Reply): CommandError =>
   })
 
 const send = ({ token, url }: Source, path: string, signal: AbortSignal): Promise<Response> =>
+  // oxlint-disable-next-line effecttsgo/global-fetch -- `HttpClient` would add tracing headers for a third party.
   fetch(url + path, { signal, redirect: "manual", headers: { authorization: `Bearer ${Redacted.value(token)}` } })
 
 const attempt = Effect.fnUntraced(
