@@ -4,6 +4,8 @@
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 
 export interface Call {
+  /** Whether pauses had left its node without any other holder. */
+  isCutOff?: boolean
   readonly kind: "get" | "put" | "delete" | "increment"
   readonly key: string
   readonly startedAt: number
@@ -36,7 +38,8 @@ const show = (call: Call) =>
 /** The writes that a read must see. A cut-off node need not see the other side's. */
 const before = (read: Call, writes: ReadonlyArray<Call>) =>
   writes.filter((write) =>
-    write.endedAt < read.startedAt && (read.side === undefined || write.side === undefined || write.side === read.side)
+    write.endedAt < read.startedAt && read.isCutOff !== true &&
+    (read.side === undefined || write.side === undefined || write.side === read.side)
   )
 
 const canRead = (read: Call, writes: ReadonlyArray<Call>): boolean => {

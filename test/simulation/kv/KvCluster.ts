@@ -169,6 +169,12 @@ export class KvCluster extends Fleet {
     all.forEach((side, i) => side.forEach((machine) => this.sides.set(machine, `${this.sides.get(machine)} ${i}`)))
   }
 
+  /** To the only holder that is awake, a paused one looks like the other side of a partition. */
+  isAloneAwake(machine: number): boolean {
+    const others = this.withCopy.filter((each) => each !== machine)
+    return others.length > 0 && others.every((each) => this.paused.has(each))
+  }
+
   /** A node may still count as cut off until gossip has caught up. */
   heal(): void {
     this.net.heal()
