@@ -83,7 +83,7 @@ export class Primary {
           return submissions.map((submission) => {
             const at = wanted.indexOf(submission)
             if (results[at] === undefined) {
-              return Exit.fail(at < 0 ? stale("an earlier write is still waiting") : closed())
+              return Exit.fail(at < 0 ? stale() : closed())
             }
             Bounded.set(this.#answered, submission.session, submission.number, maxTracked)
             return Exit.succeed(results[at])

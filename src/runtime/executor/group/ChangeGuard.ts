@@ -126,9 +126,8 @@ export class ChangeGuard {
       this.overrides.collect()
       const found = Snapshot.revert()
       const members = Object.values(suspects).filter((each) => each !== undefined)
-      // Data that comes with a patch may mark it, and would make the neighbors skip a patch that they do not have.
-      const patched = found.flatMap(({ descriptor, owner }) => typeof descriptor?.value === "function" ? [owner] : [])
-      const changes = found.filter((change) => !this.#keepForAll(change, members, patched.includes(change.owner)))
+      const hasPatch = found.some(({ descriptor }) => Primordials.isObject(descriptor?.value ?? descriptor?.get))
+      const changes = found.filter((change) => !this.#keepForAll(change, members, hasPatch))
       for (const member of members) {
         member.cleanChecks = changes.length > 0 || member.isLoading
           ? 0
@@ -192,11 +191,13 @@ export class ChangeGuard {
       Harmless.isSharedData(owner, descriptor.value, suspects.flatMap(({ start }) => Object.values(start.env)))
   }
 
-  #keepForAll(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>, isPatched: boolean): boolean {
+  #keepForAll(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>, hasPatch: boolean): boolean {
     const { descriptor, key, owner } = change
     if (key === undefined) return false
     const path = nameOf(change)
-    if (!Harmless.isForAll(path, descriptor?.value) && (isPatched || !this.#isSharedData(change, suspects))) {
+    // A shared marker would make the neighbors skip a patch that they do not have.
+    const isMarker = hasPatch && suspects.some(({ tested }) => tested?.[path] === true)
+    if (!Harmless.isForAll(path, descriptor?.value) && (isMarker || !this.#isSharedData(change, suspects))) {
       return false
     }
     Reflect.set(owner.object, key, descriptor?.value)

@@ -55,7 +55,7 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   hasOverrides = false
   /** How many comparisons in a row have found no change after its code ran. */
   cleanChecks = 0
-  /** The property names whose existence its bundle visibly tests. */
+  /** See `Prelude.findTested`. */
   tested: Primordials.Table<true> | undefined
   readonly #group: Group
   #state: State

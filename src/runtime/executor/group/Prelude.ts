@@ -15,7 +15,10 @@ const always = "globalThis global process console fetch require module exports _
 const maxAssigned = 16
 const assignment = /\bglobal(?:This)?\.([A-Za-z_]\w*)\s*(?:\?\?|\|\|)?=(?!=)/g
 const inCatch = /\bcatch\b[^{}]*\{[^}]*$/
-const existenceTest = /["'](\w+)["']\s*in\b|\bhasOwn[\w.]*\((?:[\w.]+,\s*)?["'](\w+)["']/g
+const existenceTest = /["'`](\w+)["'`]\s*in\b|\bhasOwn[\w.]*\((?:[\w.]+,\s*)?["'`](\w+)["'`]/g
+/** Matches a block that runs once, and assigns a constant to say so, as in `if (!Math.v) { Math.v = 1 }`. */
+const markerTest =
+  /\b((?:Math|JSON|Reflect|Atomics|Intl)\.\w+)\s*(?:\)\s*\{|\|\|\s*\()[^]{0,2000}?\1\s*=\s*(?:[\d.]+|["'`][\w.]*["'`])\s*[,;)}\n]/g
 /** Packages detect a browser by the error that reading one of these throws. */
 const browserNames: ReadonlySet<string> = new Set(["window", "self", "document"])
 
@@ -23,10 +26,11 @@ const browserNames: ReadonlySet<string> = new Set(["window", "self", "document"]
 const followsProbe = (before: string, name: string): boolean =>
   inCatch.test(before) || new RegExp(`\\btry\\s*\\{[^{}]*(?<![\\w.])${name}\\b[^{}]*\\}\\s*catch\\b`).test(before)
 
-/** Finds the property names that a bundle visibly tests with `in` or `hasOwn`. */
+/** Finds the property names that a bundle visibly tests with `in` or `hasOwn`, and the paths of its markers. */
 export const findTested = (source: string): Primordials.Table<true> => {
   const names = Primordials.makeTable<true>()
   for (const [, first, second = ""] of source.matchAll(existenceTest)) names[first ?? second] = true
+  for (const [, path = ""] of source.matchAll(markerTest)) names[path] = true
   return names
 }
 

@@ -138,14 +138,17 @@ describe("A change to a shared object", () => {
   })
 
   it("does not hide a missing polyfill, global or patch from a neighbor", async () => {
-    const polyfill = `if (!("last" in Array.prototype)) Array.prototype.last = () => process.env.KEY`
+    const polyfill = `if (!(\`last\`in Array.prototype)) Array.prototype.last = () => process.env.KEY`
     const common = `
       globalThis.rate = 1
       let has = true; try { Registry } catch { has = false }; if (!has) globalThis.Registry = process.env.KEY
-      if (!Math.helpers) { Math.helpers = 1; Math.double = () => process.env.KEY }`
+      if (!Math.helpers) { Math.helpers = 1; Math.double = () => process.env.KEY }
+      Math.v||(Math.v="1.0",Number.prototype.own=()=>process.env.KEY)
+      Math.first ??= process.env.KEY.toUpperCase()`
     const { a, b, reasons } = await openPair(`${common}; ${polyfill}`, `${common}; await 0; ${polyfill}`)
-    const code = `rate = 5, [[].last(), Registry, Math.double(), new Function("return rate")()].join("")`
-    assert.deepStrictEqual([await evaluateAll([a, b], code), reasons()], [["aaa5", "bbb5"], []])
+    const code =
+      `rate = 5, [[].last(), Registry, Math.double(), 1..own(), Math.first, new Function("return rate")()].join("")`
+    assert.deepStrictEqual([await evaluateAll([a, b], code), reasons()], [["aaaaA5", "bbbbA5"], []])
   })
 
   it("may lower a child's priority, but not the group's", async () => {
