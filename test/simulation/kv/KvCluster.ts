@@ -17,7 +17,7 @@ export const decode = (value: Uint8Array) => new TextDecoder().decode(value).tri
 
 export class KvCluster extends Fleet {
   readonly paused = new Set<number>()
-  resumedAt = -Infinity
+  readonly resumedAt = new Map<number, number>()
   /** Names each machine's side, from the start of a partition until the cluster has settled. */
   readonly sides = new Map<number, string>()
   /** The machines that are stopping, and so receive no new calls. */
@@ -155,7 +155,7 @@ export class KvCluster extends Fleet {
 
   setPaused(machine: number, isPaused: boolean): void {
     this.paused[isPaused ? "add" : "delete"](machine)
-    if (!isPaused) this.resumedAt = this.world.now
+    if (!isPaused) this.resumedAt.set(machine, this.world.now)
     this.machine(machine).setPaused(isPaused)
   }
 

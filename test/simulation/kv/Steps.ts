@@ -72,7 +72,7 @@ export const steps = {
       const victim = cluster.pick(holders)
       const isTimed = holders.length > 2 && cluster.below(2) === 0
       // A witness that has just been paused gives the master up to ten seconds. See `Patience`.
-      if (isTimed && cluster.world.now < cluster.resumedAt + 10_000) cluster.world.runFor(10_000)
+      if (isTimed && cluster.world.now < Math.max(...cluster.resumedAt.values()) + 10_000) cluster.world.runFor(10_000)
       cluster.setPaused(victim, true)
       if (isTimed) expectWrite(cluster, cluster.pick(othersThan(cluster, victim)), 9000)
       wait(10_000)

@@ -111,7 +111,7 @@ export class Workload {
         this.#pending--
         call.endedAt = cluster.world.now
         call.side = side === cluster.sides.get(machine) ? side : `${side} ${call.endedAt}`
-        call.isCutOff = cluster.resumedAt > 0 && cluster.isAloneAwake(machine)
+        call.isCutOff = cluster.resumedAt.has(machine) && cluster.isAloneAwake(machine)
         if (result._tag === "Failure") return void (call.rejection = result.reason)
         if (result._tag === "Found") call.value = decode(result.value)
         if (result._tag === "Written" && result.count !== undefined) call.value = String(result.count)
