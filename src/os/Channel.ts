@@ -66,7 +66,10 @@ export type Message =
   | readonly [kind: "read", id: number]
   | readonly [kind: "batch", messages: ReadonlyArray<Message>]
 
-type Transfer = Array<ArrayBuffer | MessagePort> | undefined
+/** One end of a direct connection between two threads. It must be listed in `transfer`. */
+export type Port = MessagePort
+
+type Transfer = Array<ArrayBuffer | Port> | undefined
 type Post = (message: Message, transfer?: Transfer) => void
 type Untyped = Record<"result" | "chunk" | "reason", unknown>
 

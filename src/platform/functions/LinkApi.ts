@@ -1,6 +1,5 @@
 /** The methods that a node's gateway and its control plane offer each other. Admin bodies may contain secrets. */
-import type { MessagePort } from "node:worker_threads"
-import type { Channel, Notification, Request } from "../../os/Channel.ts"
+import type { Channel, Notification, Port, Request } from "../../os/Channel.ts"
 import type { CallHistogram } from "./protocol/CallHistogram.ts"
 import type { CallSample } from "./protocol/CallSample.ts"
 import type * as Executor from "./protocol/Executor.ts"
@@ -40,7 +39,7 @@ export interface ControlApi {
   /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
   readonly kv: Request<KvLink.Operation, KvLink.Result | KvLink.Oversized>
   /** Passes a port to the database thread, which answers each `LeasedRead` on it. The port closes with that thread. */
-  readonly kvPort: Notification<MessagePort>
+  readonly kvPort: Notification<Port>
   /** Records that this node has a running instance of a version, and releases the start lease. */
   readonly started: Notification<string>
   /** Removes this node's route after a version's last instance stops. */
