@@ -101,6 +101,12 @@ it("imports its own export exactly", async () => {
   ) expect(select(copy, sql), sql).toEqual(select(original, sql))
 })
 
+it("exports a table that is named like part of its full-text index", async () => {
+  const original = await load([`CREATE TABLE docs_content (body); INSERT INTO docs_content VALUES ('fish');
+    CREATE VIRTUAL TABLE docs USING fts5(body, content=docs_content); INSERT INTO docs (docs) VALUES ('rebuild');`])
+  expect(select(await load(Export.run(original)), "SELECT body FROM docs('fish')")).toEqual([{ body: "fish" }])
+})
+
 it("rejects a dump without its COMMIT", async () => {
   const dump = "BEGIN TRANSACTION;\nCREATE TABLE a (b);\nINSERT INTO a VALUES (1);\n"
   await expect(load([dump])).rejects.toThrow("no COMMIT")

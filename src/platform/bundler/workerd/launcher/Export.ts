@@ -36,6 +36,8 @@ function* statementsOf(database: DatabaseSync): Generator<string> {
 
   yield "PRAGMA defer_foreign_keys=TRUE"
   yield* definitions(`type = 'table' AND NOT (${isTable("shadow")})`)
+  // SQLite goes by names, so it also takes the user's `docs_content` for an internal table of the index `docs`.
+  yield* definitions(isTable("shadow")).map((sql) => sql.replace("CREATE TABLE", "$& IF NOT EXISTS"))
   for (const table of select("name", `${Sql.isOwn} AND ${isTable("table")}`)) yield* insertsOf(database, table)
 
   // SQLite has created and filled these by now. Copying them also keeps a full-text index that stores no content.
