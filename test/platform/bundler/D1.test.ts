@@ -107,6 +107,12 @@ it("exports a table that is named like part of its full-text index", async () =>
   expect(select(await load(Export.run(original)), "SELECT body FROM docs('fish')")).toEqual([{ body: "fish" }])
 })
 
+it("exports text that is not UTF-8", async () => {
+  const original = await load(["CREATE TABLE t AS SELECT CAST(X'27FF' AS TEXT) AS a, 'é' AS b, X'FF' AS c;"])
+  const sql = "SELECT hex(a), typeof(a), b, c FROM t"
+  expect(select(await load(Export.run(original)), sql)).toEqual(select(original, sql))
+})
+
 it("rejects a dump without its COMMIT", async () => {
   const dump = "BEGIN TRANSACTION;\nCREATE TABLE a (b);\nINSERT INTO a VALUES (1);\n"
   await expect(load([dump])).rejects.toThrow("no COMMIT")

@@ -1,4 +1,5 @@
 /** Reads and compares the rows of a SQLite database, without holding them in memory. */
+import { isAscii, isUtf8 } from "node:buffer"
 import { hash } from "node:crypto"
 import type { DatabaseSync } from "node:sqlite"
 import * as Sql from "./Sql.ts"
@@ -20,6 +21,13 @@ export const tablesOf = (database: DatabaseSync): ReadonlyArray<string> =>
 export const columnsOf = (database: DatabaseSync, table: string): ReadonlyArray<string> =>
   namesOf(database, "SELECT name FROM pragma_table_info(?)", table)
 
+/** SQLite stores any bytes as text, such as half of a surrogate pair. Decoding would replace them. */
+const decode = (row: Buffer): string =>
+  isUtf8(row) ? row.toString() : row.toString("latin1").replace(/(?:'[^']*')+/g, (literal) => {
+    const bytes = Buffer.from(literal.slice(1, -1).replaceAll("''", "'"), "latin1")
+    return isAscii(bytes) ? literal : `CAST(X'${bytes.toString("hex")}' AS TEXT)`
+  })
+
 /** Yields each row as a list of SQL literals. */
 export function* literalsOf(database: DatabaseSync, table: string, columns: ReadonlyArray<string>): Generator<string> {
   // `quote` ends a text at a NUL, and editors change carriage returns.
@@ -27,8 +35,10 @@ export function* literalsOf(database: DatabaseSync, table: string, columns: Read
     `CASE WHEN typeof(${column}) = 'text' AND (instr(${column}, char(0)) OR instr(${column}, char(13))) ` +
     `THEN 'CAST(' || quote(CAST(${column} AS BLOB)) || ' AS TEXT)' ELSE quote(${column}) END`
   )
-  const select = database.prepare(`SELECT concat_ws(',', ${literals.join()}) AS row FROM ${Sql.quoteName(table)}`)
-  for (const { row } of select.iterate()) yield String(row)
+  const select = database.prepare(
+    `SELECT CAST(concat_ws(',', ${literals.join()}) AS BLOB) AS row FROM ${Sql.quoteName(table)}`
+  )
+  for (const { row } of select.iterate()) yield decode(Buffer.from(row as Uint8Array))
 }
 
 /** A sum does not depend on the order of the rows. It is zero for an empty table. */
