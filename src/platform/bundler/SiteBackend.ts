@@ -280,7 +280,13 @@ export const findBundled = (
 
 /** Throws if the site has a `_worker.js` that turns visitors away. */
 const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void => {
-  const guard = withheld.filter((path) => path.startsWith("_worker.js")).map((path) => Path.join(output, path))
+  const files = filesIn(output, withheld, {})
+  const modules = new Set(withheld.filter((path) => path.startsWith("_worker.js")))
+  for (const script of modules.values().filter(ServerSource.isScript)) {
+    for (const path of SiteReferences.importsOf(files, script)) modules.add(path)
+  }
+
+  const guard = [...modules].map((path) => Path.join(output, path))
     .find((file) => /\b40[13]\b|authorization|password/i.test(FileTree.read(file).toString()))
   if (guard === undefined) return
   throw fileError(

@@ -273,6 +273,18 @@ describe("A site's server code", () => {
       assert.deepStrictEqual(Project.pathsOf(accepted), ["index.html"])
     }).pipe(Effect.scoped))
 
+  it.live("fails the deploy if a _worker.js imports its access check", () =>
+    Effect.gen(function*() {
+      const site = yield* Project.of({
+        "index.html": "",
+        "_worker.js": `import fetch from "./guard.js"; export default { fetch }`,
+        "guard.js": "export default () => new Response(null, { status: 401 })"
+      })
+      assert.include((yield* Effect.flip(Bundler.bundle(site))).message, "guard.js checks access")
+      const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
+      assert.deepStrictEqual(Project.pathsOf(accepted), ["index.html"])
+    }).pipe(Effect.scoped))
+
   it.live("is published on request", () =>
     Effect.gen(function*() {
       const site = yield* Project.of({ "index.html": "", "a.js": purge, "b.js": purge })
