@@ -137,7 +137,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
   const conflict = LocalPlacement.findConflict(name, request.options)
-  if (conflict !== undefined) return yield* Effect.fail(AdminError.badRequest(conflict))
+  if (conflict !== undefined) return yield* AdminError.badRequest(conflict)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   yield* GroupDeploy.authorize(grant, request)
   yield* KvDeploy.authorize(grant, request)

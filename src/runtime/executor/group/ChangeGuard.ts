@@ -126,7 +126,9 @@ export class ChangeGuard {
       this.overrides.collect()
       const found = Snapshot.revert()
       const members = Object.values(suspects).filter((each) => each !== undefined)
-      const hasPatch = found.some(({ descriptor }) => Primordials.isObject(descriptor?.value ?? descriptor?.get))
+      const hasPatch = found.some(({ descriptor }) =>
+        Primordials.isObject(descriptor?.value) || descriptor?.get !== undefined
+      )
       const changes = found.filter((change) => !this.#keepForAll(change, members, hasPatch))
       for (const member of members) {
         member.cleanChecks = changes.length > 0 || member.isLoading
