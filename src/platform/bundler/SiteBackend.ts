@@ -254,6 +254,8 @@ const filesIn = (output: string, paths: ReadonlyArray<string>, { domains = [] }:
 export const findIn = (output: string, content: Content, options: Options): ReadonlyArray<Decision> =>
   find(filesIn(output, [...content.paths, ...content.unlisted], options), content)
 
+const attribute = /<\w[^<>]{0,500}?\s(?:src|href)=\\?["']?\.?\/?([^\s"'\\?#>]+)/g
+
 /** Like `findIn`, for a Worker on workerd. It cannot open files, so its bundle shows exactly which ones it uses. */
 export const findBundled = (
   output: string,
@@ -278,6 +280,10 @@ export const findBundled = (
   return [...bundled].sort().map((path) => ({ path, rule: isLoaded(path) ? "sample" : "imported" }))
 }
 
+/** Matches code that turns a visitor away, but not code that only sends credentials upstream. */
+const refusal =
+  /\bstatus["']?\s*:\s*40[13]\b|[(,]\s*40[13]\s*[,)]|www-authenticate|\bbasicAuth\b|type=\\?["']?password|redirect\([^;\n]{0,100}(?:log|sign)-?in/i
+
 /** Throws if the site has a `_worker.js` that turns visitors away. */
 const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void => {
   const files = filesIn(output, withheld, {})
@@ -287,7 +293,7 @@ const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void
   }
 
   const guard = [...modules].map((path) => Path.join(output, path))
-    .find((file) => /\b40[13]\b|authorization|password/i.test(FileTree.read(file).toString()))
+    .find((file) => refusal.test(FileTree.read(file).toString()))
   if (guard === undefined) return
   throw fileError(
     guard,
@@ -299,7 +305,7 @@ const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void
 /** Chooses which of a site's files to withhold. Also returns warnings, as complete sentences. */
 export const separate = (
   site: Frameworks.Site,
-  { isNamed, tree, unlisted }: PublicTree,
+  { isNamed, omitted, tree, unlisted }: PublicTree,
   { domains, files: listed = [], runtime }: Options
 ): { readonly decisions: ReadonlyArray<Decision>; readonly notices: ReadonlyArray<string> } => {
   const locate = (path: string): string => Path.join(site.output, path)
@@ -309,7 +315,8 @@ export const separate = (
   const decisions = findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, { domains })
     .filter(({ path }) => !isListed(path) && !isNamed(path))
   const found = decisions.filter(Decisions.withholds).map(({ path }) => path)
-  if (runtime !== "static") requireUnguarded(site.output, found)
+  const isDismissed = omitted.some(({ path, rule }) => rule === "private" && path.startsWith("_worker.js"))
+  if (runtime !== "static" && !isDismissed) requireUnguarded(site.output, [...found, ...unlisted])
 
   const guards = [
     ...[...found, ...unlisted].filter((path) => middleware.test(path)).map(locate),

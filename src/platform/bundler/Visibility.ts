@@ -99,8 +99,9 @@ export const make = (output: string, options: Options): Visibility => {
     if (visibility === undefined) return false
     const name = nameOf(path) + (isDirectory ? "/" : "")
     const isListed = /^_(?:redirects|headers)$/.test(path) || globs?.some((glob) => matches(glob, name)) !== false
-    if (isListed && !isPrivate(Path.join(output, path))) return false
-    omitted.push({ path, rule: isListed ? "private" : "unlisted" })
+    const isHidden = isPrivate(Path.join(output, path))
+    if (isListed && !isHidden) return false
+    omitted.push({ path, rule: isHidden ? "private" : "unlisted" })
     return true
   }
 

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
 import * as Decisions from "../../../src/platform/bundler/Decisions.ts"
+import * as SiteBackend from "../../../src/platform/bundler/SiteBackend.ts"
 import * as Project from "./Project.ts"
 
 type Files = Record<string, string | Uint8Array>
@@ -283,6 +284,28 @@ describe("A site's server code", () => {
       assert.include((yield* Effect.flip(Bundler.bundle(site))).message, "guard.js checks access")
       const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
       assert.deepStrictEqual(Project.pathsOf(accepted), ["index.html"])
+    }).pipe(Effect.scoped))
+
+  it.live("tells a _worker.js that guards the site from one that calls another server", () =>
+    Effect.gen(function*() {
+      const deploys = (code: string, visibility = {}) =>
+        Effect.flatMap(
+          Project.of({ "index.html": "", "_worker.js": code }),
+          (site) => Effect.isSuccess(Bundler.bundle(site, { visibility }))
+        )
+      const guard = `Response.redirect(new URL("/login", request.url))`
+      assert.isTrue(yield* deploys("if ((await fetch(api, { headers: { Authorization } })).status === 401) renew()"))
+      assert.isFalse(yield* deploys(guard))
+      assert.isFalse(yield* deploys(guard, { public: ["*.html"] }))
+      assert.isTrue(yield* deploys(guard, { public: ["*.html"], private: ["_worker.js"] }))
+    }).pipe(Effect.scoped))
+
+  it.live("stays public on workerd if a page that the Worker renders loads it", () =>
+    Effect.gen(function*() {
+      const files = { "main.js": `export default '<script src="/t.js"></script>'`, "t.js": "", "keys.js": "" }
+      const paths = Object.keys(files)
+      const decisions = SiteBackend.findBundled(yield* Project.of(files), { paths, code: paths }, {})
+      assert.deepStrictEqual(decisions.filter(Decisions.withholds).map(({ path }) => path), ["keys.js", "main.js"])
     }).pipe(Effect.scoped))
 
   it.live("is published on request", () =>

@@ -153,10 +153,24 @@ const chooseEnvironment = (): string | undefined => {
   return site !== undefined && definedEnvironments.includes("production") ? "production" : undefined
 }
 
+/** Keeps the top-level stores that an implicit `env.production` does not replace. A live version may have data in them. */
+const resolveConfig = (environment: string | undefined, useRedirect: boolean): WranglerConfig => {
+  const config = readConfig(environment, useRedirect)
+  if (environment === settings.environment) return config
+
+  const top = readConfig(undefined, useRedirect)
+  const taken = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(config)
+  const stores = ["d1_databases", "r2_buckets", "kv_namespaces"].map((kind) => {
+    const inherited: ReadonlyArray<{ readonly binding: string }> = Reflect.get(top, kind)
+    return [kind, [...Reflect.get(config, kind), ...inherited.filter(({ binding }) => !Object.hasOwn(taken, binding))]]
+  })
+  return { ...config, ...Object.fromEntries(stores) }
+}
+
 const compile = async (): Promise<void> => {
   const environment = chooseEnvironment()
   const config = {
-    ...readConfig(environment, true),
+    ...resolveConfig(environment, true),
     ...settings.main !== undefined && { main: Path.resolve(settings.main) }
   }
   const usesVite = Fs.existsSync("package.json") &&
@@ -166,7 +180,7 @@ const compile = async (): Promise<void> => {
       `it uses Cloudflare's Vite plugin, so run its build first, or set "workerd.config" in function.json`
     )
   }
-  const source = config.userConfigPath === undefined ? config : readConfig(environment, false)
+  const source = config.userConfigPath === undefined ? config : resolveConfig(environment, false)
   const bindings = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(withoutPreviews(config))
   const pages = settings.pages ?? config.pages_build_output_dir
   const { assets, ...built } = await (pages === undefined
