@@ -30,6 +30,13 @@ const history = (...names: ReadonlyArray<string>): string =>
 it.each<[name: string, recorded: string, project: Record<string, string>, stopped: string]>([
   ["missing", "", { "1_a": reset }, "deploy import"],
   ["missing, with a seed", history(), { "1_a": "INSERT INTO notes VALUES (1)" }, "deploy import"],
+  [
+    "missing, with a table that is named like part of an index",
+    `CREATE TABLE docs_content AS SELECT 'fish' AS body, 1 AS price;
+    CREATE VIRTUAL TABLE docs USING fts5(body, content=docs_content);`,
+    { "1_a": "UPDATE docs_content SET price = price * 100" },
+    "deploy import"
+  ],
   ["missing, with a plain CREATE", "", { "1_a": "CREATE TABLE notes (body)" }, "deploy import"],
   ["missing, but harmless", "", { "1_a": "CREATE TABLE IF NOT EXISTS notes (body); ALTER TABLE notes ADD tag" }, ""],
   ["renamed", history("1_a", "2_b"), { "1_c": "UPDATE notes SET body = body * 100", "2_b": "" }, "deploy import"],

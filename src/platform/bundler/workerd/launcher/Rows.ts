@@ -13,9 +13,17 @@ export interface Fingerprint {
 export const namesOf = (database: DatabaseSync, sql: string, ...values: ReadonlyArray<string>): ReadonlyArray<string> =>
   database.prepare(sql).all(...values).map((row) => String(row["name"]))
 
+/** SQLite takes the user's `docs_content` for part of the index `docs`. Its own table has columns such as `c0`. */
+const isExternalContent = `type = 'shadow' AND name LIKE '%content'
+  AND NOT EXISTS (SELECT 1 FROM pragma_table_info(list.name) WHERE name GLOB 'c[0-9]*')`
+
 /** Leaves out the tables behind a virtual one, whose layout can change while its rows do not. */
 export const tablesOf = (database: DatabaseSync): ReadonlyArray<string> =>
-  namesOf(database, `SELECT name FROM pragma_table_list WHERE type IN ('table', 'virtual') AND ${Sql.isOwn}`)
+  namesOf(
+    database,
+    `SELECT name FROM pragma_table_list AS list
+    WHERE (type IN ('table', 'virtual') OR ${isExternalContent}) AND ${Sql.isOwn}`
+  )
 
 /** Leaves out generated columns. */
 export const columnsOf = (database: DatabaseSync, table: string): ReadonlyArray<string> =>
