@@ -256,6 +256,19 @@ export const findIn = (output: string, content: Content, options: Options): Read
 
 const attribute = /<\w[^<>]{0,500}?\s(?:src|href)=\\?["']?\.?\/?([^\s"'\\?#>]+)/g
 
+/** Lists the files that the HTML in a Worker's modules refers to, and the modules that its scripts import. */
+const findRendered = (files: SiteReferences.Files, modules: ReadonlySet<string>): ReadonlySet<string> => {
+  const references = [...modules].filter(ServerSource.isScript)
+    .flatMap((module) => Array.from(files.read(module).matchAll(attribute), ([tag, path = ""]) => ({ tag, path })))
+    .filter(({ path }) => files.paths.has(path))
+
+  const scripts = new Set(references.filter(({ tag }) => tag.startsWith("<script")).map(({ path }) => path))
+  for (const script of scripts.values().filter(ServerSource.isScript)) {
+    for (const path of SiteReferences.importsOf(files, script)) scripts.add(path)
+  }
+  return new Set([...references.map(({ path }) => path), ...scripts])
+}
+
 /** Like `findIn`, for a Worker on workerd. It cannot open files, so its bundle shows exactly which ones it uses. */
 export const findBundled = (
   output: string,
@@ -275,8 +288,10 @@ export const findBundled = (
 
   const isServer = (path: string): boolean => bundled.has(path)
   const { guessed, mayCompute, named } = SiteReferences.find(files, { isServer, isHandler: () => false })
+  const rendered = findRendered(files, bundled.union(reached))
   const isLoaded = (path: string): boolean =>
-    named.has(path) || guessed.has(path) || (mayCompute(path) && !SiteReferences.confidential.test(path))
+    named.has(path) || guessed.has(path) || rendered.has(path) ||
+    (mayCompute(path) && !SiteReferences.confidential.test(path))
   return [...bundled].sort().map((path) => ({ path, rule: isLoaded(path) ? "sample" : "imported" }))
 }
 

@@ -302,7 +302,12 @@ describe("A site's server code", () => {
 
   it.live("stays public on workerd if a page that the Worker renders loads it", () =>
     Effect.gen(function*() {
-      const files = { "main.js": `export default '<script src="/t.js"></script>'`, "t.js": "", "keys.js": "" }
+      const files = {
+        "main.js": `export default '<script src="/t.js"></script>'`,
+        "t.js": `import "./shared.js"`,
+        "shared.js": "",
+        "keys.js": ""
+      }
       const paths = Object.keys(files)
       const decisions = SiteBackend.findBundled(yield* Project.of(files), { paths, code: paths }, {})
       assert.deepStrictEqual(decisions.filter(Decisions.withholds).map(({ path }) => path), ["keys.js", "main.js"])
