@@ -297,7 +297,7 @@ export const findBundled = (
 
 /** Matches code that turns a visitor away, but not code that only sends credentials upstream. */
 const refusal =
-  /\bstatus["']?\s*:\s*40[13]\b|[(,]\s*40[13]\s*[,)]|www-authenticate|\bbasicAuth\b|type=\\?["']?password|redirect\([^;\n]{0,100}(?:log|sign)-?in/i
+  /\bstatus["']?\s*:(?:[^,;}\n]{0,100}[?:])?\s*40[13]\b|(?:\(|(?<!\b\d{3}),)\s*40[13]\s*[,)]|www-authenticate|\b(?:basic|bearer)Auth\b|type=\\?["']?password|redirect\([^;\n]{0,100}(?:log|sign)-?in/i
 
 /** Throws if the site has a `_worker.js` that turns visitors away. */
 const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void => {
@@ -330,7 +330,7 @@ export const separate = (
   const decisions = findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, { domains })
     .filter(({ path }) => !isListed(path) && !isNamed(path))
   const found = decisions.filter(Decisions.withholds).map(({ path }) => path)
-  const isDismissed = omitted.some(({ path, rule }) => rule === "private" && path.startsWith("_worker.js"))
+  const isDismissed = omitted.some(({ path, rule }) => rule === "private" && /^_worker\.js(?:\/index\.js)?$/.test(path))
   if (runtime !== "static" && !isDismissed) requireUnguarded(site.output, [...found, ...unlisted])
 
   const guards = [

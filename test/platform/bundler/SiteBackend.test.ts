@@ -295,6 +295,9 @@ describe("A site's server code", () => {
         )
       const guard = `Response.redirect(new URL("/login", request.url))`
       assert.isTrue(yield* deploys("if ((await fetch(api, { headers: { Authorization } })).status === 401) renew()"))
+      assert.isTrue(yield* deploys("if ([401, 403, 500].includes(upstream.status)) renew()"))
+      assert.isFalse(yield* deploys("new Response(body, { status: isKnown ? 200 : 401 })"))
+      assert.isFalse(yield* deploys("app.use(bearerAuth({ token }))"))
       assert.isFalse(yield* deploys(guard))
       assert.isFalse(yield* deploys(guard, { public: ["*.html"] }))
       assert.isTrue(yield* deploys(guard, { public: ["*.html"], private: ["_worker.js"] }))
@@ -311,6 +314,12 @@ describe("A site's server code", () => {
       const paths = Object.keys(files)
       const decisions = SiteBackend.findBundled(yield* Project.of(files), { paths, code: paths }, {})
       assert.deepStrictEqual(decisions.filter(Decisions.withholds).map(({ path }) => path), ["keys.js", "main.js"])
+    }).pipe(Effect.scoped))
+
+  it.live("still guards the site if only its source map is private", () =>
+    Effect.gen(function*() {
+      const site = yield* Project.of({ "index.html": "", "_worker.js": "deny(401)", "_worker.js.map": "{}" })
+      assert.isFalse(yield* Effect.isSuccess(Bundler.bundle(site, { visibility: { private: ["*.map"] } })))
     }).pipe(Effect.scoped))
 
   it.live("is published on request", () =>
