@@ -297,7 +297,7 @@ export const findBundled = (
 
 /** Matches code that turns a visitor away, but not code that only sends credentials upstream. */
 const refusal =
-  /\bstatus["']?\s*:(?:[^,;}\n]{0,100}[?:])?\s*40[13]\b|(?:\(|(?<!\b\d{3}),)\s*40[13]\s*[,)]|www-authenticate|\b(?:basic|bearer)Auth\b|type=\\?["']?password|redirect\([^;\n]{0,100}(?:log|sign)-?in/i
+  /\bstatus["']?\s*:(?:[^,;}\n]{0,100}[?:])?\s*40[13]\b|(?:\(|(?<!\b\d{3}),)\s*40[13]\s*[,)]|(?<![=!<>])=\s*40[13]\b|[=!]==?\s*[\w.]*password|www-authenticate|\b(?:basic|bearer)Auth\b|type=\\?["']?password|redirect\([^;\n]{0,100}(?:log|sign)-?in/i
 
 /** Throws if the site has a `_worker.js` that turns visitors away. */
 const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void => {

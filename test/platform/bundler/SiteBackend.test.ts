@@ -298,6 +298,8 @@ describe("A site's server code", () => {
       assert.isTrue(yield* deploys("if ([401, 403, 500].includes(upstream.status)) renew()"))
       assert.isFalse(yield* deploys("new Response(body, { status: isKnown ? 200 : 401 })"))
       assert.isFalse(yield* deploys("app.use(bearerAuth({ token }))"))
+      assert.isFalse(yield* deploys("const DENIED = 403"))
+      assert.isFalse(yield* deploys("if (given !== env.SITE_PASSWORD) return notFound()"))
       assert.isFalse(yield* deploys(guard))
       assert.isFalse(yield* deploys(guard, { public: ["*.html"] }))
       assert.isTrue(yield* deploys(guard, { public: ["*.html"], private: ["_worker.js"] }))

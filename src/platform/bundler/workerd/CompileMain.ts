@@ -153,7 +153,8 @@ const chooseEnvironment = (): string | undefined => {
   return site !== undefined && definedEnvironments.includes("production") ? "production" : undefined
 }
 
-/** Keeps the top-level stores that an implicit `env.production` does not replace. A live version may have data in them. */
+/** Keeps the top-level stores and variables that an implicit `env.production` does not replace. A live version may
+ * depend on them. */
 const resolveConfig = (environment: string | undefined, useRedirect: boolean): WranglerConfig => {
   const config = readConfig(environment, useRedirect)
   if (environment === settings.environment) return config
@@ -164,7 +165,13 @@ const resolveConfig = (environment: string | undefined, useRedirect: boolean): W
     const inherited: ReadonlyArray<{ readonly binding: string }> = Reflect.get(top, kind)
     return [kind, [...Reflect.get(config, kind), ...inherited.filter(({ binding }) => !Object.hasOwn(taken, binding))]]
   })
-  return { ...config, ...Object.fromEntries(stores) }
+  const vars = Object.entries(Reflect.get(top, "vars")).filter(([name]) => !Object.hasOwn(taken, name))
+  return {
+    ...config,
+    ...Object.fromEntries(stores),
+    vars: { ...Object.fromEntries(vars), ...Reflect.get(config, "vars") },
+    inheritedVars: vars.map(([name]) => name)
+  }
 }
 
 const compile = async (): Promise<void> => {

@@ -48,6 +48,8 @@ export interface WranglerConfig {
   readonly userConfigPath?: string
   readonly definedEnvironments?: ReadonlyArray<string>
   readonly targetEnvironment?: string
+  /** The top-level variables that an implicit environment has kept. This field is not Wrangler's. */
+  readonly inheritedVars?: ReadonlyArray<string>
   readonly pages_build_output_dir?: string
   readonly compatibility_date?: string
   readonly compatibility_flags: ReadonlyArray<string>

@@ -53,6 +53,12 @@ const noticesOf = ({ config }: Project.Project): ReadonlyArray<string> =>
     `the Worker runs with the compatibility date ${Toolchain.newestDate}, which is the newest that this workerd supports`
   ]
 
+const describeInherited = ({ config: { inheritedVars = [] } }: Project.Project): ReadonlyArray<string> =>
+  inheritedVars.length === 0 ? [] : [
+    `env.production lacks ${inheritedVars.join(", ")}, so their top-level values go live. ` +
+    `To leave them out, as Cloudflare does, set "environment": "production" under "workerd" in function.json`
+  ]
+
 const describeStores = (stores: Stores.Stores): ReadonlyArray<string> => [
   ...stores.databases.map(({ migrations: { length }, name }) =>
     `d1: ${name} (${length || "no"} migration${length === 1 ? "" : "s"})`
@@ -131,7 +137,7 @@ const compile = async (
       ...assets && { public: assets.plan }
     },
     inputs: [...inputs, ...stores.databases.map((each) => each.directory), ...migrations],
-    notices: [...assets?.notices ?? [], ...noticesOf(project)]
+    notices: [...assets?.notices ?? [], ...noticesOf(project), ...describeInherited(project)]
   }
 }
 
