@@ -8,11 +8,18 @@ import * as FileTree from "./FileTree.ts"
 /** Whether one file's rules ignore a path or exempt it. Undefined if none of them matches. */
 type Rules = (path: string) => boolean | undefined
 
+/** Git would take indentation and braces literally, but existing projects have their build directory chosen by them. */
+const loosen = (line: string): ReadonlyArray<string> => {
+  const rule = line.trim().replace(/\\$/, "\\ ")
+  const [, start, choices, end] = /^([^{]*)\{([^{},]*,[^{}]*)\}(.*)$/.exec(rule) ?? []
+  return choices?.split(",").map((choice) => `${start}${choice}${end}`) ?? [rule]
+}
+
 const rulesIn = (folder: string): ReadonlyArray<Rules> => {
   const text = TextFile.readSync(Path.join(folder, ".gitignore"))
   if (text === undefined) return []
 
-  const rules = ignore({ ignorecase: false }).add(text)
+  const rules = ignore({ ignorecase: false }).add(text.split("\n").flatMap(loosen))
   const byDepth = new Map<number, typeof rules>()
   return [(path) => {
     const name = FileTree.relativeTo(folder, path)
