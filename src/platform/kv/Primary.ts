@@ -79,7 +79,8 @@ export class Primary {
 
         const wanted = this.#select(submissions)
         return Effect.map(this.#write(wanted), ({ results }) => {
-          this.#gathering.answer(wanted.length)
+          // Distant nodes could not return in time, and send their submissions without waiting anyway.
+          this.#gathering.answer(layout.active.every(({ node }) => parts.store.isNear(node)) ? wanted.length : 0)
           return submissions.map((submission) => {
             const at = wanted.indexOf(submission)
             if (results[at] === undefined) {
