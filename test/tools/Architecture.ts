@@ -19,7 +19,10 @@ export const layout = [
   "os",
   ...group("library", "swim wire actor membership peers events cluster replicated stores hooks settings member"),
   ...group("platform", "lazy functions catalog secrets tokens domains certificates placement volumes telemetry"),
-  ...group("platform", "rollout config jobs kv upgrade api bundler deploy backup health admin dashboard"),
+  ...group(
+    "platform",
+    "rollout config jobs kv upgrade api bundler deploy declaration projects backup health admin dashboard"
+  ),
   ...group("runtime", "executor gateway"),
   ..."testing node cli build".split(" ")
 ]
@@ -34,7 +37,7 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders = [
   "os hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
-  "kv/database bundler backup/offsite health/host executor gateway node cli build functions/kv"
+  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build functions/kv"
 ].join(" ").split(" ")
 
 /** The public modules that add replicated state to the cluster manager. */

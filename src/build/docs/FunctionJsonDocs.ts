@@ -2,7 +2,7 @@
 import * as JsonSchema from "effect/JsonSchema"
 import * as Schema from "effect/Schema"
 import { flagName } from "../../cli/options/DeployOption.ts"
-import { FunctionJson } from "../../cli/options/FunctionJson.ts"
+import { FunctionJson } from "../../platform/declaration/FunctionJson.ts"
 import { read } from "./Repository.ts"
 
 interface Node extends Partial<Record<"type" | "description" | "flag" | "defaultText", string>> {

@@ -5,9 +5,9 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as DurationText from "../../os/DurationText.ts"
+import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import { UsageError } from "../Failure.ts"
 import * as DeployOption from "../options/DeployOption.ts"
-import * as FunctionJson from "../options/FunctionJson.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 
 /** Parses `NAME=VALUE` arguments. A bare `NAME` takes its value from `inherited`. */

@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import { createInterface } from "node:readline"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
+import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as SettingChanges from "../../platform/deploy/SettingChanges.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
@@ -13,7 +14,6 @@ import * as WorkerdLink from "../../platform/functions/protocol/WorkerdLink.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"
 import { CommandError } from "../Failure.ts"
-import * as FunctionJson from "../options/FunctionJson.ts"
 import * as KvOption from "../options/KvOption.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -81,7 +81,7 @@ export const inherit = (
     { processes: Record.map(settings.fields.processes, (each) => typeof each === "string" ? { command: each } : each) }
   // Wrangler's configuration declares a Worker's private bindings, and a stale one would hide a rename.
   const kept = kv && Record.filter(kv, (to) => to !== true || options.workerd === undefined)
-  const bindings = kept && { kv: { ...kept, ...KvOption.fromField(settings.fields.kv) } }
+  const bindings = kept && { kv: { ...kept, ...FunctionJson.bindingsOf(settings.fields.kv) } }
   const fields: FunctionJson.Decoded = SettingChanges.merge(inherited, { ...settings.fields, ...own, ...bindings })
   return {
     ...settings,

@@ -7,6 +7,7 @@ import { join, relative } from "node:path"
 import * as JsonEdit from "../../os/JsonEdit.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
+import * as Project from "../../platform/declaration/Project.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
@@ -32,7 +33,7 @@ interface Flags extends OptionFlags.Values {
 /** Returns the directory whose `function.json` a deploy of `path` reads. */
 export const directoryOf = (path: string): Effect.Effect<string, UsageError> =>
   Effect.filterOrFail(
-    Effect.promise(() => FunctionSettings.findDirectory(path)),
+    Effect.sync(() => Project.settingsDirectoryOf(path)),
     (directory) => directory !== undefined,
     () =>
       new UsageError({

@@ -1,9 +1,9 @@
 /** Handles `--domain` and the `domains` field of `function.json`. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as DomainPattern from "../../platform/domains/DomainPattern.ts"
 import { UsageError } from "../Failure.ts"
-import type * as FunctionJson from "./FunctionJson.ts"
 
 /** Returns the domains in `function.json`. Unlike options, domains belong to the function rather than to a version, so
  * they are sent separately. */

@@ -1,16 +1,11 @@
 /** Reads key-value bindings from `--kv` and `function.json`. */
 import * as Effect from "effect/Effect"
+import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import { KvBindings } from "../../platform/functions/options/KvBindings.ts"
 import type * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import type { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
-import type * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
-
-const isList = (field: FunctionJson.Decoded["kv"]): field is ReadonlyArray<string> => Array.isArray(field)
-
-export const fromField = (field: FunctionJson.Decoded["kv"] = []): KvNames.Bindings =>
-  isList(field) ? Object.fromEntries(field.map((name) => [name, true])) : field
 
 /** Prefers the list, which can name only private namespaces. */
 export const toField = (bindings: KvNames.Bindings): FunctionJson.Decoded["kv"] =>
@@ -25,7 +20,7 @@ export const resolve = (
   flags: OptionFlags.Values,
   file: FunctionJson.Decoded
 ): Effect.Effect<{ readonly kv?: KvNames.Bindings }, UsageError> => {
-  const bindings = { ...fromField(file.kv), ...Object.fromEntries(flags.kv?.map(parseFlag) ?? []) }
+  const bindings = { ...FunctionJson.bindingsOf(file.kv), ...Object.fromEntries(flags.kv?.map(parseFlag) ?? []) }
   return Object.keys(bindings).length === 0
     ? Effect.succeed({})
     : Effect.map(DeployOption.decodeFlag("kv", KvBindings, bindings), (kv) => ({ kv }))

@@ -4,10 +4,10 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Schemas from "../../platform/api/Schemas.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
+import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
-import * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
 const { fields } = Schedules.Schedule

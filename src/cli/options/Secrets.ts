@@ -1,9 +1,9 @@
 /** Reads secret references from `--secret` and `function.json`. */
 import * as Effect from "effect/Effect"
+import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import { isName, nameRule, Secrets } from "../../platform/functions/options/Secrets.ts"
 import { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
-import type * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
 /** Parses `NAME` or `VARIABLE=@NAME`. The error does not echo the input, because the user may have passed the secret's

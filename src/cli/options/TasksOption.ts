@@ -2,11 +2,11 @@
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
 import type { Procfile } from "../../platform/bundler/Procfile.ts"
+import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as Tasks from "../../platform/functions/options/Tasks.ts"
 import { UsageError } from "../Failure.ts"
 import { decodeFlag, decodeMs } from "./DeployOption.ts"
-import type * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
 type Process = Partial<NonNullable<Options["processes"]>[string]>

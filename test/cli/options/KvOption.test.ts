@@ -1,8 +1,8 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Environments from "../../../src/cli/deploy/Environments.ts"
 import * as LiveSettings from "../../../src/cli/deploy/LiveSettings.ts"
 import { resolve } from "../../../src/cli/options/DeployOptions.ts"
+import * as Environments from "../../../src/platform/declaration/Environments.ts"
 
 it.effect("merges --kv over function.json, and converts the result back", () =>
   Effect.gen(function*() {

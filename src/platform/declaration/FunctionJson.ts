@@ -4,23 +4,21 @@
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import * as Routing from "../../platform/bundler/Routing.ts"
-import * as DomainPattern from "../../platform/domains/DomainPattern.ts"
-import * as Manifest from "../../platform/functions/Manifest.ts"
-import * as OptionDefaults from "../../platform/functions/options/OptionDefaults.ts"
-import { Options } from "../../platform/functions/options/Options.ts"
-import * as Schedules from "../../platform/functions/options/Schedules.ts"
-import { isName, nameRule } from "../../platform/functions/options/Secrets.ts"
-import * as Tasks from "../../platform/functions/options/Tasks.ts"
-import type * as OptionFlags from "./OptionFlags.ts"
-
-type Flag = keyof OptionFlags.Values | "name" | "runtime" | "type" | "spa" | "env" | "envFile" | "external"
+import * as Routing from "../bundler/Routing.ts"
+import * as DomainPattern from "../domains/DomainPattern.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as OptionDefaults from "../functions/options/OptionDefaults.ts"
+import { Options } from "../functions/options/Options.ts"
+import * as Schedules from "../functions/options/Schedules.ts"
+import { isName, nameRule } from "../functions/options/Secrets.ts"
+import * as Tasks from "../functions/options/Tasks.ts"
+import type * as KvNames from "../functions/protocol/KvNames.ts"
 
 /** Declares a field, the flag that overrides it, and its default. `{ text }` describes a default that varies. */
-const field = <S extends Schema.Top>(
+export const field = <S extends Schema.Top>(
   schema: S,
   description: string,
-  flag?: Flag,
+  flag?: string,
   fallback?: S["Type"] | { text: string }
 ) => {
   const keywords = Schema.resolveAnnotations(schema)?.["keywords"]
@@ -330,3 +328,9 @@ export const Decoded = Schema.Struct({
   schedule: Schema.optionalKey(Schema.Union([AnySchedule, List(AnySchedule)]))
 })
 export type Decoded = { readonly [Name in keyof typeof Decoded.Type]?: typeof Decoded.Type[Name] | undefined }
+
+const isList = (kv: Decoded["kv"]): kv is ReadonlyArray<string> => Array.isArray(kv)
+
+/** Reads either form of the `kv` kv. */
+export const bindingsOf = (kv: Decoded["kv"] = []): KvNames.Bindings =>
+  isList(kv) ? Object.fromEntries(kv.map((name) => [name, true])) : kv

@@ -1,9 +1,8 @@
 /** Applies one of the `environments` in `function.json` to the file's other fields. */
 import * as Schema from "effect/Schema"
-import * as SettingChanges from "../../platform/deploy/SettingChanges.ts"
-import * as Manifest from "../../platform/functions/Manifest.ts"
-import type * as FunctionJson from "../options/FunctionJson.ts"
-import * as KvOption from "../options/KvOption.ts"
+import * as SettingChanges from "../deploy/SettingChanges.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as FunctionJson from "./FunctionJson.ts"
 
 type Fields = FunctionJson.Decoded
 
@@ -44,7 +43,7 @@ export const select = (
   const limits = SettingChanges.merge(shared.limits ?? {}, own.limits ?? {})
   const derived = own.name ?? (baseName && `${baseName}-${name}`)
   if (derived !== undefined && !isName(derived)) return `the environment "${name}" needs a shorter "name"`
-  const inherited = own.kv === undefined ? KvOption.fromField(base.kv) : {}
+  const inherited = own.kv === undefined ? FunctionJson.bindingsOf(base.kv) : {}
   const unshared = Object.keys(inherited).filter((binding) => inherited[binding] !== true)
   const fields: Fields = {
     ...shared,

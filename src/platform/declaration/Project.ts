@@ -1,0 +1,207 @@
+/** Finds and loads a project: the functions that a `shoal.json` declares, each with its merged settings. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as JsonText from "../../os/JsonText.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as TextFile from "../../os/TextFile.ts"
+import * as Entry from "../bundler/Entry.ts"
+import * as FileTree from "../bundler/FileTree.ts"
+import { FunctionName } from "../functions/Manifest.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import type * as FunctionJson from "./FunctionJson.ts"
+import { ProjectJson } from "./ProjectJson.ts"
+import * as SettingsFile from "./SettingsFile.ts"
+import { DeclarationError } from "./SettingsFile.ts"
+
+export const fileName = "shoal.json"
+/** The environment that previews use. Every function of a project has it, even if no file declares it. */
+export const previewEnvironment = "preview"
+
+export interface Member {
+  readonly name: string
+  /** The function's directory, or its only file. */
+  readonly path: string
+  /** The base for the paths in `settings`. */
+  readonly directory: string
+  /** The project's defaults, overridden by the function's `function.json`. */
+  readonly settings: FunctionJson.Decoded
+  /** The same settings with their environments, for `SettingsFile.select`. */
+  readonly declared: SettingsFile.SettingsFile
+  /** The settings files that exist. */
+  readonly inputs: ReadonlyArray<string>
+}
+
+export interface Project {
+  readonly name: string
+  /** The directory of `shoal.json`. All paths are relative if the project was loaded by a relative path. */
+  readonly directory: string
+  /** Sorted by path. */
+  readonly functions: ReadonlyArray<Member>
+  /** The globs that match no function. */
+  readonly unmatched: ReadonlyArray<string>
+}
+
+interface Declaration extends Pick<Project, "directory" | "name"> {
+  readonly globs: ReadonlyArray<string>
+  readonly defaults: SettingsFile.SettingsFile
+}
+
+/** Whether a directory declares a project. A node's `--config` file may have the same name, but lacks these fields. */
+export const isAt = (directory: string): boolean => {
+  const file = Path.join(directory, fileName)
+  if (!FileTree.isFile(file)) return false
+
+  const bytes = Result.getOrElse(Result.try(() => Fs.readFileSync(file)), () => Buffer.alloc(0))
+  const text = TextFile.decode(bytes) ?? bytes.toString("latin1").replaceAll("\0", "")
+  const root = JsonText.parse(text, { lenient: true })
+  return "cause" in root
+    ? /\b(?:functions|defaults)\W?\s*:/.test(text)
+    : [...root.fields?.keys() ?? []].some((name) => /^(?:functions?|defaults)$/i.test(name))
+}
+
+/** Returns the nearest directory at or above `path` that declares a project. */
+export const locate = (path: string): string | undefined => {
+  const parent = Path.join(path, "..")
+  return isAt(path) ? path : Path.resolve(parent) === Path.resolve(path) ? undefined : locate(parent)
+}
+
+const decodeDefaults = (source: SettingsFile.Source, root: JsonText.Value): SettingsFile.SettingsFile => {
+  const value = root.fields?.get("defaults") ?? { ...root, fields: new Map() }
+  const { base, environments } = SettingsFile.decode(source, value, true)
+  if ([base, ...environments.values()].some(({ name }) => name !== undefined)) {
+    throw SettingsFile.errorAt(source, value.at, `"defaults" cannot have a "name": set it in a function.json`)
+  }
+
+  const anchor = (fields: FunctionJson.Decoded): FunctionJson.Decoded =>
+    fields.envFile === undefined
+      ? fields
+      : { ...fields, envFile: [fields.envFile].flat().map((name) => Path.resolve(source.file, "..", name)) }
+  const anchored = Array.from(environments, ([name, fields]) => [name, anchor(fields)] as const)
+  return { source, root: value, base: anchor(base), environments: new Map([[previewEnvironment, {}], ...anchored]) }
+}
+
+const readDeclaration = (directory: string): Declaration => {
+  const source = SettingsFile.read(Path.join(directory, fileName))
+  if (source === undefined) throw new DeclarationError({ message: `${directory} has no ${fileName}` })
+  const root = SettingsFile.parse(source)
+  SettingsFile.checkNames(source, root, Object.keys(ProjectJson.fields))
+
+  const required = <A>(name: string, schema: Schema.Codec<A>, expected: string): A => {
+    const { at = root.at, value } = root.fields?.get(name) ?? {}
+    if (Schema.is(schema)(value)) return value
+    throw SettingsFile.errorAt(source, at, `"${name}": expected ${expected}`)
+  }
+  const name = required("name", ProjectJson.fields.name, ProjectNames.rule)
+  const globs = required("functions", ProjectJson.fields.functions, `a list of paths or globs, such as ["fns/*"]`)
+    .map((glob) => glob.trim().replaceAll("\\", "/"))
+  return { name, directory, globs, defaults: decodeDefaults(source, root) }
+}
+
+/** Git leaves a deleted function's directory behind if it has ignored files. */
+const hasContent = (directory: string): boolean =>
+  Fs.readdirSync(directory).some((name) => name !== "node_modules" && !name.startsWith("."))
+
+/** A glob matches files only if it ends in an extension, so that `fns/*` skips `fns/shared.ts`. */
+const expand = (directory: string, glob: string): ReadonlyArray<string> =>
+  Fs.globSync(glob, { cwd: directory }).filter((path) => !path.split(Path.sep).includes("node_modules"))
+    .map((path) => Path.isAbsolute(path) ? path : Path.join(directory, path))
+    .filter((path) =>
+      FileTree.isDirectory(path)
+        ? hasContent(path)
+        : Path.extname(glob) !== "" && Entry.sources.includes(Path.extname(path)) &&
+          !/\.(?:d|spec|test)\.\w+$/.test(path)
+    )
+
+const match = ({ directory, globs }: Declaration): ReadonlyMap<string, ReadonlyArray<string>> => {
+  const exclusions = globs.filter((glob) => glob.startsWith("!"))
+  const excluded = new Set(
+    exclusions.flatMap((glob) => Fs.globSync(glob.slice(1), { cwd: directory }))
+      .map((path) => Path.resolve(directory, path))
+  )
+  const find = (glob: string) => expand(directory, glob).filter((path) => !excluded.has(Path.resolve(path)))
+  return new Map(globs.filter((glob) => !exclusions.includes(glob)).map((glob) => [glob, find(glob)]))
+}
+
+/** Returns the directory whose `function.json` applies. A file has one only if it is named index, handler or main. */
+export const settingsDirectoryOf = (path: string): string | undefined => {
+  if (FileTree.isDirectory(path)) return path
+  return FileTree.isFile(path) && /^(index|handler|main)\.[^.]+$/.test(Path.basename(path))
+    ? Path.dirname(path)
+    : undefined
+}
+
+const readMember = ({ defaults, directory: root, name: project }: Declaration, path: string): Member => {
+  const directory = settingsDirectoryOf(path)
+  const source = directory === undefined ? undefined : SettingsFile.read(Path.join(directory, "function.json"))
+  const own = source && SettingsFile.decode(source, SettingsFile.parse(source), true)
+  const merged = own === undefined ? defaults : SettingsFile.merge(defaults, own)
+
+  // The name of the project's own directory differs between clones.
+  const isRoot = directory !== undefined && Path.resolve(directory) === Path.resolve(root)
+  const name = merged.base.name ?? (isRoot ? project : Entry.nameOf(path))
+  if (!Schema.is(FunctionName)(name)) {
+    throw new DeclarationError({
+      message: `cannot derive a function name from ${path}: set "name" in its function.json`
+    })
+  }
+
+  const settings = { ...merged.base, name }
+  const inputs = [defaults.source.file, ...source === undefined ? [] : [source.file]]
+  return {
+    name,
+    path,
+    directory: directory ?? Path.dirname(path),
+    settings,
+    declared: { ...merged, base: settings },
+    inputs
+  }
+}
+
+const read = (directory: string): Project => {
+  const declaration = readDeclaration(directory)
+  const matches = match(declaration)
+  const paths = [...new Set([...matches.values()].flat())].sort()
+  if (paths.length > ProjectNames.maxFunctions) {
+    const problem = `"functions" matches ${paths.length} paths, but the limit is ${ProjectNames.maxFunctions}`
+    throw SettingsFile.errorAt(declaration.defaults.source, 0, `${problem}: split the project`)
+  }
+
+  const functions = paths.map((path) => readMember(declaration, path))
+  for (const [name, [first, second]] of Map.groupBy(functions, ({ name }) => name)) {
+    if (first === undefined || second === undefined) continue
+    throw new DeclarationError({
+      message: `${first.path} and ${second.path} are both named "${name}": set another "name" in a function.json`
+    })
+  }
+
+  const unmatched = [...matches].flatMap(([glob, found]) => found.length === 0 ? [glob] : [])
+  return { name: declaration.name, directory, functions, unmatched }
+}
+
+const attempt = <A>(run: () => A): Effect.Effect<A, DeclarationError> =>
+  Effect.try({ try: run, catch: (cause) => new DeclarationError({ message: SystemError.messageOf(cause) }) })
+
+/** Loads the project that `directory` declares. */
+export const load = (directory: string): Effect.Effect<Project, DeclarationError> => attempt(() => read(directory))
+
+/** Loads the nearest project at or above `path`, if there is one. */
+export const find = (path: string): Effect.Effect<Project | undefined, DeclarationError> =>
+  attempt(() => {
+    const directory = locate(path)
+    return directory === undefined ? undefined : read(directory)
+  })
+
+/** Loads the function at `path`, if a project lists it. The other functions' files are not read. */
+export const findMember = (path: string): Effect.Effect<Member | undefined, DeclarationError> =>
+  attempt(() => {
+    const directory = locate(path)
+    if (directory === undefined) return undefined
+
+    const declaration = readDeclaration(directory)
+    const wanted = [path, settingsDirectoryOf(path) ?? path].map((each) => Path.resolve(each))
+    const isListed = [...match(declaration).values()].flat().some((each) => wanted.includes(Path.resolve(each)))
+    return isListed ? readMember(declaration, path) : undefined
+  })
