@@ -64,8 +64,14 @@ export * as AdminApi from "./platform/api/AdminApi.ts"
 export * as Catalog from "./platform/catalog/Catalog.ts"
 /** A node's configuration. */
 export * as NodeConfig from "./platform/config/NodeConfig.ts"
-/** Writes and calls functions with an `HttpApi` or an `RpcGroup`. */
+/** Typed background jobs. */
+export * as Job from "./platform/functions/effect/Job.ts"
+/** Typed values and counters in the key-value store. */
+export * as KvNamespace from "./platform/functions/effect/KvNamespace.ts"
+/** Runs a layer as a function, and calls functions with a typed client. */
 export * as Functions from "./platform/functions/Functions.ts"
+/** The types of a plain handler. */
+export * as Handler from "./platform/functions/Handler.ts"
 /** Effect's `KeyValueStore` on a function's key-value binding. */
 export * as KvStore from "./platform/functions/kv/KvStore.ts"
 /** An immutable function version. */

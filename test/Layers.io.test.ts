@@ -1,8 +1,11 @@
 /** Builds each exported layer from exactly the services that its type declares, and uses what it provides. */
 import { assert, describe, it } from "@effect/vitest"
 import { ConfigProvider, Context, Effect, Layer, Option, References, Schema, type Scope, Stream } from "effect"
+import { HttpRouter } from "effect/http"
+import { HttpApi } from "effect/http-api"
 import { KeyValueStore, Persistence, RateLimiter } from "effect/persistence"
 import { Rpc, RpcGroup } from "effect/rpc"
+import { TestClock } from "effect/testing"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
@@ -11,6 +14,7 @@ import { ClusterActor } from "../src/library/cluster/ClusterActor.ts"
 import * as Peers from "../src/library/peers/Peers.ts"
 import { CatalogNode } from "../src/platform/catalog/CatalogNode.ts"
 import * as Deploying from "../src/platform/deploy/index.ts"
+import { Triggers } from "../src/platform/functions/effect/Triggers.ts"
 import * as Testing from "../src/testing/index.ts"
 
 const { Catalog, Handover, Leader, LeaderCron, Mailbox, NodeMember, NodeTransport, PeerRpc } = Shoal
@@ -79,7 +83,9 @@ const nodeServices = [
   Handover.Handover,
   Roles,
   Catalog.Catalog,
-  PeerNetwork
+  PeerNetwork,
+  Shoal.Functions.Platform,
+  Shoal.Functions.Host
 ] as const
 const withVariables = <A, E>(layer: Layer.Layer<A, E>, more = {}): Layer.Layer<A, E> =>
   Layer.provide(layer, ConfigProvider.layer(ConfigProvider.fromUnknown({ SHOAL_NAME: "a", SHOAL_BIND: free, ...more })))
@@ -93,6 +99,12 @@ const expect = <A, E, R>(effect: Effect.Effect<A, E, R>, expected: A) =>
 const Pings = RpcGroup.make(Rpc.make("Ping"))
 
 const pingServer = PeerRpc.layerServer("ping", Pings).pipe(Layer.provide(Pings.toLayer({ Ping: () => Effect.void })))
+
+const onRouter = { needs: [HttpRouter.HttpRouter], provides: [], source: HttpRouter.layer } as const
+const functions = Layer.provide(
+  Testing.TestFunctions.layer({ a: { handler: () => new Response() } }),
+  TestClock.layer()
+)
 
 const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
   "Catalog.layer": check(Catalog.layer, {
@@ -245,6 +257,22 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
     provides: [RateLimiter.RateLimiterStore]
   }),
   "KvStore.layer": check(Shoal.KvStore.layer("SESSIONS"), { ...nothing, provides: [KeyValueStore.KeyValueStore] }),
+  "Functions.layerApi": check(Shoal.Functions.layerApi(HttpApi.make("none"), Layer.empty), onRouter),
+  "Functions.layerRpc": check(Shoal.Functions.layerRpc(Pings, Pings.toLayer({ Ping: () => Effect.void })), onRouter),
+  "Functions.layerScheduled": check(Shoal.Functions.layerScheduled(() => Effect.void), {
+    needs: [Triggers],
+    provides: [],
+    source: Layer.succeed(Triggers, new Map())
+  }),
+  "Functions.layerAs": check(Shoal.Functions.layerAs("a"), {
+    needs: [Shoal.Functions.Host],
+    provides: [Shoal.Functions.Platform],
+    source: functions
+  }),
+  "TestFunctions.layer": check(functions, {
+    ...nothing,
+    provides: [Testing.TestFunctions.TestFunctions, Shoal.Functions.Platform, Shoal.Functions.Host]
+  }),
   "Store.layerMemory": check(Shoal.Store.layerMemory, { ...nothing, provides: [Store] })
 }
 

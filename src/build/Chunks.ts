@@ -23,7 +23,7 @@ export const gateway: Uses = { gateway: ["runtime/gateway/ThreadServer.ts"] }
 
 /** The parts of the library that programs use without running a node. None may pull in the rest of a node. */
 export const parts: Uses = {
-  functions: ["platform/functions/Functions.ts"],
+  functions: ["platform/functions/Functions.ts", "platform/functions/effect/KvNamespace.ts"],
   kv: ["platform/functions/kv/Kv.ts"],
   adminApi: ["platform/api/AdminApi.ts"],
   membership: ["library/membership/Membership.ts"],

@@ -20,7 +20,7 @@ import { domains } from "./definitions/Domains.ts"
 import { env } from "./definitions/Env.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
 import { event, join, query, tags } from "./definitions/Gossip.ts"
-import { init } from "./definitions/Init.ts"
+import { init, types } from "./definitions/Init.ts"
 import { jobs } from "./definitions/Jobs.ts"
 import { key } from "./definitions/Keys.ts"
 import { kv } from "./definitions/Kv.ts"
@@ -48,6 +48,7 @@ const command = Command.make("shoal").pipe(
     machine,
     agent,
     init,
+    types,
     dev,
     members,
     status,

@@ -68,7 +68,7 @@ export const make = Effect.fnUntraced(function*(seed: number): Effect.fn.Return<
 /** Tolerance for floating-point error, in milliseconds. */
 const rounding = 1e-6
 
-const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
+export const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
 
 /** Runs the world until `fiber` completes or `limit` is reached. Between events, it yields only to the microtask queue,
  * so promises can resolve but I/O cannot complete. */

@@ -1,5 +1,5 @@
 /** The `shoal/testing` entry point: a simulator for the membership protocol, plus a simulated cluster, network and disk
- * for testing your own layers. */
+ * for testing your own layers and functions. */
 
 // Testing
 
@@ -9,6 +9,8 @@ export * as SimDisk from "./SimDisk.ts"
 export * as SimNet from "./SimNet.ts"
 /** Runs your layers on a simulated cluster, under `TestClock`. */
 export * as TestCluster from "./TestCluster.ts"
+/** Runs functions with their store, jobs and schedules, in virtual time. */
+export * as TestFunctions from "./TestFunctions.ts"
 /** Runs many processes in virtual time, from one seed. */
 export * as World from "./World.ts"
 

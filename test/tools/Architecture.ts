@@ -37,7 +37,7 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders = [
   "os hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
-  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build functions/kv"
+  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build functions/kv testing/functions"
 ].join(" ").split(" ")
 
 /** The public modules that add replicated state to the cluster manager. */

@@ -2,19 +2,10 @@
  *
  * curl http://127.0.0.1:8080/function/links -d https://example.com/a/long/path
  * http://127.0.0.1:8080/function/links/9f86d081884c */
-import type { Kv } from "shoal/kv"
+import type { Handler } from "shoal"
+import type { Env } from "./shoal-env.d.ts"
 
-interface Env {
-  readonly LINKS: Kv.Namespace
-  readonly LIMITS: Kv.Namespace
-}
-
-interface Context {
-  readonly base: string
-  readonly client: string | undefined
-}
-
-const shorten = async (request: Request, env: Env, { base, client }: Context): Promise<Response> => {
+const shorten = async (request: Request, env: Env, { base, client }: Handler.Context): Promise<Response> => {
   // The first increment starts the minute, and every node sees the same count.
   if (await env.LIMITS.increment(client ?? "unknown", 1, { expirationTtl: 60 }) > 10) {
     return new Response("Too many links. Try again in a minute.\n", { status: 429, headers: { "retry-after": "60" } })
@@ -29,7 +20,7 @@ const shorten = async (request: Request, env: Env, { base, client }: Context): P
 }
 
 export default {
-  async fetch(request: Request, env: Env, context: Context): Promise<Response> {
+  async fetch(request: Request, env: Env, context: Handler.Context): Promise<Response> {
     if (request.method === "POST") return shorten(request, env, context)
     const code = new URL(request.url).pathname.slice(1)
     if (code === "") return new Response("POST a URL to shorten it.\n")

@@ -3,13 +3,14 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
-import { existsSync, globSync } from "node:fs"
+import { existsSync, globSync, realpathSync } from "node:fs"
 import { mkdir, readdir, realpath, writeFile } from "node:fs/promises"
-import { basename, join, resolve } from "node:path"
+import { basename, dirname, join, resolve } from "node:path"
 import * as SystemError from "../../os/SystemError.ts"
 import { BundleError } from "../../platform/bundler/Diagnostic.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as Frameworks from "../../platform/bundler/Frameworks.ts"
+import * as Packages from "../../platform/bundler/Packages.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import { quote } from "../../platform/functions/Scripts.ts"
@@ -110,6 +111,32 @@ const create = (directory: string, template: Templates.Template | undefined, kep
   const warning = `Not translated: ${[...others.length > 0 ? [nested] : [], ...warnings].join(". ")}.` +
     (hasApp ? "" : " The starter function that follows has none of that project's code.")
   return { name, contents, summary, warning, details: { notTranslated } }
+}
+
+/** A repository keeps its own `.gitignore`. */
+const fromTemplate = (directory: string, template: Templates.Template, kept: Previous.Fields): Outcome => {
+  const { fields, member, path = "" } = template
+  const files = Object.fromEntries(
+    Object.entries(template.files).filter(([file]) => !existsSync(join(directory, file)))
+  )
+  if (member === undefined) return { ...create(directory, { ...template, files }, kept), path }
+
+  const name = nameOf(directory).slice(0, 40).replace(/-$/, "")
+  const declaration = { name, functions: ["fns/*"], defaults: { group: name, ...fields } }
+  return {
+    name,
+    summary: "",
+    contents: { "shoal.json": `${Formatter.formatJson(declaration, { space: 2 })}\n`, ...files }
+  }
+}
+
+/** Returns the command that adds the running release of Shoal to a project, and runs its tests. */
+const installCommand = (entry: string): string => {
+  const folder = dirname(existsSync(entry) ? realpathSync(entry) : entry)
+  const source = Packages.isInShoal(folder)
+    ? `"./$(npm pack --silent ${quote(Packages.projectOf(folder))})"`
+    : "SHOAL_TARBALL"
+  return `npm install --save-dev ${source} && npm test`
 }
 
 const isProduction = (stage: string | undefined): boolean => /^(?:prod|production|prd|live)$/i.test(stage ?? "")
@@ -256,8 +283,9 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   }
   yield* attempt(directory, () => mkdir(directory, { recursive: true }))
   const names = yield* attempt(directory, () => readdir(directory))
-  const taken = [...flags.force ? [] : ["function.json"], ...Object.keys(template?.files ?? {})].find((file) =>
-    names.includes(file)
+  const settingsFiles = template?.member !== undefined ? ["shoal.json"] : flags.force ? [] : ["function.json"]
+  const taken = [...settingsFiles, ...Object.keys(template?.files ?? {})].find((file) =>
+    file !== ".gitignore" && (names.includes(file) || existsSync(join(directory, file)))
   )
   if (taken !== undefined) return yield* exists(directory, taken)
   const replaces = names.includes("function.json")
@@ -267,20 +295,26 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
 
   const { contents, details, environment, name, path = "", summary, warning } = template === undefined
     ? yield* detect(directory, names, { ...flags, from, kept })
-    : create(directory, template, kept)
+    : fromTemplate(directory, template, kept)
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {
+    yield* attempt(directory, () => mkdir(dirname(join(directory, file)), { recursive: true }))
     if (replaces && file === "function.json") {
       yield* DeployReport.warn(yield* attempt(directory, () => Promise.resolve(Previous.replace(directory, text))))
     } else yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))
   }
   const files = Object.keys(contents).map((file) => join(directory, file))
   const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
+  const setup = template?.hasTests === true ? installCommand(session.entry) : template?.setup
   const steps = [
     `created ${new Intl.ListFormat("en-GB").format(files)}${summary}`,
-    ...template?.setup === undefined ? [] : [`Prepare it:\n  (cd ${quote(directory)} && ${template.setup})`],
-    `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
-    ...path === null ? [] : [`Call it from another terminal:\n  curl ${defaultServer}/function/${name}${path}`],
+    ...setup === undefined ? [] : [`Prepare it:\n  (cd ${quote(directory)} && ${setup})`],
+    `Run the ${
+      template?.member === undefined ? "function" : "project"
+    } locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
+    ...path === null
+      ? []
+      : [`Call it from another terminal:\n  curl ${defaultServer}/function/${template?.member ?? name}${path}`],
     `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${
       environment === undefined ? "" : ` --environment ${environment}`
     }` +

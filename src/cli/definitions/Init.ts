@@ -1,4 +1,4 @@
-/** Flags and help for `shoal init`. */
+/** Flags and help for `shoal init` and `shoal types`. */
 import { Command, optionalArgument, text, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
@@ -6,8 +6,8 @@ export const init = Command.make("init", {
   directory: optionalArgument("directory", "Where to create the function (default: the current directory)"),
   template: text({
     flag: "template",
-    metavar: "LANGUAGE",
-    description: "Create a starter function in typescript, python or go",
+    metavar: "NAME",
+    description: "Create a starter function (typescript, effect, python or go), or a project",
     default: "typescript, if the directory has no project"
   }),
   from: text({
@@ -42,4 +42,13 @@ export const init = Command.make("init", {
     { command: "shoal init hello" },
     { command: "shoal init .", description: "Write a function.json for the project in this directory" }
   ])
+)
+
+export const types = Command.make("types", {
+  path: optionalArgument("path", "A function or a project (default: the current directory)"),
+  check: toggle("check", "Fail if a file is out of date, instead of writing it"),
+  json: client.json
+}, (flags) => loadAndRun(() => import("../commands/Typegen.ts"), (_) => _.types(flags))).pipe(
+  Command.withDescription("Write the TypeScript type of each function's env to shoal-env.d.ts"),
+  Command.withExamples([{ command: "shoal types" }])
 )

@@ -1,6 +1,9 @@
 /** The starter functions of `shoal init`. Python and Go use Google's Functions Framework. */
+import * as EffectTemplate from "./EffectTemplate.ts"
+import * as EnvTypes from "./EnvTypes.ts"
+import * as ProjectTemplate from "./ProjectTemplate.ts"
 
-export const names = ["typescript", "python", "go"] as const
+export const names = ["typescript", "python", "go", "effect", "project"] as const
 export type Name = typeof names[number]
 
 export interface Template {
@@ -9,6 +12,12 @@ export interface Template {
   readonly fields: object
   /** The command that installs or builds it. */
   readonly setup?: string
+  /** Whether it has tests, which need Shoal as a package. */
+  readonly hasTests?: boolean
+  /** For a project: the function to try. `fields` are then the defaults in `shoal.json`. */
+  readonly member?: string
+  /** The path to try. */
+  readonly path?: string
 }
 
 const typescript = `export default (request: Request): Response => {
@@ -56,8 +65,60 @@ go 1.22
 require github.com/GoogleCloudPlatform/functions-framework-go v1.9.2
 `
 
+const json = (value: object): string => `${JSON.stringify(value, undefined, 2)}\n`
+
+/** Shoal is not among the dependencies, because it is not in the npm registry. */
+const packageFiles = (test: string, devDependencies?: object, dependencies?: object): Template["files"] => ({
+  ".gitignore": "node_modules\n",
+  "package.json": json({
+    private: true,
+    type: "module",
+    scripts: { check: "tsc", test },
+    dependencies,
+    devDependencies: { "@types/node": ">=22", typescript: ">=5.9", ...devDependencies }
+  }),
+  "tsconfig.json": json({
+    compilerOptions: {
+      target: "esnext",
+      module: "nodenext",
+      types: ["node"],
+      strict: true,
+      noEmit: true,
+      allowImportingTsExtensions: true,
+      resolveJsonModule: true,
+      skipLibCheck: true
+    }
+  })
+})
+
 export const all: Readonly<Record<Name, Template>> = {
   typescript: { files: { "index.ts": typescript }, fields: { main: "index.ts" } },
+  effect: {
+    files: {
+      "index.ts": EffectTemplate.code,
+      "index.test.ts": EffectTemplate.test,
+      ...packageFiles("vitest run", { "@effect/vitest": "^4.0.5", vitest: "^5.1.1" }, { effect: "^4.1.0" })
+    },
+    fields: { main: "index.ts", kv: ["DATA"] },
+    hasTests: true,
+    path: "/ada"
+  },
+  project: {
+    files: {
+      "fns/hello/index.ts": typescript,
+      [`fns/hello/${EnvTypes.fileName}`]: EnvTypes.format([new Map([["SHOAL_SERVER", "string"]])]),
+      "fns/visits/index.ts": ProjectTemplate.code,
+      "fns/visits/function.json": `{ "kv": ["STATS"] }\n`,
+      [`fns/visits/${EnvTypes.fileName}`]: EnvTypes.format([
+        new Map([["SHOAL_SERVER", "string"], ["STATS", "Kv.Binding"]])
+      ]),
+      "test/visits.test.ts": ProjectTemplate.test,
+      ...packageFiles("node --test")
+    },
+    fields: { placement: "local", groupChecks: "sampled" },
+    hasTests: true,
+    member: "visits"
+  },
   python: {
     files: { "main.py": python, "requirements.txt": "functions-framework==3.*\n" },
     fields: { command: "functions-framework --target hello --host $HOST --port $PORT" },

@@ -7,7 +7,7 @@ type Groups = Readonly<Record<string, string>>
 const commands: Groups = {
   "GETTING STARTED": "init dev deploy logs ui",
   APPS: "functions update env restart stop start run invoke versions rollout rollback remove jobs schedules domains "
-    + "cert secret volume kv d1",
+    + "cert secret volume kv d1 types",
   SERVERS: "machine status doctor alerts upgrade backup offsite restore service up",
   ACCESS: "login logout context token key",
   MEMBERSHIP: "members agent join leave forget handover tags event query simulate"

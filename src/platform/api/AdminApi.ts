@@ -557,7 +557,7 @@ export const document = (): OpenApi.OpenAPISpec => {
 
 /** The address and credentials for `client`. */
 export interface ClientOptions {
-  /** The node's URL. Default: `http://127.0.0.1:8080`. */
+  /** The node's URL. Default: `http://127.0.0.1:8080`. For an embedded node, pass `server` from `Functions.Platform`. */
   readonly server?: string | undefined
   /** The bearer token that `shoal token create` or `shoal key token` prints, if the node needs one. */
   readonly token?: string | undefined

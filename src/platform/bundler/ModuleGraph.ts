@@ -30,9 +30,15 @@ export class ModuleGraph {
   /** Whether any module appears to write to a relative path. */
   writesFiles = false
   readonly #options: Options
+  /** The modules of `shoal/kv`. They import no package, so they can be deployed without the rest of Shoal. */
+  readonly #kvClient = new Set<string>()
 
   constructor(options: Options) {
     this.#options = options
+  }
+
+  isKvClient(file: string): boolean {
+    return this.#kvClient.has(file)
   }
 
   /** Adds modules and everything that they import. */
@@ -55,7 +61,8 @@ export class ModuleGraph {
       for (const one of compiled?.imports ?? []) {
         const target = this.#resolve(file, one)
         if (target === undefined) continue
-        const isOwn = !Packages.isInstalled(target) || Packages.rootOf(target) === Packages.rootOf(file)
+        const isOwn = this.#kvClient.has(target) || !Packages.isInstalled(target) ||
+          Packages.rootOf(target) === Packages.rootOf(file)
         if (isOwn || Compiler.isNeededFor(target)) queue.add(target)
         else tree.add(target)
       }
@@ -67,6 +74,13 @@ export class ModuleGraph {
     const target = isBuiltin(value) ? undefined : compiler.link(value, file, node.type === "CallExpression")
     if (target === undefined) return undefined
     const root = Packages.rootOf(target)
+    const isKvEntry = /^shoal\/kv(?:\/Kv)?$/.test(value) && root !== undefined && Packages.isInShoal(root)
+    if (isKvEntry) tree.follow(Packages.locate("shoal", Path.dirname(file)) ?? root)
+    if (isKvEntry || (this.#kvClient.has(file) && value.startsWith("."))) {
+      this.#kvClient.add(target)
+      return target
+    }
+
     if (root !== undefined) dependencies.addFolder(root)
     if (root !== undefined && !isGuarded) this.required.add(root)
     const written = Path.resolve(Path.dirname(file), value)

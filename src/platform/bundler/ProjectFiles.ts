@@ -127,7 +127,9 @@ const bundlerImport = /\b(?:from|import)\s*["']\.[^"'\n]*(?<!\.[mc]?js|\.json)["
 /** Adds the packages that the bundler reached, declared or not, and prepares their modules that need a bundler. */
 const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bundle, tree }: Options) => {
   for (const { from, name } of bundle?.unbundled ?? []) if (!Path.isAbsolute(name)) dependencies.add(name, from)
-  const installed = (bundle?.inputs ?? []).filter((file) => Packages.isInstalled(file) && FileTree.isFile(file))
+  const installed = (bundle?.inputs ?? []).filter((file) =>
+    Packages.isInstalled(file) && FileTree.isFile(file) && !graph.isKvClient(file)
+  )
   for (const file of installed) {
     tree.add(file)
     dependencies.addFolder(Packages.rootOf(file) ?? file)

@@ -1,10 +1,11 @@
-/** Write and call functions with Effect, using an `HttpApi` or `RpcGroup` as the shared contract.
+/** Write and call functions with Effect.
  *
- * `serve` turns a contract and its handlers into a function, and `client` derives a typed client. Platform errors
- * surface as `HttpClientError`, never as one of the contract's errors. This module is bundled into functions, so it
- * imports none of the node. */
+ * `run` turns a layer into a function, and `client` derives a typed client from its `HttpApi` or `RpcGroup`. Platform
+ * errors surface as `HttpClientError`, never as one of the contract's errors. This module is bundled into functions, so
+ * it imports none of the node. */
 import * as Config from "effect/Config"
 import * as Context from "effect/Context"
+import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
@@ -15,10 +16,8 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientError from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
-import * as HttpEffect from "effect/http/HttpEffect"
-import * as HttpRouter from "effect/http/HttpRouter"
+import type * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServer from "effect/http/HttpServer"
-import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Rpc from "effect/rpc/Rpc"
@@ -26,26 +25,21 @@ import * as RpcClient from "effect/rpc/RpcClient"
 import type { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
-import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
-import * as Scope from "effect/Scope"
+import type * as Scope from "effect/Scope"
+import * as Tracer from "effect/Tracer"
 import { DefaultServer } from "./DefaultServer.ts"
+import { type App, make, mark, type Root, type Served } from "./effect/App.ts"
+import { Call } from "./effect/Call.ts"
+import { Host, Platform } from "./effect/Platform.ts"
+import * as RpcRoute from "./effect/RpcRoute.ts"
+import * as Triggering from "./effect/Triggers.ts"
+import * as ScheduledCall from "./protocol/ScheduledCall.ts"
 
-/** Metadata about the current call. Plain fetch handlers receive the same data as their third argument. */
-export class Call extends Context.Service<Call, {
-  readonly callId: string
-  /** When the call times out, in milliseconds since the Unix epoch. */
-  readonly deadline: number
-  /** The path prefix that the caller used, such as `/function/orders`. */
-  readonly base: string
-  /** The caller's IP address. */
-  readonly client: string | undefined
-}>()("shoal/functions/Call") {}
-
-/** The default export of a function module. */
-export interface Served {
-  readonly fetch: (request: Request, env?: unknown, call?: Call["Service"]) => Promise<Response>
-}
+export type { App, Served } from "./effect/App.ts"
+export { Call } from "./effect/Call.ts"
+export { Host, Platform } from "./effect/Platform.ts"
+export type { Requirements, Triggers } from "./effect/Triggers.ts"
 
 /** Services that are always available to handlers: `HttpServer.layerServices`, the router and `Call`. */
 export type Provided =
@@ -53,50 +47,99 @@ export type Provided =
   | HttpRouter.HttpRouter
   | HttpRouter.Request<"Requires", Call>
 
-/** `Call` is provided per request rather than by a layer. */
-type OfRequest = HttpRouter.Request<"Requires", Call>
+/** The services that `run` provides. Routes can also use `A`, the layer's own output. */
+export type Services<A = never> =
+  | Platform
+  | Triggering.Triggers
+  | HttpRouter.HttpRouter
+  | HttpRouter.Request<"Requires" | "GlobalRequires", A | Call | Platform>
+  | HttpRouter.Request<"Error" | "GlobalError", unknown>
 
-/** Builds the routes once, and reuses them for the lifetime of the instance. */
-const run = <E>(routes: Layer.Layer<never, E, HttpRouter.HttpRouter | OfRequest>): Promise<Served> =>
-  Effect.runPromise(Effect.gen(function*() {
-    // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- what is narrowed comes with each request
-    const app = Layer.provideMerge(routes, HttpRouter.layer) as Layer.Layer<HttpRouter.HttpRouter, E>
-    const context = yield* Layer.buildWithScope(app, yield* Scope.make())
-    const handle = HttpEffect.toWebHandlerWith<HttpRouter.HttpRouter, HttpServerRequest | Scope.Scope>(context)(
-      // oxlint-disable-next-line effecttsgo/any-unknown-in-error-context -- the router's own; it becomes a response
-      Context.get(context, HttpRouter.HttpRouter).asHttpEffect()
-    )
-    return {
-      fetch: (request, _, call) => handle(request, call === undefined ? undefined : Context.make(Call, call))
-    }
-  }))
+/** Creates a function's default export from a layer of routes, jobs and schedules.
+ *
+ * Each instance builds the layer when it starts, and closes it within the shutdown grace. If the layer fails, the
+ * function fails to start. Logs keep their level, defects are logged and counted, and spans continue the call's trace.
+ *
+ * @example
+ * export default Functions.run(Functions.layerScheduled(() => Effect.log("tick"))) */
+export const run = <A, E>(layer: Layer.Layer<A, E, Services<NoInfer<A>>>): App =>
+  // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- what is narrowed comes with each request
+  make(layer as Root<E>)
 
-/** Creates a function's default export from a contract and its handlers. Handlers can use `Call` and
- * `HttpServer.layerServices`. If the handlers' layer fails to build, the promise rejects and the function fails to
- * start.
+/** Serves an `HttpApi` in `run`. */
+export const layerApi = <Id extends string, Groups extends HttpApiGroup.Constraint, E, R>(
+  api: HttpApi.HttpApi<Id, Groups>,
+  handlers: Layer.Layer<HttpApiGroup.ToService<Id, Groups>, E, R>
+): Layer.Layer<never, E, HttpRouter.HttpRouter | Exclude<R, Layer.Success<typeof HttpServer.layerServices>>> =>
+  // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- `Exclude` does not resolve for generic groups
+  HttpApiBuilder.layer(api).pipe(Layer.provide(handlers), Layer.provide(HttpServer.layerServices)) as Layer.Layer<
+    never,
+    E
+  >
+
+/** Serves an `RpcGroup` in `run`, at `POST /`. Its handlers can use `Call`, but not while their layer is built. */
+export const layerRpc = <Rpcs extends Rpc.Any, E, R>(
+  group: RpcGroup.RpcGroup<Rpcs>,
+  handlers: Layer.Layer<Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>, E, R>
+): Layer.Layer<never, E, HttpRouter.HttpRouter | Exclude<R, Call>> =>
+  // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- `Call` comes with each request
+  Layer.provide(RpcRoute.layer(group), handlers) as Layer.Layer<never, E>
+
+/** One run of a schedule. */
+export interface ScheduledRun {
+  readonly cron: string
+  /** When the run was due. It is the same for every attempt. */
+  readonly time: DateTime.Utc
+}
+
+/** Handles the schedules in `function.json` that have this `path`, by default `/`. Any failure is logged and retried. */
+export const layerScheduled = <X, E, R>(
+  handler: (run: ScheduledRun) => Effect.Effect<X, E, R>,
+  { path = "/" }: { readonly path?: `/${string}` | undefined } = {}
+): Layer.Layer<never, never, Triggering.Requirements<R>> =>
+  Triggering.layer<E, R>(Triggering.scheduleKey(path), ({ headers }) => {
+    const cron = headers[ScheduledCall.cronHeader] ?? ""
+    const time = DateTime.makeUnsafe(headers[ScheduledCall.timeHeader] ?? "")
+    return Effect.asVoid(Effect.withSpan(handler({ cron, time }), `schedule ${cron}`))
+  })
+
+/** Runs an effect in the background, and keeps the instance alive for it for up to one call timeout. A failure is logged.
+ * For work that must survive a restart, use `Job`. */
+export const waitUntil = Effect.fnUntraced(function*<A, E, R>(
+  work: Effect.Effect<A, E, R>
+): Effect.fn.Return<void, never, Call | Exclude<R, Scope.Scope>> {
+  const call = yield* Call
+  const done = Effect.runPromiseWith(yield* Effect.context<Exclude<R, Scope.Scope>>())(Effect.scoped(work))
+  call.waitUntil?.(done)
+})
+
+/** Gives a host app or a test the `Platform` of a function: its bindings, and its name as the default for jobs. */
+export const layerAs = (name: string): Layer.Layer<Platform, never, Host> =>
+  Layer.effect(Platform, Effect.map(Host, ({ platformOf }) => platformOf(name)))
+
+/** Like `run` with `layerApi` or `layerRpc`, but builds the layer at once. If that fails, the promise rejects.
  *
  * @example
  * const Orders = RpcGroup.make(Rpc.make("Count", { success: Schema.Int }))
  * export default Functions.serve(Orders, Orders.toLayer({ Count: () => Effect.succeed(3) })) */
 export const serve: {
-  <Id extends string, Groups extends HttpApiGroup.Constraint, E, R extends Provided>(
+  <Id extends string, Groups extends HttpApiGroup.Constraint, E, R extends Provided | Services>(
     api: HttpApi.HttpApi<Id, Groups>,
     handlers: Layer.Layer<HttpApiGroup.ToService<Id, Groups>, E, R>
   ): Promise<Served>
   <Rpcs extends Rpc.Any, E>(
     group: RpcGroup.RpcGroup<Rpcs>,
-    handlers: Layer.Layer<Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>, E>
+    handlers: Layer.Layer<Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>, E, Call | Platform>
   ): Promise<Served>
-} = <E>(contract: Contract, handlers: Layer.Layer<never, E, Provided>): Promise<Served> => {
-  const routes = isGroup(contract)
-    ? Layer.provide(
-      RpcServer.layerHttp({ group: contract, path: "/", protocol: "http", disableFatalDefects: true }),
-      RpcSerialization.layerNdjson
-    )
-    : HttpApiBuilder.layer(contract)
-  // The overloads guarantee that the handlers match the contract.
-  const own = handlers as Layer.Layer<HttpApiGroup.Service<string, string> | Rpc.Handler<string>, E, Provided>
-  return run(routes.pipe(Layer.provide(own), Layer.provide(HttpServer.layerServices)))
+} = <E>(contract: Contract, handlers: Layer.Layer<never, E, unknown>): Promise<Served> => {
+  // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- the overloads match the handlers to the contract
+  const own = handlers as Layer.Layer<HttpApiGroup.Service<string, string> | Rpc.Handler<string>, E>
+  const routes = isGroup(contract) ? layerRpc(contract, own) : layerApi(contract, own)
+  // The server needs the handlers' tracer for its span. Their other services stay private.
+  const tracer = Layer.flatMap(own, (context) => Layer.succeedContext(Context.pick(Tracer.Tracer)(context)))
+
+  const app = make(Layer.provide(Layer.merge(routes, tracer), HttpServer.layerServices))
+  return mark(new Promise<Served>((resolve, reject) => void app.then(resolve, reject)), app)
 }
 
 type Contract = HttpApi.HttpApi<string, HttpApiGroup.Constraint> | RpcGroup.RpcGroup<Rpc.Any>

@@ -16,7 +16,7 @@ const maxBackoffMs = 3_600_000
 /** The share of a function's capacity that jobs may use by default. The rest is left for synchronous calls. */
 const jobShare = 0.75
 
-type Settings = Pick<Manifest, "limits" | "options">
+export type Settings = Pick<Manifest, "limits" | "options">
 
 export const concurrency = ({ limits, options }: Settings): number => {
   const instances = options?.singleInstance === true || Volume.isExclusive({ limits, ...options && { options } })
@@ -75,16 +75,19 @@ const done: Outcome = { _tag: "Done" }
 export const onResponse = (
   settings: Settings,
   attempt: Attempt,
-  { now = 0, retryAfter = "", status }: {
+  { failure, now = 0, retryAfter = "", status }: {
     readonly status: number
     readonly retryAfter: string | undefined
     readonly now?: number
+    /** The reason that the function gave. */
+    readonly failure?: string | undefined
   }
 ): Outcome => {
   if (status < 300) return done
   const message = `the function responded with status ${status}`
-  if (!isTemporary(status)) return { _tag: "Dead", message: `${message}, which is not retried` }
-  return onFailure(settings, attempt, message, parseRetryAfter(retryAfter, now))
+  const reason = failure === undefined ? "" : `: ${failure}`
+  if (!isTemporary(status)) return { _tag: "Dead", message: `${message}, which is not retried${reason}` }
+  return onFailure(settings, attempt, message + reason, parseRetryAfter(retryAfter, now))
 }
 
 /** Explains why a function may not send results to a URL, or returns undefined if it may. If an allowed host is listed

@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import * as Batcher from "../../library/actor/Batcher.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import { download, type Request, type Route, unavailable } from "./engine/Engine.ts"
 import type * as S from "./KvSchemas.ts"
@@ -176,4 +177,16 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
     const put = putLarge(send, operation, `${session}.${++blobs}`, (write) => submit(writes, write))
     store.fork(Effect.map(Effect.exit(put), finish))
   }
+}
+
+/** Refuses the operations that an older primary would misread. */
+export const checkLevel = (store: Pick<StoreView, "view">, client: Client): Client => (operation, done, caller) => {
+  const isNew = operation._tag === "Touch" || (operation._tag === "Put" && operation.keepsLifetime === true)
+  if (!isNew || FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0) {
+    return client(operation, done, caller)
+  }
+
+  const message =
+    `renewing or keeping a lifetime needs Shoal ${FeatureLevel.v7.since} on every node; finish the upgrade`
+  done(KvLink.failure("unavailable", message))
 }

@@ -94,7 +94,7 @@ export const watch = (
   return {
     post: (operation, done, caller) =>
       client(operation, (result) => {
-        if (result._tag === "Failure" && result.reason !== "condition-failed" && result.reason !== "not-a-counter") {
+        if (result._tag === "Failure" && !["condition-failed", "not-a-counter", "too-large"].includes(result.reason)) {
           store.fork(count(operation, result))
         }
         done(result)

@@ -162,7 +162,7 @@ export const make = Effect.fnUntraced(function*(
   return {
     handlers,
     engines,
-    post: watched.post,
+    post: Client.checkLevel(store, watched.post),
     namespaces: Effect.map(
       route("read", (engine, pass) => engine.usage(pass)),
       (all) =>

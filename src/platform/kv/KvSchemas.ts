@@ -114,23 +114,30 @@ export const Read = Schema.Union([
 ])
 
 export const Write = Schema.Union([
-  Schema.TaggedStruct("Put", { ...write, ...lifetime, ...content, metadata: Schema.optional(Schema.String) }),
+  Schema.TaggedStruct("Put", {
+    ...write,
+    ...lifetime,
+    ...content,
+    metadata: Schema.optional(Schema.String),
+    keepsLifetime: Schema.optional(Schema.Boolean)
+  }),
   Schema.TaggedStruct("Delete", write),
-  Schema.TaggedStruct("Increment", { ...write, ...lifetime, by: Schema.Finite })
+  Schema.TaggedStruct("Increment", { ...write, ...lifetime, by: Schema.Finite }),
+  Schema.TaggedStruct("Touch", { ...write, ...lifetime })
 ])
 export type Write = typeof Write.Type
 
 export const Result = Schema.Union([
   Schema.TaggedStruct("Written", { version: Schema.String, count: Schema.optional(Schema.Finite) }),
   Schema.TaggedStruct("Found", { ...attributes, ...content, version: Schema.String }),
-  /** For a write: the primary lacks the blob, which must be sent again. */
+  /** For a `Put`: the primary lacks the blob, which must be sent again. */
   Schema.TaggedStruct("Missing", {}),
   Schema.TaggedStruct("Page", {
     keys: Schema.Array(Schema.Struct({ key: Schema.String, ...attributes })),
     next: Schema.optional(Schema.String)
   }),
   Schema.TaggedStruct("Failure", {
-    reason: Schema.Literals(["condition-failed", "not-a-counter", "full", "overloaded", "unavailable"]),
+    reason: Schema.Literals(["condition-failed", "not-a-counter", "full", "overloaded", "unavailable", "too-large"]),
     message: Schema.String,
     isOwnLimit: Schema.optional(Schema.Boolean)
   })

@@ -9,12 +9,13 @@ import * as Fleet from "./Fleet.ts"
 /** Bundles a handler with Effect and the packages that it imports from `test/system/packages`. */
 export const bundle = async (file: string): Promise<string> => {
   const project = Path.join(Fleet.scratch, "project")
-  const entry = Path.join(project, Path.basename(file))
-  const imported = Fs.readFileSync(file, "utf8").matchAll(/ from "(?!effect|node:)((?:@[^/]+\/)?[^"/]+)/g)
+  const imported = Fs.readFileSync(file, "utf8").matchAll(/ from "(?!effect|shoal|node:)((?:@[^/]+\/)?[^"/]+)/g)
   const packages = [...imported].map(([, name = ""]) => name)
-  Fs.cpSync(file, entry)
-  if (packages.length > 0) Corpus.addTo(project, packages)
-  else Fs.symlinkSync(Path.resolve(import.meta.dirname, "../../../node_modules"), Path.join(project, "node_modules"))
+  const entry = packages.length > 0 ? Path.join(project, Path.basename(file)) : file
+  if (packages.length > 0) {
+    Fs.cpSync(file, entry)
+    Corpus.addTo(project, packages)
+  }
   const { code } = await Effect.runPromise(Bundler.bundle(entry, { runtime: "worker" }))
   console.log(`the bundle has ${(code.length / 1024).toFixed(0)} KiB`)
   return Buffer.from(code).toString()

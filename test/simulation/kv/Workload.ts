@@ -6,7 +6,7 @@ import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
 
 const kinds = { Get: "get", Put: "put", Delete: "delete", Increment: "increment" } as const
 
-type Operation = Exclude<KvLink.Operation, KvLink.List>
+type Operation = Exclude<KvLink.Operation, KvLink.List | KvLink.Touch>
 
 export class Workload {
   readonly history: Array<Call> = []

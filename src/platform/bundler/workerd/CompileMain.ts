@@ -135,7 +135,7 @@ const recordServices = async (config: WranglerConfig, assets: Assets | undefined
 
 /** Wrangler would prefer the names of preview resources, which two stores may share. */
 const withoutPreviews = (config: WranglerConfig): WranglerConfig => {
-  const strip = (key: string): unknown =>
+  const strip = (key: string): NonNullable<WranglerConfig["r2_buckets"]> =>
     JSON.parse(JSON.stringify(config[key], (name, value) => name.startsWith("preview_") ? undefined : value))
   return { ...config, kv_namespaces: strip("kv_namespaces"), r2_buckets: strip("r2_buckets") }
 }
@@ -161,15 +161,15 @@ const resolveConfig = (environment: string | undefined, useRedirect: boolean): W
 
   const top = readConfig(undefined, useRedirect)
   const taken = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(config)
-  const stores = ["d1_databases", "r2_buckets", "kv_namespaces"].map((kind) => {
-    const inherited: ReadonlyArray<{ readonly binding: string }> = Reflect.get(top, kind)
-    return [kind, [...Reflect.get(config, kind), ...inherited.filter(({ binding }) => !Object.hasOwn(taken, binding))]]
+  const stores = (["d1_databases", "r2_buckets", "kv_namespaces"] as const).map((kind) => {
+    const inherited = top[kind]?.filter(({ binding }) => !Object.hasOwn(taken, binding)) ?? []
+    return [kind, [...config[kind] ?? [], ...inherited]]
   })
-  const vars = Object.entries(Reflect.get(top, "vars")).filter(([name]) => !Object.hasOwn(taken, name))
+  const vars = Object.entries(top.vars ?? {}).filter(([name]) => !Object.hasOwn(taken, name))
   return {
     ...config,
     ...Object.fromEntries(stores),
-    vars: { ...Object.fromEntries(vars), ...Reflect.get(config, "vars") },
+    vars: { ...Object.fromEntries(vars), ...config.vars },
     inheritedVars: vars.map(([name]) => name)
   }
 }

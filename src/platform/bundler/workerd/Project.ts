@@ -63,6 +63,9 @@ export interface WranglerConfig {
     readonly migrations_pattern?: string
     readonly migrations_table?: string
   }>
+  readonly r2_buckets?: ReadonlyArray<{ readonly binding: string }>
+  readonly kv_namespaces?: ReadonlyArray<{ readonly binding: string }>
+  readonly vars?: Readonly<Record<string, unknown>>
   readonly queues: { readonly consumers?: ReadonlyArray<{ readonly queue: string }> }
   readonly [setting: string]: unknown
 }

@@ -1,19 +1,25 @@
 /** Implements the Workers KV interface with key-value operations. */
 import * as KvLink from "../protocol/KvLink.ts"
+import * as RouterLink from "../protocol/RouterLink.ts"
 import type { Run } from "./Client.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
+import { Updater } from "./Updater.ts"
 import { noValue } from "./Wire.ts"
 
 type Format = Namespace.Format<keyof Namespace.Values> | undefined
 type Decode = (bytes: Uint8Array) => unknown
 type Present = (found: KvLink.Found, decode: Decode) => unknown
 
+type Send = (fields: Operations.Fields, value?: Uint8Array) => Promise<Operations.Result>
+/** A key during an update. */
+type Content = Pick<KvLink.Put, "expiresAt" | "metadata" | "ttlMs" | "value"> | undefined
+
 const maxBulkKeys = 100
 
 /** Unlike `TextDecoder`, this keeps a byte order mark. */
-const toText = (bytes: Uint8Array): string => Buffer.from(bytes.buffer).toString()
+const toText = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
 
 const decoders: Readonly<Record<keyof Namespace.Values, Decode>> = {
   text: toText,
@@ -74,21 +80,13 @@ const toJson = (metadata: unknown): string | undefined => {
 /** Workers KV converts any key to text. Only numbers are converted here, so that `undefined` is never a key. */
 const toKey = (key: unknown): unknown => typeof key === "number" ? String(key) : key
 
-const toWrite = (_tag: KvLink.Write["_tag"], key: unknown, options?: Namespace.PutOptions): Operations.Fields => ({
-  _tag,
-  key: toKey(key),
-  ifVersion: options?.ifVersion,
-  idempotencyKey: options?.idempotencyKey,
-  metadata: toJson(options?.metadata),
-  ...options && Operations.lifetime(options)
-})
-
 const toValue: Present = ({ value }, decode) => decode(value)
 
-const toEntry: Present = ({ metadata, value, version }, decode) => ({
+const toEntry: Present = ({ expiresAt, metadata, value, version }, decode) => ({
   value: decode(value),
   metadata: metadata === undefined ? null : JSON.parse(metadata),
-  version
+  version,
+  ...expiresAt !== undefined && { expiration: Operations.toSeconds(expiresAt) }
 })
 
 const reject = (result: Operations.Result): never => {
@@ -99,9 +97,74 @@ const reject = (result: Operations.Result): never => {
 
 const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
 
-export const make = (binding: string, run: Run): Namespace.Namespace => {
-  const send = (fields: Operations.Fields, value: Uint8Array = noValue): Promise<Operations.Result> =>
-    run(Operations.parse(fields, binding, value.length), value)
+const makeUpdate = (send: Send, now: () => number) => {
+  const updater = new Updater<Content>({
+    now,
+    read: async (key) => {
+      const result = await send({ _tag: "Get", key })
+      if (result._tag === "Missing") return [undefined, null]
+      return result._tag === "Found" ? [result, result.version] : reject(result)
+    },
+    write: async (key, content, ifVersion) =>
+      written(await send({ ...content, _tag: content ? "Put" : "Delete", key, ifVersion }, content?.value))
+  })
+
+  return async (key: unknown, change: (text: string | null) => unknown, options: Namespace.UpdateOptions = {}) => {
+    const given = Operations.lifetime(options, now)
+    const renews = (given.ttlMs ?? given.expiresAt) !== undefined && options.keepTtl !== true
+    // An invalid update must not fail the others in its batch.
+    Operations.parse({ _tag: "Put", key: toKey(key), ...given }, "", 0)
+
+    return updater.update(String(key), (old) => {
+      const before = old === undefined ? null : toText(old.value)
+      const text = change(before)
+      if (text === null) return [undefined, text]
+      if (typeof text !== "string") return Operations.invalid("an update must return a string or null, synchronously")
+      if (text === before && !renews) return [old, text]
+
+      const value = toBytes(text)
+      Operations.checkSize("the value", value.length, KvLink.maxValueBytes)
+      const { expiresAt, ttlMs } = renews ? given : old ?? given
+      return [{ value, metadata: old?.metadata, expiresAt, ttlMs }, text]
+    })
+  }
+}
+
+const maxRewrites = 8
+
+/** The store cannot renew a large value in place, so that is written again. */
+const touch = async (send: Send, fields: Operations.Fields): Promise<string | null> => {
+  for (let rewrites = 0; rewrites < maxRewrites; rewrites++) {
+    const touched = await send(fields)
+    if (touched._tag === "Missing") return null
+    if (touched._tag !== "Failure" || touched.reason !== "too-large") return written(touched).version
+
+    const found = await send({ _tag: "Get", key: fields["key"] })
+    if (found._tag === "Failure") return reject(found)
+    if (found._tag !== "Found") continue
+    const ifVersion = fields["ifVersion"] ?? found.version
+    const put = await send({ ...fields, _tag: "Put", metadata: found.metadata, ifVersion }, found.value)
+    if (put._tag !== "Failure" || put.reason !== "condition-failed") return written(put).version
+  }
+  throw new KvError("overloaded", "a large value keeps changing")
+}
+
+/** `now` returns the store's time, in Unix milliseconds. */
+export const make = (binding: string, run: Run, now = (): number => Date.now()): Namespace.Binding => {
+  const send: Send = (fields, value = noValue) => run(Operations.parse(fields, binding, value.length), value)
+
+  const toWrite = (_tag: KvLink.Write["_tag"], key: unknown, options?: Namespace.PutOptions): Operations.Fields => ({
+    _tag,
+    key: toKey(key),
+    ifVersion: options?.ifVersion,
+    idempotencyKey: options?.idempotencyKey,
+    keepsLifetime: options?.keepTtl,
+    metadata: toJson(options?.metadata),
+    ...options && Operations.lifetime(options, now)
+  })
+
+  const set = async (key: unknown, value: unknown, options?: Namespace.PutOptions): Promise<string> =>
+    written(await send(toWrite("Put", key, options), isStream(value) ? await collect(value) : toBytes(value))).version
 
   const read = async (key: unknown, format: Format, present: Present): Promise<unknown> => {
     const type = (typeof format === "object" ? format?.type : format) ?? "text"
@@ -118,15 +181,16 @@ export const make = (binding: string, run: Run): Namespace.Namespace => {
     return result._tag === "Found" ? present(result, decoders[type]) : reject(result)
   }
 
-  const methods: Record<keyof Namespace.Namespace, unknown> = {
+  const methods: Record<keyof Namespace.Binding, unknown> = {
     get: (key: unknown, format: Format): Promise<unknown> => read(key, format, toValue),
     getWithMetadata: async (key: unknown, format: Format): Promise<unknown> => {
       const found = await read(key, format, toEntry) ?? { value: null, metadata: null, version: null }
       return Array.isArray(key) ? found : { ...found, cacheStatus: null }
     },
-    put: async (key: unknown, value: unknown, options?: Namespace.PutOptions): Promise<void> => {
-      written(await send(toWrite("Put", key, options), isStream(value) ? await collect(value) : toBytes(value)))
-    },
+    set,
+    put: async (...values: Parameters<typeof set>): Promise<void> => void await set(...values),
+    touch: async (key: unknown, options?: Namespace.TouchOptions) => touch(send, toWrite("Touch", key, options)),
+    update: makeUpdate(send, now),
     delete: async (key: unknown, options?: Namespace.DeleteOptions): Promise<void> => {
       const result = await send(toWrite("Delete", key, options))
       if (result._tag !== "Missing") written(result)
@@ -140,5 +204,28 @@ export const make = (binding: string, run: Run): Namespace.Namespace => {
       return result._tag === "Page" ? Operations.toPage(result) : reject(result)
     }
   }
-  return methods as Namespace.Namespace
+  return methods as Namespace.Binding
+}
+
+const maxShared = 256
+
+/** Returns the same binding for each use of a name, so that its updates wait for each other. */
+export const share = (create: (name: string) => Namespace.Binding): (name: string) => Namespace.Binding => {
+  const known = new Map<string, Namespace.Binding>()
+  return (name) => {
+    const binding = known.get(name) ?? create(name)
+    if (known.size < maxShared) known.set(name, binding)
+    return binding
+  }
+}
+
+/** Finds one of the running function's bindings in its `env`. */
+export const findOwn = (name: string): Namespace.Binding | undefined => {
+  const bindings = Reflect.get(process, RouterLink.bindings)?.() ?? {}
+  return Object.hasOwn(bindings, name) ? bindings[name] : undefined
+}
+
+export const unbound = (name: string): Namespace.Binding => {
+  const message = `there is no binding ${name}: add it to "kv" in function.json, and run the code on Shoal`
+  return make(name, () => Promise.reject(new KvError("unbound", message)))
 }

@@ -2,13 +2,13 @@
  * conditional writes and counters. */
 import * as KvNames from "../protocol/KvNames.ts"
 import * as RouterLink from "../protocol/RouterLink.ts"
-import * as Binding from "./Binding.ts"
+import { findOwn, make, share, unbound } from "./Binding.ts"
 import { Client, type Run } from "./Client.ts"
-import { KvError } from "./KvError.ts"
-import type { Namespace } from "./Namespace.ts"
+import type { Binding } from "./Namespace.ts"
 
 export { type Code, KvError } from "./KvError.ts"
 export type {
+  Binding,
   DeleteOptions,
   Entry,
   Format,
@@ -19,12 +19,23 @@ export type {
   Namespace,
   Page,
   PutOptions,
+  TouchOptions,
+  UpdateOptions,
   Value,
   Values,
   WriteOptions
 } from "./Namespace.ts"
 
 const clients = new WeakMap<object, Client>()
+const bindings = new WeakMap<Run, (name: string) => Binding>()
+
+/** A module outlives a test, so each operation looks for the function that `TestFunctions` is running. */
+const openOutside = (name: string): Binding => {
+  const missing = unbound(name)
+  const forward = (method: string) => (...values: ReadonlyArray<unknown>): unknown =>
+    Reflect.get(findOwn(name) ?? missing, method)(...values)
+  return { ...missing, ...Object.fromEntries(Object.keys(missing).map((method) => [method, forward(method)])) }
+}
 
 /** Returns one of the bindings that `"kv"` declares in `function.json`. It connects on first use, and needs no closing.
  * If the function has no such binding, every operation rejects with the code `unbound`. Opening never throws, so a
@@ -32,18 +43,18 @@ const clients = new WeakMap<object, Client>()
  *
  * @example
  * const visits = await Kv.open("STATS").increment("visits") */
-export const open = (binding: string, env: Readonly<Record<string, string | undefined>> = process.env): Namespace => {
+export const open = (binding: string, env: Readonly<Record<string, string | undefined>> = process.env): Binding => {
   const url = URL.parse(env[KvNames.urlVariable] ?? "")
   const token = env[KvNames.tokenVariable]
-  if (url === null || token === undefined) {
-    const message = `there is no binding ${binding}: add it to "kv" in function.json, and run the code on Shoal`
-    return Binding.make(binding, () => Promise.reject(new KvError("unbound", message)))
+  if (url === null || token === undefined) return env === process.env ? openOutside(binding) : unbound(binding)
+
+  const connect = (): Run => {
+    const client = clients.get(env) ?? new Client({ url, token })
+    clients.set(env, client)
+    return client.run
   }
-
-  const provided: Run | undefined = Reflect.get(process, RouterLink.kvClient)?.(token)
-  if (provided !== undefined) return Binding.make(binding, provided)
-
-  const client = clients.get(env) ?? new Client({ url, token })
-  clients.set(env, client)
-  return Binding.make(binding, client.run)
+  const run: Run = Reflect.get(process, RouterLink.kvClient)?.(token) ?? connect()
+  const find = bindings.get(run) ?? share((name) => make(name, run))
+  bindings.set(run, find)
+  return find(binding)
 }

@@ -1,32 +1,54 @@
 /** Effect's `KeyValueStore` on one of a function's key-value bindings. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as KeyValueStore from "effect/persistence/KeyValueStore"
-import * as Schedule from "effect/Schedule"
+import { Platform } from "../effect/Platform.ts"
+import { tokenVariable } from "../protocol/KvNames.ts"
 import * as Kv from "./Kv.ts"
+import { Updater } from "./Updater.ts"
 
 type Attempt<A> = Effect.Effect<A, KeyValueStore.KeyValueStoreError>
 
-const attempt = <A>(method: string, run: () => Promise<A>): Attempt<A> =>
+const attempt = <A>(method: string, run: (signal: AbortSignal) => Promise<A>): Attempt<A> =>
   Effect.tryPromise({
     try: run,
     catch: (cause) => new KeyValueStore.KeyValueStoreError({ method, message: String(cause), cause })
   })
 
-const isConflict = ({ cause }: KeyValueStore.KeyValueStoreError): boolean =>
-  cause instanceof Kv.KvError && cause.code === "condition-failed"
+const updaters = new WeakMap<Kv.Namespace, Updater<Buffer | null>>()
 
-/** Adapts a binding. `modify` is atomic: after a conflict, it runs its function again, up to 100 times. Like `set`, it
- * clears the key's metadata and lifetime. The `cause` of an error is the `KvError`. */
+/** Stores on one binding share an updater, because a program may build its layer for each call. */
+const updaterOf = (kv: Kv.Namespace): Updater<Buffer | null> => {
+  const updater = updaters.get(kv) ?? new Updater<Buffer | null>({
+    now: () => Date.now(),
+    read: async (key) => {
+      const { value, version } = await kv.getWithMetadata(key, "arrayBuffer")
+      return [value && Buffer.from(value), version]
+    },
+    write: (key, bytes, ifVersion) => kv.put(key, bytes ?? "", { ifVersion })
+  })
+  updaters.set(kv, updater)
+  return updater
+}
+
+/** Adapts a binding. `modify` is atomic: an instance's calls for one key wait for each other, and after a conflict
+ * with another instance, it runs its function again, up to 100 times. Like `set`, it clears the key's metadata and
+ * lifetime. The `cause` of an error is the `KvError`. */
 export const make = (kv: Kv.Namespace): KeyValueStore.KeyValueStore => {
-  const modify = <A extends Kv.Value>(key: string, change: (bytes: ArrayBuffer) => A): Attempt<A | undefined> =>
-    Effect.gen(function*() {
-      const { value, version } = yield* attempt("modify", () => kv.getWithMetadata(key, "arrayBuffer"))
-      if (value === null) return undefined
-      const next = change(value)
-      yield* attempt("modify", () => kv.put(key, next, { ifVersion: version }))
-      return next
-    }).pipe(Effect.retry({ while: isConflict, times: 100, schedule: Schedule.jittered(Schedule.spaced(10)) }))
+  const modify = <A extends string | Uint8Array>(key: string, change: (bytes: Buffer) => A): Attempt<A | undefined> =>
+    Effect.flatten(
+      attempt("modify", (signal) =>
+        updaterOf(kv).update(key, (bytes): [Buffer | null, Attempt<A | undefined>] => {
+          if (bytes === null || signal.aborted) return [bytes, Effect.undefined]
+          try {
+            const next = change(bytes)
+            return [Buffer.from(next), Effect.succeed(next)]
+          } catch (defect) {
+            return [bytes, Effect.die(defect)]
+          }
+        }))
+    )
 
   const mapPages = <A>(method: string, prefix: string, use: (keys: Array<string>) => Attempt<A>): Attempt<Array<A>> =>
     Effect.gen(function*() {
@@ -53,7 +75,7 @@ export const make = (kv: Kv.Namespace): KeyValueStore.KeyValueStore => {
       ),
     set: (key, value) => attempt("set", () => kv.put(key, value)),
     remove: (key) => attempt("remove", () => kv.delete(key)),
-    modify: (key, change) => modify(key, (bytes) => change(Buffer.from(bytes).toString())),
+    modify: (key, change) => modify(key, (bytes) => change(bytes.toString())),
     modifyUint8Array: (key, change) => modify(key, (bytes) => change(new Uint8Array(bytes))),
     clear: clearPrefix(""),
     clearPrefix,
@@ -65,9 +87,14 @@ export const make = (kv: Kv.Namespace): KeyValueStore.KeyValueStore => {
   })
 }
 
-/** Provides the store of a binding that `"kv"` declares in `function.json`.
+/** Provides the store of a binding that `"kv"` declares in `function.json`. Outside a function, it uses
+ * `Functions.Platform`.
  *
  * @example
  * const Sessions = KvStore.layer("SESSIONS") */
 export const layer = (binding: string): Layer.Layer<KeyValueStore.KeyValueStore> =>
-  Layer.sync(KeyValueStore.KeyValueStore, () => make(Kv.open(binding)))
+  Layer.effect(KeyValueStore.KeyValueStore)(
+    Effect.map(Effect.serviceOption(Platform), (platform) =>
+      // A function's token also works in its commands and child processes, which have no `env`.
+      make(Option.isNone(platform) || tokenVariable in process.env ? Kv.open(binding) : platform.value.kv(binding)))
+  )

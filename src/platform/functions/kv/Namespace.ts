@@ -20,6 +20,8 @@ export interface Entry<A, Metadata = unknown> {
   metadata: Metadata | null
   /** Changes with every write. Pass it as `ifVersion`. */
   version: string | null
+  /** In seconds since the Unix epoch, rounded down. Absent unless the key has a lifetime. */
+  expiration?: number
   cacheStatus: null
 }
 
@@ -44,8 +46,17 @@ export interface DeleteOptions extends WriteOptions {
   readonly ifVersion?: string | null | undefined
 }
 
-/** The options of `put`. */
-export interface PutOptions extends DeleteOptions, Lifetime {
+/** The options of `update`. */
+export interface UpdateOptions extends Lifetime {
+  /** Keeps the lifetime of a key that exists. `expirationTtl` and `expiration` then apply only to a new key. */
+  readonly keepTtl?: boolean | undefined
+}
+
+/** The options of `touch`, which must include a lifetime. */
+export interface TouchOptions extends DeleteOptions, Lifetime {}
+
+/** The options of `put` and `set`. */
+export interface PutOptions extends DeleteOptions, UpdateOptions {
   /** Up to 1 KiB as JSON. */
   readonly metadata?: unknown
 }
@@ -74,7 +85,7 @@ export type Page<Metadata = unknown> =
   | { keys: Array<Key<Metadata>>; list_complete: false; cursor: string; cacheStatus: null }
   | { keys: Array<Key<Metadata>>; list_complete: true; cursor?: never; cacheStatus: null }
 
-/** A binding, such as `env.SESSIONS`. Keys have up to 512 bytes. Operations reject with `KvError`. */
+/** The methods of Workers KV, and counters. Keys have up to 512 bytes. Operations reject with `KvError`. */
 export interface Namespace {
   /** Reads a key, or up to 100 keys. A missing key is null. */
   get<Type extends Exclude<keyof Values, "json"> = "text">(key: string, as?: Format<Type>): Promise<Values[Type] | null>
@@ -102,4 +113,17 @@ export interface Namespace {
   increment(key: string, by?: number, options?: IncrementOptions): Promise<number>
   /** Lists keys in the order of their UTF-8 bytes. */
   list<M = unknown>(options?: ListOptions): Promise<Page<M>>
+}
+
+/** A binding, such as `env.SESSIONS`. */
+export interface Binding extends Namespace {
+  /** Like `put`, and returns the key's new version. */
+  set(key: string, value: Value, options?: PutOptions): Promise<string>
+  /** Replaces a key's lifetime, and returns its new version. A missing key stays missing, and gives null. */
+  touch(key: string, options: TouchOptions): Promise<string | null>
+  /** Atomically replaces a key's text, and returns the result. Null stands for a missing key, so returning it deletes
+   * the key. The metadata stays, and so does the lifetime unless `options` has one.
+   *
+   * `change` must be synchronous, and runs again if another instance has written the key. To abort, throw. */
+  update<A extends string | null>(key: string, change: (text: string | null) => A, options?: UpdateOptions): Promise<A>
 }

@@ -33,6 +33,14 @@ export const toFailure = (error: unknown): Failure => {
   return failure(error.code, error.message)
 }
 
+export const unbound = (declared: Iterable<unknown>): KvError => {
+  const known = [...declared].join(", ")
+  return new KvError(
+    "unbound",
+    `the function has no such binding${known && `, only ${known}`}: add it to "kv" in function.json`
+  )
+}
+
 export const checkSize = (name: string, size: number, max: number): void => {
   if (size > max) throw new KvError("too-large", `${name} exceeds the limit of ${max} bytes`)
 }
@@ -86,7 +94,13 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   const expiresAt = time(fields["expiresAt"], 1000, "expiration must be in seconds since the Unix epoch")
   if (_tag === "Put") {
     const metadata = checkJson(optionalText("the metadata", fields["metadata"], KvLink.maxMetadataBytes))
-    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata }
+    const put = { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata } as const
+    return fields["keepsLifetime"] === true ? { ...put, keepsLifetime: true } : put
+  }
+  if (_tag === "Touch") {
+    if ((ttlMs ?? expiresAt) === undefined) invalid("a renewal needs expirationTtl or expiration")
+    if (fields["metadata"] !== undefined) invalid("a renewal takes no metadata")
+    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt }
   }
   if (_tag !== "Increment") return invalid("the operation is unknown")
   if (ifVersion !== undefined || fields["metadata"] !== undefined) {
@@ -99,10 +113,10 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
 const toMs = (seconds: number | undefined): number | undefined =>
   seconds === undefined || seconds === null ? undefined : Math.round(Number(seconds) * 1000)
 
-export const lifetime = ({ expiration, expirationTtl }: Lifetime): Fields => {
+export const lifetime = ({ expiration, expirationTtl }: Lifetime, now: () => number = Date.now): KvLink.Lifetime => {
   const ttlMs = toMs(expirationTtl)
   const expiresAt = ttlMs === undefined ? toMs(expiration) : undefined
-  if (expiresAt !== undefined && expiresAt <= Date.now()) invalid("expiration must be in the future")
+  if (expiresAt !== undefined && expiresAt <= now()) invalid("expiration must be in the future")
   return { ttlMs, expiresAt }
 }
 

@@ -15,7 +15,7 @@ interface Target {
   readonly key: string
 }
 
-interface Lifetime {
+export interface Lifetime {
   /** Takes precedence over `expiresAt`, and does not depend on the caller's clock. */
   readonly ttlMs?: number | undefined
   /** In Unix milliseconds. */
@@ -54,6 +54,14 @@ export interface Put extends Target, Lifetime, Repeatable, Conditional {
   readonly value: Uint8Array
   /** JSON text. */
   readonly metadata?: string | undefined
+  /** Makes the lifetime apply only if the write creates the key. Since feature level 7. */
+  readonly keepsLifetime?: boolean | undefined
+}
+
+/** Replaces the lifetime of a key, or answers `Missing`. A value that is stored in parts is `too-large`, because parts
+ * belong to one version. Since feature level 7. */
+export interface Touch extends Target, Lifetime, Repeatable, Conditional {
+  readonly _tag: "Touch"
 }
 
 export interface Delete extends Target, Repeatable, Conditional {
@@ -67,7 +75,7 @@ export interface Increment extends Target, Lifetime, Repeatable {
 }
 
 export type Read = Get | List
-export type Write = Put | Delete | Increment
+export type Write = Put | Delete | Increment | Touch
 export type Operation = Read | Write
 
 export interface Attributes {
@@ -107,7 +115,7 @@ export interface Written {
  * guarantee that nothing changed. */
 export interface Failure {
   readonly _tag: "Failure"
-  readonly reason: "condition-failed" | "not-a-counter" | "full" | "overloaded" | "unavailable"
+  readonly reason: "condition-failed" | "not-a-counter" | "full" | "overloaded" | "unavailable" | "too-large"
   readonly message: string
   /** With `full`: only this namespace is, because it has a limit. */
   readonly isOwnLimit?: boolean | undefined

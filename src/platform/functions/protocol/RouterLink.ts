@@ -11,6 +11,17 @@ export const bindings: unique symbol = Symbol.for("shoal.bindings")
  * client. A bundled `shoal/kv` thereby uses the same connections as `env`. */
 export const kvClient: unique symbol = Symbol.for("shoal.kvClient")
 
+/** The method of `process` with this name returns the running function's `Instance`. */
+export const instance: unique symbol = Symbol.for("shoal.instance")
+
+export interface Instance {
+  readonly name: string
+  /** Runs `dispose` within the shutdown grace. Unlike a SIGTERM listener, it does not count as background work. */
+  readonly onStop: (dispose: () => unknown) => void
+  /** Under `TestFunctions`, an Effect `Context` with the test's clock and the like. */
+  readonly services?: unknown
+}
+
 export interface About {
   readonly name: string
   readonly memoryMb: number

@@ -167,9 +167,18 @@ export class Draft {
     if (write._tag === "Delete") return this.#replace(write, old, this.#stamp(path, undefined))
     const expiresAt = write.ttlMs === undefined ? write.expiresAt : now + write.ttlMs
     if (write._tag === "Put") {
-      const { blob, metadata, value } = write
-      return this.#replace(write, old, this.#stamp(path, { value, blob, metadata, expiresAt }))
+      const { blob, keepsLifetime, metadata, value } = write
+      const content = { value, blob, metadata, expiresAt: keepsLifetime && live ? live.expiresAt : expiresAt }
+      return this.#replace(write, old, this.#stamp(path, content))
     }
+    if (write._tag === "Touch") {
+      if (live === undefined) return { _tag: "Missing" }
+      if (live.blob !== null) {
+        return failure("too-large", `to renew a value of over ${Paths.maxInlineBytes} bytes, write it again`)
+      }
+      return this.#replace(write, old, this.#stamp(path, { value: live.value, metadata: live.metadata, expiresAt }))
+    }
+
     const text = live === undefined ? "0" : textOf(live)
     if (!/^-?\d{1,16}$/.test(text)) return failure("not-a-counter", "the key's value is not a decimal integer")
     const count = Number(text) + write.by

@@ -9,7 +9,7 @@ const maxSkippedSteps = 20
 /** Returns the reader for one batch. Its listings share one allowance of skipped rows, so that a batch costs little more
  * than the keys that it asks for. Once that is spent, pages end early. */
 export const make = (
-  table: Table,
+  table: Pick<Table, "list">,
   { now, step }: { readonly now: number; readonly step: number }
 ): (listing: KvLink.List) => KvLink.Page => {
   let allowance = maxSkippedSteps * step

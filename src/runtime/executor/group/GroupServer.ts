@@ -8,6 +8,7 @@ import * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as Bindings from "../guest/Bindings.ts"
 import { Call } from "../guest/Call.ts"
+import * as Disposal from "../guest/Disposal.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Handler from "../guest/Handler.ts"
 import * as HandlerDetection from "../guest/HandlerDetection.ts"
@@ -122,6 +123,7 @@ export class GroupServer implements Member.Group {
   async #load(member: Member.Member, stream: Mux.MuxStream): Promise<void> {
     const { fence, guard, measure } = this.#options
     try {
+      Disposal.open(member.start.name)
       if (Bindings.areDeclared(member.start)) await Bindings.open(member.start)
       if (!member.isLoading) return
       FunctionScope.run(undefined, () => Priority.lower(member.start.nice))

@@ -13,6 +13,7 @@ import * as FunctionScope from "../guest/FunctionScope.ts"
 import type * as Handler from "../guest/Handler.ts"
 import { failLoad } from "../guest/InstanceServer.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
+import * as Shutdown from "../guest/Shutdown.ts"
 import type * as Uncaught from "../guest/Uncaught.ts"
 import type * as Primordials from "./Primordials.ts"
 import { Resources } from "./Resources.ts"
@@ -96,7 +97,8 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   }
 
   get isDormant(): boolean {
-    return this.isIdle && this.resources.isEmpty && !shutdownEvents.some((event) => this.#listensFor(event))
+    return this.isIdle && this.resources.isEmpty &&
+      !shutdownEvents.some((event) => this.events.listeners(event).some(Shutdown.isActive))
   }
 
   run<A>(job: () => A): A {

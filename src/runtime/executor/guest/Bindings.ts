@@ -13,13 +13,20 @@ let shared: Shared | undefined
 export const areDeclared = ({ env }: Control.StartHead): boolean =>
   env[bindingsVariable] !== undefined && URL.canParse(env[urlVariable] ?? "")
 
+export const current = (): object | undefined => own().bindings
+
 /** Lets a function's router find the bindings. A group must call it before it protects its shared objects. */
 export const install = (): void => {
   if (!(RouterLink.bindings in process)) {
-    Object.defineProperty(process, RouterLink.bindings, { value: () => own().bindings })
+    Object.defineProperty(process, RouterLink.bindings, { value: current })
     const findClient = (token: string): Run | undefined => own().token === token ? own().run : undefined
     Object.defineProperty(process, RouterLink.kvClient, { value: findClient })
   }
+}
+
+export const provide = (env: Control.StartHead["env"], bindings: object): void => {
+  own().bindings = bindings
+  extended.set(env, { ...env, ...bindings })
 }
 
 /** Call it in the function's scope, before its code loads. */
@@ -39,8 +46,8 @@ export const open = async ({ env }: Control.StartHead): Promise<void> => {
 
   const names = env[bindingsVariable]?.split(",") ?? []
   const bindings = Object.fromEntries(names.map((name) => [name, Binding.make(name, client.run)]))
-  Object.assign(own(), { bindings, token, run: client.run })
-  extended.set(env, { ...env, ...bindings })
+  Object.assign(own(), { token, run: client.run })
+  provide(env, bindings)
   install()
 }
 

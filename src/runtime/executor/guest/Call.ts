@@ -1,31 +1,18 @@
 /** The state of one call inside a worker thread. Invariants: F1 (the stream is closed by `end` or `fail`, whichever
  * is called first). */
 import { young } from "../../../os/Closures.ts"
+import * as Enqueue from "../../../platform/functions/Enqueue.ts"
+import type { Context } from "../../../platform/functions/Handler.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as HttpText from "../adapters/HttpText.ts"
 import * as StackTraces from "../StackTraces.ts"
-import { type Enqueue, enqueue } from "./Enqueue.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 import * as WorkReporter from "./WorkReporter.ts"
 
-/** The third argument of a fetch handler. */
-export interface Context {
-  readonly callId: string
-  /** When the call times out, as Unix time in milliseconds. */
-  readonly deadline: number
-  /** Aborted when the client disconnects or the call times out. */
-  readonly signal: AbortSignal
-  /** The function's path prefix, such as `/function/hello`, for building links. */
-  readonly base: string
-  /** The client's IP address, if known. */
-  readonly client: string | undefined
-  /** Keeps the instance alive for background work, for up to one call timeout. A rejection is logged. */
-  waitUntil(work: Promise<unknown>): void
-  readonly enqueue: Enqueue
-}
+const enqueue = Enqueue.make(Enqueue.own)
 
 /** The gateway's timer starts slightly before the worker's, so an abort this close to the deadline counts as a
  * timeout. */

@@ -13,7 +13,7 @@ export const header = "x-shoal-depth"
 /** W3C Trace Context headers. They are not added if the function sets its own `traceparent`. */
 const traceHeaders = ["traceparent", "tracestate"]
 
-const headersFor = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {
+export const headersFor = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {
   if (typeof path !== "string" || !path.startsWith(Target.prefix)) return undefined
   const head = LogCapture.currentCall.getStore()?.head
   if (head === undefined) return undefined

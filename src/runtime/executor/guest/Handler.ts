@@ -1,7 +1,8 @@
 /** Runs a function's handler for each call. Errors are logged and never sent to the client. Invariants: F1 (every
  * stream ends or fails). */
+import type { Context } from "../../../platform/functions/Handler.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
-import { Call, type Context } from "./Call.ts"
+import { Call } from "./Call.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
 import * as ResponseWriter from "./ResponseWriter.ts"

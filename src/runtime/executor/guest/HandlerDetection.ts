@@ -1,11 +1,13 @@
 /** Detects a function's handler style from its exports. Fetch handlers are tried first, and other adapters load on
  * demand. */
 import { readFileSync } from "node:fs"
+import process from "node:process"
 import * as HandlerSignature from "../../../platform/functions/HandlerSignature.ts"
 import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Bindings from "./Bindings.ts"
+import * as Disposal from "./Disposal.ts"
 import * as Handler from "./Handler.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as ScheduledHandler from "./ScheduledHandler.ts"
@@ -173,9 +175,12 @@ const detectFetch = (exported: unknown, about: Control.StartHead): Handler.Handl
 /** Matches Effect's `export const { handler, dispose } = HttpRouter.toWebHandler(...)`. */
 const detectEffectRouter = (module: unknown): Handler.Handler | undefined => {
   const handler = fieldOf(module, "handler")
-  return isFunction(handler) && isFunction(fieldOf(module, "dispose"))
-    ? Handler.fetchStyle((request) => handler(request))
-    : undefined
+  const dispose = fieldOf(module, "dispose")
+  if (!isFunction(handler) || !isFunction(dispose)) return undefined
+
+  // A function that handles the signal may still need its layer then.
+  if (process.listenerCount("SIGTERM") === 0) Disposal.current()?.onStop(dispose)
+  return Handler.fetchStyle((request) => handler(request))
 }
 
 /** Matches `export const handler = (req, res, next) => ...`, which Astro and SvelteKit generate. */

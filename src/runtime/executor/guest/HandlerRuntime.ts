@@ -13,6 +13,7 @@ import * as Bindings from "./Bindings.ts"
 import * as Call from "./Call.ts"
 import * as CallDepth from "./CallDepth.ts"
 import * as CompiledCode from "./CompiledCode.ts"
+import * as Disposal from "./Disposal.ts"
 import * as Dormancy from "./Dormancy.ts"
 import * as FetchClasses from "./FetchClasses.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"
@@ -95,6 +96,7 @@ export const install = (nice: number, sink: LogCapture.Sink): void => {
   LazyResponse.install()
   CallDepth.install()
   LocalServer.install()
+  Disposal.install()
   FetchedResponse.install()
 }
 
@@ -107,6 +109,7 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
       bundlePath = head.bundlePath
       StackTraces.follow(bundlePath)
       const cached = head.isCached === true ? await new RequestBody(stream).readAll() : undefined
+      Disposal.open(head.name)
       if (Bindings.areDeclared(head)) await Bindings.open(head)
       const finish = cached && CompiledCode.use(Control.scratchOf(path), Buffer.from(cached.buffer))
       const module = await importModule(bundlePath, onSource)
@@ -125,8 +128,8 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
   if (isWarm) await warm()
   ListenInterceptor.install()
   Dormancy.install()
+  Shutdown.onFirstListener(Dormancy.ruleOut, Shutdown.isActive)
   Shutdown.onFirstListener(() => {
-    Dormancy.ruleOut()
     onGraceful(() => {
       server.unref()
       Shutdown.exitUnlessHandled()

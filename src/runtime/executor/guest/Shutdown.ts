@@ -12,11 +12,21 @@ export const unnoticed = (listen: () => void): void => {
   isOwn = false
 }
 
+const passiveListeners = new WeakSet<object>()
+
+/** Marks a listener that only releases resources, so that nothing depends on when the instance stops. */
+export const passive = (listener: () => void): () => void => {
+  passiveListeners.add(listener)
+  return listener
+}
+
+export const isActive = (listener: object): boolean => !passiveListeners.has(listener)
+
 /** Calls `notify` when the function first listens for a shutdown event. Until then, its instance can be stopped
  * immediately. */
-export const onFirstListener = (notify: () => void): void => {
-  const check = (event: unknown): void => {
-    if (isOwn || !events.has(event)) return
+export const onFirstListener = (notify: () => void, counts: (listener: object) => boolean = () => true): void => {
+  const check = (event: unknown, listener: object): void => {
+    if (isOwn || !events.has(event) || !counts(listener)) return
     process.off("newListener", check)
     notify()
   }
@@ -24,8 +34,14 @@ export const onFirstListener = (notify: () => void): void => {
   else process.on("newListener", check)
 }
 
+let isHandled = false
+
+/** Whether the function had a SIGTERM listener of its own when the signal arrived. */
+export const wasHandled = (): boolean => isHandled
+
 /** Runs the `beforeExit` and `exit` listeners of a function that does not handle SIGTERM. */
 export const exitUnlessHandled = (): void => {
+  isHandled = process.listeners("SIGTERM").some(isActive)
   if (process.listenerCount("SIGTERM") > 0) return
   process.emit("beforeExit", 0)
   // A `beforeExit` listener may have started asynchronous work, so exit immediately only if there are no such

@@ -8,6 +8,7 @@ import * as Bindings from "../guest/Bindings.ts"
 import * as Call from "../guest/Call.ts"
 import * as CallDepth from "../guest/CallDepth.ts"
 import * as ChildProcesses from "../guest/ChildProcesses.ts"
+import * as Disposal from "../guest/Disposal.ts"
 import * as FetchedResponse from "../guest/FetchedResponse.ts"
 import type { Handler } from "../guest/Handler.ts"
 import * as HandlerDetection from "../guest/HandlerDetection.ts"
@@ -48,6 +49,7 @@ const finishedOf = (server: InstanceServer) => (signal: AbortSignal): Promise<vo
 
 const load = async (options: Options, server: InstanceServer, head: Control.StartHead): Promise<Handler> => {
   const about = { ...head, bundlePath: options.entry }
+  Disposal.open(head.name)
   if (Bindings.areDeclared(head)) await Bindings.open(head)
   const running = options.run(head)
   const module = await (options.launch.imports === true ? running : Promise.race([running, ListenInterceptor.opened]))
@@ -82,6 +84,7 @@ export const serve = async (options: Options): Promise<void> => {
   })
   CallDepth.install()
   LocalServer.install()
+  Disposal.install()
   ChildProcesses.install((child) => post({ _tag: "Child", ...child }))
   FetchedResponse.install()
   Shutdown.onFirstListener(() =>

@@ -186,6 +186,11 @@ export abstract class Call implements Lifetime.View {
     return undefined
   }
 
+  /** Whether the function reported a failure that its status does not show. */
+  get hasHiddenFailure(): boolean {
+    return false
+  }
+
   get replayable(): boolean {
     return this.body === undefined || this.body.replayable
   }

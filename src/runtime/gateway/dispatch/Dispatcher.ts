@@ -196,9 +196,10 @@ export class Dispatcher implements CallLifecycle {
       return this.release(call, now)
     }
     this.calls.remove(call)
-    this.#options.tracing?.ended(call, outcome)
+    const counted = call.hasHiddenFailure ? "handler-error" : outcome
+    this.#options.tracing?.ended(call, counted)
     this.release(call, now)
-    this.#record(call, outcome, now)
+    this.#record(call, counted, now)
   }
 
   #record(call: Call, outcome: Outcome, now: number): void {

@@ -44,7 +44,7 @@ export interface Rules {
 }
 
 /** A single instance has no drain time by default, so that its clients are never split across versions. */
-export const rulesOf = ({ limits, options }: Link.Version, isSingle: boolean): Rules => {
+export const rulesOf = ({ limits, options }: Pick<Link.Version, "limits" | "options">, isSingle: boolean): Rules => {
   const { drainMs, idleMs = defaultIdleMs, streams } = options?.connections ?? {}
   const isDefault = limits.timeoutMs === defaultTimeoutMs && limits.maxTimeoutMs === undefined
   const isApp = options?.runtime === "process"

@@ -104,6 +104,10 @@ export class HttpCall extends BufferedCall.BufferedCall {
     return this.#head?.status
   }
 
+  override get hasHiddenFailure(): boolean {
+    return this.#head?.failure !== undefined && this.#head.status < 500
+  }
+
   override get content(): Lifetime.Content {
     return this.#head === undefined ? super.content : ResponseHeadCache.contentOf(this.#head)
   }

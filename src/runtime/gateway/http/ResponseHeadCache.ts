@@ -1,6 +1,7 @@
 /** Caches parsed response heads, since most of a function's responses have the same status and headers. PURE.
  *
  * Invariants: M5 (at most `maxKnown` heads of `maxBytes` each). */
+import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
 import type * as Lifetime from "../dispatch/Lifetime.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Headers from "./Headers.ts"
@@ -20,6 +21,8 @@ export interface Head {
   /** A `Service-Worker-Allowed` value whose scope extends beyond `/function/`. It is left out of `fields`, because it
    * is safe to send only on the function's own domain. */
   readonly wideScope?: string
+  /** See `JobHeaders.failure`. */
+  readonly failure?: string
 }
 
 /** Returns a response header. `name` must be lowercase. */
@@ -39,7 +42,8 @@ export const contentOf = (head: Head): Lifetime.Content =>
 
 export const of = ({ headers, status }: Hop.ReplyHead): Head => {
   const fields: Array<string> = []
-  const framing = Headers.reply(headers, fields)
+  const failure = headers.find(([name]) => name === JobHeaders.failure)
+  const framing = { ...Headers.reply(headers, fields), ...failure && { failure: JobHeaders.toReason(failure[1]) } }
   const scope = headers.find(([name]) => /^service-worker-allowed$/i.test(name))
   return scope === undefined || fields.includes(scope[0])
     ? { status, fields, ...framing }

@@ -8,21 +8,21 @@
  * jobs). */
 import type { ControlLink, GatewayApi } from "../../../platform/functions/LinkApi.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
 import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import * as ScheduledCall from "../../../platform/functions/protocol/ScheduledCall.ts"
 import * as Target from "../../../platform/functions/protocol/Target.ts"
 import * as Work from "../../../platform/functions/protocol/Work.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import type { Pool } from "../dispatch/Call.ts"
-import * as CallError from "../dispatch/CallError.ts"
 import * as Canaries from "../dispatch/Canaries.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import * as Headers from "../http/Headers.ts"
-import { headerOf } from "../http/ResponseHeadCache.ts"
 import * as Mount from "../ingress/Mount.ts"
 import * as Callback from "./Callback.ts"
 import { JobCall, type Result } from "./JobCall.ts"
+import * as JobRules from "./JobRules.ts"
 import { Suspects } from "./Suspects.ts"
 
 export interface Options {
@@ -55,19 +55,6 @@ const none: ReadonlyArray<string> = []
 const hasCapacity = (pool: Pool): boolean =>
   pool.queue.size === 0 && pool.waiting.length === 0 && !pool.policy.isOverloaded &&
   (pool.locating?.length ?? 0) === 0
-
-const toOutcome = ({ delivery: { attempt }, manifest }: Resolved, result: Result): JobLink.Outcome => {
-  const current = { attempt, jitter: Math.random() }
-  if (result._tag === "Responded") {
-    const { status } = result.head
-    const retryAfter = status < 400 ? undefined : headerOf(result.head, "retry-after")
-    return JobPolicy.onResponse(manifest, current, { status, retryAfter, now: Date.now() })
-  }
-  const { detail, reason } = result
-  const message = CallError.describe(reason, detail) ?? reason
-  if (CallError.kinds[reason].retryable && detail.begun !== true) return stalled(message)
-  return JobPolicy.onFailure(manifest, current, message)
-}
 
 export class JobDelivery {
   readonly #options: Options
@@ -191,7 +178,7 @@ export class JobDelivery {
     const { callback, client, origin, ref, url, versionKey } = request
     // A node on 0.3.0 may have stored a reserved header in another spelling.
     const stored = request.headers.filter(([name]) => !Headers.isAlias(name.toLowerCase()))
-    const headers = HeaderBlock.fromPairs([...stored, ["x-shoal-attempt", String(attempt)]])
+    const headers = HeaderBlock.fromPairs([...stored, [JobHeaders.attempt, String(attempt)]])
     const base = Target.prefix + Target.format(job.function, ref)
     const mounted = Mount.apply({
       match: { name: job.function, ref, url, base },
@@ -239,7 +226,12 @@ export class JobDelivery {
       this.#isResuming = true
       queueMicrotask(this.#resume)
     }
-    const outcome = toOutcome(resolved, result)
+    const outcome = JobRules.toOutcome(
+      manifest,
+      { attempt: delivery.attempt, jitter: Math.random() },
+      result,
+      Date.now()
+    )
     this.#record(resolved, outcome)
     const { job } = delivery
     this.#suspects.end(job, outcome, result._tag === "Failed" ? result.reason : undefined)

@@ -2,25 +2,21 @@
  * durably.
  *
  * Invariants: F1, M5 (the number, total size and age of unanswered requests are bounded). */
-import * as Duration from "effect/Duration"
-import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
-import * as DurationText from "../../../os/DurationText.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Target from "../../../platform/functions/protocol/Target.ts"
-import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import type { Caller } from "../http/Caller.ts"
 import type * as Exchange from "../http/Exchange.ts"
+import * as JobRules from "./JobRules.ts"
 
 const maxPending = 4096
 const maxPendingBytes = 64 * 1024 * 1024
 /** The time allowed for receiving a request body and storing the job. */
 const timeoutMs = 60_000
 const sweepMs = 1000
-const maxKeyLength = 255
 
 const timedOut: JobLink.Refusal = {
   reason: "unavailable",
@@ -52,27 +48,6 @@ interface Pending {
 
 const headerOf = ({ request }: Client, name: string): string | undefined => request.headers[name]?.toString()
 
-/** Parses a number of seconds or a duration with a unit. Returns undefined if the delay is invalid. */
-const parseDelay = (text: string): number | undefined => {
-  const parsed = DurationText.parse(/^\d+$/.test(text) ? `${text}s` : text, { allowZero: true })
-  return Option.getOrUndefined(Option.filter(Option.map(parsed, Duration.toMillis), (ms) => ms <= JobPolicy.maxDelayMs))
-}
-
-/** Explains why a request cannot become a job, or returns undefined if it can. */
-const findProblem = ({ exchange, manifest }: Submission): string | undefined => {
-  if (manifest.options?.static !== undefined) return `${manifest.name} is a static site, so it cannot run jobs`
-  const delay = headerOf(exchange, "x-shoal-delay")
-  if (delay !== undefined && parseDelay(delay) === undefined) {
-    return "X-Shoal-Delay must be a duration of up to 30 days, such as 500ms, 30s, 5m, 2h or 1d"
-  }
-  const key = headerOf(exchange, "idempotency-key")
-  if (key === "" || (key?.length ?? 0) > maxKeyLength) {
-    return `Idempotency-Key must have 1 to ${maxKeyLength} characters`
-  }
-  const callback = headerOf(exchange, "x-callback-url")
-  return callback === undefined ? undefined : JobPolicy.refuseCallback(manifest, callback)
-}
-
 const warn = ({ copies, degraded }: JobLink.Shortfall) => ({
   copies,
   warnings: [
@@ -99,17 +74,13 @@ export class JobIntake {
     const { request, response } = exchange
     if (response.destroyed) return
     if (request.method !== "POST") {
-      return exchange.error("method-not-allowed", { message: "async calls must use POST" }, ["Allow", "POST"])
+      return exchange.error("method-not-allowed", JobRules.wrongMethod, ["Allow", "POST"])
     }
-    const problem = findProblem(submission)
+    const problem = JobRules.findProblem(manifest, (name) => headerOf(exchange, name))
     if (problem !== undefined) return exchange.error("bad-request", { message: problem })
-    const limit = Math.min(manifest.limits.bodyBytes, JobPolicy.maxBodyBytes)
+    const limit = JobRules.bodyLimitOf(manifest)
     const bytes = exchange.bodyLength ?? (exchange.hasBody ? limit : 0)
-    if (bytes > limit) {
-      return exchange.error("body-too-large", {
-        message: `the body of an async call is limited to ${limit} bytes; store the data elsewhere and send a reference`
-      })
-    }
+    if (bytes > limit) return exchange.error("body-too-large", JobRules.tooLarge(limit))
     if (this.#pending.size >= maxPending || this.#pendingBytes + bytes > maxPendingBytes) {
       return exchange.error("no-capacity", { message: "jobs are arriving faster than the node can store them" })
     }
@@ -149,7 +120,7 @@ export class JobIntake {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined
       ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}`
-      : `key-${Crypto.hash("sha256", `${manifest.name}\n${key}`).slice(0, 32)}`
+      : JobRules.idOf(manifest, key)
   }
 
   #offer(pending: Pending, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {
@@ -159,7 +130,7 @@ export class JobIntake {
       id: pending.id,
       function: manifest.name,
       isCustomId: headerOf(exchange, "idempotency-key") !== undefined,
-      delayMs: delay === undefined ? undefined : parseDelay(delay),
+      delayMs: delay === undefined ? undefined : JobRules.parseDelay(delay),
       request: JobLink.encodeRequest({
         ref: target.ref,
         url: target.url,

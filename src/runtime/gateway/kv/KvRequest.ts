@@ -9,7 +9,8 @@ const lifetimes = ["expirationTtl", "expiration"]
 const routes: ReadonlyMap<string, readonly [tag: string, ...parameters: ReadonlyArray<string>]> = new Map([
   ["GET /BINDING", ["List", "prefix", "limit", "cursor"]],
   ["GET /BINDING/KEY", ["Get"]],
-  ["PUT /BINDING/KEY", ["Put", ...lifetimes]],
+  ["PUT /BINDING/KEY", ["Put", ...lifetimes, "keepTtl"]],
+  ["PATCH /BINDING/KEY", ["Touch", ...lifetimes]],
   ["POST /BINDING/KEY", ["Increment", "increment", ...lifetimes]],
   ["DELETE /BINDING/KEY", ["Delete"]]
 ])
@@ -58,11 +59,14 @@ export const parse = (request: Request): Fields => {
   }
   if (_tag === "Get") return { _tag, namespace, key: decode(key) }
   if (_tag === "Increment" && !query.has("increment")) invalid("POST needs ?increment=N; to store a value, use PUT")
+  const keepTtl = query.get("keepTtl") ?? "false"
+  if (keepTtl !== "true" && keepTtl !== "false") invalid("keepTtl must be true or false")
   return {
     _tag,
     namespace,
     key: decode(key),
     by: number("increment"),
+    keepsLifetime: keepTtl === "true",
     ifVersion: conditionOf(request),
     idempotencyKey: headerOf(request, "idempotency-key"),
     metadata: metadataOf(request),

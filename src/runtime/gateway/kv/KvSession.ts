@@ -3,7 +3,6 @@
  * Invariants: M5 (an operation holds its share from before its value is read until its response has been written). */
 import type * as Net from "node:net"
 import type * as Clock from "../../../os/Clock.ts"
-import { KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
 import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
 import type { KvRouter } from "./KvRouter.ts"
@@ -67,8 +66,7 @@ export class KvSession {
     const { namespaces } = this.#options
     const namespace = namespaces.get(fields["namespace"])
     if (namespace !== undefined) return Operations.parse(fields, namespace, size)
-    const known = [...namespaces.keys()].join(", ")
-    throw new KvError("unbound", `the function has no such binding, only ${known}: add it to "kv" in function.json`)
+    throw Operations.unbound(namespaces.keys())
   }
 
   /** Calls `onAdmitted`, possibly at once, when the operation may use memory and the store. */

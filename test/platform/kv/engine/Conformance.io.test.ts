@@ -94,6 +94,26 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     await expect.poll(() => usage("lifetimes")).toBeUndefined()
   })
 
+  it("keeps and renews a lifetime, and revives no key", async () => {
+    const { get, put, remove, touch } = node.in("renewals")
+    await put("key", "a", { expiresAt: 4e12, keepsLifetime: true })
+    await put("key", "b", { expiresAt: 5e12, keepsLifetime: true, metadata: "1" })
+    expect(await touch("key", { expiresAt: 5e12, ifVersion: "old.1" })).toMatchObject(failed)
+    expect(await get("key")).toMatchObject({ value: "b", expiresAt: 4e12 })
+
+    const touched = await touch("key", { expiresAt: 6e12 })
+    expect(await get("key")).toMatchObject({ ...touched, _tag: "Found", value: "b", metadata: "1", expiresAt: 6e12 })
+    await put("key", random(70_000), { keepsLifetime: true })
+    expect([await touch("key", { ttlMs: 1 }), await get("key")]).toMatchObject([{ reason: "too-large" }, {
+      expiresAt: 6e12
+    }])
+
+    await Promise.all([remove("key"), put("past", "", { expiresAt: 1 })])
+    for (const key of ["key", "past"]) {
+      expect([await touch(key, { ttlMs: 60_000 }), await get(key)]).toEqual([missing, missing])
+    }
+  })
+
   it("scans a namespace as it was when the scan began", async () => {
     const { put, remove, scan } = node.in("snapshot")
     const entries = Array.from(

@@ -40,6 +40,7 @@ export const start = async () => {
       put: (key: string, text: string, options?: Partial<KvLink.Put>) =>
         call({ _tag: "Put", namespace, key, value: new Uint8Array(Buffer.from(text, "latin1")), ...options }),
       remove: (key: string, options?: object) => call({ _tag: "Delete", namespace, key, ...options }),
+      touch: (key: string, options?: object) => call({ _tag: "Touch", namespace, key, ...options }),
       increment: (key: string, options?: object) => call({ _tag: "Increment", namespace, key, by: 1, ...options }),
       list: (prefix: string, limit = 100, after?: string) => call({ _tag: "List", namespace, prefix, limit, after }),
       /** Runs `meanwhile` after the first page. */

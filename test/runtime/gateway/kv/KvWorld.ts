@@ -34,7 +34,9 @@ const makeStore = () => {
       return KvLink.failure("condition-failed", "the version differs")
     }
     if (operation._tag === "Delete") rows.delete(operation.key)
-    else rows.set(operation.key, { _tag: "Found", version, value: operation.value, metadata: operation.metadata })
+    else if (operation._tag === "Put") {
+      rows.set(operation.key, { _tag: "Found", version, value: operation.value, metadata: operation.metadata })
+    }
     return { _tag: "Written", version }
   }
 }

@@ -1,0 +1,81 @@
+/** Gives a host app the store and the job queue of its node, through the services that a function uses. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { Catalog } from "../platform/catalog/Catalog.ts"
+import * as CatalogState from "../platform/catalog/CatalogState.ts"
+import { DefaultServer } from "../platform/functions/DefaultServer.ts"
+import { Host, Platform } from "../platform/functions/effect/Platform.ts"
+import * as Enqueue from "../platform/functions/Enqueue.ts"
+import * as Binding from "../platform/functions/kv/Binding.ts"
+import type { Run } from "../platform/functions/kv/Client.ts"
+import * as Operations from "../platform/functions/kv/Operations.ts"
+import * as Manifest from "../platform/functions/Manifest.ts"
+import * as KvLink from "../platform/functions/protocol/KvLink.ts"
+import * as KvNames from "../platform/functions/protocol/KvNames.ts"
+import { Kv } from "../platform/kv/Kv.ts"
+
+type Lookup = Effect.Effect<string, Operations.Failure>
+
+const findBinding = (catalog: Catalog["Service"], name: string, binding: string): Lookup =>
+  Effect.matchEffect(catalog.resolve(name, undefined), {
+    onFailure: () => Effect.fail(Operations.failure("unbound", `the function ${name} is not deployed`)),
+    onSuccess: (manifest) => {
+      const namespaces = KvNames.byBinding(manifest)
+      const found = namespaces.get(binding)
+      return found ? Effect.succeed(found) : Effect.fail(Operations.toFailure(Operations.unbound(namespaces.keys())))
+    }
+  })
+
+/** Code that is shared with a function names a binding, which is also a valid name for another, empty namespace. */
+const warnOfBinding = Effect.fnUntraced(function*(catalog: Catalog["Service"], namespace: string) {
+  const owner = (yield* catalog.list).find((record) => {
+    const manifest = CatalogState.manifestOf(record, CatalogState.current(record, Manifest.live)?.version ?? "")
+    return (manifest?.options?.kv?.[namespace] ?? namespace) !== namespace
+  })
+  if (owner === undefined) return
+  yield* Effect.annotateLogs(
+    Effect.logWarning(
+      "opened a namespace that is named like a function's binding; for that, provide Functions.layerAs"
+    ),
+    { namespace, function: owner.name }
+  )
+})
+
+const findNamespace = (catalog: Catalog["Service"], name: string): Lookup =>
+  KvNames.isNamespace(name)
+    ? Effect.runSync(Effect.cached(Effect.as(warnOfBinding(catalog, name), name)))
+    : Effect.fail(Operations.failure("invalid", `a namespace is FUNCTION/BINDING, or has ${KvNames.sharedRule}`))
+
+export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.effectContext(Effect.gen(function*() {
+  const catalog = yield* Catalog
+  const store = yield* Kv
+  const server = yield* DefaultServer
+  const runPromise = Effect.runPromiseWith(yield* Effect.context())
+  let isOpen = true
+  yield* Effect.addFinalizer(() => Effect.sync(() => isOpen = false))
+
+  const runIn = (lookup: Lookup): Run => async (head, value) => {
+    if (!isOpen) return Operations.failure("unavailable", "the node has stopped")
+    const operation = head._tag === "Put" ? { ...head, value } : { ...head, maxBytes: KvLink.maxValueBytes }
+    const result = await runPromise(lookup.pipe(
+      Effect.flatMap((namespace) => store.run({ ...operation, namespace })),
+      Effect.catch(Effect.succeed)
+    ))
+    // A binding gives the value's whole buffer to its caller.
+    return result._tag === "Found" ? { ...result, value: new Uint8Array(result.value) } : result
+  }
+
+  // An app may provide `layerAs` for each request, and its updates must still wait for each other.
+  const open = Binding.share((id) => {
+    const [name, binding]: [string | null, string] = JSON.parse(id)
+    return Binding.make(
+      binding,
+      runIn(name === null ? findNamespace(catalog, binding) : findBinding(catalog, name, binding))
+    )
+  })
+  const enqueue = Enqueue.make({ ...Enqueue.own, server: () => server })
+  const platformOf = (name?: string) =>
+    Platform.of({ name, server, enqueue, kv: (binding) => open(JSON.stringify([name, binding])) })
+  return Context.make(Platform, platformOf()).pipe(Context.add(Host, { platformOf }))
+}))

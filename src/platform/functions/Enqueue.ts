@@ -1,0 +1,40 @@
+/** Implements `context.enqueue`, which makes an async call through the node's gateway. */
+import type { Enqueue } from "./Handler.ts"
+
+export interface Gateway {
+  readonly server: () => string | undefined
+  readonly fetch: typeof fetch
+}
+
+/** The gateway of the node that runs this function. */
+export const own: Gateway = { server: () => process.env["SHOAL_SERVER"], fetch: (url, init) => fetch(url, init) }
+
+export const make =
+  ({ fetch, server }: Gateway): Enqueue =>
+  async (name, body, { delayMs, headers: own, idempotencyKey, path = "" } = {}) => {
+    if (!/^[a-z\d][\w.:@-]*$/.test(name)) throw new TypeError(`cannot enqueue a job: "${name}" is not a function name`)
+    const base = `${server()}/async-function/${name}/`
+    const url = new URL(base + path.replace(/^\//, ""))
+    if (!url.href.startsWith(new URL(base).href)) {
+      throw new TypeError(`cannot enqueue a job: ${path} is outside the function's URL`)
+    }
+    const headers = new Headers(own)
+    if (delayMs !== undefined) {
+      const isExact = delayMs < 1e9 // A duration has at most nine digits.
+      headers.set("x-shoal-delay", isExact ? `${Math.max(0, Math.ceil(delayMs))}ms` : `${Math.ceil(delayMs / 1000)}s`)
+    }
+    if (idempotencyKey !== undefined) headers.set("idempotency-key", idempotencyKey)
+    const isText = body === undefined || typeof body === "string"
+    const isJson = !isText && !(body instanceof Uint8Array)
+    if (isJson && !headers.has("content-type")) headers.set("content-type", "application/json")
+    const response = await fetch(url, {
+      method: "POST",
+      headers,
+      body: body instanceof Uint8Array ? new Uint8Array(body) : isText ? body ?? null : JSON.stringify(body)
+    })
+    const text = await response.text()
+    const callId = response.headers.get("x-call-id")
+    if (response.status === 202 && callId !== null) return callId
+    const { message, reason, retryable }: Record<string, unknown> = JSON.parse(text)
+    throw Object.assign(new Error(`cannot enqueue a job for ${name}: ${String(message)}`), { reason, retryable })
+  }

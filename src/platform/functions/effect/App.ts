@@ -1,0 +1,94 @@
+/** Runs a layer as a function: builds it once for each instance, serves its calls, and closes it with the instance. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Headers from "effect/http/Headers"
+import * as HttpEffect from "effect/http/HttpEffect"
+import * as HttpRouter from "effect/http/HttpRouter"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
+import * as HttpTraceContext from "effect/http/HttpTraceContext"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Scope from "effect/Scope"
+import * as Tracer from "effect/Tracer"
+import { DefaultServer } from "../DefaultServer.ts"
+import * as Enqueue from "../Enqueue.ts"
+import * as Binding from "../kv/Binding.ts"
+import * as RouterLink from "../protocol/RouterLink.ts"
+import { Call } from "./Call.ts"
+import { Platform } from "./Platform.ts"
+import * as Reporting from "./Reporting.ts"
+import * as Triggers from "./Triggers.ts"
+
+/** A running function. */
+export interface Served {
+  readonly fetch: (request: Request, env?: unknown, call?: Call["Service"]) => Promise<Response>
+}
+
+/** The default export of a function module. Awaiting it builds its layer, and importing it does not. */
+export interface App extends PromiseLike<Served> {}
+
+export type Root<E> = Layer.Layer<never, E, HttpRouter.HttpRouter | Platform | Triggers.Triggers>
+
+/** The property that leads from a running function to its `App`, so that each test can start it again. */
+export const source: unique symbol = Symbol.for("shoal.app")
+
+const defaultsOf = (instance: RouterLink.Instance | undefined) => {
+  const server = Enqueue.own.server() ?? DefaultServer.defaultValue()
+  const enqueue = Enqueue.make({ ...Enqueue.own, server: () => server })
+  // `Kv.open` imports Node.js modules, which would keep `Functions.client` out of browsers.
+  const kv = (name: string) => Binding.findOwn(name) ?? Binding.unbound(name)
+  const defaults = Reporting.services.pipe(
+    Context.merge(Context.isContext(instance?.services) ? instance.services : Context.empty()),
+    Context.add(Platform, { name: instance?.name, server, enqueue, kv })
+  )
+  return defaults.pipe(Context.add(Reporting.Defaults, defaults), Context.add(Triggers.Triggers, new Map()))
+}
+
+const servicesOf = (request: Request, call: Call["Service"] | undefined): Context.Context<never> => {
+  const traceparent = request.headers.get("traceparent")
+  const parent = traceparent === null
+    ? undefined
+    : Option.getOrUndefined(HttpTraceContext.w3c(Headers.fromInput({ traceparent })))
+
+  const state = Context.make(Reporting.CurrentCall, { parent, reported: new Set() })
+  const traced = parent === undefined ? state : Context.add(state, Tracer.ParentSpan, parent)
+  return call === undefined ? traced : Context.add(traced, Call, call)
+}
+
+const start = async <E>(root: Root<E>, instance: RouterLink.Instance | undefined): Promise<Served> => {
+  const defaults = defaultsOf(instance)
+  const run = Effect.runPromiseWith(defaults)
+  const scope = Scope.makeUnsafe()
+  const built = await run(Effect.onError(
+    Layer.buildWithScope(Layer.provideMerge(root, HttpRouter.layer), scope),
+    (cause) => Scope.close(scope, Exit.failCause(cause))
+  ))
+  instance?.onStop(() => run(Scope.close(scope, Exit.void)))
+
+  const context = Reporting.withReporter(Context.merge(defaults, built))
+  const triggers = Context.get(context, Triggers.Triggers)
+  /* oxlint-disable effecttsgo/any-unknown-in-error-context -- the router's own; it becomes a response */
+  const routes = Context.get(context, HttpRouter.HttpRouter).asHttpEffect()
+  const handle = HttpEffect.toWebHandlerWith<HttpRouter.HttpRouter, HttpServerRequest | Scope.Scope>(context)(
+    Effect.flatMap(HttpServerRequest, (request) => Triggers.route(triggers, request) ?? routes)
+  )
+  /* oxlint-enable effecttsgo/any-unknown-in-error-context */
+  return { fetch: (request, _, call) => handle(request, servicesOf(request, call)) }
+}
+
+export const mark = <A extends object>(value: A, app: App): A => Object.defineProperty(value, source, { value: app })
+
+/** Every release of the executor awaits a default export, so a lazy promise starts on all of them. */
+export const make = <E>(root: Root<E>): App => {
+  const started = new WeakMap<object, Promise<Served>>()
+  const app: App = {
+    then: (onStart, onFailure) => {
+      const instance: RouterLink.Instance | undefined = Reflect.get(process, RouterLink.instance)?.()
+      const served = started.get(instance ?? app) ?? start(root, instance).then((found) => mark(found, app))
+      started.set(instance ?? app, served)
+      return served.then(onStart, onFailure)
+    }
+  }
+  return app
+}

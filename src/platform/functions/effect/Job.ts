@@ -1,0 +1,125 @@
+/** Typed background jobs. One declaration serves both the sender and the handler. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as JobHeaders from "../protocol/JobHeaders.ts"
+import { Call } from "./Call.ts"
+import { Platform } from "./Platform.ts"
+import * as Reporting from "./Reporting.ts"
+import * as Triggers from "./Triggers.ts"
+
+/** A job was not accepted. `reason` is `bad-request` for an invalid payload, and otherwise the platform's, such as
+ * `not-found` or `no-capacity`. After `unavailable`, the job may have been stored anyway. If `retryable` is true, a
+ * retry may succeed and cannot create a duplicate. */
+export class EnqueueError extends Schema.TaggedError<EnqueueError>()("EnqueueError", {
+  job: Schema.String,
+  reason: Schema.String,
+  retryable: Schema.Boolean,
+  message: Schema.String
+}) {}
+
+/** The options of `make`. */
+export interface Options<A> {
+  /** Is stored as JSON, in up to 1 MiB. */
+  readonly payload: Schema.Codec<A, unknown>
+  /** The function that handles the job. Default: the function that enqueues it. */
+  readonly function?: string | undefined
+}
+
+/** The options of `enqueue`. */
+export interface EnqueueOptions {
+  /** The time before the first attempt, up to 30 days. */
+  readonly delay?: Duration.Input | undefined
+  /** Until the job expires, enqueuing a job of the same name with this key returns its ID instead. */
+  readonly idempotencyKey?: string | undefined
+}
+
+/** The second argument of a handler. */
+export interface Attempt {
+  /** Is the same for every attempt. */
+  readonly id: string
+  /** Starts at 1. */
+  readonly attempt: number
+}
+
+/** A kind of job, with a payload of type `A`. */
+export interface Job<A> {
+  readonly name: string
+  /** Succeeds with the job's ID once it is on disk. */
+  readonly enqueue: (payload: A, options?: EnqueueOptions) => Effect.Effect<string, EnqueueError, Platform>
+  /** Handles the job in `Functions.run`. It runs at least once. Any failure is logged and retried, and a payload that
+   * cannot be decoded makes the job dead at once. */
+  readonly toLayer: <X, E, R>(
+    handler: (payload: A, attempt: Attempt) => Effect.Effect<X, E, R>
+  ) => Layer.Layer<never, never, Triggers.Requirements<R>>
+}
+
+/** Declares a job. Queued jobs refer to its name, which has up to 100 letters, digits, dots, hyphens and underscores.
+ *
+ * @example
+ * const Welcome = Job.make("welcome", { payload: Schema.Struct({ to: Schema.String }) })
+ * const handler = Welcome.toLayer(({ to }) => Effect.log(`welcoming ${to}`))
+ * const send = Welcome.enqueue({ to: "ada@example.com" }, { delay: "1 hour" }) */
+export const make = <A>(name: string, options: Options<A>): Job<A> => {
+  if (!/^\w[\w.-]{0,99}$/.test(name)) {
+    throw new TypeError(`"${name}" is not a job name: use up to 100 letters, digits, dots, hyphens and underscores`)
+  }
+  const key = Triggers.jobKey(name)
+  const codec = Schema.fromJsonString(Schema.toCodecJson(options.payload))
+  const invalid = (problem: string): EnqueueError =>
+    new EnqueueError({
+      job: name,
+      reason: "bad-request",
+      retryable: false,
+      message: `cannot enqueue ${key}: ${problem}`
+    })
+
+  const enqueue = Effect.fn(`enqueue ${name}`, { kind: "producer" })(
+    function*(payload: A, { delay = 0, idempotencyKey }: EnqueueOptions = {}) {
+      const platform = yield* Platform
+      const target = options.function ?? platform.name
+      if (target === undefined) return yield* invalid(`set "function" in Job.make, or provide Functions.layerAs`)
+      if (idempotencyKey === "") return yield* invalid("the idempotency key is empty")
+      const body = yield* Effect.mapError(Schema.encodeEffect(codec)(payload), ({ message }) => invalid(message))
+
+      const traceparent = yield* Effect.withFiber((fiber) => Effect.succeed(Reporting.traceparentOf(fiber)))
+      const delayMs = Duration.toMillis(Duration.fromInputUnsafe(delay))
+      return yield* Effect.tryPromise({
+        try: () =>
+          platform.enqueue(target, body, {
+            path: Triggers.jobPrefix + name,
+            headers: { "content-type": "application/json", ...traceparent && { traceparent } },
+            delayMs,
+            idempotencyKey: idempotencyKey && `${name}/${encodeURI(idempotencyKey)}`
+          }),
+        catch: (cause) => {
+          const { message, reason = "unavailable", retryable = idempotencyKey !== undefined } = Object(cause)
+          return new EnqueueError({ job: name, reason, retryable, message: String(message) })
+        }
+      })
+    }
+  )
+
+  const toLayer = <X, E, R>(handler: (payload: A, attempt: Attempt) => Effect.Effect<X, E, R>) =>
+    Triggers.layer<E, R | Call>(
+      key,
+      Effect.fnUntraced(function*(request) {
+        const payload = yield* Effect.result(Schema.decodeEffect(codec)(yield* Effect.orDie(request.text)))
+        if (Result.isFailure(payload)) {
+          return yield* Triggers.refuse(
+            422,
+            `the payload of ${key} does not match its schema: ${payload.failure.message}`
+          )
+        }
+
+        const attempt = { id: (yield* Call).callId, attempt: Number(request.headers[JobHeaders.attempt]) }
+        return yield* Effect.asVoid(
+          Effect.withSpan(handler(payload.success, attempt), `job ${name}`, { kind: "consumer" })
+        )
+      })
+    )
+
+  return { name, enqueue, toLayer }
+}

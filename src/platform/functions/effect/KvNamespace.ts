@@ -1,0 +1,180 @@
+/** Typed values and counters in the key-value store. For Effect's `KeyValueStore`, see `KvStore`. */
+import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { type Code, isRetryable, KvError } from "../kv/KvError.ts"
+import type { Binding, PutOptions } from "../kv/Namespace.ts"
+import { Platform } from "./Platform.ts"
+
+/** An operation failed. `code` is that of the `KvError`, or `schema` if a value does not match the schema. After
+ * `unavailable`, a write may have taken effect. Otherwise, nothing changed. */
+export class NamespaceError extends Schema.TaggedError<NamespaceError>()("NamespaceError", {
+  code: Schema.Literals([
+    "schema",
+    "invalid",
+    "too-large",
+    "unbound",
+    "unauthorized",
+    "condition-failed",
+    "not-a-counter",
+    "full",
+    "overloaded",
+    "unavailable"
+  ]),
+  retryable: Schema.Boolean,
+  message: Schema.String
+}) {}
+
+/** The result of an operation. */
+export type Operation<A> = Effect.Effect<A, NamespaceError, Platform>
+
+/** The options of `make` and `counters`. */
+export interface Options {
+  /** Is added to every key, so that several schemas can share a binding. */
+  readonly prefix?: string | undefined
+}
+
+/** When a key expires. */
+export interface Lifetime {
+  readonly timeToLive?: Duration.Input | undefined
+  /** Applies `timeToLive` only to a new key, and otherwise keeps the lifetime. */
+  readonly keepTtl?: boolean | undefined
+}
+
+/** The conditions of a write. */
+export interface Conditions {
+  /** The version that the key must have, or null if it must not exist. */
+  readonly ifVersion?: string | null | undefined
+  /** For an hour, repeating the write with this text changes nothing, and gets the first result. */
+  readonly idempotencyKey?: string | undefined
+}
+
+/** A value and its attributes. */
+export interface Entry<A> {
+  readonly value: A
+  readonly version: string
+  /** Rounded down to a second. */
+  readonly expiresAt: DateTime.Utc | undefined
+}
+
+/** Keys whose values have the type `A`. */
+export interface KvNamespace<A> {
+  readonly get: (key: string) => Operation<Option.Option<A>>
+  readonly getEntry: (key: string) => Operation<Option.Option<Entry<A>>>
+  /** Replaces the value and the lifetime, and returns the new version. */
+  readonly set: (key: string, value: A, options?: Conditions & Lifetime) => Operation<string>
+  /** Atomically replaces the value, and returns the new one. The lifetime stays unless `options` has one. `change` runs
+   * again if another instance has written the key, so it must be pure. */
+  readonly update: (key: string, change: (value: Option.Option<A>) => A, options?: Lifetime) => Operation<A>
+  /** Like `update`, with a separate result. `None` removes the key. */
+  readonly modify: <B>(
+    key: string,
+    change: (value: Option.Option<A>) => readonly [result: B, value: Option.Option<A>],
+    options?: Lifetime
+  ) => Operation<B>
+  /** Replaces the lifetime, and returns the new version. A missing key stays missing. */
+  readonly touch: (key: string, timeToLive: Duration.Input, options?: Conditions) => Operation<Option.Option<string>>
+  readonly remove: (key: string, options?: Conditions) => Operation<void>
+  /** Lists the keys that start with `prefix`, in UTF-8 order. */
+  readonly keys: (prefix?: string) => Stream.Stream<string, NamespaceError, Platform>
+}
+
+/** Keys whose values are integers. */
+export interface Counters extends KvNamespace<number> {
+  /** Atomically adds `by`, 1 by default, and returns the sum. `timeToLive` applies only to a new key. */
+  readonly increment: (
+    key: string,
+    by?: number,
+    options?: Pick<Conditions & Lifetime, "idempotencyKey" | "timeToLive">
+  ) => Operation<number>
+}
+
+const toOptions = ({ timeToLive, ...rest }: Conditions & Lifetime = {}): PutOptions => ({
+  ...rest,
+  expirationTtl: timeToLive === undefined ? undefined : Duration.toSeconds(Duration.fromInputUnsafe(timeToLive))
+})
+
+const makeError = (binding: string, code: Code | "schema", problem: string): NamespaceError =>
+  new NamespaceError({ code, retryable: code !== "schema" && isRetryable(code), message: `${binding}: ${problem}` })
+
+const makeAttempt = (binding: string) => <A>(run: (kv: Binding, signal: AbortSignal) => Promise<A>): Operation<A> =>
+  Platform.use(({ kv }) => Effect.promise((signal) => run(kv(binding), signal))).pipe(Effect.catchDefect((cause) => {
+    if (cause instanceof KvError) return Effect.fail(makeError(binding, cause.code, cause.message))
+    return Schema.is(NamespaceError)(cause) ? Effect.fail(cause) : Effect.die(cause)
+  }))
+
+/** Declares the values in a binding. They are stored as JSON, and the schema must be synchronous.
+ *
+ * @example
+ * const Carts = KvNamespace.make("DATA", Schema.Array(Schema.String), { prefix: "cart/" })
+ * const save = Carts.set("ada", ["tea"], { timeToLive: "7 days" }) */
+export const make = <A>(
+  binding: string,
+  schema: Schema.Codec<A, unknown>,
+  { prefix = "" }: Options = {}
+): KvNamespace<A> => {
+  const attempt = makeAttempt(binding)
+  const codec = Schema.fromJsonString(Schema.toCodecJson(schema))
+  const orThrow = (subject: string) =>
+    Result.getOrThrowWith(({ message }: Schema.SchemaError) =>
+      makeError(binding, "schema", `${subject}${prefix && ` under ${prefix}`} does not match the schema: ${message}`)
+    )
+  const decode = (text: string): A => orThrow("a stored value")(Schema.decodeResult(codec)(text))
+  const encode = (value: A): string => orThrow("a new value")(Schema.encodeResult(codec)(value))
+
+  const getEntry: KvNamespace<A>["getEntry"] = (key) =>
+    attempt(async (kv) => {
+      const { expiration, value, version } = await kv.getWithMetadata(prefix + key)
+      if (value === null || version === null) return Option.none()
+      const expiresAt = expiration === undefined ? undefined : DateTime.makeUnsafe(expiration * 1000)
+      return Option.some({ value: decode(value), version, expiresAt })
+    })
+
+  const modify: KvNamespace<A>["modify"] = (key, change, options) =>
+    attempt(async (kv, signal) => {
+      let last = Option.none<ReturnType<typeof change>[0]>()
+      await kv.update(prefix + key, (text) => {
+        signal.throwIfAborted()
+        const [result, next] = change(Option.map(Option.fromNullOr(text), decode))
+        last = Option.some(result)
+        return Option.getOrNull(Option.map(next, encode))
+      }, toOptions(options))
+      return Option.getOrThrow(last)
+    })
+
+  return {
+    getEntry,
+    modify,
+    get: (key) => Effect.map(getEntry(key), Option.map(({ value }) => value)),
+    set: (key, value, options) => attempt(async (kv) => kv.set(prefix + key, encode(value), toOptions(options))),
+    update: (key, change, options) =>
+      modify(key, (old) => {
+        const value = change(old)
+        return [value, Option.some(value)]
+      }, options),
+    touch: (key, timeToLive, options) =>
+      Effect.map(attempt((kv) => kv.touch(prefix + key, toOptions({ ...options, timeToLive }))), Option.fromNullOr),
+    remove: (key, options) => attempt((kv) => kv.delete(prefix + key, options)),
+    keys: (start = "") =>
+      Stream.paginate("", (after) =>
+        Effect.map(
+          attempt((kv) => kv.list({ prefix: prefix + start, cursor: after })),
+          ({ cursor, keys }) =>
+            [keys.map(({ name }) => name.slice(prefix.length)), Option.fromUndefinedOr(cursor)] as const
+        ))
+  }
+}
+
+/** Declares the counters in a binding.
+ *
+ * @example
+ * const Logins = KvNamespace.counters("DATA", { prefix: "logins/" })
+ * const inLastMinute = Logins.increment("ada", 1, { timeToLive: "1 minute" }) */
+export const counters = (binding: string, { prefix = "" }: Options = {}): Counters => ({
+  ...make(binding, Schema.Int, { prefix }),
+  increment: (key, by, options) => makeAttempt(binding)((kv) => kv.increment(prefix + key, by, toOptions(options)))
+})

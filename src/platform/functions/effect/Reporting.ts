@@ -1,0 +1,119 @@
+/** Connects Effect's logger, error reporter and spans to those of the platform. */
+import * as Cause from "effect/Cause"
+import * as Console from "effect/Console"
+import * as Context from "effect/Context"
+import * as ErrorReporter from "effect/ErrorReporter"
+import * as Fiber from "effect/Fiber"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as Logger from "effect/Logger"
+import type * as LogLevel from "effect/LogLevel"
+import * as Tracer from "effect/Tracer"
+
+export interface CallState {
+  /** The span of the gateway. */
+  readonly parent: Tracer.ExternalSpan | undefined
+  /** The errors that have been logged. Effect reports one error at several levels. */
+  readonly reported: Set<unknown>
+}
+
+export const CurrentCall = Context.Reference<CallState | undefined>("shoal/functions/CurrentCall", {
+  defaultValue: () => undefined
+})
+
+/** The services that the function's layer was built with. */
+export const Defaults = Context.Reference<Context.Context<never>>("shoal/functions/Defaults", {
+  defaultValue: Context.empty
+})
+
+type AnyFiber = Fiber.Fiber<unknown, unknown>
+
+const maxReported = 100
+
+const methods: Partial<Record<LogLevel.LogLevel, "debug" | "error" | "warn">> = {
+  Fatal: "error",
+  Error: "error",
+  Warn: "warn",
+  Debug: "debug",
+  Trace: "debug"
+}
+
+/** The default logger prints every level with `console.log`. This one keeps its format, and changes only the method. */
+const logger: Logger.Logger<unknown, void> = Logger.make((options) => {
+  const { fiber, logLevel } = options
+  const output = fiber.getRef(Console.Console)
+  const leveled = {
+    log: (...values: ReadonlyArray<unknown>) => output[methods[logLevel] ?? "log"](...values),
+    error: (...values: ReadonlyArray<unknown>) => output.error(...values)
+  }
+  const getRef = (ref: Context.Reference<unknown>) => ref.key === Console.Console.key ? leveled : fiber.getRef(ref)
+  Logger.defaultLogger.log({ ...options, fiber: Object.create(fiber, { getRef: { value: getRef } }) })
+})
+
+const errorOf = (reason: Cause.Reason<unknown>): unknown =>
+  reason._tag === "Fail" ? reason.error : reason._tag === "Die" ? reason.defect : undefined
+
+/** Logs the errors that the call has not logged yet. Like a plain handler's exception, they bypass the app's logger. */
+export const logFailure = (fiber: AnyFiber, subject: string, reasons: ReadonlyArray<Cause.Reason<unknown>>): void => {
+  const { parent, reported } = fiber.getRef(CurrentCall) ?? {}
+  const fresh = reasons.filter((reason) => reason._tag !== "Interrupt" && reported?.has(errorOf(reason)) !== true)
+  if (fresh.length === 0) return
+  for (const reason of fresh) if (reported !== undefined && reported.size < maxReported) reported.add(errorOf(reason))
+
+  const traceId = (parent ?? Context.getOrUndefined(fiber.context, Tracer.ParentSpan))?.traceId
+  const trace = traceId === undefined ? "" : ` in trace ${traceId}`
+  fiber.getRef(Console.Console).error(`${subject} failed${trace}: ${Cause.pretty(Cause.fromReasons(fresh))}`)
+}
+
+/** A handler's typed error is usually part of its contract. One that nothing handles is reported again by the server,
+ * along with the response that it became. */
+const reporter: ErrorReporter.ErrorReporter = {
+  [ErrorReporter.TypeId]: ErrorReporter.TypeId,
+  report: ({ cause: { reasons }, fiber }) => {
+    const response = reasons.map(errorOf).find(HttpServerResponse.isHttpServerResponse)
+    const isUnexpected = (reason: Cause.Reason<unknown>): boolean =>
+      !ErrorReporter.isIgnored(errorOf(reason)) && (response ? response.status >= 500 : reason._tag === "Die")
+    logFailure(fiber, fiber.getRef(CurrentCall) ? "the call" : "the layer", reasons.filter(isUnexpected))
+  }
+}
+
+/** Returns the header that makes outgoing work a child of the fiber's span. The spans of the default tracer are never
+ * exported, so the gateway's span stands in for them. Otherwise, the trace would have a gap. */
+export const traceparentOf = (fiber: AnyFiber): string | undefined => {
+  const own = Context.getOrUndefined(fiber.context, Tracer.ParentSpan)
+  const parent = fiber.getRef(CurrentCall)?.parent
+  const span = fiber.getRef(Tracer.Tracer) === Tracer.nativeTracer && own?.traceId === parent?.traceId ? parent : own
+  return span && `00-${span.traceId.padStart(32, "0")}-${span.spanId}-${span.sampled ? "01" : "00"}`
+}
+
+const tracedFetch: typeof fetch = (url, init) => {
+  const fiber = Fiber.getCurrent()
+  const headers: object = init?.headers ?? {}
+  const own = fiber && Context.getOrUndefined(fiber.context, Tracer.ParentSpan)
+  const isGenerated = own !== undefined && String(Reflect.get(headers, "traceparent")).includes(own.spanId)
+  const traceparent = fiber && isGenerated ? traceparentOf(fiber) : undefined
+  return fetch(url, traceparent === undefined ? init : { ...init, headers: { ...headers, traceparent } })
+}
+
+/** The defaults of a function's layer, which it may replace. */
+export const services: Context.Context<never> = Context.empty().pipe(
+  Context.add(Logger.CurrentLoggers, new Set([logger, Logger.tracerLogger])),
+  Context.add(ErrorReporter.CurrentErrorReporters, new Set([reporter])),
+  Context.add(FetchHttpClient.Fetch, tracedFetch)
+)
+
+/** Adds the platform's reporter to those in a context. */
+export const withReporter = <R>(context: Context.Context<R>): Context.Context<R> => {
+  const reporters = Context.get(context, ErrorReporter.CurrentErrorReporters)
+  return reporters.has(reporter)
+    ? context
+    : Context.add(context, ErrorReporter.CurrentErrorReporters, new Set([...reporters, reporter]))
+}
+
+/** Removes the defaults from a context, so that merging it cannot undo a replacement in another. */
+export const withoutDefaults = <R>(context: Context.Context<R>): Context.Context<R> => {
+  const defaults = Context.get(context, Defaults).mapUnsafe
+  return Context.makeUnsafe(
+    new Map([...context.mapUnsafe].filter(([key, value]) => !defaults.has(key) || defaults.get(key) !== value))
+  )
+}

@@ -1,0 +1,65 @@
+/** Decides whether a request can become a job, and what an attempt's result means. `TestFunctions` shares it. */
+import * as Duration from "effect/Duration"
+import * as Option from "effect/Option"
+import * as Crypto from "node:crypto"
+import * as DurationText from "../../../os/DurationText.ts"
+import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
+import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
+import * as CallError from "../dispatch/CallError.ts"
+import { headerOf } from "../http/ResponseHeadCache.ts"
+import type { Result } from "./JobCall.ts"
+
+type Version = JobPolicy.Settings & { readonly name: string }
+
+const maxKeyLength = 255
+
+/** Parses a number of seconds or a duration with a unit. Returns undefined if the delay is invalid. */
+export const parseDelay = (text: string): number | undefined => {
+  const parsed = DurationText.parse(/^\d+$/.test(text) ? `${text}s` : text, { allowZero: true })
+  return Option.getOrUndefined(Option.filter(Option.map(parsed, Duration.toMillis), (ms) => ms <= JobPolicy.maxDelayMs))
+}
+
+/** Explains why a request cannot become a job, or returns undefined if it can. */
+export const findProblem = (manifest: Version, header: (name: string) => string | undefined): string | undefined => {
+  if (manifest.options?.static !== undefined) return `${manifest.name} is a static site, so it cannot run jobs`
+  const delay = header("x-shoal-delay")
+  if (delay !== undefined && parseDelay(delay) === undefined) {
+    return "X-Shoal-Delay must be a duration of up to 30 days, such as 500ms, 30s, 5m, 2h or 1d"
+  }
+  const key = header("idempotency-key")
+  if (key === "" || (key?.length ?? 0) > maxKeyLength) {
+    return `Idempotency-Key must have 1 to ${maxKeyLength} characters`
+  }
+  const callback = header("x-callback-url")
+  return callback === undefined ? undefined : JobPolicy.refuseCallback(manifest, callback)
+}
+
+export const wrongMethod: CallError.Detail = { message: "async calls must use POST" }
+
+export const bodyLimitOf = ({ limits }: Version): number => Math.min(limits.bodyBytes, JobPolicy.maxBodyBytes)
+
+export const tooLarge = (limit: number): CallError.Detail => ({
+  message: `the body of an async call is limited to ${limit} bytes; store the data elsewhere and send a reference`
+})
+
+/** Returns the ID of the job that has an idempotency key. */
+export const idOf = ({ name }: Version, key: string): string =>
+  `key-${Crypto.hash("sha256", `${name}\n${key}`).slice(0, 32)}`
+
+export const toOutcome = (
+  manifest: Version,
+  attempt: JobPolicy.Attempt,
+  result: Result,
+  now: number
+): JobLink.Outcome => {
+  if (result._tag === "Responded") {
+    const { failure, status } = result.head
+    const retryAfter = status < 400 ? undefined : headerOf(result.head, "retry-after")
+    return JobPolicy.onResponse(manifest, attempt, { status, failure, retryAfter, now })
+  }
+
+  const { detail, reason } = result
+  const message = CallError.describe(reason, detail) ?? reason
+  if (CallError.kinds[reason].retryable && detail.begun !== true) return { _tag: "Shed", cause: message }
+  return JobPolicy.onFailure(manifest, attempt, message)
+}

@@ -1,0 +1,173 @@
+/** Runs functions in the test's process and in virtual time, with their store, jobs and schedules. It opens no socket.
+ *
+ * Use `layer` with `TestClock`, or `start` without Effect. Jobs run only while the time advances, or during `settle`. */
+import * as Clock from "effect/Clock"
+import * as ConfigProvider from "effect/ConfigProvider"
+import * as Context from "effect/Context"
+import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as Tracer from "effect/Tracer"
+import * as SystemError from "../os/SystemError.ts"
+import { DefaultServer } from "../platform/functions/DefaultServer.ts"
+import { Host, Platform } from "../platform/functions/effect/Platform.ts"
+import type { Enqueue } from "../platform/functions/Handler.ts"
+import type { Binding } from "../platform/functions/kv/Namespace.ts"
+import * as ClockLink from "./functions/ClockLink.ts"
+import { MemoryNode } from "./functions/MemoryNode.ts"
+import type { JobRecord, LogLine, Options, Source, StoreFault } from "./functions/Records.ts"
+import { isTestClock } from "./TestTime.ts"
+
+export type { Definition, JobRecord, LogLine, Options, Source, StoreFault } from "./functions/Records.ts"
+
+/** A function's settings are invalid, or its code failed to load or start. Nothing is left running. */
+export class StartError extends Schema.TaggedError<StartError>()("StartError", {
+  message: Schema.String,
+  cause: Schema.Unknown
+}) {}
+
+/** The functions of one test. */
+export interface Harness {
+  /** Calls a function. `path` starts with its name, as in `shop/orders?page=2`. If the function sleeps, the time
+   * advances until it responds or times out. Redirects are not followed. */
+  readonly fetch: (path: string, init?: RequestInit) => Promise<Response>
+  /** The same as `context.enqueue`. */
+  readonly enqueue: Enqueue
+  /** Opens a binding, or a namespace such as `shop/ORDERS`. */
+  readonly kv: (name: string) => Binding
+  /** Returns the virtual time, in milliseconds since the Unix epoch. */
+  readonly now: () => number
+  /** Runs everything that is due within a duration, such as `"3 days"` or a number of milliseconds. Rejects if jobs
+   * enqueue each other without end. */
+  readonly advance: (duration: Duration.Input) => Promise<void>
+  /** Runs everything that is due now. */
+  readonly settle: () => Promise<void>
+  /** Lists the jobs and scheduled runs that have the given fields, oldest first. */
+  readonly jobs: (filter?: Partial<JobRecord>) => Array<JobRecord>
+  /** Lists the log entries that have the given fields, oldest first. */
+  readonly logs: (filter?: Partial<LogLine>) => Array<LogLine>
+  /** Runs a finished job again with the same ID, as a cluster can after a crash. */
+  readonly redeliver: (id: string) => Promise<void>
+  /** Makes the functions' key-value operations fail. */
+  readonly failStore: (fault?: StoreFault) => void
+  readonly restoreStore: () => void
+  /** Replaces a function's instance, and optionally its code. Its running calls fail, and its data and jobs stay. */
+  readonly restart: (name: string, handler?: object) => Promise<void>
+  /** Stops the functions. Rejects if a finalizer fails, or outlasts the shutdown grace. */
+  readonly close: () => Promise<void>
+  readonly [Symbol.asyncDispose]: () => Promise<void>
+}
+
+/** The methods of `Harness`, as effects. For time, data and jobs, use `TestClock`, `KvNamespace` and `Job`. */
+export class TestFunctions extends Context.Service<TestFunctions, {
+  readonly fetch: (path: string, init?: RequestInit) => Effect.Effect<Response>
+  readonly settle: Effect.Effect<void>
+  readonly jobs: (filter?: Partial<JobRecord>) => Effect.Effect<Array<JobRecord>>
+  readonly logs: (filter?: Partial<LogLine>) => Effect.Effect<Array<LogLine>>
+  readonly redeliver: (id: string) => Effect.Effect<void>
+  readonly failStore: (fault?: StoreFault) => Effect.Effect<void>
+  readonly restoreStore: Effect.Effect<void>
+  readonly restart: (name: string, handler?: object) => Effect.Effect<void, StartError>
+}>()("shoal/testing/TestFunctions") {}
+
+const toStartError = (cause: unknown): StartError => new StartError({ message: SystemError.messageOf(cause), cause })
+
+const toMillis = (time: DateTime.DateTime.Input): number => DateTime.toEpochMillis(DateTime.makeUnsafe(time))
+
+const select = <A extends object>(all: ReadonlyArray<A>, filter: Partial<A> = {}): Array<A> =>
+  all.filter((each) => Object.entries(filter).every(([field, value]) => Reflect.get(each, field) === value))
+
+const toHarness = (node: MemoryNode): Harness => {
+  const { gateway: { queue }, store, timeline } = node
+  const { enqueue, kv, server } = node.platformOf()
+  return {
+    enqueue,
+    kv,
+    now: timeline.now,
+    fetch: (path, init) => node.fetch(`${server}/function/${path.replace(/^\/(?:function\/)?/, "")}`, init),
+    advance: async (duration) => timeline.advance(Duration.toMillis(Duration.fromInputUnsafe(duration))),
+    settle: () => timeline.advance(0),
+    jobs: (filter) => select(queue.list(), filter),
+    logs: (filter) => select(node.logs, filter),
+    redeliver: async (id) => {
+      queue.redeliver(id)
+      await timeline.advance(0)
+    },
+    failStore: (fault = {}) => void (store.fault = fault),
+    restoreStore: () => void (store.fault = undefined),
+    restart: (name, handler) => node.restart(name, handler),
+    close: () => node.close(),
+    [Symbol.asyncDispose]: () => node.close()
+  }
+}
+
+const toService = (harness: Harness): TestFunctions["Service"] => ({
+  fetch: (path, init) => Effect.promise((signal) => harness.fetch(path, { signal, ...init })),
+  settle: Effect.promise(harness.settle),
+  jobs: (filter) => Effect.sync(() => harness.jobs(filter)),
+  logs: (filter) => Effect.sync(() => harness.logs(filter)),
+  redeliver: (id) => Effect.promise(() => harness.redeliver(id)),
+  failStore: (fault) => Effect.sync(() => harness.failStore(fault)),
+  restoreStore: Effect.sync(harness.restoreStore),
+  restart: (name, handler) => Effect.tryPromise({ try: () => harness.restart(name, handler), catch: toStartError })
+})
+
+/** Starts functions for a test that does not use Effect. Rejects with `StartError`.
+ *
+ * @example
+ * const functions = await TestFunctions.start({ hello: { handler: () => new Response("Hello") } })
+ * const response = await functions.fetch("hello")
+ * await functions.close() */
+export const start = async (source: Source, options: Options = {}): Promise<Harness> => {
+  try {
+    const setup = { now: toMillis(options.now ?? "2030-01-01T00:00:00Z"), services: Context.empty() }
+    return toHarness(await new MemoryNode(source, options, setup).start())
+  } catch (cause) {
+    throw toStartError(cause)
+  }
+}
+
+/** Runs functions under `TestClock`. In the test, `Functions.client`, `Job`, `KvNamespace` and `KvStore` reach them.
+ * Effect functions inherit the test's tracer.
+ *
+ * @example
+ * const handler = Functions.run(Functions.layerScheduled(() => Effect.log("tick")))
+ * const Ticker = TestFunctions.layer({ ticker: { handler, schedule: "0 * * * *" } }) */
+export const layer = (
+  source: Source,
+  options: Options = {}
+): Layer.Layer<Host | Platform | TestFunctions, StartError> =>
+  Layer.effectContext(Effect.gen(function*() {
+    const clock = yield* Clock.Clock
+    if (!isTestClock(clock)) {
+      return yield* toStartError(new Error("TestFunctions.layer needs the TestClock: use it.effect, not it.live"))
+    }
+    if (options.now !== undefined) yield* clock.setTime(toMillis(options.now))
+
+    const original = { ...clock }
+    const context = yield* Effect.context()
+    const setup = {
+      now: clock.currentTimeMillisUnsafe(),
+      onMove: (time: number) => Effect.runPromiseWith(context)(original.setTime(time)),
+      services: Context.make(Tracer.Tracer, yield* Tracer.Tracer)
+    }
+    const node = yield* Effect.acquireRelease(
+      Effect.tryPromise({ try: async () => new MemoryNode(source, options, setup).start(), catch: toStartError }),
+      (started) => Effect.promise(() => started.close())
+    )
+    yield* ClockLink.attach(clock, original, node)
+
+    const platform = node.platformOf()
+    // The developer's shell may name a real cluster.
+    const variables = ConfigProvider.fromEnv({ env: { SHOAL_SERVER: platform.server } })
+    return Context.make(TestFunctions, toService(toHarness(node))).pipe(
+      Context.add(Platform, platform),
+      Context.add(Host, { platformOf: (name) => node.platformOf(name) }),
+      Context.add(DefaultServer, platform.server),
+      Context.add(FetchHttpClient.Fetch, node.fetch),
+      Context.add(ConfigProvider.ConfigProvider, ConfigProvider.orElse(variables, yield* ConfigProvider.ConfigProvider))
+    )
+  }))

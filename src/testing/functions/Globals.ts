@@ -1,0 +1,107 @@
+/** Makes the clock, timers, console, `fetch` and `process.env` act for the running function. The test's own code runs
+ * outside every function, and gets the originals. */
+import { AsyncLocalStorage } from "node:async_hooks"
+import process from "node:process"
+import { format } from "node:util"
+import * as RouterLink from "../../platform/functions/protocol/RouterLink.ts"
+import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
+import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
+import type { LogLine } from "./Records.ts"
+import { type Owner, VirtualTimer } from "./VirtualTimer.ts"
+
+export interface Ambient extends Owner {
+  readonly env: Record<string, string | undefined>
+  readonly fetch: typeof fetch
+  readonly log: (level: LogLine["level"], text: string) => void
+}
+
+type Restore = () => void
+type Values = ReadonlyArray<unknown>
+
+const storage = new AsyncLocalStorage<Ambient | undefined>()
+const levels = { debug: "debug", log: "info", info: "info", warn: "warn", error: "error" } as const
+const maxDelayMs = 2 ** 31 - 1
+
+export const run = <A>(ambient: Ambient | undefined, job: () => A): A => storage.run(ambient, job)
+
+/** If the test has replaced the property again, that replacement stays. */
+const replace = (owner: object, name: PropertyKey, value: unknown): Restore => {
+  const original: unknown = Reflect.get(owner, name)
+  Reflect.set(owner, name, value)
+  return () => void (Reflect.get(owner, name) === value && Reflect.set(owner, name, original))
+}
+
+const override = (owner: object, name: string, method: (ambient: Ambient, values: Values) => unknown): Restore => {
+  const apply = (original: Function, self: unknown, values: Values): unknown => {
+    const ambient = storage.getStore()
+    return ambient === undefined ? Reflect.apply(original, self, values) : method(ambient, values)
+  }
+  return replace(owner, name, new Proxy(Reflect.get(owner, name), { apply }))
+}
+
+const overrideTimer = (kind: "Interval" | "Timeout"): ReadonlyArray<Restore> => {
+  const clear = globalThis[`clear${kind}`]
+  return [
+    override(globalThis, `set${kind}`, (ambient, [callback, delay, ...values]) => {
+      if (typeof callback !== "function") throw new TypeError("the callback of a timer must be a function")
+      const delayMs = Number(delay) >= 1 && Number(delay) <= maxDelayMs ? Math.trunc(Number(delay)) : 1
+      return new VirtualTimer(ambient, { delayMs, repeats: kind === "Interval" }, () => callback(...values))
+    }),
+    replace(
+      globalThis,
+      `clear${kind}`,
+      (timer: NodeJS.Timeout | VirtualTimer) => timer instanceof VirtualTimer ? void timer.close() : clear(timer)
+    )
+  ]
+}
+
+const overrideDate = (): ReadonlyArray<Restore> => {
+  const virtual: DateConstructor = new Proxy(Date, {
+    construct: (Real, values, Target) => {
+      const now = values.length === 0 ? storage.getStore()?.timeline.now() : undefined
+      return Reflect.construct(Real, now === undefined ? values : [now], Target === virtual ? Real : Target)
+    }
+  })
+  return [
+    override(Date, "now", ({ timeline }) => timeline.now()),
+    replace(Date.prototype, "constructor", virtual),
+    replace(globalThis, "Date", virtual)
+  ]
+}
+
+const overrideEnv = (): Restore => {
+  let real = process.env
+  Object.defineProperty(process, "env", { get: () => storage.getStore()?.env ?? real, set: (env) => real = env })
+  return () => void Object.defineProperty(process, "env", { value: real, writable: true })
+}
+
+const overrideAll = (): ReadonlyArray<Restore> => [
+  ...overrideDate(),
+  ...overrideTimer("Timeout"),
+  ...overrideTimer("Interval"),
+  override(AbortSignal, "timeout", (ambient, [delay]) => {
+    const controller = new AbortController()
+    const abort = (): void =>
+      controller.abort(new DOMException("The operation was aborted due to timeout", "TimeoutError"))
+    new VirtualTimer(ambient, { delayMs: Number(delay) }, abort).unref()
+    return controller.signal
+  }),
+  ...Object.entries(levels).map(([method, level]) =>
+    override(console, method, ({ log }, values) => log(level, format(...values)))
+  ),
+  override(globalThis, "fetch", ({ fetch }, values) => Reflect.apply(fetch, undefined, values)),
+  overrideEnv(),
+  replace(process, RouterLink.instance, Disposal.current),
+  replace(process, RouterLink.bindings, Bindings.current)
+]
+
+let users = 0
+let restores: ReadonlyArray<Restore> = []
+
+/** Concurrent tests share the replacements, and the last one restores the originals. */
+export const install = (): Restore => {
+  if (users++ === 0) restores = overrideAll()
+  return () => {
+    if (--users === 0) { for (const restore of restores) restore() }
+  }
+}

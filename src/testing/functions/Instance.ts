@@ -1,0 +1,194 @@
+/** Runs one function in the test's process, with the executor's own handler detection, adapters and context. */
+import * as Clock from "effect/Clock"
+import * as ConfigProvider from "effect/ConfigProvider"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Scheduler from "effect/Scheduler"
+import { AsyncResource } from "node:async_hooks"
+import { devNull } from "node:os"
+import * as App from "../../platform/functions/effect/App.ts"
+import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
+import type * as Executor from "../../platform/functions/protocol/Executor.ts"
+import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
+import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
+import { Call } from "../../runtime/executor/guest/Call.ts"
+import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
+import * as FunctionScope from "../../runtime/executor/guest/FunctionScope.ts"
+import * as Handler from "../../runtime/executor/guest/Handler.ts"
+import * as HandlerDetection from "../../runtime/executor/guest/HandlerDetection.ts"
+import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
+import * as ScheduledHandler from "../../runtime/executor/guest/ScheduledHandler.ts"
+import * as StackTraces from "../../runtime/executor/StackTraces.ts"
+import * as Lifetime from "../../runtime/gateway/dispatch/Lifetime.ts"
+import * as Globals from "./Globals.ts"
+import { MemoryCall } from "./MemoryCall.ts"
+import type { MemoryStore } from "./MemoryStore.ts"
+import type { LogLine } from "./Records.ts"
+import type { Timeline } from "./Timeline.ts"
+import type { Version } from "./Versions.ts"
+import { VirtualTimer } from "./VirtualTimer.ts"
+
+export interface Host {
+  readonly server: string
+  readonly timeline: Timeline
+  readonly store: MemoryStore
+  readonly fetch: typeof fetch
+  readonly record: (line: LogLine) => void
+  /** The test's services that Effect functions inherit. */
+  readonly services: Context.Context<never>
+}
+
+const stalled =
+  "has neither finished nor slept, so virtual time is moving on. If it waits for real I/O, raise `patience`"
+
+export class Instance implements Globals.Ambient {
+  readonly version: Version
+  readonly timeline: Timeline
+  readonly timers: Set<VirtualTimer> = new Set()
+  readonly env: Record<string, string>
+  readonly fetch: typeof fetch
+  readonly #host: Host
+  readonly #scope: FunctionScope.Scope = { id: 0, locals: new Map(), resources: { addClient: () => {} } }
+  readonly #calls = new Set<MemoryCall>()
+  readonly #disposers: Array<() => unknown> = []
+  #handler: Promise<Handler.Handler> | undefined
+
+  constructor(host: Host, version: Version) {
+    const bindings = [...KvNames.byBinding(version).keys()].join()
+    this.#host = host
+    this.version = version
+    this.timeline = host.timeline
+    this.fetch = host.fetch
+    this.env = { SHOAL_SERVER: host.server, ...bindings && { [KvNames.bindingsVariable]: bindings }, ...version.env }
+  }
+
+  readonly log = (
+    level: LogLine["level"],
+    text: string,
+    callId = LogCapture.currentCall.getStore()?.head.callId
+  ): void => this.#host.record({ at: this.timeline.now(), function: this.version.name, callId, level, text })
+
+  start(): Promise<Handler.Handler> {
+    return this.#handler ??= this.#within("its start", Lifecycle.startupMs(this.version.options), () => this.#load())
+      .catch((cause: unknown) => {
+        this.#handler = undefined
+        throw new Error(`${this.version.name} failed to start: ${StackTraces.describe(cause)}`, { cause })
+      })
+  }
+
+  call(head: Omit<Executor.CallHead, "timeoutMs">, body: Uint8Array): MemoryCall {
+    const rules = Lifetime.rulesOf(this.version, false)
+    const onError = (message: string): void => this.log("error", message, head.callId)
+    const sent: MemoryCall = new MemoryCall({
+      world: this.timeline.world,
+      rules,
+      onError,
+      onEnd: () => this.#calls.delete(sent)
+    })
+    this.#calls.add(sent)
+
+    const { stream } = sent
+    const run = (handler: Handler.Handler): void => {
+      void sent.reply.then(this.timeline.hold("parts"))
+      const call = new Call(stream, { ...head, timeoutMs: rules.timeoutMs, hasBody: body.length > 0 })
+      stream.onCancel &&= AsyncResource.bind(stream.onCancel)
+      this.#followTasks(call)
+      Handler.start(handler, call)
+      if (body.length > 0) stream.onData?.(body)
+      stream.onEnd?.(new Uint8Array())
+    }
+    this.start().then(
+      (handler) => this.#enter(`the call ${head.callId}`, () => run(handler)),
+      ({ message }: Error) => stream.error("start-failed", message)
+    )
+    return sent
+  }
+
+  /** Fails the calls that are running, and then runs the finalizers. */
+  async stop(): Promise<void> {
+    for (const call of this.#calls) call.abort("crashed")
+    const graceMs = this.version.options?.graceMs ?? Lifecycle.defaults.worker.graceMs
+    try {
+      await this.#within(
+        `a finalizer of ${this.version.name}`,
+        graceMs,
+        () => Promise.all(this.#disposers.splice(0).map(async (dispose) => dispose()))
+      )
+    } finally {
+      for (const timer of this.timers) timer.close()
+    }
+  }
+
+  #followTasks({ context }: Call): void {
+    const original = context.waitUntil.bind(context)
+    context.waitUntil = (work) => {
+      const release = this.timeline.hold("parts")
+      Promise.resolve(work).then(release, release)
+      original(work)
+    }
+  }
+
+  #enter<A>(subject: string, job: () => A): A {
+    const begin = () => this.timeline.begin(() => this.log("warn", `${subject} ${stalled}`), job)
+    return LogCapture.currentCall.exit(() => Globals.run(this, () => FunctionScope.run(this.#scope, begin)))
+  }
+
+  #within<A>(subject: string, limitMs: number, job: () => Promise<A>): Promise<A> {
+    return this.#enter(subject, () => {
+      const { promise, reject, resolve } = Promise.withResolvers<A>()
+      const release = this.timeline.hold("parts")
+      const cancel = this.timeline.world.after(
+        limitMs,
+        () => reject(new StackTraces.UsageError(`${subject} did not finish within ${limitMs} ms`))
+      )
+      job().then(resolve, reject)
+      return promise.finally(cancel).finally(release)
+    })
+  }
+
+  async #load(): Promise<Handler.Handler> {
+    const { limits: { memoryMb }, load, name, secrets } = this.version
+    const missing = secrets.filter((variable) => this.env[variable] === undefined)
+    if (missing.length > 0) {
+      throw new StackTraces.UsageError(`pass the secret ${missing.join(", ")} in the option "env"`)
+    }
+
+    const env = { ...this.env }
+    const namespaces = [...KvNames.byBinding(this.version)]
+    Bindings.provide(
+      env,
+      Object.fromEntries(namespaces.map(([key, to]) => [key, this.#host.store.open(to, "function")]))
+    )
+    Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
+
+    const { module: loaded, path = devNull } = await load().finally(this.timeline.hold("transfers"))
+    // `Functions.serve` may have built its layer already, outside this instance.
+    const app: unknown = Object.getOwnPropertyDescriptor(Object(Object(loaded).default), App.source)?.value
+    const module: unknown = app === undefined ? loaded : { ...Object(loaded), default: app }
+
+    const about = { name, env, memoryMb, version: "test", bundlePath: path, nice: 0 }
+    const handler = await HandlerDetection.detect(module, about)
+    const scheduled = await HandlerDetection.detectScheduled(module)
+    if (scheduled !== undefined) return ScheduledHandler.route(scheduled, handler ?? ScheduledHandler.notFound, about)
+    if (handler === undefined) throw new HandlerDetection.NoHandler(await HandlerDetection.explain(module))
+    return handler
+  }
+
+  #makeServices(): Context.Context<never> {
+    const { skew, soon, world } = this.timeline
+    const sleep: Clock.Clock["sleep"] = (duration) =>
+      Effect.callback((resume) => {
+        const timer = new VirtualTimer(this, { delayMs: Duration.toMillis(duration) }, () => resume(Effect.void))
+        return Effect.sync(() => timer.close())
+      })
+    return this.#host.services.pipe(
+      Context.add(Clock.Clock, {
+        ...world.clock(skew),
+        sleep: (time) => Duration.toMillis(time) > 0 ? sleep(time) : Effect.yieldNow
+      }),
+      Context.add(Scheduler.Scheduler, new Scheduler.MixedScheduler("async", soon)),
+      Context.add(ConfigProvider.ConfigProvider, ConfigProvider.fromEnv({ env: this.env }))
+    )
+  }
+}

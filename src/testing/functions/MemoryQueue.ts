@@ -1,0 +1,144 @@
+/** Runs jobs in virtual time. `JobRules` and `JobPolicy` decide each outcome, as they do on a node.
+ *
+ * Invariants: M5 (the records, and the attempts in one advance, are bounded). */
+import * as Duration from "effect/Duration"
+import * as Triggers from "../../platform/functions/effect/Triggers.ts"
+import type * as JobLink from "../../platform/functions/protocol/JobLink.ts"
+import * as ScheduledCall from "../../platform/functions/protocol/ScheduledCall.ts"
+import * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
+import { isFinished } from "../../platform/jobs/store/Job.ts"
+import { retention } from "../../platform/jobs/store/StoreRules.ts"
+import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
+import type { Result } from "../../runtime/gateway/jobs/JobCall.ts"
+import * as JobRules from "../../runtime/gateway/jobs/JobRules.ts"
+import type { JobRecord } from "./Records.ts"
+import type { Timeline } from "./Timeline.ts"
+import type { Version } from "./Versions.ts"
+
+export interface Entry {
+  readonly version: Version
+  readonly request: JobLink.Request
+  /** The number of jobs before it that each enqueued the next without a delay. */
+  readonly depth: number
+  record: JobRecord
+  expiresAt: number
+}
+
+interface Lane {
+  readonly due: Set<Entry>
+  running: number
+}
+
+const maxRecords = 100_000
+const maxAttempts = 100_000
+const maxDepth = 1000
+
+export class MemoryQueue {
+  isClosed = false
+  readonly #timeline: Timeline
+  readonly #deliver: (entry: Entry) => Promise<Result>
+  readonly #entries = new Set<Entry>()
+  readonly #finished = new Set<Entry>()
+  readonly #byId = new Map<string, Entry>()
+  readonly #lanes = new Map<string, Lane>()
+  #started = { round: 0, attempts: 0 }
+
+  constructor(timeline: Timeline, deliver: (entry: Entry) => Promise<Result>) {
+    this.#timeline = timeline
+    this.#deliver = deliver
+  }
+
+  list(): Array<JobRecord> {
+    return Array.from(this.#entries, ({ record }) => record)
+  }
+
+  isPending(id: string): boolean {
+    return !isFinished(this.#byId.get(id)?.record.state ?? "dead")
+  }
+
+  offer(version: Version, id: string, request: JobLink.Request, delayMs = 0): void {
+    if ((this.#byId.get(id)?.expiresAt ?? -Infinity) > this.#timeline.now()) return
+    const { body, headers, url: path } = request
+    const parent = this.#byId.get(LogCapture.currentCall.getStore()?.head.callId ?? "")
+    const depth = delayMs === 0 && parent?.record.runAt === this.#timeline.now() ? parent.depth + 1 : 0
+    if (depth > maxDepth) return this.#giveUp(version, path, `${maxDepth} jobs in a row each enqueued the next at once`)
+    if (!this.#makeRoom()) return this.#giveUp(version, path, `${maxRecords} jobs are waiting`)
+
+    const record: JobRecord = {
+      id,
+      function: version.name,
+      name: path.startsWith(Triggers.jobPrefix) ? path.slice(Triggers.jobPrefix.length) : undefined,
+      schedule: headers.find(([name]) => name === ScheduledCall.cronHeader)?.[1],
+      path,
+      body: Buffer.from(body, "base64").toString(),
+      state: "waiting",
+      attempts: 0,
+      runAt: 0,
+      error: undefined
+    }
+    const entry = { version, request, depth, record, expiresAt: Infinity }
+    this.#entries.add(entry)
+    this.#byId.set(id, entry)
+    this.#schedule(entry, delayMs)
+  }
+
+  redeliver(id: string): void {
+    const entry = this.#byId.get(id)
+    if (entry === undefined) throw new Error(`there is no job with the ID ${id}`)
+    if (!this.#finished.delete(entry)) throw new Error(`the job ${id} has not finished: advance the time first`)
+    entry.expiresAt = Infinity
+    this.#schedule(entry, 0)
+  }
+
+  #makeRoom(): boolean {
+    if (this.#entries.size < maxRecords) return true
+    const [oldest] = this.#finished
+    if (oldest === undefined) return false
+    if (this.#byId.get(oldest.record.id) === oldest) this.#byId.delete(oldest.record.id)
+    return this.#finished.delete(oldest) && this.#entries.delete(oldest)
+  }
+
+  #giveUp({ name }: Version, path: string, sign: string): void {
+    this.#timeline.fail(`a job for ${name} at ${path} seems to enqueue itself forever: ${sign}`)
+  }
+
+  #schedule(entry: Entry, delayMs: number): void {
+    const lane = this.#lanes.get(entry.version.name) ?? { due: new Set(), running: 0 }
+    this.#lanes.set(entry.version.name, lane)
+    entry.record = { ...entry.record, state: "waiting", runAt: this.#timeline.now() + delayMs }
+    this.#timeline.world.after(delayMs, () => {
+      lane.due.add(entry)
+      this.#fill(lane)
+    })
+  }
+
+  #fill(lane: Lane): void {
+    const { round } = this.#timeline
+    if (this.#started.round !== round) this.#started = { round, attempts: 0 }
+    for (const entry of lane.due) {
+      if (this.isClosed || lane.running >= JobPolicy.concurrency(entry.version)) return
+      if (++this.#started.attempts > maxAttempts) {
+        this.#giveUp(entry.version, entry.record.path, `${maxAttempts} jobs ran in one advance of the time`)
+      }
+      lane.due.delete(entry)
+      void this.#attempt(lane, entry)
+    }
+  }
+
+  async #attempt(lane: Lane, entry: Entry): Promise<void> {
+    const { now, world } = this.#timeline
+    const attempt = { attempt: entry.record.attempts + 1, jitter: world.random() }
+    entry.record = { ...entry.record, state: "running", attempts: attempt.attempt }
+    lane.running++
+    const outcome = JobRules.toOutcome(entry.version, attempt, await this.#deliver(entry), now())
+    lane.running--
+    if (lane.due.size > 0) world.after(0, () => this.#fill(lane))
+
+    if ("message" in outcome) entry.record = { ...entry.record, error: outcome.message }
+    if (outcome._tag === "Retry" || outcome._tag === "Shed") return this.#schedule(entry, outcome.delayMs ?? 0)
+    const isDone = outcome._tag === "Done"
+    entry.record = { ...entry.record, state: isDone ? "succeeded" : "dead" }
+    entry.expiresAt = now() + Duration.toMillis(isDone ? retention.timeToLive : retention.failedTimeToLive)
+    this.#finished.add(entry)
+  }
+}

@@ -1,0 +1,134 @@
+/** The key-value store on a table in memory. `Draft` and `Listing` decide each result, as they do on a node. */
+import * as Binding from "../../platform/functions/kv/Binding.ts"
+import type * as Namespace from "../../platform/functions/kv/Namespace.ts"
+import * as Operations from "../../platform/functions/kv/Operations.ts"
+import * as KvLink from "../../platform/functions/protocol/KvLink.ts"
+import { Draft } from "../../platform/kv/database/Draft.ts"
+import * as Listing from "../../platform/kv/database/Listing.ts"
+import * as Rows from "../../platform/kv/database/Rows.ts"
+import { adjust, noTotals } from "../../platform/kv/database/Table.ts"
+import { Tally } from "../../platform/kv/database/Tally.ts"
+import * as Gate from "../../platform/kv/engine/Gate.ts"
+import type { Row, Totals } from "../../platform/kv/KvSchemas.ts"
+import * as Paths from "../../platform/kv/Paths.ts"
+import type { StoreFault } from "./Records.ts"
+import type { Timeline } from "./Timeline.ts"
+
+/** Rows leave it as they are found to have expired. */
+class MemoryTable {
+  totals: Totals = noTotals
+  readonly usage = new Tally()
+  readonly #rows = new Map<string, Row>()
+  /** The paths, in the order of their bytes. */
+  readonly #index: Array<Buffer> = []
+  readonly #now: () => number
+
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  get(path: string): Row | undefined {
+    const row = this.#rows.get(path)
+    if (row === undefined || Rows.isLive(row, this.#now())) return row
+    this.totals = adjust(this.totals, row, -1)
+    this.#rows.delete(path)
+    this.#index.splice(this.#find(path), 1)
+    return undefined
+  }
+
+  put(row: Row): void {
+    const old = this.#rows.get(row.path)
+    if (old === undefined) this.#index.splice(this.#find(row.path), 0, Buffer.from(row.path))
+    this.totals = adjust(old === undefined ? this.totals : adjust(this.totals, old, -1), row, 1)
+    this.#rows.set(row.path, row)
+  }
+
+  list(prefix: string, after: string, limit: number): Array<Row> {
+    const rows: Array<Row> = []
+    for (let at = Math.max(this.#find(prefix), this.#find(`${after}\0`)); rows.length < limit;) {
+      const path = this.#index[at]?.toString()
+      if (path?.startsWith(prefix) !== true) break
+      const row = this.get(path)
+      if (row === undefined) continue
+      rows.push(row)
+      at++
+    }
+    return rows
+  }
+
+  /** Returns the position of the first path that is not smaller. */
+  #find(path: string): number {
+    const bytes = Buffer.from(path)
+    let low = 0
+    for (let high = this.#index.length; low < high;) {
+      const middle = (low + high) >>> 1
+      if (bytes.compare(this.#index[middle] ?? bytes) > 0) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+}
+
+const conditions = { term: "test", maxBytes: KvLink.defaultStoreBytes, fullNode: undefined, blobs: [] }
+/** A loop of operations must not starve the event loop, or the test could not even time out. */
+const operationsPerTurn = 1000
+
+export class MemoryStore {
+  fault: StoreFault | undefined
+  isClosed = false
+  readonly #timeline: Timeline
+  readonly #table: MemoryTable
+  #sequence = 0
+  #operations = 0
+
+  constructor(timeline: Timeline) {
+    this.#timeline = timeline
+    this.#table = new MemoryTable(timeline.now)
+  }
+
+  open(namespace: string, user: "function" | "test"): Namespace.Binding {
+    return Binding.make(namespace, async (head, value) => {
+      if (++this.#operations % operationsPerTurn === 0) await new Promise<void>(this.#timeline.soon)
+      if (user === "test") return this.#apply(head, value)
+      // A real instance would have exited.
+      if (this.isClosed) return new Promise(() => {})
+
+      const fault = this.#takeFault(head)
+      if (fault === undefined) return this.#apply(head, value)
+      if (fault.applied === true) this.#apply(head, value)
+      return KvLink.failure(fault.code ?? "unavailable", "the test has made the store fail")
+    }, this.#timeline.now)
+  }
+
+  #takeFault(head: Operations.Head): StoreFault | undefined {
+    const { fault } = this
+    if (fault === undefined) return undefined
+    const { applied, code, only = applied || code === "full" ? "writes" : undefined, times = Infinity } = fault
+    if (times < 1 || only === (Operations.isRead(head) ? "writes" : "reads")) return undefined
+    return this.fault = { ...fault, times: times - 1 }
+  }
+
+  #apply(head: Operations.Head, value: Uint8Array): Operations.Result {
+    const table = this.#table
+    const now = this.#timeline.now()
+    if (head._tag === "List") return Listing.make(table, { now, step: KvLink.maxPageSize })(head)
+    if (head._tag === "Get") {
+      const result = Rows.toResult(table.get(Paths.of(head.namespace, head.key)), now)
+      return result._tag === "Found" ? { ...result, value: new Uint8Array(result.value) } : result
+    }
+
+    const draft = new Draft(table, this.#sequence, Gate.initial, { ...conditions, now })
+    const writes = [head._tag === "Put" ? { ...head, value } : head]
+    const results = draft.submit({
+      session: "test",
+      pass: Gate.initial.pass,
+      number: this.#sequence,
+      attempt: 1,
+      writes
+    })
+    const { rows, sequence } = draft.finish([])
+    for (const row of rows) table.put(row)
+    this.#sequence = sequence
+    return results?.[0] ?? KvLink.failure("unavailable", "the store is closed")
+  }
+}

@@ -1,0 +1,72 @@
+/** The data that a test passes to `TestFunctions`, and gets from it. */
+import type * as DateTime from "effect/DateTime"
+import type * as Duration from "effect/Duration"
+
+/** A function's code, with any fields of `function.json`, such as `kv`, `env`, `schedule`, `jobs` and `limits`. */
+export interface Definition {
+  /** The function's module or its default export. */
+  readonly handler: object
+  readonly [setting: string]: unknown
+}
+
+/** The functions to run: their definitions by name, or the path of a function or a project. */
+export type Source = Readonly<Record<string, Definition>> | string | URL
+
+/** The options of `layer` and `start`. */
+export interface Options {
+  /** Variables for every function, including the values of secrets. */
+  readonly env?: Readonly<Record<string, string>> | undefined
+  /** Replaces the code of functions that are loaded from a path. */
+  readonly handlers?: Readonly<Record<string, object>> | undefined
+  /** Loads a function's entry file. Pass `(url) => import(url)` to have your test runner compile it. */
+  readonly import?: ((url: string) => Promise<unknown>) | undefined
+  /** Receives the functions' requests to other servers. Default: the global `fetch`. */
+  readonly fetch?: ((request: Request) => Response | Promise<Response>) | undefined
+  /** The first virtual time. Default: that of `TestClock` for `layer`, and 2030-01-01T00:00:00Z for `start`. */
+  readonly now?: DateTime.DateTime.Input | undefined
+  /** How long, in real time, virtual time waits for a call that neither finishes nor sleeps. Default: 2 seconds. */
+  readonly patience?: Duration.Input | undefined
+  /** Determines the jitter of retries. Default: 1. */
+  readonly seed?: number | undefined
+  /** Stops printing the functions' warnings and errors. They are still recorded. */
+  readonly silent?: boolean | undefined
+}
+
+/** A job or a scheduled run. Times are in milliseconds since the Unix epoch. */
+export interface JobRecord {
+  readonly id: string
+  readonly function: string
+  /** The name of a `Job`. */
+  readonly name: string | undefined
+  /** The cron expression of a scheduled run. */
+  readonly schedule: string | undefined
+  readonly path: string
+  readonly body: string
+  readonly state: "waiting" | "running" | "succeeded" | "dead"
+  readonly attempts: number
+  /** When the next attempt is due, or the last one was. */
+  readonly runAt: number
+  /** Why an attempt last failed. */
+  readonly error: string | undefined
+}
+
+/** One entry of a function's log. */
+export interface LogLine {
+  readonly at: number
+  readonly function: string
+  readonly callId: string | undefined
+  readonly level: "debug" | "info" | "warn" | "error"
+  readonly text: string
+}
+
+/** How the store fails. The test's own operations are not affected. */
+export interface StoreFault {
+  /** Default: `unavailable`. */
+  readonly code?: "unavailable" | "overloaded" | "full" | undefined
+  /** The number of operations that fail. Default: all, until `restoreStore`. */
+  readonly times?: number | undefined
+  /** Default: both kinds, or only writes with `full` or `applied`. */
+  readonly only?: "reads" | "writes" | undefined
+  /** Whether a write takes effect although it fails, as it can with `unavailable`. */
+  readonly applied?: boolean | undefined
+}

@@ -1,0 +1,130 @@
+/** What the functions in `platform` must do, both under `TestFunctions` and on a node. */
+import { expect, it } from "@effect/vitest"
+import * as Path from "node:path"
+
+export const project = Path.join(import.meta.dirname, "platform")
+
+export interface Target {
+  readonly fetch: (path: string, init?: RequestInit) => Promise<Response>
+  readonly enqueue: (name: string, body: string) => Promise<string>
+  readonly job: (id: string) => Promise<object | undefined>
+  readonly logs: (callId: string) => Promise<ReadonlyArray<{ readonly level: string; readonly text: string }>>
+  readonly restart: (name: string) => Promise<unknown>
+  readonly sleep: (ms: number) => Promise<void>
+}
+
+export const rpc = (tag: string): string =>
+  `${JSON.stringify({ _tag: "Request", id: "1", tag, payload: null, headers: [] })}\n`
+
+export const suite = ({ enqueue, fetch, job, logs, restart, sleep }: Target): void => {
+  const json = async <A = string>(path: string, init?: RequestInit) => await (await fetch(path, init)).json() as A
+  const eventually = <A>(read: () => Promise<A>) => expect.poll(() => sleep(300).then(read), { interval: 1 })
+  const logged = ({ headers }: Response) => eventually(() => logs(headers.get("x-call-id") ?? ""))
+  const line = (level: string, text: RegExp) => ({ level, text: expect.stringMatching(text) })
+  const dead = (attempts: number, error: RegExp) => ({ state: "dead", attempts, error: expect.stringMatching(error) })
+  const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`
+
+  it("logs each defect once, with its stack, span and trace", async () => {
+    for (let round = 0; round < 2; round++) {
+      const response = await fetch("shop/die", { headers: { traceparent } })
+      expect([response.status, await response.text()]).toEqual([500, ""])
+      await logged(response).toMatchObject([line("error", /a{32}.*no mail server.*index\.ts:\d+.*sendMail/s)])
+    }
+    const thrown = await fetch("plain")
+    expect(await thrown.json()).toMatchObject({ reason: "handler-error" })
+    await logged(thrown).toMatchObject([line("error", /no such route/)])
+  })
+
+  it("keeps the level of a log entry", async () => {
+    await logged(await fetch("shop/log")).toMatchObject([line("warn", /stock is low/), line("error", /card declined/)])
+  })
+
+  it("continues a trace without a gap, and stops a loop of calls", async () => {
+    expect(await json("shop/nested", { headers: { traceparent } })).toBe(traceparent)
+    expect(await json("plain/loop")).toMatchObject({ reason: "loop" })
+  })
+
+  it("retries a failed job, until its last attempt", async () => {
+    const recovers = await json("shop/flaky/2")
+    const fails = await json("shop/flaky/3")
+    await eventually(() => job(recovers)).toMatchObject({ state: "succeeded", attempts: 3 })
+    await eventually(() => job(fails)).toMatchObject(dead(3, /the job flaky failed with RangeError/))
+    await eventually(() => logs(fails)).toContainEqual(expect.objectContaining(line("error", /not yet/)))
+    expect([await json(`shop/count/${recovers}`), await json(`shop/count/${fails}`)]).toEqual([7, null])
+  })
+
+  it("says why a job cannot run", async () => {
+    const old = await json("shop/old")
+    const unknown = await json("shop/unknown")
+    await eventually(() => job(old)).toMatchObject(dead(1, /does not match its schema.*"at"/))
+    await eventually(() => job(unknown)).toMatchObject(dead(3, /has no handler/))
+  })
+
+  it("does not let a visitor run a job's handler", async () => {
+    const init = { method: "POST", body: "{}", headers: { "x-shoal-attempt": "1" } }
+    expect((await fetch("shop/.shoal/jobs/flaky", init)).status).toBe(404)
+  })
+
+  it("queues one job for an idempotency key, and does not retry a 4xx status", async () => {
+    const [first, second] = await json<[string, string]>("plain/twice")
+    expect(second).toBe(first)
+    await eventually(() => job(first)).toMatchObject(dead(1, /410, which is not retried$/))
+  })
+
+  it("runs a schedule", () => eventually(() => json("shop/count/ran")).toBe(1))
+
+  it("responds to RPCs with status 200, and logs only defects", async () => {
+    const call = (tag: string) => fetch("rpc", { method: "POST", body: rpc(tag) })
+    const [id, failed, died] = await Promise.all([call("Id"), call("Fail"), call("Die")])
+    expect([failed.status, died.status, died.headers.get("x-shoal-failure")]).toEqual([200, 200, null])
+    expect(await id.json()).toMatchObject({ exit: { value: id.headers.get("x-call-id") } })
+    await logged(died).toMatchObject([line("error", /no mail server/)])
+    await logged(failed).toEqual([])
+  })
+
+  it("judges an RPC job by its outcome", async () => {
+    const bodies = [rpc("Id"), rpc("Fail"), rpc("Die"), rpc("Absent"), `{"to":"x"}`]
+    const ids = await Promise.all(bodies.map((body) => enqueue("rpc", body)))
+    await eventually(() => Promise.all(ids.map(job))).toMatchObject([
+      { state: "succeeded" },
+      { state: "succeeded" },
+      dead(2, /defect/),
+      dead(2, /defect/),
+      dead(1, /no RPC request/)
+    ])
+  })
+
+  it("has typed errors, which quote no value", async () => {
+    const errors = await json("shop/errors")
+    expect(errors).toMatchObject([{ reason: "not-found" }, { reason: "bad-request" }, { code: "unbound" }, {
+      code: "schema"
+    }])
+    expect(JSON.stringify(errors)).not.toContain("hunter2")
+  })
+
+  it("applies every concurrent update", async () => {
+    expect(await Promise.all([json("shop/contend"), json("shop/contend")])).toEqual([300, 300])
+    expect(await json("shop/count/hot")).toBe(1200)
+  })
+
+  it("reads, keeps and renews the lifetime of a value of any size", async () => {
+    const expected = [[4e9, "m"], "condition-failed", [5e9, "m", true], null, null]
+    expect(await json("plain/lifetimes")).toEqual([expected, expected])
+    await json("plain/brief")
+    await sleep(250)
+    expect(await json("plain/brief")).toBe(1)
+  })
+
+  it("lists keys in pages", async () => {
+    expect(await json("plain/list")).toMatchObject([[{ name: "l/a" }, { name: "l/\uffff" }], {
+      keys: [{ name: "l/😀" }],
+      list_complete: true
+    }])
+  })
+
+  it("runs finalizers, which can use the store", async () => {
+    const before = Number(await json("shop/count/closed"))
+    await restart("shop")
+    await eventually(async () => Number(await json("shop/count/closed"))).toBeGreaterThan(before)
+  })
+}

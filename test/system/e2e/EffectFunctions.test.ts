@@ -1,0 +1,64 @@
+/** Runs the conformance suite of `TestFunctions` on a real node. */
+import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
+import * as Path from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Platform from "../../conformance/Platform.ts"
+import * as Site from "./Site.ts"
+
+describe.each([["alone", []], ["in a group", ["--group=g"]]])("functions on a node, %s", (_, flags) => {
+  let site: Site.Site
+  const node = () => site.cluster.node("n1")
+  const names = ["shop", "rpc", "plain"]
+  beforeAll(async () => {
+    site = await Site.start(1, { args: ["--isolation=required"] })
+    await site.run("deploy", ...names.map((name) => Path.join(Platform.project, name)), ...flags)
+  })
+  afterAll(() => site?.cluster.stop())
+
+  Platform.suite({
+    sleep,
+    fetch: (path, init) => fetch(`${node().http}/function/${path}`, init),
+    enqueue: async (name, body) =>
+      JSON.parse((await node().call(`/async-function/${name}`, { method: "POST", body })).body).callId,
+    job: (id) => node().json(`/system/jobs/${id}`),
+    logs: async (callId) =>
+      (await node().call(`/system/logs?call=${callId}`)).body.split("\n").filter(Boolean).map((line) =>
+        JSON.parse(line)
+      )
+        .filter((line) => line.callId === callId).map(({ fields, level, text }) => ({
+          level,
+          text: fields?.cause ?? text
+        })),
+    restart: (name) => site.run("restart", name)
+  })
+
+  it("counts an RPC defect as an error, and a declared failure as none", async () => {
+    const read = async (metric: string) =>
+      Number(
+        new RegExp(`^shoal_function_${metric}_total{function="rpc"} (\\d+)`, "m").exec(
+          (await node().call("/metrics")).body
+        )?.[1]
+      )
+    const before = await read("errors")
+    for (const tag of ["Fail", "Die", "Die"]) {
+      await node().call("/function/rpc", { method: "POST", body: Platform.rpc(tag) })
+    }
+    await expect.poll(() => read("errors")).toBe(before + 2)
+    expect(node().stderr).not.toMatch(/out of its group/)
+  })
+
+  it("names a finalizer that hangs, and still stops", async () => {
+    const code = `export const handler = () => new Response(), dispose = () => new Promise(() => {})`
+    await site.deploy(
+      "hangs",
+      { "index.js": code },
+      "--shutdown-grace=4s",
+      ...flags.length > 0 ? flags : ["--runtime=process"]
+    )
+    await node().call("/function/hangs")
+    const stopping = node()
+    stopping.kill("SIGTERM")
+    await expect.poll(() => stopping.exit).toBe(0)
+    expect(stopping.stderr).toContain("a finalizer is still running")
+  })
+})
