@@ -26,7 +26,7 @@ export type { Definition, JobRecord, LogLine, Options, Source, StoreFault } from
 /** A function's settings are invalid, or its code failed to load or start. Nothing is left running. */
 export class StartError extends Schema.TaggedError<StartError>()("StartError", {
   message: Schema.String,
-  cause: Schema.Unknown
+  cause: Schema.Defect()
 }) {}
 
 /** The functions of one test. */

@@ -160,6 +160,17 @@ const decorators: Plugin = {
   }
 }
 
+const wideCharacter = /[\u0100-\uffff]/g
+
+/** V8 keeps a bundle's source, at two bytes per character if even one is outside Latin-1. Effect's comments have a few. */
+const narrowComments: Plugin = {
+  name: "shoal-narrow-comments",
+  transform: {
+    filter: { id: /[\\/]node_modules[\\/]effect[\\/]dist[\\/].*\.js$/, code: /[^\t-\xff]/ },
+    handler: (source) => ({ code: source.replace(/^ +\* .*/gm, (line) => line.replace(wideCharacter, "-")), map: null })
+  }
+}
+
 const modulesOf = ({ modules }: OutputChunk): WorkerBundle["modules"] =>
   new Map(
     Object.entries(modules).filter(([id]) => Path.isAbsolute(id)).map((
@@ -192,6 +203,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       generated !== undefined && generatedModules(generated),
       externals(entry, external, unbundled),
       decorators,
+      narrowComments,
       AssetLoader.plugin,
       keepsLocations === true && locations(entry)
     ],

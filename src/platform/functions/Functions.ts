@@ -105,7 +105,7 @@ export const layerScheduled = <X, E, R>(
 
 /** Runs an effect in the background, and keeps the instance alive for it for up to one call timeout. A failure is logged.
  * For work that must survive a restart, use `Job`. */
-export const waitUntil = Effect.fnUntraced(function*<A, E, R>(
+export const waitUntil = /* @__PURE__ */ Effect.fnUntraced(function*<A, E, R>(
   work: Effect.Effect<A, E, R>
 ): Effect.fn.Return<void, never, Call | Exclude<R, Scope.Scope>> {
   const call = yield* Call
@@ -181,7 +181,7 @@ export const client: {
   return made as Effect.Effect<never>
 }
 
-const groupClient = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
+const groupClient = /* @__PURE__ */ Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   group: RpcGroup.RpcGroup<Rpcs>,
   http: HttpClient.HttpClient
 ) {
@@ -189,18 +189,22 @@ const groupClient = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   return yield* Effect.provideService(RpcClient.make(group), RpcClient.Protocol, protocol)
 })
 
-const httpClient = Effect.fnUntraced(function*(name: string, { server, transformClient }: ClientOptions) {
-  const given = yield* Effect.serviceOption(HttpClient.HttpClient)
-  const plain = Option.isSome(given) ? given.value : yield* Effect.provide(HttpClient.HttpClient, FetchHttpClient.layer)
-  const address = server ?? (yield* Effect.catch(Config.NonEmptyString("SHOAL_SERVER"), () => DefaultServer))
-  const client = plain.pipe(
-    HttpClient.mapRequest(HttpClientRequest.prependUrl(`${address.replace(/\/$/, "")}/function/${name}`)),
-    HttpClient.transformResponse(Effect.flatMap(rejectPlatformError))
-  )
-  return transformClient === undefined ? client : transformClient(client)
-})
+const httpClient = /* @__PURE__ */ Effect.fnUntraced(
+  function*(name: string, { server, transformClient }: ClientOptions) {
+    const given = yield* Effect.serviceOption(HttpClient.HttpClient)
+    const plain = Option.isSome(given)
+      ? given.value
+      : yield* Effect.provide(HttpClient.HttpClient, FetchHttpClient.layer)
+    const address = server ?? (yield* Effect.catch(Config.NonEmptyString("SHOAL_SERVER"), () => DefaultServer))
+    const client = plain.pipe(
+      HttpClient.mapRequest(HttpClientRequest.prependUrl(`${address.replace(/\/$/, "")}/function/${name}`)),
+      HttpClient.transformResponse(Effect.flatMap(rejectPlatformError))
+    )
+    return transformClient === undefined ? client : transformClient(client)
+  }
+)
 
-const PlatformError = Schema.Struct({
+const PlatformError = /* @__PURE__ */ Schema.Struct({
   component: Schema.String,
   reason: Schema.String,
   callId: Schema.String,

@@ -125,22 +125,52 @@ example("passes the path and the call ID", { "call.ts": guide("writing", "contex
 })
 
 example("serves an Effect HttpApi to its typed client", {
-  "orders.ts": guide("writing", "Functions.serve"),
+  "reminders.ts": guide("effect", "Functions.run"),
   "client.ts": `import { Effect } from "effect"
     import { Functions } from "shoal"
-    import { OrdersApi } from "./orders.ts"
+    import { Api } from "./reminders.ts"
     export default () => Effect.runPromise(Effect.scoped(Effect.gen(function*() {
-      ${guide("writing", "Functions.client")}
-      return new Response(order)
+      ${guide("effect", "Functions.client")}
+      return Response.json(inbox)
     })))`
 }, async ({ deploy }) => {
-  await deploy("shoal deploy orders.ts; shoal deploy client.ts", withEffect, withEffect)
-  expect(await get("orders/7")).toBe(`"order 7"`)
-  expect(await get("client")).toBe("order 7")
+  await deploy("shoal deploy reminders.ts --kv DATA; shoal deploy client.ts", withEffect, withEffect)
+  const init = { method: "POST", headers: { "content-type": "application/json" }, body: `{"user":"ada","text":"Tea"}` }
+  await site.run("jobs", "retry", JSON.parse((await site.cluster.node("n1").call("/function/reminders", init)).body))
+  await expect.poll(() => get("client")).toBe(`["Tea"]`)
+})
+
+example(
+  "runs an Effect schedule",
+  { "tick.ts": blockOf("docs/api/Functions.md", "Functions.run(") },
+  async ({ deploy }) => {
+    await deploy("shoal deploy tick.ts --schedule @yearly", withEffect)
+    await site.run("schedules", "run", "tick")
+    await site.expectLogged("tick", "): tick")
+  }
+)
+
+example("uploads only the key-value client of Shoal", {
+  "package.json": `{ "devDependencies": { "shoal": "*" }, "scripts": { "start": "node server.js" } }`,
+  "server.js": `const stats = require("shoal/kv").Kv.open("STATS")
+    require("node:http").createServer(async (req, res) => res.end(await stats.update("a", () => "b"))).listen(process.env.PORT)`
+}, async ({ deploy }) => {
+  await deploy("shoal deploy . --name small --kv STATS", { runtime: "process", maxKb: 100 })
+  expect(await get("small")).toBe("b")
+})
+
+it("passes the tests of the examples and of the project template", async () => {
+  for (const name of ["donations", "sessions"]) {
+    Fs.cpSync(Path.join(root, "examples", name), Path.join(project.folder, "tested", name), { recursive: true })
+  }
+  const script = `cd tested/sessions; echo '{"type":"module"}' >package.json
+    npm install --prefer-offline --no-audit --ignore-scripts express@5.3.0 express-session@1.18.2
+    cd ..; shoal init shop --template project; shoal types shop --check; node --test --test-reporter=tap`
+  expect(await project.run("sh", ["-ec", script])).toContain("# pass 5")
 })
 
 example("serves an Effect RpcGroup", {
-  "rpc.ts": blockOf("docs/api/Functions.md", "export default")
+  "rpc.ts": blockOf("docs/api/Functions.md", "Functions.serve(")
 }, async ({ deploy }) => {
   await deploy("shoal deploy rpc.ts", withEffect)
   const request = { _tag: "Request", id: "1", tag: "Count", payload: null, headers: [] }

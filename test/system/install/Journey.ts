@@ -30,7 +30,7 @@ const storedKeys = "empty,large,nul\0key"
 
 const files = {
   "visits.js": blockOf("README.md", "// visits.js"),
-  "orders.ts": blockOf("docs/functions/writing.md", "Functions.serve"),
+  "reminders.ts": blockOf("docs/functions/effect.md", "Functions.run"),
   "visit-log.js": blockOf("docs/functions/data.md", "--volume data"),
   "store.js": store,
   "job.js": `export default async (request) => {
@@ -56,8 +56,8 @@ const useCluster = async (cluster: LocalCluster, shoal: Shoal): Promise<void> =>
   })
 
   await test("the same group serves the manual's Effect function", async () => {
-    await shoal("deploy", "orders.ts", "--group=shop")
-    await expectEverywhere("orders/7", () => `"order 7"`)
+    await shoal("deploy", "reminders.ts", "--kv=DATA", "--group=shop")
+    await expectEverywhere("reminders/ada", () => "[]")
     for (const node of cluster.nodes) Assert.doesNotMatch(node.stderr, /out of its group/)
   })
 

@@ -24,7 +24,7 @@ type Response = HttpServerResponse.HttpServerResponse
 const maxKeptLength = 2 * 1024 * 1024
 const died = "a procedure failed with a defect; see its logs"
 
-const parse = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Struct({
+const parse = /* @__PURE__ */ Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Struct({
   _tag: Schema.String,
   exit: Schema.optional(Schema.Struct({ cause: Schema.optional(Schema.Array(Schema.Struct({ _tag: Schema.String }))) }))
 })))
@@ -35,10 +35,13 @@ const isDefect = (line: string): boolean =>
     ({ _tag, exit }) => _tag === "Defect" || exit?.cause?.some((_) => _._tag !== "Fail") === true
   )
 
-const hasDied = Effect.map(Reporting.CurrentCall, (call) => call !== undefined && call.reported.size > 0)
+const hasDied = /* @__PURE__ */ Effect.map(
+  Reporting.CurrentCall,
+  (call) => call !== undefined && call.reported.size > 0
+)
 
 /** Waits for the whole response, since a job's status must show its outcome. */
-const judge = Effect.fnUntraced(function*(request: HttpServerRequest, response: Response) {
+const judge = /* @__PURE__ */ Effect.fnUntraced(function*(request: HttpServerRequest, response: Response) {
   let kept = ""
   let defect: string | undefined
   const { stream } = HttpServerResponse.toClientResponse(response)
@@ -58,7 +61,7 @@ const judge = Effect.fnUntraced(function*(request: HttpServerRequest, response: 
   }
   if (yield* hasDied) return Triggers.failure(500, died)
   if (defect !== undefined) {
-    return yield* Effect.as(Effect.logError("an RPC request failed:", defect), Triggers.failure(500, died))
+    return yield* Effect.as(Effect.logError(`an RPC request failed: ${defect}`), Triggers.failure(500, died))
   }
   return HttpServerResponse.text(kept, { contentType: response.headers["content-type"] })
 }, Effect.orDie)
@@ -73,7 +76,13 @@ const withReporter = <R>(rpcs: Iterable<Rpc.Any>, context: Context.Context<R>): 
   return Context.makeUnsafe(services)
 }
 
-export const layer = <Rpcs extends Rpc.Any>(group: RpcGroup.RpcGroup<Rpcs>) =>
+export const layer = <Rpcs extends Rpc.Any>(
+  group: RpcGroup.RpcGroup<Rpcs>
+): Layer.Layer<
+  never,
+  never,
+  HttpRouter.HttpRouter | Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>
+> =>
   HttpRouter.use(Effect.fnUntraced(function*(router) {
     const server = yield* Effect.provideContext(
       RpcServer.toHttpEffect(group, { disableFatalDefects: true }),

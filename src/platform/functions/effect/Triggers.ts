@@ -18,7 +18,7 @@ type Response = HttpServerResponse.HttpServerResponse
 /** Holds the handlers of a function's jobs and schedules. `Functions.run` provides it. */
 export class Triggers extends Context.Service<
   Triggers,
-  Map<string, (request: HttpServerRequest) => Effect.Effect<Response>>
+  Map<string, (request: HttpServerRequest) => Effect.Effect<HttpServerResponse.HttpServerResponse>>
 >()("shoal/functions/Triggers") {}
 
 /** The requirements of a layer whose handler needs `R`. Each attempt has its own `Call` and scope. */

@@ -39,7 +39,7 @@ export const withController = (
 
 /** Patches `clone` so that aborting a request also aborts its clones. Node.js does this only for requests created
  * with a `signal`. */
-export const install = (prototype = Request.prototype): void => {
+export const install = (prototype: Request = Request.prototype): void => {
   const clone: (this: Request) => Request = Reflect.get(prototype, "clone")
   prototype.clone = function(this: Request): Request {
     const { signal } = this
