@@ -32,6 +32,7 @@ import { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Cleanup from "./Cleanup.ts"
 import * as Delivery from "./Delivery.ts"
 import * as Durability from "./Durability.ts"
 import * as Erasure from "./Erasure.ts"
@@ -130,8 +131,22 @@ export class Catalog extends Context.Service<Catalog, {
   readonly erase: (
     target: { readonly name: string; readonly version: string }
   ) => Effect.Effect<string, NotFound | NotErased | FeatureUnavailable | Invalid | NotDurable | NoMaster>
+  /** Removes an alias. Requires feature level 7.
+   * @internal */
+  readonly removeAlias: (
+    target: { readonly name: Manifest.FunctionName; readonly alias: string }
+  ) => Effect.Effect<void, NotFound | NotErased | Invalid | NotDurable | NoMaster>
+  /** Returns the manifest that a deploy would write, given only the bundle's digest and size.
+   * @internal */
+  readonly identify: (
+    deployment: Omit<Deployment, "bundle">,
+    code: Pick<Manifest.Manifest, "bundle" | "size">
+  ) => Effect.Effect<Manifest.Manifest, Invalid>
   /** Returns the local record of a function, unless it is unknown or removed. */
   readonly describe: (name: string) => Effect.Effect<Option.Option<CatalogState.FunctionRecord>>
+  /** Whether the local catalog has recorded the removal of a function.
+   * @internal */
+  readonly isRemoved: (name: string) => boolean
   /** Lists all callable functions, sorted by name. */
   readonly list: Effect.Effect<ReadonlyArray<CatalogState.FunctionRecord>>
   /** Streams all callable functions in batches, followed by each change.
@@ -389,16 +404,24 @@ const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"],
   return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field
 })
 
+const resolveInput = Effect.fnUntraced(function*(
+  node: CatalogNode["Service"],
+  { alias = Manifest.live, env = {}, limits, name, options: given }: Omit<Deployment, "bundle">
+) {
+  const settings = { limits: yield* resolveLimits(node, limits), ...yield* resolveOptions(node, given) }
+  return yield* decodeInput({ name, alias, env, ...settings }).pipe(
+    Effect.mapError((error) => new Invalid({ detail: error.message }))
+  )
+})
+
 const stage = Effect.fnUntraced(function*(
   node: CatalogNode["Service"],
   cluster: ClusterManager["Service"],
-  { alias = Manifest.live, bundle, env = {}, limits, name, options: given }: Deployment
+  { bundle, ...deployment }: Deployment
 ) {
   const self = (yield* node.peers.view).self
-  const settings = { limits: yield* resolveLimits(node, limits), ...yield* resolveOptions(node, given) }
-  const input = yield* decodeInput({ name, alias, env, ...settings }).pipe(
-    Effect.mapError((error) => new Invalid({ detail: error.message }))
-  )
+  const { name } = deployment
+  const input = yield* resolveInput(node, deployment)
   if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {
     return yield* new Invalid({
       detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes (got ${bundle.length})`
@@ -465,16 +488,28 @@ const erase = Effect.fn("Catalog.erase")(function*(
   ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
 })
 
-const make = Effect.gen(function*() {
-  const node = yield* CatalogNode
-  const manager = yield* ClusterManager
-  const cluster = Durability.observe(node, manager)
-  const { bundles, assets, recordStore } = node
+const removeAlias = (
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"]
+): Catalog["Service"]["removeAlias"] =>
+  Effect.fnUntraced(function*(target) {
+    const { self } = yield* node.peers.view
+    yield* cluster.masterCall(
+      ({ id, reign: { epoch } }) =>
+        id === self ? Erasure.removeAlias(node, target) : Effect.andThen(
+          node.peers.call({ id, within: masterTimeout }, (client) => client.CatalogRemoveAlias({ ...target, epoch })),
+          ensureVisible(node, id, target.name, (record) => CatalogState.current(record, target.alias) === undefined)
+        ),
+      { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
+    ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
+  })
+
+const makeResolver = Effect.fnUntraced(function*(node: CatalogNode["Service"]) {
   const lookups = yield* Cache.makeWith((name: string) => queryPeers(node, name), {
     capacity: 4096,
     timeToLive: (exit) => Exit.isSuccess(exit) ? negativeCacheTtl : 0
   })
-  const resolve = Effect.fnUntraced(function*(name: string, reference: string | undefined) {
+  return Effect.fnUntraced(function*(name: string, reference: string | undefined) {
     const parsed = Aliases.parse(reference)
     if (parsed === undefined || !isName(name)) return yield* new NotFound({ name, unavailable: false })
     const known = resolveLocal(node, name, parsed)
@@ -482,10 +517,17 @@ const make = Effect.gen(function*() {
     const answers = yield* Cache.get(lookups, name)
     const found = resolveLocal(node, name, parsed)
     if (Option.isSome(found)) return found.value
-    const isSure = node.sync.isCompared() || isOwnWrite(recordStore.get(name), yield* node.peers.view)
+    const isSure = node.sync.isCompared() || isOwnWrite(node.recordStore.get(name), yield* node.peers.view)
     const unavailable = !isSure || (answers.asked > 0 && answers.answered === 0)
     return yield* new NotFound({ name, unavailable })
   })
+})
+
+const make = Effect.gen(function*() {
+  const node = yield* CatalogNode
+  const manager = yield* ClusterManager
+  const cluster = Durability.observe(node, manager)
+  const { bundles, assets, recordStore } = node
   return Catalog.of({
     deploy: (deployment) =>
       Effect.withSpan(
@@ -516,6 +558,13 @@ const make = Effect.gen(function*() {
     remove: (name) =>
       Effect.withSpan(remove(node, cluster, name), "Catalog.remove", { attributes: { function: name } }),
     erase: (target) => erase(node, cluster, target),
+    removeAlias: removeAlias(node, cluster),
+    identify: (deployment, code) =>
+      Effect.flatMap(
+        resolveInput(node, deployment),
+        ({ alias: _, ...input }) => node.writer.manifest({ ...input, ...code })
+      ),
+    isRemoved: (name) => Cleanup.isRemoved(recordStore, name),
     describe: (name) =>
       Effect.sync(() => Option.filter(Option.fromUndefinedOr(recordStore.get(name)), CatalogState.isVisible)),
     list: Effect.suspend(() => Batching.sortByName(CatalogState.visibleIn(recordStore.state))),
@@ -524,7 +573,7 @@ const make = Effect.gen(function*() {
     count: Effect.sync(() => recordStore.state.visible),
     warm: queryRoutingTable(node, (client) => Stream.runCollect(client.CatalogWarm()), listLocalWarm(cluster)),
     routes: queryRoutingTable(node, (client) => client.CatalogRoutes(), cluster.routes),
-    resolve,
+    resolve: yield* makeResolver(node),
     bundlePath: (digest, directory) =>
       directory !== undefined ? assets.openDirectory(digest, directory) : bundles.ensure(digest).pipe(
         Effect.andThen(assets.open(digest)),

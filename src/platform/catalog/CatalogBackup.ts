@@ -188,7 +188,10 @@ export const commit = Effect.fnUntraced(function*(node: Node, options: RestoreOp
       result.outcome = outcome
       if (write === undefined) return yield* new Skipped()
       const change = Snapshot.toChange(write, existing, nextStamp)
-      if (Object.keys({ ...existing?.aliases, ...change.aliases }).length > CatalogState.maxAliases) {
+      if (
+        Object.keys({ ...existing && CatalogState.targets(existing), ...change.aliases }).length >
+          CatalogState.maxAliases
+      ) {
         return yield* new Invalid({
           detail: `after the restore, ${name} would have more than ${CatalogState.maxAliases} aliases`
         })

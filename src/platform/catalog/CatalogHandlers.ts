@@ -177,6 +177,8 @@ const layerOf = Effect.gen(function*() {
     CatalogDeploy: ({ epoch, ...options }) => Effect.andThen(checkMaster(cluster, epoch), writer.deploy(options)),
     CatalogRemove: ({ epoch, name }) => Effect.andThen(checkMaster(cluster, epoch), writer.remove(name)),
     CatalogErase: ({ epoch, ...target }) => Effect.andThen(checkMaster(cluster, epoch), Erasure.erase(node, target)),
+    CatalogRemoveAlias: ({ epoch, ...target }) =>
+      Effect.andThen(checkMaster(cluster, epoch), Erasure.removeAlias(node, target)),
     CatalogRestore: ({ epoch, ...options }) =>
       Effect.andThen(checkMaster(cluster, epoch), CatalogBackup.commit(node, options)),
     CatalogPut: ({ epoch, ...put }) => Effect.andThen(checkMaster(cluster, epoch), writer.put(put)),

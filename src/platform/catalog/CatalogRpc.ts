@@ -139,6 +139,11 @@ export class CatalogRpc extends RpcGroup.make(
     success: Schema.String,
     error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid, FeatureUnavailable])
   }),
+  /** Asks the master to remove an alias. Requires feature level 7. */
+  Rpc.make("CatalogRemoveAlias", {
+    payload: { name: Manifest.FunctionName, alias: Manifest.Alias, ...epochField },
+    error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid])
+  }),
   /** Asks the master to restore a function from a backup. `holder` names a node that has the function's bundles.
    * Since 0.3.0. */
   Rpc.make("CatalogRestore", {

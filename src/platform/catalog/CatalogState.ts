@@ -66,6 +66,8 @@ const keptAborted = 64
 /** The number of recent removals to remember. All nodes forget older removals in the same order. */
 export const keptRemoved = 10_000
 export const maxAliases = 32
+/** A removed alias stays in the record, so that a stale node cannot bring it back. */
+export const maxAliasNames = 1024
 
 const stampKey = (stamp: Stamp.Stamp): string => JSON.stringify([stamp.epoch, stamp.sequence, stamp.master])
 
@@ -439,10 +441,15 @@ const keptOf = (self: CatalogState, id: string): StoredRecord | undefined => sel
 /** Looks up a record by ID. A function's ID is its name. */
 export const get = (self: CatalogState, id: string): CatalogRecord | undefined => keptOf(self, id)?.record
 
+const bundlesOf = ({ kinds }: CatalogState, record: CatalogRecord): ReadonlyArray<string> => {
+  if (record.value !== undefined) return kinds.get(record.kind ?? "")?.bundlesOf?.(record.value.text) ?? []
+  return isVisible(record) ? record.versions.map(({ manifest }) => manifest.bundle) : []
+}
+
 /** Adjusts the reference counts of a record's bundles. */
-const count = (self: CatalogState, record: FunctionRecord | undefined, by: 1 | -1): void => {
-  if (record === undefined || !isVisible(record)) return
-  for (const { manifest: { bundle } } of record.versions) {
+const count = (self: CatalogState, record: CatalogRecord | undefined, by: 1 | -1): void => {
+  if (record === undefined) return
+  for (const bundle of bundlesOf(self, record)) {
     const uses = (self.needed.get(bundle) ?? 0) + by
     if (uses === 0) self.needed.delete(bundle)
     else self.needed.set(bundle, uses)
@@ -540,8 +547,10 @@ export function* names(self: CatalogState): Generator<string, undefined> {
 /** Returns a live view of the bundle reference counts. */
 export const bundles = (self: CatalogState): ReadonlyMap<string, number> => self.needed
 
-export const liveManifest = (state: CatalogState, name: string): Manifest.Manifest | undefined => {
-  const record = get(state, name)
+export const liveManifest = (state: CatalogState, name: string): Manifest.Manifest | undefined =>
+  liveOf(get(state, name))
+
+export const liveOf = (record: FunctionRecord | undefined): Manifest.Manifest | undefined => {
   const version = record && current(record, Manifest.live)?.version
   return record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
 }

@@ -311,6 +311,21 @@ const checkCapacity = ({ recordStore }: Dependencies, name: string): Effect.Effe
     )
 }
 
+const checkAliases = (record: CatalogState.FunctionRecord, alias: string): Effect.Effect<void, Invalid> => {
+  const { maxAliases, maxAliasNames } = CatalogState
+  const reject = (limit: string) =>
+    Effect.fail(new Invalid({ detail: `${record.name} has reached its limit of ${limit}` }))
+  const inUse = Object.keys(CatalogState.targets(record))
+  if (!inUse.includes(alias) && inUse.length >= maxAliases) {
+    return reject(`${maxAliases} aliases: reuse an existing one, or run \`shoal remove ${record.name}:ALIAS\``)
+  }
+
+  const isKnown = Object.hasOwn(record.aliases, alias) || alias === Manifest.live || alias === Aliases.rollout
+  return isKnown || Object.keys(record.aliases).length < maxAliasNames
+    ? Effect.void
+    : reject(`${maxAliasNames} alias names, including removed ones: reuse a name`)
+}
+
 const manifestOf = Effect.fnUntraced(function*({ digests, recordStore }: Dependencies, draft: Manifest.Draft) {
   const version = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
   const record = recordStore.get(draft.name)
@@ -328,13 +343,8 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   if (options.over !== undefined && (last === undefined || !Stamp.isSameWrite(last, options.over))) {
     return yield* new Invalid({ detail: `${draft.name}:${alias} was moved to another version by a concurrent write` })
   }
-  const aliases = Object.keys(before.aliases)
-  if (!aliases.includes(alias) && aliases.length >= CatalogState.maxAliases) {
-    return yield* new Invalid({
-      detail: `${draft.name} has reached its limit of ${CatalogState.maxAliases} aliases: reuse an existing one`
-    })
-  }
-  const { self } = yield* parts.peers.view
+  yield* checkAliases(before, alias)
+  const { members, self } = yield* parts.peers.view
   const kept = yield* Effect.result(bundles.ensure(draft.bundle, holder))
   // Aborting a rollout only moves an alias, so it must succeed even if the canary's bundle is unavailable.
   const isAliasOnly = Result.isFailure(kept) && alias === Aliases.rollout && asOf !== undefined
@@ -345,7 +355,15 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   const manifest: Manifest.Manifest = yield* manifestOf(parts, draft)
   const at = yield* Clock.currentTimeMillis
   const stamp = yield* freshStamp(parts, reign)
-  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf, by, isDeploy })
+  const mayBePartitioned = members.some(({ meta, status }) =>
+    meta !== undefined && status !== "alive" && status !== "left"
+  )
+  const isRedundant = isDeploy === true && alias === Manifest.live &&
+    Changes.isRedundant(before, { version: manifest.version, mayBePartitioned })
+  // The version is written in any case, so that the deploy proves that it has enough copies.
+  const change = isRedundant
+    ? { ...CatalogState.empty(draft.name), versions: [{ stamp, manifest }] }
+    : Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf, by, isDeploy })
   const extended = Changes.keepRollbackTarget(before, change, stamp)
   // A rollback target whose bundle is lost must not block the deploy.
   const isAvailable = yield* Effect.isSuccess(

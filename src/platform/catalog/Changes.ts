@@ -47,6 +47,41 @@ export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, isD
   return { ...CatalogState.deployment({ manifest, alias, stamp, at, over, by }), aborted }
 }
 
+/** The number of moves in a row to the same version that a history gets while a node is out of reach. */
+const maxRepeats = 3
+
+/** Whether a deploy of the live version needs no move, which would push an older one out of the history.
+ *
+ * Such a move still overrules a canary, settles a conflict, and beats an earlier deploy behind a partition. */
+export const isRedundant = (
+  before: FunctionRecord,
+  { mayBePartitioned, version }: { readonly version: string; readonly mayBePartitioned: boolean }
+): boolean => {
+  const moves = before.aliases[Manifest.live] ?? []
+  const [live] = moves
+  if (live?.version !== version || Conflicts.of(before).length > 0) return false
+
+  const canary = before.aliases[Aliases.rollout]?.[0]
+  if (canary !== undefined && Stamp.compare(canary.stamp, live.stamp) > 0) return false
+  return !mayBePartitioned ||
+    moves.slice(0, maxRepeats).filter((move) => move.version === version).length === maxRepeats
+}
+
+/** No manifest has this version. */
+const noVersion = "0".repeat(64)
+
+/** Removes an alias by pointing it to an erased version, which every release that can erase already understands. */
+export const removeAlias = (
+  before: FunctionRecord,
+  { alias, at, stamp }: { readonly alias: string; readonly at: number; readonly stamp: Stamp.Stamp }
+): FunctionRecord => {
+  const over = before.aliases[alias]?.[0]?.stamp
+  return {
+    ...erase(before, noVersion, stamp),
+    aliases: { [alias]: [{ stamp, version: noVersion, at, ...over && { over } }] }
+  }
+}
+
 /** Removes a function. The removal is backdated to just after the newest known deploy, so it does not delete a newer
  * deploy made through another master. */
 export const remove = (before: FunctionRecord, fresh: Stamp.Stamp, startedAt: number): FunctionRecord => {

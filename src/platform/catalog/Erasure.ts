@@ -2,6 +2,7 @@
  *
  * Every node replaces the version's manifest with a tombstone, which also deletes the version's environment variables.
  * The bundle is then garbage collected unless another version uses it. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
@@ -83,3 +84,31 @@ export const erase = Effect.fnUntraced(function*(
   yield* Effect.annotateLogs(Effect.logInfo("a version was erased"), { function: name, version })
   return version
 })
+
+/** Removes an alias and keeps its version. Removing it again succeeds. */
+export const removeAlias = (
+  node: CatalogNode["Service"],
+  { alias, name }: { readonly name: Manifest.FunctionName; readonly alias: string }
+) =>
+  node.writer.commit(
+    name,
+    Effect.fnUntraced(function*(before, nextStamp) {
+      if (before === undefined || !CatalogState.isVisible(before)) {
+        return yield* new NotFound({ name, unavailable: !node.sync.isCompared() })
+      }
+      if (!Object.hasOwn(before.aliases, alias)) {
+        const detail = `${name} has no alias ${alias}; run \`shoal versions ${name}\` to list the aliases`
+        return yield* new NotErased({ reason: "no-version", detail })
+      }
+
+      const isLast = Object.keys(CatalogState.targets(before)).every((other) => other === alias)
+      if (isLast || alias === Manifest.live || alias === Aliases.rollout) {
+        const detail = `${name} needs its alias ${alias}; to remove the function, run \`shoal remove ${name}\``
+        return yield* new NotErased({ reason: "in-use", detail })
+      }
+
+      const stamp = nextStamp()
+      const change = Changes.removeAlias(before, { alias, stamp, at: yield* Clock.currentTimeMillis })
+      return Changes.keepRollbackTarget(before, change, stamp)
+    })
+  )

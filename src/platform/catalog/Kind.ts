@@ -36,6 +36,8 @@ export interface Known {
   readonly canaries: CanarySource<string> | undefined
   /** Converts a value to the form that gateways receive. Absent if gateways do not use this kind. */
   readonly toGateway?: ((text: string) => unknown) | undefined
+  /** Lists the bundles that nodes must keep for as long as the value names them. */
+  readonly bundlesOf?: ((text: string) => ReadonlyArray<string>) | undefined
 }
 
 interface CanarySource<A> {
@@ -61,8 +63,9 @@ export const make = <A, I>(options: {
   /** Sends values of this kind to every gateway's `ValueFeed`. The result must be plain data without secrets, or
    * undefined to withdraw the value. */
   readonly toGateway?: (value: A) => unknown
+  readonly bundlesOf?: (value: A) => ReadonlyArray<string>
 }): Kind<A> => {
-  const { canaries, isOver, merge, name, schema, splitOf, toGateway } = options
+  const { bundlesOf, canaries, isOver, merge, name, schema, splitOf, toGateway } = options
   const json = Schema.fromJsonString(schema)
   const decodeJson = Schema.decodeResult(json)
   const encodeJson = Schema.encodeResult(json)
@@ -85,6 +88,7 @@ export const make = <A, I>(options: {
     isOver: (text) => isOver !== undefined && Option.exists(decode(text), isOver),
     splitOf: (text) => splitOf === undefined ? undefined : Option.getOrUndefined(Option.map(decode(text), splitOf)),
     toGateway: toGateway && ((text) => Option.getOrUndefined(Option.map(decode(text), toGateway))),
+    bundlesOf: bundlesOf && ((text) => Option.toArray(decode(text)).flatMap(bundlesOf)),
     canaries: canaries && {
       name: canaries.name,
       of: (text) => Option.getOrUndefined(Option.map(decode(text), canaries.of))
