@@ -161,7 +161,7 @@ const complete = (): void => {
   Fs.copyFileSync(Path.join(root, Entries.launcher), launcher)
   Fs.writeFileSync(Path.join(dist, "package.json"), Published.manifestText(root, "."))
   Fs.writeFileSync(Path.join(dist, Licenses.fileName), Licenses.text())
-  for (const name of ["LICENSE", Published.jsonSchema]) Fs.cpSync(inRoot(name), Path.join(dist, name))
+  for (const name of ["LICENSE", ...Published.jsonSchemas]) Fs.cpSync(inRoot(name), Path.join(dist, name))
 }
 
 /** Bundles some of the package's modules as a user's program would, without Effect. */

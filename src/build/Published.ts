@@ -13,8 +13,8 @@ export interface Manifest {
 export const source = (root: string): Manifest =>
   JSON.parse(Fs.readFileSync(Path.join(root, "package.json"), "utf8")) as Manifest
 
-/** The JSON Schema of `function.json`, which has the same path in the checkout and the package. */
-export const jsonSchema = "docs/function.schema.json"
+/** The JSON Schemas of `function.json` and `shoal.json`, which have the same paths in the checkout and the package. */
+export const jsonSchemas = ["docs/function.schema.json", "docs/project.schema.json"]
 
 /** The source of the package's README. */
 export const readme = "docs/package.md"

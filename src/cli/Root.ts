@@ -18,7 +18,17 @@ import {
 import { d1 } from "./definitions/D1.ts"
 import { domains } from "./definitions/Domains.ts"
 import { env } from "./definitions/Env.ts"
-import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
+import {
+  deploy,
+  functions,
+  invoke,
+  logs,
+  projects,
+  remove,
+  rollback,
+  rollout,
+  versions
+} from "./definitions/Functions.ts"
 import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
 import { jobs } from "./definitions/Jobs.ts"
@@ -52,6 +62,7 @@ const command = Command.make("shoal").pipe(
     members,
     status,
     functions,
+    projects,
     ui,
     doctor,
     deploy,

@@ -9,6 +9,7 @@ import { Keyring } from "../library/membership/Keyring.ts"
 import * as PeerNetwork from "../library/peers/PeerNetwork.ts"
 import * as StateHost from "../library/replicated/StateHost.ts"
 import * as Admin from "../platform/admin/Admin.ts"
+import * as PreviewExpiry from "../platform/admin/PreviewExpiry.ts"
 import * as OffsiteWatcher from "../platform/backup/offsite/OffsiteWatcher.ts"
 import * as Catalog from "../platform/catalog/Catalog.ts"
 import * as CatalogNode from "../platform/catalog/CatalogNode.ts"
@@ -30,6 +31,7 @@ import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
 import * as Sealing from "../platform/secrets/Sealing.ts"
 import * as Secrets from "../platform/secrets/Secrets.ts"
 import type { LogStore } from "../platform/telemetry/logs/LogStore.ts"
+import * as MetricCleanup from "../platform/telemetry/MetricCleanup.ts"
 import * as Telemetry from "../platform/telemetry/Telemetry.ts"
 import * as Tokens from "../platform/tokens/Tokens.ts"
 import type * as Volumes from "../platform/volumes/Volumes.ts"
@@ -99,6 +101,7 @@ export const layer = <VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR>(
     andThen(RolloutController.layer),
     andThen(ScheduleWatcher.layer),
     andThen(OffsiteWatcher.layer),
+    andThen(Layer.merge(MetricCleanup.layer, PreviewExpiry.layer)),
     andThen(Deployer.layer({ granted: config.grants?.map((_) => _.function) ?? [] })),
     andThen(Health.layerDoctor({ requiresToken: config.adminAuth === "required" })),
     andThen(Admin.layer(options)),

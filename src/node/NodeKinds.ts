@@ -11,6 +11,7 @@ import * as KvEngine from "../platform/kv/engine/EngineRecord.ts"
 import * as KvLayout from "../platform/kv/Layout.ts"
 import * as KvTiebreaker from "../platform/kv/Tiebreaker.ts"
 import * as Maintenance from "../platform/placement/Maintenance.ts"
+import * as ProjectRecord from "../platform/projects/ProjectRecord.ts"
 import * as RolloutRecord from "../platform/rollout/RolloutRecord.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
 import * as Sealing from "../platform/secrets/Sealing.ts"
@@ -43,6 +44,8 @@ export const all: ReadonlyArray<Kind.Known> = [
   Lineage.kind,
   Maintenance.kind,
   OrderRecord.kind,
+  ProjectRecord.kind,
+  ProjectRecord.pageKind,
   RemovedKeys.kind,
   RolloutRecord.kind,
   ScheduleRecord.kind,

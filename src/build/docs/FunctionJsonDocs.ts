@@ -1,8 +1,9 @@
-/** Generates the reference page and the JSON Schema of `function.json`. */
+/** Generates the reference page and the JSON Schema of `function.json`, and the JSON Schema of `shoal.json`. */
 import * as JsonSchema from "effect/JsonSchema"
 import * as Schema from "effect/Schema"
 import { flagName } from "../../cli/options/DeployOption.ts"
 import { FunctionJson } from "../../platform/declaration/FunctionJson.ts"
+import { ProjectJson } from "../../platform/declaration/ProjectJson.ts"
 import { read } from "./Repository.ts"
 
 interface Node extends Partial<Record<"type" | "description" | "flag" | "defaultText", string>> {
@@ -16,16 +17,20 @@ interface Node extends Partial<Record<"type" | "description" | "flag" | "default
   readonly additionalProperties?: Node
 }
 
-const { schema } = JsonSchema.toDocumentDraft07(Schema.toJsonSchemaDocument(FunctionJson, {
-  onExcessProperty: "error",
-  includeAnnotationKey: (key) => ["flag", "defaultText", "keywords"].includes(key)
-}))
+const toDocument = (declared: Schema.Top) =>
+  JsonSchema.toDocumentDraft07(Schema.toJsonSchemaDocument(declared, {
+    onExcessProperty: "error",
+    includeAnnotationKey: (key) => ["flag", "defaultText", "keywords"].includes(key)
+  }))
 
 /** Effect puts a field's annotations under `allOf`, where editors do not look for them. */
-const root: Node = JSON.parse(JSON.stringify(schema), (_, node: Node) => {
-  const { allOf: [{ keywords, ...annotations } = {}] = [], ...rest } = node
-  return annotations.description === undefined ? node : { ...rest, ...keywords, ...annotations }
-})
+const toNode = (declared: Schema.Top): Node =>
+  JSON.parse(JSON.stringify(toDocument(declared).schema), (_, node: Node) => {
+    const { allOf: [{ keywords, ...annotations } = {}] = [], ...rest } = node
+    return annotations.description === undefined ? node : { ...rest, ...keywords, ...annotations }
+  })
+
+const root = toNode(FunctionJson)
 
 const typeOf = (node: Node): string =>
   (node.anyOf?.map(typeOf) ?? node.enum?.map((value) => `\`${JSON.stringify(value)}\``))?.join(" or ") ??
@@ -59,5 +64,6 @@ const header = { $schema: "http://json-schema.org/draft-07/schema#", allowCommen
 /** The up-to-date text of each file. The table is the last part of its page. */
 export const files: ReadonlyMap<string, string> = new Map([
   [page, read(page).replace(/^\| Field \|.*/ms, () => `${table}\n`)],
-  ["docs/function.schema.json", `${JSON.stringify({ ...header, ...root }, forEditors, 2)}\n`]
+  ["docs/function.schema.json", `${JSON.stringify({ ...header, ...root }, forEditors, 2)}\n`],
+  ["docs/project.schema.json", `${JSON.stringify({ ...header, ...toNode(ProjectJson) }, forEditors, 2)}\n`]
 ])

@@ -260,6 +260,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ["node is at capacity", "Add a node, or follow the advice in the log entry's `remedy` field."],
     ["too many clients", "Raise the limit on open files."],
     ["ignoring an invalid trusted proxy", "Write the address in `--trust-proxy` without leading zeros."],
+    ["cannot delete the compiled code of a removed version", "Delete `compile-cache` in the data directory."],
     ["cannot buffer bodies on disk", "Free up space in the data directory, or add a node."]
   ],
   Jobs: [

@@ -98,7 +98,9 @@ export interface DeployRequest {
 const requestTimeout = ({ assets, code, options }: Bundle): number =>
   2 * Lifecycle.checkMs(options) + (assets === undefined && code.length < 2 ** 20 ? 5000 : 120_000)
 
-const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
+export const resolveSettings = (
+  { bundle: { defaultEnv, runtime, settings }, env, limits }: Pick<DeployRequest, "bundle" | "env" | "limits">
+) => ({
   env: { ...defaultEnv, ...settings.env, ...env },
   limits: { ...(runtime === "process" ? { memoryMb: Manifest.processMemoryMb } : {}), ...settings.limits, ...limits }
 })
@@ -184,7 +186,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
 
 /** Replaces a node's general advice about native add-ons with the command for this project. Every release names its
  * platform only in the message. */
-const addInstallCommand = (error: CommandError, { adviseFor }: Bundle): CommandError => {
+export const addInstallCommand = (error: CommandError, { adviseFor }: Bundle): CommandError => {
   const [, problem, platform = ""] = /^(.* native add-ons .* runs on ([\w-]+)):/s.exec(error.message) ?? []
   const advice = problem === undefined ? undefined : adviseFor?.(platform)
   if (advice === undefined) return error
@@ -196,8 +198,11 @@ const addInstallCommand = (error: CommandError, { adviseFor }: Bundle): CommandE
 const margin = 12
 
 /** Adds the offending source line to a startup error. */
-const addSourceExcerpt = Effect.fnUntraced(
-  function*(error: CommandError, { bundle: { folder, nodeRange }, omitOutput }: DeployRequest) {
+export const addSourceExcerpt = Effect.fnUntraced(
+  function*(
+    error: CommandError,
+    { bundle: { folder, nodeRange }, omitOutput }: Pick<DeployRequest, "bundle" | "omitOutput">
+  ) {
     const start = StartupReport.decodeFailure(error.answer)
     if (Option.isNone(start)) return yield* error
     const { source } = start.value

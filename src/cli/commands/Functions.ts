@@ -2,15 +2,17 @@
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as ActivityOrder from "../../platform/api/ActivityOrder.ts"
+import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { usage } from "../Failure.ts"
 import * as ActivityReport from "../output/ActivityReport.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
+import * as ProjectOption from "../project/ProjectOption.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 
-interface Flags extends Inspect.Flags {
+interface Flags extends Inspect.Flags, ProjectOption.Flags {
   readonly name: string | undefined
   readonly sort: string | undefined
   readonly filter: string | undefined
@@ -19,13 +21,15 @@ interface Flags extends Inspect.Flags {
 /** The list is sorted and filtered on the client, so that both also work with older nodes. */
 const list = Effect.fnUntraced(function*({ filter, sort = "name", ...flags }: Flags) {
   if (!ActivityOrder.isKey(sort)) return yield* usage(`--sort must be one of ${ActivityOrder.keys.join(", ")}`)
+  const owner = yield* ProjectOption.resolve(flags)
   const server = yield* AdminClient.server(flags)
   const { json, read } = yield* AdminClient.send(server, "GET /system/functions", { query: { activity: "true" } })
-  if (flags.json && filter === undefined && sort === "name") return yield* Inspect.printJson(json)
+  if (flags.json && (filter ?? owner) === undefined && sort === "name") return yield* Inspect.printJson(json)
   const all = (yield* read(Report.Functions)).map((each, at) => ({ ...each, at }))
-  const shown = ActivityOrder.sort(all.filter((each) => ActivityOrder.matches(each, filter ?? "")), sort)
+  const own = all.filter(({ options }) => owner === undefined || ProjectNames.isSame(options?.project, owner))
+  const shown = ActivityOrder.sort(own.filter((each) => ActivityOrder.matches(each, filter ?? "")), sort)
   const table = all.length > 0 && shown.length === 0
-    ? `no function matches ${Table.clean(filter ?? "")}`
+    ? `no function matches ${Table.clean(filter ?? (owner === undefined ? "" : ProjectNames.describe(owner)))}`
     : Report.functions(shown, Inspect.style(yield* Session))
   yield* Inspect.report(flags, Array.isArray(json) ? shown.map(({ at }) => json[at]) : json, table)
   // Programs that read the table expect one line for each function.
@@ -33,10 +37,12 @@ const list = Effect.fnUntraced(function*({ filter, sort = "name", ...flags }: Fl
   if (!flags.json && activity !== undefined) yield* (yield* Session).printError(`${ActivityReport.caption(activity)}\n`)
 })
 
-const show = Effect.fnUntraced(function*(flags: Flags, name: string) {
+const show = Effect.fnUntraced(function*(flags: Flags, given: string) {
   if ((flags.sort ?? flags.filter) !== undefined) {
     return yield* usage("--sort and --filter apply to the list; omit the name")
   }
+  const owner = yield* ProjectOption.resolve(flags)
+  const name = owner === undefined ? given : ProjectNames.qualify(owner, given)
   const server = yield* AdminClient.server(flags)
   const { json, read } = yield* AdminClient.send(server, "GET /system/functions/:name", { params: { name } })
   // Nodes older than 0.7.0 lack this route.

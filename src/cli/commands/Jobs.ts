@@ -142,6 +142,12 @@ const actions = {
     route: "POST /system/jobs/:id/cancel",
     filter: { state: ["waiting"] }
   },
+  cancelDead: {
+    done: "cancelled",
+    selects: "dead",
+    route: "POST /system/jobs/:id/cancel",
+    filter: { state: ["dead"] }
+  },
   release: { done: "released", selects: "held", route: "POST /system/jobs/:id/retry", filter: { held: "true" } },
   discard: { done: "discarded", selects: "held", route: "POST /system/jobs/:id/cancel", filter: { held: "true" } }
 } as const

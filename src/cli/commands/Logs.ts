@@ -2,17 +2,19 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import * as Line from "../../platform/telemetry/logs/Line.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as LogStream from "../client/LogStream.ts"
 import { UsageError } from "../Failure.ts"
 import * as LogText from "../output/LogText.ts"
+import * as ProjectOption from "../project/ProjectOption.ts"
 import { Session } from "../Session.ts"
 import type { Flags } from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
 
-export interface LogsFlags extends Flags {
+export interface LogsFlags extends Flags, ProjectOption.Flags {
   /** The function to show. If omitted, shows all functions and nodes. */
   readonly name: string | undefined
   readonly follow: boolean
@@ -26,9 +28,11 @@ export interface LogsFlags extends Flags {
 
 export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
   const session = yield* Session
-  const server = yield* AdminClient.server(flags)
+  const owner = yield* ProjectOption.resolve(flags)
+  const server = yield* owner === undefined ? AdminClient.server(flags) : ProjectOption.connect(flags)
   if (flags.name !== undefined) yield* Versions.checkName(flags.name)
-  const query = yield* queryOf(flags)
+  const name = owner === undefined || flags.name === undefined ? flags.name : ProjectNames.qualify(owner, flags.name)
+  const query = { ...yield* queryOf({ ...flags, name }), project: owner?.name, preview: owner?.preview }
   if (flags.follow) yield* session.serving
   const style = { color: session.terminal.color, named: flags.name === undefined }
   let isEmpty = true

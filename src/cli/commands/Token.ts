@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import { hash } from "node:crypto"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as DurationText from "../../os/DurationText.ts"
+import { abridge } from "../../os/Phrase.ts"
 import type { Payload, Route } from "../../platform/api/AdminRequest.ts"
 import * as Secrets from "../../platform/functions/options/Secrets.ts"
 import * as Grant from "../../platform/functions/protocol/Grant.ts"
@@ -17,6 +18,7 @@ import * as OldNodes from "../client/OldNodes.ts"
 import { usage, type UsageError } from "../Failure.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
+import * as ProjectOption from "../project/ProjectOption.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
@@ -26,6 +28,8 @@ interface Flags extends Inspect.Flags {
 }
 
 interface CreateFlags extends Flags, Record<Grant.Resource, ReadonlyArray<string>> {
+  readonly project?: string | undefined
+  readonly previewsOnly?: boolean
   readonly scope: string | undefined
   readonly expires: string | undefined
 }
@@ -41,6 +45,10 @@ export const call = <R extends Route, A, I>(server: URL, route: R, options: Admi
 const describeLimits = (grant: Grant.Grant): string =>
   resources.flatMap((resource) => {
     const names = grant[resource]
+    if (resource === "functions" && grant.project !== undefined) {
+      const project = `${grant.previewsOnly === true ? "previews of" : "project"} ${grant.project}`
+      return names?.length ? [project, `functions ${abridge(names, 10)}`] : [project]
+    }
     return names === undefined ? [] : [names.length === 0 ? `no ${resource}` : `${resource} ${names.join(", ")}`]
   }).join("; ")
 
@@ -71,6 +79,8 @@ const checkFlags = Effect.fnUntraced(function*({ name, scope = "deploy", ...limi
     return yield* usage("--namespace: expected a shared namespace's name, or FUNCTION/BINDING for a private one")
   }
   yield* Effect.forEach(limits.functions, Versions.checkName, { discard: true })
+  if (limits.project !== undefined) yield* ProjectOption.checkName("project", limits.project)
+  else if (limits.previewsOnly === true) return yield* usage("--previews-only needs --project NAME")
   return scope
 })
 
@@ -87,11 +97,14 @@ export const create = Effect.fn("Token.create")(function*(flags: CreateFlags) {
   const payload: Payload<"POST /system/tokens"> = {
     name: flags.name,
     scope: yield* checkFlags(flags),
+    project: flags.project,
+    previewsOnly: flags.previewsOnly || undefined,
     expiresInMs: yield* parseLifetime(flags.expires ?? "90d"),
     ...Object.fromEntries(resources.flatMap((key) => flags[key].length === 0 ? [] : [[key, flags[key]]]))
   }
   const server = yield* AdminClient.server(flags)
   if (flags.namespaces.length > 0) yield* OldNodes.reject(server, "--namespace", FeatureLevel.v6)
+  if (flags.project !== undefined) yield* OldNodes.reject(server, "--project", FeatureLevel.v7)
   const created = yield* call(server, "POST /system/tokens", { payload, reads: Created })
   yield* Inspect.report(flags, created, created.token)
   if (!flags.json) {

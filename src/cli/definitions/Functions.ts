@@ -1,7 +1,29 @@
 /** Flags and help for the commands that deploy, call and manage functions. */
+import * as Effect from "effect/Effect"
+import { usage } from "../Failure.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun, migrationFlags, runAnonymous, runClient } from "./Shared.ts"
+
+const project = text({ flag: "project", metavar: "NAME", description: "Select the functions of this project" })
+const ofProject = {
+  project,
+  preview: text({
+    flag: "preview",
+    metavar: "NAME",
+    description: "Select a preview of --project, or of the project in this directory"
+  })
+}
+
+const loadProjects = () => import("../commands/Projects.ts")
+
+export const projects = Command.make(
+  "projects",
+  client,
+  (flags) => runClient(flags, loadProjects, (_) => _.list(flags))
+).pipe(
+  Command.withDescription("List the projects and their previews")
+)
 
 export const functions = Command.make(
   "functions",
@@ -18,6 +40,7 @@ export const functions = Command.make(
       metavar: "TEXT",
       description: "List the functions whose name contains this text, or that are failing, degraded or slow"
     }),
+    ...ofProject,
     ...client
   },
   (flags) => runClient(flags, () => import("../commands/Functions.ts"), (_) => _.functions(flags))
@@ -39,88 +62,120 @@ export const envFlags = {
   })
 }
 
-export const deploy = Command.make("deploy", {
-  paths: Argument.String("path").pipe(
-    Argument.withDescription("A .ts or .js file, a built project or a static site; each path becomes a function"),
-    Argument.atLeast(1)
-  ),
-  name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "from the path" }),
-  runtime: text({
-    flag: "runtime",
-    metavar: "KIND",
-    description: "How to run the function: worker, process or static",
-    default: "detected"
-  }),
-  type: text({
-    flag: "type",
-    metavar: "TYPE",
-    description: "Handler type, such as fetch, node, vercel or lambda",
-    default: "detected"
-  }),
-  environment: text({
-    flag: "environment",
-    metavar: "NAME",
-    description: "Use one of the environments in function.json, such as staging"
-  }),
-  spa: toggle("spa", "Serve index.html when a static site has no matching page"),
-  startScript: toggle("start-script", "Run the project's start script or Procfile, even if the live version does not"),
-  acceptRoute: texts({
-    flag: "accept-route",
-    metavar: "ROUTE",
-    description: "Allow a route to fail to load; takes its file, its path or `all`"
-  }),
-  dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
-  ...envFlags,
-  keep: toggle("keep", "Start from the live version's variables, secrets and settings; new values take precedence"),
-  replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),
-  save: toggle("save", "Write the flags to function.json after a successful deploy"),
-  keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
-  ...migrationFlags,
-  skipSnapshot: toggle("skip-snapshot", "Run D1 migrations even if there is no room for a snapshot"),
-  detachVolume: texts({
-    flag: "detach-volume",
-    metavar: "PATH",
-    description: "Stop using a path of the volume, which keeps its data; repeatable"
-  }),
-  ...OptionFlags.limits,
-  external: texts({
-    flag: "external",
-    metavar: "PACKAGE",
-    description: "Package to exclude from the bundle; if installed, it is uploaded separately; repeatable"
-  }),
-  ...OptionFlags.flags,
-  share: text({
-    flag: "share",
-    metavar: "SHARE",
-    description: "Start a canary rollout at these traffic percentages, such as 10% or 10%,50%",
-    default: "all traffic at once"
-  }),
-  hold: text({ flag: "hold", metavar: "DURATION", description: "Minimum duration of each canary step", default: "1m" }),
-  calls: text({
-    flag: "calls",
-    metavar: "N",
-    description: "Minimum number of calls the canary must serve at each step",
-    default: "100"
-  }),
-  byHand: toggle("by-hand", "Wait for `shoal rollout NAME promote` at each step"),
-  deadline: text({
-    flag: "deadline",
-    metavar: "DURATION",
-    description: "Roll back if the canary is not promoted within this time (pause instead if traffic was too low)",
-    default: "1h, 24h with --by-hand"
-  }),
-  ...client
-}, (flags) => {
-  const load = () => import("../commands/Deploy.ts")
-  // A dry run does not contact the cluster, so it must not wait for an SSH connection.
-  return flags.dryRun && !flags.keep
-    ? loadAndRun(load, (_) => _.deploy(flags))
-    : runClient(flags, load, (_) => _.deploy(flags))
-}).pipe(
+export const deploy = Command.make(
+  "deploy",
+  {
+    paths: Argument.String("path").pipe(
+      Argument.withDescription(
+        "A .ts or .js file, a built app or a static site for each function, or the directory of a shoal.json"
+      ),
+      Argument.variadic()
+    ),
+    name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "from the path" }),
+    runtime: text({
+      flag: "runtime",
+      metavar: "KIND",
+      description: "How to run the function: worker, process or static",
+      default: "detected"
+    }),
+    type: text({
+      flag: "type",
+      metavar: "TYPE",
+      description: "Handler type, such as fetch, node, vercel or lambda",
+      default: "detected"
+    }),
+    environment: text({
+      flag: "environment",
+      metavar: "NAME",
+      description: "Use one of the environments in function.json, such as staging"
+    }),
+    spa: toggle("spa", "Serve index.html when a static site has no matching page"),
+    startScript: toggle(
+      "start-script",
+      "Run the project's start script or Procfile, even if the live version does not"
+    ),
+    acceptRoute: texts({
+      flag: "accept-route",
+      metavar: "ROUTE",
+      description: "Allow a route to fail to load; takes its file, its path or `all`"
+    }),
+    dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
+    prune: toggle("prune", "Remove the project's functions that it no longer declares, but not their data"),
+    takeOver: toggle("take-over", "Replace functions that belong to another project"),
+    preview: text({
+      flag: "preview",
+      metavar: "NAME",
+      description: "Deploy a separate copy of the project, such as pr-7"
+    }),
+    expires: text({
+      flag: "expires",
+      metavar: "DURATION",
+      description: "Remove the preview this long after its latest deploy",
+      default: "unchanged, or never"
+    }),
+    ...envFlags,
+    keep: toggle("keep", "Start from the live version's variables, secrets and settings; new values take precedence"),
+    replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),
+    save: toggle("save", "Write the flags to function.json after a successful deploy"),
+    keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
+    ...migrationFlags,
+    skipSnapshot: toggle("skip-snapshot", "Run D1 migrations even if there is no room for a snapshot"),
+    detachVolume: texts({
+      flag: "detach-volume",
+      metavar: "PATH",
+      description: "Stop using a path of the volume, which keeps its data; repeatable"
+    }),
+    ...OptionFlags.limits,
+    external: texts({
+      flag: "external",
+      metavar: "PACKAGE",
+      description: "Package to exclude from the bundle; if installed, it is uploaded separately; repeatable"
+    }),
+    ...OptionFlags.flags,
+    share: text({
+      flag: "share",
+      metavar: "SHARE",
+      description: "Start a canary rollout at these traffic percentages, such as 10% or 10%,50%",
+      default: "all traffic at once"
+    }),
+    hold: text({
+      flag: "hold",
+      metavar: "DURATION",
+      description: "Minimum duration of each canary step",
+      default: "1m"
+    }),
+    calls: text({
+      flag: "calls",
+      metavar: "N",
+      description: "Minimum number of calls the canary must serve at each step",
+      default: "100"
+    }),
+    byHand: toggle("by-hand", "Wait for `shoal rollout NAME promote` at each step"),
+    deadline: text({
+      flag: "deadline",
+      metavar: "DURATION",
+      description: "Roll back if the canary is not promoted within this time (pause instead if traffic was too low)",
+      default: "1h, 24h with --by-hand"
+    }),
+    ...client
+  },
+  Effect.fnUntraced(function*(flags) {
+    const loadProject = () => import("../commands/ProjectDeploy.ts")
+    const directory = yield* loadAndRun(loadProject, (_) => _.select(flags))
+    if (directory !== undefined) return yield* runClient(flags, loadProject, (_) => _.deploy(directory, flags))
+
+    const load = () => import("../commands/Deploy.ts")
+    // A dry run does not contact the cluster, so it must not wait for an SSH connection.
+    return yield* flags.dryRun && !flags.keep
+      ? loadAndRun(load, (_) => _.deploy(flags))
+      : runClient(flags, load, (_) => _.deploy(flags))
+  })
+).pipe(
   Command.withDescription("Deploy functions after checking that they start"),
   Command.withExamples([
     { command: "shoal deploy hello.ts", description: "Serve /function/hello on every node" },
     { command: "shoal deploy . --domain shop.example.com", description: "Serve a built web app on its own domain" },
+    { command: "shoal deploy --prune", description: "Deploy what has changed in the project in this directory" },
     {
       command: "shoal deploy hello.ts --share 10%",
       description: "Start with a canary and promote it if it stays healthy"
@@ -151,25 +206,42 @@ export const rollout = Command.make("rollout", {
   Command.withExamples([{ command: "shoal rollout hello promote" }])
 )
 
-export const rollback = Command.make("rollback", {
-  name: functionName,
-  to: text({
-    flag: "to",
-    metavar: "VERSION",
-    description: "Version ID or prefix, from `shoal versions`",
-    default: "the previous version"
-  }),
-  ...client
-}, (flags) => runClient(flags, () => import("../commands/Versions.ts"), (_) => _.rollback(flags))).pipe(
-  Command.withDescription("Roll a function back to an earlier version, including its assets, limits and environment"),
-  Command.withExamples([{ command: "shoal rollback hello" }])
+export const rollback = Command.make(
+  "rollback",
+  {
+    name: optionalArgument("name", "Function name"),
+    project,
+    to: text({
+      flag: "to",
+      metavar: "VERSION",
+      description: "Version ID or prefix, from `shoal versions`, or a project's revision",
+      default: "the previous version"
+    }),
+    ...client
+  },
+  Effect.fnUntraced(function*({ name, project, ...flags }) {
+    if (name !== undefined && project !== undefined) {
+      return yield* usage("--project rolls back every function, so omit the name")
+    }
+    if (project !== undefined) return yield* runClient(flags, loadProjects, (_) => _.rollback(flags, project))
+    if (name === undefined) return yield* usage(`argument NAME is missing for "shoal rollback"`)
+    return yield* runClient(flags, () => import("../commands/Versions.ts"), (_) => _.rollback({ ...flags, name }))
+  })
+).pipe(
+  Command.withDescription("Roll a function or a project back, including its assets, limits and environment"),
+  Command.withExamples([{ command: "shoal rollback hello" }, { command: "shoal rollback --project shop" }])
 )
 
 export const remove = Command.make("remove", {
-  name: Argument.String("name").pipe(Argument.withDescription("Function name, or NAME@VERSION")),
+  names: Argument.String("name").pipe(
+    Argument.withDescription("Function name, NAME:ALIAS or NAME@VERSION"),
+    Argument.variadic()
+  ),
+  cancelJobs: toggle("cancel-jobs", "Also cancel the function's unfinished and dead jobs"),
+  ...ofProject,
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Remove.ts"), (_) => _.remove(flags))).pipe(
-  Command.withDescription("Remove a function, or erase one of its versions")
+  Command.withDescription("Remove functions, an alias, a project or a preview, or erase a version")
 )
 
 export const invoke = Command.make("invoke", {
@@ -218,6 +290,7 @@ export const invoke = Command.make("invoke", {
 
 export const logs = Command.make("logs", {
   name: optionalArgument("name", "Function name; omit it to show logs from all functions and nodes"),
+  ...ofProject,
   follow: Flag.withAlias(toggle("follow", "Stream new log lines until interrupted"), "f"),
   level: text({ flag: "level", metavar: "LEVEL", description: "Minimum level: trace, debug, info, warn, error" }),
   call: text({ flag: "call", metavar: "ID", description: "Show only logs from the call with this X-Call-Id" }),

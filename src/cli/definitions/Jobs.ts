@@ -44,8 +44,11 @@ const retry = Command.make(
 
 const cancel = Command.make(
   "cancel",
-  selection("Cancel all of a function's waiting jobs"),
-  (flags) => runClient(flags, load, (_) => _.change("cancel", flags))
+  {
+    dead: toggle("dead", "With --all, cancel the dead jobs instead"),
+    ...selection("Cancel all of a function's waiting jobs")
+  },
+  (flags) => runClient(flags, load, (_) => _.change(flags.dead ? "cancelDead" : "cancel", flags))
 ).pipe(Command.withDescription("Cancel a job and prevent further attempts"))
 
 const held = Command.make(

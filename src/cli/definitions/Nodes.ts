@@ -71,7 +71,7 @@ export const agent = Command.make("agent", {
 export const dev = Command.make("dev", {
   files: Argument.String("files").pipe(
     Argument.variadic(),
-    Argument.withDescription("Functions to deploy and watch for changes")
+    Argument.withDescription("Functions or projects to deploy and watch; by default, any project in this directory")
   ),
   nodes: text({ flag: "nodes", metavar: "N", description: "Number of nodes, 1 to 32", default: "3" }),
   port: text({

@@ -1,5 +1,5 @@
 /** Flags and help for `shoal token`, `shoal login`, `shoal logout` and `shoal context`. */
-import { Argument, Command, optionalArgument, text, texts } from "../parser/Cli.ts"
+import { Argument, Command, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun, runClient } from "./Shared.ts"
 
 const loadToken = () => import("../commands/Token.ts")
@@ -13,6 +13,8 @@ const create = Command.make("create", {
   name: argument("name", "Name of the token, shown in the version history"),
   scope: text({ flag: "scope", metavar: "SCOPE", description: "read, deploy or admin", default: "deploy" }),
   functions: texts({ flag: "function", metavar: "NAME", description: "Limit the token to this function; repeatable" }),
+  project: text({ flag: "project", metavar: "NAME", description: "Limit the token to this project and its previews" }),
+  previewsOnly: toggle("previews-only", "With --project, allow only its previews"),
   secrets: texts({ flag: "secret", metavar: "NAME", description: "Limit the token to this secret; repeatable" }),
   domains: texts({
     flag: "domain",

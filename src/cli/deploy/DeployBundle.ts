@@ -10,6 +10,7 @@ import * as Routing from "../../platform/bundler/Routing.ts"
 import * as WebSocketHint from "../../platform/bundler/WebSocketHint.ts"
 import * as Environments from "../../platform/declaration/Environments.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
+import type * as Project from "../../platform/declaration/Project.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type * as Options from "../../platform/functions/options/Options.ts"
 import * as Sharing from "../../platform/functions/options/Sharing.ts"
@@ -258,8 +259,8 @@ const checkGroup = (bundle: Bundle, { inspectPort }: Flags): Effect.Effect<Bundl
 }
 
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
-export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags: Flags = {}) {
-  const own = yield* FunctionSettings.read(path, flags.environment)
+export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags: Flags = {}, member?: Project.Member) {
+  const own = yield* FunctionSettings.read(path, flags.environment, member)
   const name = flags.name ?? own.name
   const expected = name ?? inEnvironment((yield* (yield* Session).loadBundler).nameOf(path), flags)
   const bundle = yield* build({ ...yield* prepare(path, flags, own, expected), name })

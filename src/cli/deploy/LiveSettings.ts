@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import { createInterface } from "node:readline"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
@@ -43,7 +44,7 @@ export const read = (server: URL, name: string): Effect.Effect<Live | undefined,
 
 /** Converts options to the fields of `function.json` that produce them, leaving out those that describe the code. */
 export const toFields = (options: Options = {}): FunctionJson.Decoded => {
-  const { hashedAssets: _, keptEnv: __, runtime: ___, staticDirectory: ____, workerd: _____, ...settings } = options
+  const settings = Struct.omit(options, ["hashedAssets", "keptEnv", "project", "runtime", "staticDirectory", "workerd"])
   const { kv, schedules: all = [], secrets, static: site, ...same } = settings
   // Routes declare their own schedules.
   const schedules = all.filter(({ path }) => !Routing.isRunPath(path))

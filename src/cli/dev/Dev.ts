@@ -35,6 +35,7 @@ import * as DevDebugger from "./DevDebugger.ts"
 import * as DevEntry from "./DevEntry.ts"
 import * as DevFunctions from "./DevFunctions.ts"
 import * as DevProcess from "./DevProcess.ts"
+import * as DevProject from "./DevProject.ts"
 import * as DevScreen from "./DevScreen.ts"
 import * as DevSecrets from "./DevSecrets.ts"
 import * as DevUpgrade from "./DevUpgrade.ts"
@@ -84,7 +85,9 @@ const warnAboutContext = Effect.gen(function*() {
 export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   const session = yield* Session
   const started = yield* Clock.currentTimeMillis
-  const options = yield* optionsOf(flags)
+  const paths = DevProject.withDefault(flags.files)
+  const files = yield* DevProject.expand(paths)
+  const options = yield* optionsOf({ ...flags, files })
   yield* warnAboutContext
   yield* session.serving
   return yield* Effect.scoped(Effect.gen(function*() {
@@ -96,7 +99,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     // Bundle while the nodes start, so that a compile error aborts startup early.
     const [bundles, nodes] = yield* Effect.all(
       [
-        DeployBundle.makeAll(flags.files, { ...options.build, remedy: "rename it" }),
+        DeployBundle.makeAll(files, { ...options.build, remedy: "rename it" }),
         startNodes({ ...options, folder, releases, screen })
       ],
       { concurrency: "unbounded" }
@@ -105,20 +108,19 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     const { inspectPort } = options.build
     if (inspectPort !== undefined) yield* DevDebugger.announce(bundles, inspectPort)
     const deploy = makeDeployer(nodes, inspectPort !== undefined)
-    const dependencies: DevFunctions.Dependencies = { deploy, show: screen.show }
+    const dependencies: DevProject.Dependencies = { deploy, remove: makeRemover(nodes), show: screen.show }
     const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
       concurrency: 4
     })
     const names = bundles.map(({ name }) => name)
     const millis = (yield* Clock.currentTimeMillis) - started
     yield* screen.show({ event: "ready", nodes: nodes.length, millis, dataDir: folder, urls: urls(nodes, names) })
-    const following = bundles.map((bundle, at) =>
-      DevFunctions.follow(dependencies, {
-        bundle,
-        path: flags.files[at] ?? "",
-        flags: DeployBundle.flagsAt(options.build, at)
-      }, live[at] === true)
-    )
+    const initial = bundles.map((bundle, at) => ({
+      bundle,
+      path: files[at] ?? "",
+      flags: DeployBundle.flagsAt(options.build, at),
+      isLive: live[at] === true
+    }))
     const { logLevel } = options
     const logs = follow(nodes, { screen, logLevel, since: started })
     const upgrade = releases === undefined
@@ -137,7 +139,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
       watch(nodes, screen),
       reportExits(nodes, screen),
       logs,
-      ...following,
+      DevProject.follow(dependencies, { paths, initial, flags: options.build }),
       ...upgrade
     ])
   }))
@@ -359,6 +361,12 @@ const makeDeployer = (nodes: ReadonlyArray<Node>, isDebugged: boolean) => (bundl
   }).pipe(
     Effect.map(({ deployed }) => deployed),
     Effect.retry({ while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })
+  )
+
+const makeRemover = (nodes: ReadonlyArray<Node>) => (functionName: string) =>
+  Effect.forEach(
+    nodes.filter(({ process }) => process.isRunning()).slice(0, 1),
+    (node) => AdminClient.perform(server(node), "DELETE /system/functions", { payload: { functionName } })
   )
 
 const isTransient = ({ reason, retryable }: CommandError): boolean => retryable === true || reason === "unreachable"

@@ -108,12 +108,14 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
   if (list.length === 0) return "no functions; deploy one with `shoal deploy FILE`"
   // Nodes older than 0.6.0 do not count these events.
   const events = list.some(({ calls }) => calls?.coldStarts !== undefined) ? ["COLD STARTS", "EVICTIONS"] : []
+  const hasProjects = list.some(({ options }) => options?.project !== undefined)
   const hasGroups = list.some(({ options }) => options?.group !== undefined)
   const { activity } = list.find((each) => each.activity !== undefined) ?? {}
   return Table.render(
     [
       "FUNCTION",
       "VERSION",
+      ...hasProjects ? ["PROJECT"] : [],
       ...hasGroups ? ["GROUP"] : [],
       "WARM ON",
       ...events,
@@ -122,6 +124,7 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
     list.map((fn) => [
       fn.name,
       shortVersion(fn.version ?? "-"),
+      ...hasProjects ? [fn.options?.project?.name ?? "-"] : [],
       ...hasGroups ? [groupCell(fn)] : [],
       warmCell(fn),
       ...events.length > 0 ? [`${fn.calls?.coldStarts ?? 0}`, `${fn.calls?.evictions ?? 0}`] : [],

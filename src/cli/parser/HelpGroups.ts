@@ -6,8 +6,8 @@ type Groups = Readonly<Record<string, string>>
 
 const commands: Groups = {
   "GETTING STARTED": "init dev deploy logs ui",
-  APPS: "functions update env restart stop start run invoke versions rollout rollback remove jobs schedules domains "
-    + "cert secret volume kv d1",
+  APPS: "functions projects update env restart stop start run invoke versions rollout rollback remove jobs schedules "
+    + "domains cert secret volume kv d1",
   SERVERS: "machine status doctor alerts upgrade backup offsite restore service up",
   ACCESS: "login logout context token key",
   MEMBERSHIP: "members agent join leave forget handover tags event query simulate"
@@ -15,6 +15,7 @@ const commands: Groups = {
 
 const functionFlags: Groups = {
   "COMMON FLAGS": "name domain env env-file secret unset reset health memory kv volume dry-run",
+  PROJECTS: "prune preview expires take-over",
   "KEEPING SETTINGS": "environment keep keep-env replace save",
   RUNTIME: "runtime type spa start-script external startup-timeout shutdown-grace detach-volume accept-route",
   REQUESTS: "timeout body buffering keep-prefix affinity",

@@ -10,6 +10,7 @@ import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
 import * as Pagination from "../api/Pagination.ts"
 import * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
 import type { FunctionRecord } from "../catalog/CatalogState.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import { Activity } from "../health/activity/Activity.ts"
@@ -81,7 +82,12 @@ const rank = Effect.fnUntraced(
     const batches = yield* Effect.forEach(Arr.chunksOf(yield* listVisible(grant), batchSize), (records) =>
       Effect.as(
         Effect.yieldNow,
-        records.map((record) => ({ record, name: record.name, activity: ActivityView.summarize(source, record.name) }))
+        records.map((record) => ({
+          record,
+          name: record.name,
+          options: CatalogState.liveOf(record)?.options,
+          activity: ActivityView.summarize(source, record.name)
+        }))
       ))
     const all = batches.flat()
     const filter = query.get("filter") ?? ""

@@ -9,6 +9,7 @@ import type { MemberId } from "../../library/swim/Member.ts"
 import type { AdminHandler } from "../api/AdminHandler.ts"
 import * as AdminRouter from "../api/AdminRouter.ts"
 import * as OffsiteRoutes from "../backup/OffsiteRoutes.ts"
+import { Catalog } from "../catalog/Catalog.ts"
 import * as CertificateMetrics from "../certificates/CertificateMetrics.ts"
 import { Certificates } from "../certificates/Certificates.ts"
 import type { Deployer } from "../deploy/Deployer.ts"
@@ -30,6 +31,7 @@ import type { Sealing } from "../secrets/Sealing.ts"
 import { Secrets } from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
 import type { Stats } from "../telemetry/stats/CallStats.ts"
+import * as ProjectGrant from "../tokens/ProjectGrant.ts"
 import { Tokens } from "../tokens/Tokens.ts"
 import * as Pacing from "../upgrade/Pacing.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"
@@ -89,12 +91,52 @@ export type Services =
 const withBackup = Lazy.fromImport(() => import("../backup/BackupRoutes.ts"))
 const withKvData = Lazy.fromImport(() => import("./KvDataRoutes.ts"))
 const withOffsite = Lazy.fromImport(() => import("../backup/offsite/OffsiteSetup.ts"))
+const withProjects = Lazy.fromImport(() => import("./ProjectRoutes.ts"))
 const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
+
+const kvData: AdminRouter.Handlers<Services> = {
+  "kvData.namespaces": (request) => withKvData((_) => _.namespaces(request)),
+  "kvData.removeNamespace": (request) => withKvData((_) => _.removeNamespace(request)),
+  "kvData.setLimit": (request) => withKvData((_) => _.setLimit(request)),
+  "kvData.keys": (request) => withKvData((_) => _.keys(request)),
+  "kvData.get": (request) => withKvData((_) => _.get(request)),
+  "kvData.put": (request) => withKvData((_) => _.put(request)),
+  "kvData.delete": (request) => withKvData((_) => _.remove(request)),
+  "kvData.export": (request) => withKvData((_) => _.exportKeys(request)),
+  "kvData.import": (request) => withKvData((_) => _.importKeys(request))
+}
+
+const projects = (
+  options: Pick<FunctionRoutes.Options, "deployer" | "nodeVersion">
+): AdminRouter.Handlers<Services> => ({
+  "projects.list": (request) => withProjects((_) => _.list(request)),
+  "projects.plan": (request) => withProjects((_) => _.plan(request, options)),
+  "projects.sendBundle": (request) => withProjects((_) => _.sendBundle(request)),
+  "projects.deploy": (request) => withProjects((_) => _.deploy(request, options)),
+  "projects.rollback": (request) => withProjects((_) => _.rollback(request)),
+  "projects.remove": (request) => withProjects((_) => _.remove(request))
+})
+
+/** Gives a project's token the functions that the project owns at the time of the request. */
+const withProjectGrants = (
+  catalog: Catalog["Service"],
+  { handle }: AdminHandler["Service"]
+): AdminHandler["Service"] => ({
+  handle: (request, starter) => {
+    const { grant } = request
+    if (grant?.project === undefined) return handle(request, starter)
+    return Effect.flatMap(
+      catalog.list,
+      (all) => handle({ ...request, grant: ProjectGrant.expand(grant, all) }, starter)
+    )
+  }
+})
 
 export const make = Effect.fnUntraced(function*(
   { leave, nodeVersion }: Options,
   { deployer, doctor, reigns }: Parts
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
+  const catalog = yield* Catalog
   const certificates = yield* Certificates
   const examiner = yield* Examiner
   const jobs = yield* JobStore
@@ -114,10 +156,10 @@ export const make = Effect.fnUntraced(function*(
     )
   const dismissSelf = Effect.provideContext(Effect.flatMap(view, ({ self }) => Dismissals.add(self)), context)
   const beforeScrape = Effect.all([
-    JobMetrics.makeRefresh(jobs),
+    JobMetrics.makeRefresh(jobs, catalog.isRemoved),
     Effect.flatMap(certificates.list, CertificateMetrics.update)
   ])
-  return yield* AdminRouter.make<Services>({
+  const router = yield* AdminRouter.make<Services>({
     ...MemberRoutes.make({
       view,
       leave: Effect.all([dismissSelf, leave], { concurrency: 2, discard: true }),
@@ -133,17 +175,10 @@ export const make = Effect.fnUntraced(function*(
     ...TokenRoutes.make(yield* Tokens),
     ...KeyRoutes.make(yield* Keys),
     ...CertificateRoutes.make(certificates),
-    ...JobRoutes.make(jobs),
+    ...JobRoutes.make(jobs, catalog.isRemoved),
     ...KvRoutes.make(kv),
-    "kvData.namespaces": (request) => withKvData((_) => _.namespaces(request)),
-    "kvData.removeNamespace": (request) => withKvData((_) => _.removeNamespace(request)),
-    "kvData.setLimit": (request) => withKvData((_) => _.setLimit(request)),
-    "kvData.keys": (request) => withKvData((_) => _.keys(request)),
-    "kvData.get": (request) => withKvData((_) => _.get(request)),
-    "kvData.put": (request) => withKvData((_) => _.put(request)),
-    "kvData.delete": (request) => withKvData((_) => _.remove(request)),
-    "kvData.export": (request) => withKvData((_) => _.exportKeys(request)),
-    "kvData.import": (request) => withKvData((_) => _.importKeys(request)),
+    ...kvData,
+    ...projects({ deployer, nodeVersion }),
     ...OffsiteRoutes.handlers,
     "offsite.enable": ({ payload }) => withOffsite((_) => _.enable(payload)),
     "offsite.preview": ({ payload }) => withOffsite((_) => _.preview(payload)),
@@ -167,4 +202,5 @@ export const make = Effect.fnUntraced(function*(
     "schedules.list": (request) => withSchedules((_) => _.list(jobs, request)),
     "schedules.run": (request) => withSchedules((_) => _.run(enqueue, request))
   }, { beforeScrape })
+  return withProjectGrants(catalog, router)
 })

@@ -2,7 +2,9 @@
 import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
@@ -11,23 +13,25 @@ import type * as Schemas from "../api/Schemas.ts"
 import * as TypeScript from "../bundler/TypeScript.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import { Certificates } from "../certificates/Certificates.ts"
 import * as DomainUrls from "../certificates/DomainUrls.ts"
 import * as CompressedBundle from "../deploy/CompressedBundle.ts"
 import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
 import type { Deployer } from "../deploy/Deployer.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
+import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as KvDeploy from "../deploy/KvDeploy.ts"
 import * as StartupError from "../deploy/StartupError.ts"
 import * as UpdateRequest from "../deploy/UpdateRequest.ts"
 import * as VolumeDeploy from "../deploy/VolumeDeploy.ts"
-import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
 import { Listeners } from "../health/doctor/ProbeRpc.ts"
+import type { JobStore } from "../jobs/store/JobStore.ts"
 import type { Placer } from "../placement/Placer.ts"
-import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
+import * as ProjectHistory from "../projects/ProjectHistory.ts"
 import * as Rollback from "../rollout/Rollback.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
 import type * as Volumes from "../volumes/Volumes.ts"
@@ -41,6 +45,7 @@ export type Services =
   | ClusterManager
   | Volumes.Loader
   | Digest
+  | JobStore
   | Listeners
 
 export interface Options {
@@ -98,7 +103,7 @@ const stripTypes = (source: Uint8Array): Effect.Effect<Uint8Array, AdminError.Ad
 
 /** Reports a failed startup check. The status is a retryable 503 if the node could not run the check, or 422 if the
  * function did not start. */
-const rejectFailedStart = Effect.fnUntraced(
+export const rejectFailedStart = Effect.fnUntraced(
   function*(error: StartupCheck.NotStarted, alias: string, nodeVersion?: string) {
     const { detail, exitCode, lines, manifest: { name, version }, reason: cause, tookMs } = error
     const node = error.node ?? (yield* (yield* ClusterManager).view).self
@@ -132,6 +137,38 @@ const rejectFailedStart = Effect.fnUntraced(
   }
 )
 
+/** A function that is already gone may still have jobs to cancel, or a pruned version in its project's history. */
+const remove = Effect.fnUntraced(
+  function*({ grant, payload: { cancelJobs = false, functionName: name } }: RouteRequest<"functions.remove">) {
+    yield* Permissions.require(grant, "functions", [name])
+    const missing = yield* Effect.catchTag(
+      Effect.as(FunctionRemoval.remove(name), undefined),
+      "NotFound",
+      (error) => Effect.succeed(error)
+    )
+    if (missing?.unavailable === true) return yield* missing
+
+    const hadHistory = yield* ProjectHistory.erase(name)
+    const cancelledJobs = cancelJobs ? yield* FunctionRemoval.cancelJobs(name) : 0
+    if (missing !== undefined && !hadHistory && cancelledJobs === 0) return yield* missing
+
+    const warnings = yield* FunctionRemoval.warnOfJobs([name])
+    return { name, removed: true, ...cancelJobs && { cancelledJobs }, ...warnings.length > 0 && { warnings } }
+  }
+)
+
+const removeAlias = Effect.fnUntraced(function*({ params: { alias, name } }: RouteRequest<"functions.removeAlias">) {
+  if (!Schema.is(Manifest.FunctionName)(name) || !Schema.is(Manifest.Alias)(alias)) {
+    return yield* badRequest("expected a function's name and one of its aliases; `shoal versions NAME` lists them")
+  }
+
+  const catalog = yield* Catalog
+  yield* FeatureCheck.ensure(FeatureLevel.v7, "removing an alias")
+  yield* catalog.removeAlias({ name, alias })
+  yield* catalog.follow(name)
+  return { name: `${name}:${alias}`, removed: true }
+})
+
 export const make = (options: Options): Handlers<Services> => {
   const { placer, rollouts } = options
   return {
@@ -159,20 +196,16 @@ export const make = (options: Options): Handlers<Services> => {
         UpdateRequest.toDeploy(request.params.name, request.payload),
         (update) => deploy({ ...update, grant: request.grant }, request.starter, options)
       ),
-    "functions.remove": Effect.fnUntraced(function*({ grant, payload: { functionName: name } }) {
-      yield* Permissions.require(grant, "functions", [name])
-      yield* (yield* Catalog).remove(name)
-      yield* StoppedFunctions.set(Manifest.FunctionName.make(name), null)
-      yield* Domains.remove((domain) => domain.function === name)
-      return { name, removed: true }
-    }),
+    "functions.remove": remove,
+    "functions.removeAlias": removeAlias,
     "functions.missingFiles": ({ payload }) =>
       Catalog.use((catalog) => Effect.map(catalog.missingParts(payload.digests), (missing) => ({ missing }))),
     "functions.sendFile": ({ params: { digest }, payload }) =>
       Catalog.use((catalog) => Effect.as(catalog.receivePart(digest, payload), { digest })),
     "functions.sendBundle": ({ params: { digest }, payload }) =>
       Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
-    "functions.erase": ({ params }) => RolloutRoutes.erase(params),
+    "functions.erase": ({ params }) =>
+      Effect.tap(RolloutRoutes.erase(params), ({ name, version }) => ProjectHistory.erase(name, version)),
     "functions.rollback": Effect.fnUntraced(function*({ grant, params: { name }, payload, starter: local }) {
       const starter = local && placer.spread(local, { goesLive: true })
       const check = (target: Manifest.Manifest) =>

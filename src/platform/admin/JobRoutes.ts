@@ -61,11 +61,13 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
   return yield* AdminError.of("job-state", `cannot ${action} job ${job.id} because its state is "${job.state}"`)
 })
 
-export const make = (store: Store): Handlers => ({
+export const make = (store: Store, isRemoved: (name: string) => boolean): Handlers => ({
   "jobs.queues": ({ grant }) =>
     Effect.map(
       JobView.readQueues(store),
-      (all) => all.filter((queue) => Grant.covers(grant, "functions", queue.function))
+      (all) =>
+        all.filter((queue) => Grant.covers(grant, "functions", queue.function))
+          .filter((queue) => queue.waiting + queue.running + queue.dead > 0 || !isRemoved(queue.function))
     ),
   "jobs.list": Effect.fnUntraced(function*(request) {
     const filter = yield* parseFilter(request)

@@ -106,15 +106,17 @@ export const setLimit = Effect.fnUntraced(function*({ payload, query }: RouteReq
   return result._tag === "Failure" ? yield* toError(result) : payload
 })
 
-export const removeNamespace = Effect.fnUntraced(function*({ query }: RouteRequest<"kvData.removeNamespace">) {
-  const namespace = yield* namespaceOf(query)
+export const removeNamespace = ({ query }: RouteRequest<"kvData.removeNamespace">) =>
+  Effect.flatMap(namespaceOf(query), (namespace) => removePage(namespace, query.get("after") || undefined))
+
+/** Deletes one page of the keys in a namespace that no function binds. */
+export const removePage = Effect.fnUntraced(function*(namespace: string, after: string | undefined) {
   yield* (yield* Catalog).refresh
   const users = (yield* findUsers).get(namespace)
   if (users !== undefined) {
     const names = AdminError.truncate([...users].join(", "))
     return yield* AdminError.of("in-use", `${namespace} is used by ${names}; remove the binding or the function first`)
   }
-  const after = query.get("after") || undefined
   const { keys, next = null } = yield* list({ namespace, prefix: "", after, limit: KvLink.maxPageSize })
   if (after === undefined) yield* Effect.annotateLogs(Effect.logInfo("deleting a key-value namespace"), { namespace })
   yield* Effect.forEach(keys, ({ key }) => run({ _tag: "Delete", namespace, key }), { concurrency, discard: true })

@@ -88,7 +88,8 @@ const toListed = (
 ): Schemas.Listed => {
   const own = domains.get(record.name)
   const release = releases.get(record.name)
-  const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]
+  const move = CatalogState.current(record, Manifest.live) ??
+    CatalogState.current(record, Object.keys(CatalogState.targets(record))[0] ?? "")
   const manifest = move === undefined ? undefined : CatalogState.manifestOf(record, move.version)
   const nodes = warm.get(move?.version ?? "")?.nodes ?? []
   return {

@@ -8,11 +8,14 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { badRequest, notFound } from "../api/AdminError.ts"
+import { badRequest, notFound, truncate } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
+import * as Permissions from "../api/Permissions.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import * as Projects from "../projects/Projects.ts"
 import * as Line from "../telemetry/logs/Line.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import * as Since from "../telemetry/logs/Since.ts"
@@ -56,6 +59,21 @@ const parse = ({ query }: Request, now: number): Result.Result<Query, string> =>
   })
 }
 
+const selectProject = Effect.fnUntraced(function*({ grant, query }: Request) {
+  const name = query.get("project")
+  const preview = query.get("preview")
+  if (name === null) return {}
+
+  const owner = { name, ...preview !== null && { preview } }
+  yield* Permissions.requireProject(grant, owner)
+  yield* Projects.ensureSupported
+  const functions = (yield* Projects.membersOf(owner)).map((member) => member.name)
+  if (functions.length > 0) return { functions }
+  return yield* badRequest(
+    `${truncate(ProjectNames.describe(owner))} has no functions; \`shoal projects\` lists the projects`
+  )
+})
+
 /** The number of events to encode before yielding to the event loop. */
 const batchSize = 256
 
@@ -71,7 +89,8 @@ export const read = (logs: Logs["Service"], request: Request) =>
 const reply = Effect.fnUntraced(function*(logs: Logs["Service"], request: Request, finalizer: Effect.Effect<void>) {
   const parsed = parse(request, yield* Clock.currentTimeMillis)
   if (Result.isFailure(parsed)) return yield* badRequest(parsed.failure)
-  const { filter, follow, tail } = parsed.success
+  const { follow, tail } = parsed.success
+  const filter = { ...parsed.success.filter, ...yield* selectProject(request) }
   const { events, rest, taken } = yield* logs.read(filter, { follow })
   const name = filter.function
   if (name !== undefined && !events.some(({ event }) => event === "line")) {

@@ -215,7 +215,7 @@ const archive = Effect.fnUntraced(function*({ params, query }: RouteRequest<"vol
   return respond(Stream.unwrap(Effect.as(volumes.lease(name, record, index), body)))
 })
 
-const remove = Effect.fnUntraced(function*({ params }: RouteRequest<"volumes.remove">) {
+export const remove = Effect.fnUntraced(function*({ params }: Pick<RouteRequest<"volumes.remove">, "params">) {
   const { name, record } = yield* find(params.name)
   const { attached } = yield* describe(name, record)
   if (attached.length > 0) {

@@ -8,6 +8,7 @@ export const isKey = (text: string): text is Key => keys.some((key) => key === t
 
 export interface Item {
   readonly name: string
+  readonly options?: { readonly project?: { readonly name: string } } | undefined
   readonly activity?: Figures & { readonly health: string } | undefined
 }
 
@@ -24,9 +25,9 @@ const figuresOf = (key: Key, { activity }: Item): ReadonlyArray<number> => {
   return [key === "latency" ? p50Ms ?? 0 : key === "memory" ? memoryMb ?? 0 : activity[key]]
 }
 
-/** Whether the filter is part of the name, or names the function's problem. */
-export const matches = ({ activity, name }: Item, filter: string): boolean =>
-  name.includes(filter) || (filter === activity?.health && filter !== "ok")
+/** Whether the filter is part of the name, or names the function's project or problem. */
+export const matches = ({ activity, name, options }: Item, filter: string): boolean =>
+  name.includes(filter) || filter === options?.project?.name || (filter === activity?.health && filter !== "ok")
 
 export const sort = <A extends Item>(items: ReadonlyArray<A>, key: Key): ReadonlyArray<A> =>
   items.map((item) => ({ item, figures: figuresOf(key, item) })).sort((a, b) =>

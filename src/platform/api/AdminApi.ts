@@ -29,6 +29,7 @@ import { KvDataGroup } from "./KvDataGroup.ts"
 import { KvGroup } from "./KvGroup.ts"
 import { Machine } from "./MachineSchemas.ts"
 import { OffsiteGroup } from "./OffsiteGroup.ts"
+import { ProjectsGroup } from "./ProjectsGroup.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 import { SecretsGroup } from "./SecretsGroup.ts"
@@ -39,6 +40,7 @@ export { Refused, StartFailed } from "./EndpointParts.ts"
 export { KvDataGroup } from "./KvDataGroup.ts"
 export { KvGroup } from "./KvGroup.ts"
 export { OffsiteGroup } from "./OffsiteGroup.ts"
+export { ProjectsGroup } from "./ProjectsGroup.ts"
 export * from "./Schemas.ts"
 
 const { maxBodyBytes } = GossipSchemas
@@ -69,7 +71,7 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
     success: HttpApiSchema.StreamNdjson({ schema: Schemas.LogEvent }),
     error
   }).annotateMerge(summary("Stream logs from all nodes as newline-delimited JSON", {
-    access: ["read", "functionInQuery"]
+    access: ["read", "functionOrProjectInQuery"]
   })),
   HttpApiEndpoint.post("handover", "/system/handover", {
     payload: Schemas.Handover,
@@ -262,6 +264,11 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     success: Schemas.Erased,
     error
   }).annotateMerge(summary("Erase an unused version from every node", { access: ["deploy", "functionInPath"] })),
+  HttpApiEndpoint.delete("removeAlias", "/system/functions/:name/aliases/:alias", {
+    params: { ...name, alias: Schema.String },
+    success: Schemas.Removed,
+    error
+  }).annotateMerge(summary("Remove an alias and keep its version", { access: ["deploy", "functionInPath"] })),
   HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Schemas.Parts, success: Schemas.Missing, error })
     .annotateMerge(summary("List the parts of a function's assets that still need to be uploaded", {
       access: ["deploy", "always"],
@@ -525,6 +532,7 @@ export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
     .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup).add(KvGroup).add(KvDataGroup)
+    .add(ProjectsGroup)
     .annotateMerge(
       OpenApi.annotations({
         title: "Shoal",

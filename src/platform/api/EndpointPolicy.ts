@@ -11,7 +11,9 @@ export type Limit =
   | "clusterWide"
   | "functionInPath"
   | "functionInQuery"
+  | "functionOrProjectInQuery"
   | "namespaceInQuery"
+  | "projectInPath"
   | "secretInPath"
 
 export interface Policy {

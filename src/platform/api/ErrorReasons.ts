@@ -8,10 +8,16 @@ export const reasons = {
   "bad-key": [400, ["admin"], false, "The value is not a valid cluster key."],
   "bad-request": [400, ["admin"], false, "The request is invalid, and the message identifies the field."],
   busy: [409, ["cluster"], true, "Another handover is in progress."],
-  "deploy-in-progress": [409, ["admin"], false, "Wait for the other deploy or rollout of the function to finish."],
+  "deploy-in-progress": [
+    409,
+    ["admin"],
+    false,
+    "Wait for the other deploy or rollout of the function or project to finish."
+  ],
   "domain-taken": [409, ["catalog"], false, "Another function owns the domain. See `shoal domains add --force`."],
   draining: [503, ["admin", "executor"], true, "The node is shutting down. The change may have been applied."],
   full: [409, ["admin"], false, "The keyring or the key-value store is full."],
+  "function-taken": [409, ["admin"], false, "Another project owns the function. See `shoal deploy --take-over`."],
   "in-use": [409, ["admin", "catalog"], false, "The key, version, volume or namespace is still in use."],
   internal: [500, ["admin"], false, "Shoal hit a bug. Check the node's log for details."],
   "job-state": [409, ["admin"], false, "The job cannot be retried or cancelled in its current state."],

@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import { Author } from "../catalog/Author.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as AdminError from "./AdminError.ts"
 import type { Limit, Policy } from "./EndpointPolicy.ts"
 
@@ -30,6 +31,17 @@ export const require = (
   )
 }
 
+export const requireProject = (
+  grant: Grant.Grant | undefined,
+  owner: ProjectNames.Owner
+): Effect.Effect<void, AdminError.AdminError> =>
+  grant === undefined || Grant.coversProject(grant, owner) ? Effect.void : Effect.fail(forbidden(
+    grant,
+    grant.project === owner.name
+      ? `is limited to the previews of ${owner.name}: pass --preview NAME`
+      : `does not grant access to ${ProjectNames.describe(owner)}: use a token created with --project ${owner.name}`
+  ))
+
 const allFunctions = (advice: string): Check => ({ grant }) =>
   grant?.functions === undefined ? Effect.void : Effect.fail(
     forbidden(grant, `is limited to ${grant.functions.slice(0, 5).join(", ") || "no functions"}: ${advice}`)
@@ -42,6 +54,11 @@ const checks: Readonly<Record<Limit, Check>> = {
   functionInPath: ({ grant, params }) => require(grant, "functions", [params.name ?? ""]),
   namespaceInQuery: ({ grant, query }) => require(grant, "namespaces", [query.get("namespace") ?? ""]),
   secretInPath: ({ grant, params }) => require(grant, "secrets", [params.name ?? ""]),
+  // With these two, the handler must call `requireProject`, because production and previews differ.
+  projectInPath: ({ grant, params: { name = "" } }) =>
+    grant?.project === name ? Effect.void : requireProject(grant, { name }),
+  functionOrProjectInQuery: (request) =>
+    request.query.has("project") && !request.query.has("function") ? Effect.void : checks.functionInQuery(request),
   functionInQuery: (request) => {
     const name = request.query.get("function")
     return name === null ? allFunctions("specify a function")(request) : require(request.grant, "functions", [name])

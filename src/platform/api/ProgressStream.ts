@@ -31,7 +31,7 @@ export const output = ({ data, stream }: TaskLink.Output): Effect.Effect<void> =
 }
 
 export const isWanted = ({ method, path, query }: Request): boolean =>
-  method !== "GET" && /^\/system\/(?:functions|volumes)/.test(path) &&
+  method !== "GET" && /^\/system\/(?:functions|projects|volumes)/.test(path) &&
   (new URLSearchParams(query).get("stream") === "true" || /^\/system\/functions\/[^/]+\/(?:run|restart)$/.test(path))
 
 export const wrap = Effect.fnUntraced(function*(handle: Effect.Effect<Reply>): Effect.fn.Return<Reply> {

@@ -396,9 +396,19 @@ export const RolledBack = Struct({
 export type RolledBack = typeof RolledBack.Type
 
 /** A request to remove a function. */
-export const Remove = Struct({ functionName: String })
+export const Remove = Struct({
+  functionName: String,
+  /** Whether to cancel its unfinished and dead jobs. */
+  cancelJobs: optionalKey(Boolean)
+})
 /** Confirms that a function and all its versions were removed. */
-export const Removed = Struct({ name: String, removed: Boolean })
+export const Removed = Struct({
+  name: String,
+  removed: Boolean,
+  cancelledJobs: optionalKey(Finite),
+  /** Reports pending jobs. */
+  warnings: optionalKey(Array(String))
+})
 export type Removed = typeof Removed.Type
 
 /** Confirms that a version was erased. Nodes in `unconfirmed` did not respond in time and will erase the version
@@ -485,6 +495,9 @@ export const maxPage = 1000
 export const LogQuery = {
   /** A function name. By default, logs from all functions and nodes are included. */
   function: optionalKey(String),
+  /** Selects the present functions of a project, or of its `preview`. */
+  project: optionalKey(String),
+  preview: optionalKey(String),
   /** The minimum severity. */
   level: optionalKey(Line.Level),
   /** A call ID. */

@@ -66,6 +66,7 @@ const columns: ReadonlyArray<Column> = [
 /** Renders a function's row, and its panel if it is open. The button's clicks bubble up to the row. */
 const renderFunction = (one: Item): Element => {
   const { health = "ok" } = one.activity ?? {}
+  const { project } = one.options ?? {}
   const isOpen = state.chosen === one.name
   return h(
     "tbody",
@@ -80,6 +81,7 @@ const renderFunction = (one: Item): Element => {
           "button",
           { class: "function", type: "button", "aria-expanded": String(isOpen) },
           one.name,
+          project && h("small", { class: "quiet" }, project.preview === undefined ? ` ${project.name}` : " preview"),
           health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
           one.movedOut && h("small", { class: "badge" }, " moved out"),
           one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
@@ -105,7 +107,7 @@ const headings = h(
 const find = h("input", {
   class: "find",
   type: "search",
-  placeholder: "Find by name",
+  placeholder: "Find by name or project",
   "aria-label": "Find functions by name",
   autocomplete: "off",
   spellcheck: "false",

@@ -45,10 +45,8 @@ const select = ({ env = {}, options }: Variables, isWanted: (name: string) => bo
 })
 
 /** Adds the previous version's kept variables, which take precedence, and with `keepEnv` its other variables too. An
- * update has the variables that it needs. */
+ * update has the variables that it needs. Reads the local catalog, so refresh it first. */
 export const resolve = Effect.fnUntraced(function*<D extends Deploy>(deploy: D) {
-  // A node that lags behind must not drop a variable that was just set.
-  if (deploy.over === undefined) yield* (yield* Catalog).refresh
   const previous: Variables = (deploy.over === undefined ? yield* findPrevious(deploy) : undefined) ?? {}
   const names = previous.options?.keptEnv ?? []
   let request = deploy.keepEnv === true ? merge(deploy, previous) : deploy

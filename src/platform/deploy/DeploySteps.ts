@@ -5,17 +5,19 @@ import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
 import type * as Schemas from "../api/Schemas.ts"
-import { Catalog, type Deployment, type Staged, type Stamp } from "../catalog/Catalog.ts"
+import { Catalog, type Deployment, type Stamp } from "../catalog/Catalog.ts"
 import { AdminDomain } from "../domains/AdminDomain.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as LocalPlacement from "../functions/options/LocalPlacement.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
+import type * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import { Placer } from "../placement/Placer.ts"
@@ -60,6 +62,10 @@ export interface Request
   /** Set for a program that embeds a node. It may deploy before it sets a secret or starts a backend, so such problems
    * fail the deploy only if they would replace a version with one that does not start. */
   readonly isEmbedded?: boolean
+  /** Set for the deploy of a project. Any other deploy leaves the function with its owner. */
+  readonly owner?: ProjectNames.Owner
+  /** The functions that may lose a domain to this one. */
+  readonly donors?: ReadonlyArray<string>
 }
 
 export interface Result extends Pick<Schemas.Deployed, "domains" | "rollout" | "schedules" | "started"> {
@@ -73,6 +79,29 @@ export interface DeploySteps {
     request: Request,
     starter: StartupCheck.Starter | undefined
   ) => Effect.Effect<Result, AdminError.Failure | StartupCheck.NotStarted>
+  /** Validates a deploy and changes nothing, so that a project can take each step for all its functions in turn. Reads
+   * the local catalog, so refresh it first. */
+  readonly validate: (settings: Settings) => Effect.Effect<Validated, AdminError.Failure>
+}
+
+export type Settings = Omit<Request, "bundle">
+
+export interface Validated {
+  /** The version's settings, including those that it takes from the live version. */
+  readonly deployment: Omit<Deployment, "bundle">
+  readonly stage: (bundle: Uint8Array) => Effect.Effect<Steps, AdminError.Failure>
+}
+
+/** The remaining steps of a deploy, in order. */
+export interface Steps {
+  readonly manifest: Manifest.Manifest
+  /** Prepares the volume and runs the release command, whose lock the scope holds. */
+  readonly release: (starter: StartupCheck.Starter | undefined) => Effect.Effect<void, AdminError.Failure, Scope.Scope>
+  /** Checks that the version starts and keeps running. Its instance stays warm only if the scope succeeds. */
+  readonly start: (
+    starter: StartupCheck.Starter | undefined
+  ) => Effect.Effect<Result["started"], AdminError.Failure | StartupCheck.NotStarted, Scope.Scope>
+  readonly publish: (started: Result["started"]) => Effect.Effect<Result, AdminError.Failure>
 }
 
 const withSchedules = Lazy.fromImport(() => import("./ScheduleDeploy.ts"))
@@ -81,7 +110,7 @@ const withSchedules = Lazy.fromImport(() => import("./ScheduleDeploy.ts"))
  * text. */
 const checkSecrets = (
   secrets: Secrets["Service"],
-  { env = {}, options }: Request
+  { env = {}, options }: Settings
 ): Effect.Effect<void, AdminError.AdminError | SecretError> => {
   const references = options?.secrets ?? {}
   const duplicate = Object.keys(references).find((variable) => Object.hasOwn(env, variable))
@@ -94,7 +123,7 @@ const checkSecrets = (
 
 /** Validates the requested rollout. Returns undefined if no rollout was requested or the function has no live
  * version to use as the baseline. */
-const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Request) {
+const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Settings) {
   if (rollout === undefined) return undefined
   if (alias !== undefined) return yield* AdminError.badRequest("a rollout cannot be combined with an alias")
   const rollouts = yield* RolloutController
@@ -110,19 +139,21 @@ const prepareRollout = Effect.fnUntraced(function*({ alias, name, rollout }: Req
 })
 
 /** Whether publishing would replace another version. */
-const replacesAnother = Effect.fnUntraced(function*({ manifest: { name, version } }: Staged, alias: string) {
+const replacesAnother = Effect.fnUntraced(function*({ name, version }: Manifest.Manifest, alias: string) {
   const catalog = yield* Catalog
   yield* catalog.refresh
   return Option.exists(yield* Effect.option(catalog.resolve(name, alias)), (current) => current.version !== version)
 })
 
-const deploy = Effect.fn("Deployer.deploy")(function*(
-  { granted }: Options,
-  requested: Request,
-  starter: StartupCheck.Starter | undefined
-) {
-  const placer = yield* Placer
-  const { grant, isEmbedded = false, name, over } = requested
+/** Ignores any project that the request's options name, because ownership grants access. */
+const withOwner = Effect.fnUntraced(function*(settings: Settings): Effect.fn.Return<Settings, never, Catalog> {
+  const { project: _, ...options } = settings.options ?? {}
+  const project = settings.owner ?? (yield* DeployEnvironment.findPrevious({ name: settings.name }))?.options?.project
+  return { ...settings, options: { ...options, ...project && { project } } }
+})
+
+const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Settings) {
+  const { donors, grant, isEmbedded = false, name } = requested
   const warnings: Array<string> = []
   const tolerate = <A, E extends AdminError.Failure, R>(check: Effect.Effect<A, E, R>) =>
     Effect.catchIf(
@@ -131,9 +162,8 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
       (failure) => Effect.sync(() => void warnings.push(AdminError.from(failure).detail))
     )
 
-  // Validate the request.
   yield* Permissions.require(grant, "functions", [name])
-  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
+  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(yield* withOwner(requested))
   yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
   const conflict = LocalPlacement.findConflict(name, request.options)
@@ -147,10 +177,23 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const { options } = request
   const nextRuns = options?.schedules && (yield* tolerate(withSchedules((_) => _.prepare(options))))
   const beginRollout = yield* prepareRollout(request)
-  const domains = yield* DomainDeploy.prepare(name, request.domains, grant)
+  const domains = yield* DomainDeploy.prepare(name, request.domains, grant, donors)
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
   const env = isEmbedded ? request.env : domains.environment(request.env)
-  const staged = yield* (yield* Catalog).stage({ ...request, env, alias })
+  return { request, deployment: { ...request, env, alias }, beginRollout, domains, nextRuns, overridden, warnings }
+})
+
+type Checked = Effect.Success<ReturnType<typeof validate>>
+
+const stage = Effect.fnUntraced(function*(
+  { beginRollout, deployment, domains, nextRuns, overridden, request, warnings }: Checked,
+  bundle: Uint8Array
+): Effect.fn.Return<Steps, AdminError.Failure, Dependencies> {
+  const provide = Effect.provideContext(pickDependencies(yield* Effect.context<Dependencies>()))
+  const placer = yield* Placer
+  const { grant, over } = request
+  const goesLive = deployment.alias === Manifest.live
+  const staged = yield* (yield* Catalog).stage({ ...deployment, bundle })
   yield* Effect.forEach(staged.changes ?? [], ProgressStream.step)
 
   const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {
@@ -176,28 +219,50 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
     return { ...result, warnings } satisfies Result
   }, Effect.uninterruptible)
 
-  // Prepare the volume, run the release command, check that the version starts and keeps running, and then publish it.
-  const goesLive = alias === Manifest.live
-  warnings.push(...yield* VolumeDeploy.prepare(placer, staged, { ...request, isLive: goesLive }))
-  if (starter === undefined) return yield* publish(undefined)
-  yield* TaskDeploy.release(placer, staged.manifest)
-  const { self } = yield* (yield* ClusterManager).view
-  const start = placer.spread(starter, { node: request.node, goesLive })
-  return yield* Effect.gen(function*() {
-    const { node = self, tookMs, warnings: notes = [] } = yield* start(staged.manifest, { domains: domains.all })
+  const release = Effect.fnUntraced(function*(starter: StartupCheck.Starter | undefined) {
+    warnings.push(...yield* VolumeDeploy.prepare(placer, staged, { ...request, isLive: goesLive }))
+    if (starter !== undefined) yield* TaskDeploy.release(placer, staged.manifest)
+  })
+
+  const start = Effect.fnUntraced(function*(starter: StartupCheck.Starter | undefined) {
+    if (starter === undefined) return undefined
+    const { self } = yield* (yield* ClusterManager).view
+    const spread = placer.spread(starter, { node: request.node, goesLive })
+    const { node = self, tookMs, warnings: notes = [] } = yield* spread(staged.manifest, { domains: domains.all })
     if (goesLive || beginRollout) yield* TaskDeploy.checkProcesses(placer, staged.manifest)
     warnings.push(...notes)
-    return yield* publish({ node, tookMs })
-  }).pipe(
-    Effect.scoped,
-    Effect.catchTag(
-      "NotStarted",
-      Effect.fnUntraced(function*(failure) {
-        if (!isEmbedded || (yield* replacesAnother(staged, alias))) return yield* failure
-        warnings.push(StartupError.describe(failure))
-        return yield* publish(undefined)
-      })
-    )
+    return { node, tookMs }
+  })
+
+  return {
+    manifest: staged.manifest,
+    release: (starter) => provide(release(starter)),
+    start: (starter) => provide(start(starter)),
+    publish: (started) => provide(publish(started))
+  }
+})
+
+const deploy = Effect.fn("Deployer.deploy")(function*(
+  options: Options,
+  { bundle, ...settings }: Request,
+  starter: StartupCheck.Starter | undefined
+) {
+  // A node that lags behind must not drop a variable that was just set.
+  if (settings.over === undefined) yield* (yield* Catalog).refresh
+  const checked = yield* validate(options, settings)
+  const { manifest, publish, release, start } = yield* stage(checked, bundle)
+
+  yield* release(starter)
+  return yield* Effect.catchTag(
+    Effect.scoped(Effect.flatMap(start(starter), publish)),
+    "NotStarted",
+    Effect.fnUntraced(function*(failure) {
+      if (settings.isEmbedded !== true || (yield* replacesAnother(manifest, checked.deployment.alias))) {
+        return yield* failure
+      }
+      checked.warnings.push(StartupError.describe(failure))
+      return yield* publish(undefined)
+    })
   )
 }, Effect.scoped)
 
@@ -215,5 +280,10 @@ const pickDependencies = Context.pick(
 
 export const make = (options: Options): Effect.Effect<DeploySteps, never, Dependencies> =>
   Effect.map(Effect.map(Effect.context<Dependencies>(), pickDependencies), (context) => ({
-    deploy: (request, starter) => Effect.provideContext(deploy(options, request, starter), context)
+    deploy: (request, starter) => Effect.provideContext(deploy(options, request, starter), context),
+    validate: (settings) =>
+      Effect.map(Effect.provideContext(validate(options, settings), context), (checked) => ({
+        deployment: checked.deployment,
+        stage: (bundle) => Effect.provideContext(stage(checked, bundle), context)
+      }))
   }))

@@ -10,5 +10,6 @@ const withDeploySteps = Lazy.fromImport(() => import("./DeploySteps.ts"))
 
 export const layer = (options: DeploySteps.Options): Layer.Layer<Deployer, never, DeploySteps.Dependencies> =>
   Lazy.layer(Deployer, withDeploySteps((_) => _.make(options)), (use) => ({
-    deploy: (...args) => use((_) => _.deploy(...args))
+    deploy: (...args) => use((_) => _.deploy(...args)),
+    validate: (settings) => use((_) => _.validate(settings))
   }))

@@ -14,7 +14,7 @@ import * as Grant from "../functions/protocol/Grant.ts"
 export const parse = (text: string): Effect.Effect<string, AdminError.AdminError> =>
   Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)
 
-const parseAll = (texts: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, AdminError.AdminError> =>
+export const parseAll = (texts: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, AdminError.AdminError> =>
   Effect.map(Effect.forEach(texts, parse), (domains) => [...new Set(domains)])
 
 /** Builds the error for a domain that another function owns. `context` tells the user what happened to the rest of the
@@ -24,7 +24,8 @@ export const conflict =
     AdminError.of(
       "domain-taken",
       `${domain} already belongs to the function ${owner}${context}; ` +
-        `to move the domain, run \`shoal domains add '${domain}' ${name} --force\` once ${name} is deployed`,
+        `to move the domain, run \`shoal domains add '${domain}' ${name} --force\` once ${name} is deployed. ` +
+        "For a copy without the domain, deploy with --environment, or with --preview in a project",
       { more: { domain, owner } }
     )
 
@@ -50,8 +51,8 @@ export const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefi
 /** Checks a deploy's domains before anything changes. Run the returned `commit` effect once the version has been
  * published. */
 export const prepare = Effect.fnUntraced(
-  function*(name: string, requested: ReadonlyArray<string> = [], grant?: Grant.Grant) {
-    const request = { function: name, domains: yield* parseAll(requested) }
+  function*(name: string, requested: ReadonlyArray<string> = [], grant?: Grant.Grant, donors?: ReadonlyArray<string>) {
+    const request = { function: name, domains: yield* parseAll(requested), donors }
     yield* authorize(grant, request)
     yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
     const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]

@@ -8,8 +8,10 @@ import * as Permissions from "../api/Permissions.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Sharing from "../functions/options/Sharing.ts"
-import { type Grant, isLimited } from "../functions/protocol/Grant.ts"
+import { coversProject, type Grant, isLimited } from "../functions/protocol/Grant.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as GroupTrust from "../tokens/GroupTrust.ts"
+import * as ProjectGrant from "../tokens/ProjectGrant.ts"
 import * as TokenStore from "../tokens/TokenStore.ts"
 
 const groups = Catalog.use((catalog) => Effect.map(catalog.list, GroupTrust.byGroup))
@@ -43,6 +45,10 @@ const forbidden = (grant: Grant, action: string, group: string): AdminError.Admi
 export const authorize = Effect.fnUntraced(function*(grant: Grant | undefined, { options }: GroupTrust.Version) {
   const group = options?.group
   if (group === undefined || !isLimited(grant)) return
+  // Production may use any other group later, even if it is empty now.
+  if (grant.previewsOnly === true && ProjectNames.previewOf(group)?.name !== grant.project) {
+    return yield* Permissions.forbidden(grant, `is limited to previews, so it may not deploy into the group ${group}`)
+  }
   if (GroupTrust.covers(grant, (yield* groups).get(group) ?? GroupTrust.none)) return
   return yield* forbidden(grant, "deploy into", group)
 })
@@ -82,9 +88,16 @@ const addsNothing = Effect.fnUntraced(function*(version: GroupTrust.Version) {
 export const warnings = Effect.fnUntraced(
   function*(grant: Grant | undefined, versions: ReadonlyArray<GroupTrust.Version>) {
     if ((yield* Effect.forEach(versions, addsNothing)).every(Boolean)) return []
-    const tokens = GroupTrust.limitedAmong(yield* TokenStore.list)
-    if (tokens.length === 0) return []
-    const existing = yield* groups
+    const limited = GroupTrust.limitedAmong(yield* TokenStore.list)
+    if (limited.length === 0) return []
+    const records = yield* (yield* Catalog).list
+    const tokens = limited.map((token) =>
+      ProjectGrant.add(
+        ProjectGrant.expand(token, records),
+        versions.filter(({ options }) => options?.project !== undefined && coversProject(token, options.project))
+      )
+    )
+    const existing = GroupTrust.byGroup(records)
     return [...Map.groupBy(versions, ({ options }) => options?.group)].flatMap(([group, own]) => {
       if (group === undefined) return []
       const before = existing.get(group) ?? GroupTrust.none

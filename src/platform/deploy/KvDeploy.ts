@@ -16,7 +16,7 @@ export const authorize = Effect.fnUntraced(function*(grant: Grant | undefined, v
 })
 
 /** Rejects bindings that could not reach the function's `env`. */
-export const validate = ({ env, options }: Deployment): Effect.Effect<void, AdminError.AdminError> => {
+export const validate = ({ env, options }: Omit<Deployment, "bundle">): Effect.Effect<void, AdminError.AdminError> => {
   if (options?.kv === undefined) return Effect.void
   if (options.static !== undefined) {
     return Effect.fail(AdminError.badRequest(`a static site runs no code, so it cannot use "kv": remove the setting`))

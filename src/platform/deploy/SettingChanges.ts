@@ -28,10 +28,8 @@ export const explicitLimits = (version: Settings): Tree => {
 }
 
 /** Returns the options that are settings, as opposed to secret references and properties of the code. */
-export const explicitOptions = ({ options = {} }: Settings): Tree => {
-  const { runtime: _, secrets: __, static: ___, keptEnv: ____, workerd: _____, ...settings } = options
-  return settings
-}
+export const explicitOptions = ({ options = {} }: Settings): Tree =>
+  Struct.omit(options, ["keptEnv", "project", "runtime", "secrets", "static", "workerd"])
 
 const format = (value: unknown): string => JSON.stringify(Options.canonical(value))
 

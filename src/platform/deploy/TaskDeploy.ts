@@ -36,7 +36,9 @@ export const execute = Effect.fnUntraced(
 
 /** Rejects a deploy whose commands could not run. */
 export const validate = Effect.fnUntraced(function*(
-  { domains = [], limits, options = {}, rollout }: Deployment & Pick<typeof Schemas.Deploy.Type, "domains" | "rollout">
+  { domains = [], limits, options = {}, rollout }:
+    & Omit<Deployment, "bundle">
+    & Pick<typeof Schemas.Deploy.Type, "domains" | "rollout">
 ) {
   const calls = options.schedules?.find(({ command }) => command === undefined)
   const commands = options.schedules?.find(({ command }) => command !== undefined)

@@ -81,10 +81,12 @@ export interface Request {
   readonly domains: ReadonlyArray<string>
   /** Whether to take the domains from their current owners. */
   readonly force?: boolean | undefined
+  /** The functions that may lose a domain even without `force`. */
+  readonly donors?: ReadonlyArray<string> | undefined
 }
 
 /** Checks that `add` would succeed, and returns the domains whose records need to change. */
-export const check = Effect.fnUntraced(function*({ domains, force = false, function: name }: Request) {
+export const check = Effect.fnUntraced(function*({ domains, donors = [], force = false, function: name }: Request) {
   if (domains.length === 0) return []
   const catalog = yield* Catalog
   yield* FeatureCheck.ensure(FeatureLevel.v1, "using a domain")
@@ -92,7 +94,7 @@ export const check = Effect.fnUntraced(function*({ domains, force = false, funct
   const known = new Map((yield* list).map((each) => [each.domain, each]))
   for (const domain of force ? [] : domains) {
     const owner = known.get(domain)?.function ?? name
-    if (owner !== name) return yield* new DomainTaken({ domain, owner })
+    if (owner !== name && !donors.includes(owner)) return yield* new DomainTaken({ domain, owner })
   }
   const added = domains.filter((domain) => !known.has(domain))
   if (added.length > 0 && known.size + added.length > maxDomains) {
@@ -100,7 +102,7 @@ export const check = Effect.fnUntraced(function*({ domains, force = false, funct
       detail: `a cluster is limited to ${maxDomains} domains; remove some or use a wildcard`
     })
   }
-  return force ? domains : added
+  return force ? domains : domains.filter((domain) => known.get(domain)?.function !== name)
 })
 
 /** Routes domains to a function. Each domain is written separately, and retrying after a failure is safe. */
@@ -108,7 +110,7 @@ export const add = Effect.fn("Domains.add")(function*(request: Request) {
   const claim = { function: request.function, since: Math.floor(yield* Clock.currentTimeMillis) }
   yield* updateAll(yield* check(request), (domain) => (current) => {
     const owner = current?.claims[0]?.function ?? claim.function
-    return owner === claim.function || request.force === true
+    return owner === claim.function || request.force === true || request.donors?.includes(owner) === true
       ? Result.succeed(DomainRecord.assign(domain, current, claim))
       : Result.fail(new DomainTaken({ domain, owner }))
   })

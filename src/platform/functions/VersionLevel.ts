@@ -29,7 +29,8 @@ const optionLevels: Readonly<Record<keyof Options, FeatureLevel>> = {
   kv: v6,
   workerd: v6,
   groupChecks: v7,
-  placement: v7
+  placement: v7,
+  project: v7
 }
 
 /** Every release knows the limits that have no level. */

@@ -2,6 +2,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
+import { Catalog } from "../catalog/Catalog.ts"
 import * as Job from "./store/Job.ts"
 import { JobStore, type JobStoreError } from "./store/JobStore.ts"
 
@@ -44,13 +45,14 @@ export const countRejection = (reason: JobStoreError["reason"]): Effect.Effect<v
 
 /** Creates an effect that updates the gauges from the store. If the store is slow or down, the gauges keep their
  * previous values. */
-export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => {
+export const makeRefresh = (store: JobStore["Service"], isRemoved: (name: string) => boolean): Effect.Effect<void> => {
   let previous: ReadonlyArray<string> = []
   return Effect.gen(function*() {
     const counts = new Map((yield* store.counts("node")).map((each) => [each.queue, each]))
     const now = yield* Clock.currentTimeMillis
-    // A gauge cannot be removed, so reset the gauges to zero for queues that no longer exist.
+    // A queue that has emptied is no longer listed, so its gauges are reset to zero.
     for (const name of new Set([...previous, ...counts.keys()])) {
+      if (isRemoved(name)) continue
       const queue = counts.get(name)
       for (const state of [...Job.State.literals, "held" as const]) {
         yield* Metric.update(Metric.withAttributes(stored, { function: name, state }), queue?.[state] ?? 0)
@@ -64,8 +66,9 @@ export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => 
 
 /** Periodically refreshes the gauges for export to an OpenTelemetry collector. Prometheus does not need this, because
  * each scrape triggers a refresh. */
-export const keepFresh = (exportIntervalMs: number): Effect.Effect<never, never, JobStore> =>
+export const keepFresh = (exportIntervalMs: number): Effect.Effect<never, never, Catalog | JobStore> =>
   Effect.flatMap(
-    JobStore,
-    (store) => Effect.forever(Effect.delay(makeRefresh(store), Math.max(500, exportIntervalMs / 4)))
+    Effect.all([JobStore, Catalog]),
+    ([store, { isRemoved }]) =>
+      Effect.forever(Effect.delay(makeRefresh(store, isRemoved), Math.max(500, exportIntervalMs / 4)))
   )

@@ -5,6 +5,7 @@
 import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as Queue from "effect/Queue"
@@ -18,6 +19,7 @@ import type { Trust } from "../../library/cluster/Trust.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
+import * as Cleanup from "../catalog/Cleanup.ts"
 import * as JobLink from "../functions/protocol/JobLink.ts"
 import * as JobMetrics from "./JobMetrics.ts"
 import { JobPermitRpc, JobPermits, type Limit } from "./JobPermits.ts"
@@ -50,6 +52,9 @@ interface Pool {
   limit: number
   workers: number
   running: number
+  readonly fibers: Set<Fiber.Fiber<void>>
+  /** Whether the store has announced a job since the last cleanup began. */
+  hasNews: boolean
 }
 
 const labels = { Done: "succeeded", Retry: "retried", Dead: "dead", Shed: "shed" }
@@ -129,6 +134,46 @@ const settle = (
   )
 }
 
+/** Opens a pool for each queue, and closes it once its function has been removed and its last job has ended. */
+const makePools = Effect.fnUntraced(function*(addWorker: (pool: Pool) => Effect.Effect<void>) {
+  const store = yield* JobStore
+  const { recordStore } = yield* CatalogNode
+  const pools = new Map<string, Pool>()
+
+  const sweep = Effect.gen(function*() {
+    const orphans = [...pools.values()].filter(({ name }) => Cleanup.isRemoved(recordStore, name))
+    if (orphans.length === 0) return false
+
+    for (const pool of orphans) pool.hasNews = false
+    const busy = new Set(
+      (yield* store.counts("node")).filter((_) => _.waiting + _.running > 0).map(({ queue }) => queue)
+    )
+    for (const { fibers, hasNews, name, running } of orphans) {
+      if (hasNews || running > 0 || busy.has(name)) continue
+      pools.delete(name)
+      yield* Fiber.interruptAll([...fibers])
+    }
+    return orphans.some(({ name }) => pools.has(name))
+  })
+  // The workers report a store that fails.
+  const check = yield* Cleanup.join(recordStore, "job workers", Effect.orElseSucceed(sweep, () => true))
+
+  const watch = (name: string): Effect.Effect<void> =>
+    Effect.suspend(() => {
+      const known = pools.get(name)
+      if (known !== undefined) {
+        known.hasNews = true
+        return Effect.void
+      }
+
+      const pool: Pool = { name, uncounted: [], limit: 1, workers: 0, running: 0, fibers: new Set(), hasNews: true }
+      pools.set(name, pool)
+      check(name)
+      return addWorker(pool)
+    })
+  return { watch }
+})
+
 export const make = Effect.fnUntraced(function*(
   deliver: Deliver
 ): Effect.fn.Return<JobRunner, never, Services | Scope.Scope> {
@@ -140,7 +185,6 @@ export const make = Effect.fnUntraced(function*(
   const { recordStore } = yield* CatalogNode
   const stalls = yield* Stalls.make
   const trusted = yield* TrustGate.make(TrustGate.runsJobs)
-  const pools = new Map<string, Pool>()
 
   const run = Effect.fnUntraced(function*(pool: Pool, job: JobLink.Job, attempt: number) {
     // Deliver the job even if the function is not found. The gateway checks again.
@@ -188,16 +232,11 @@ export const make = Effect.fnUntraced(function*(
 
   const addWorker = (pool: Pool): Effect.Effect<void> => {
     pool.workers++
-    return Effect.asVoid(Effect.forkIn(work(pool), scope))
+    return Effect.map(Effect.forkIn(work(pool), scope), (fiber) => {
+      pool.fibers.add(fiber)
+      fiber.addObserver(() => pool.fibers.delete(fiber))
+    })
   }
 
-  return {
-    watch: (name) =>
-      Effect.suspend(() => {
-        if (pools.has(name)) return Effect.void
-        const pool = { name, uncounted: [], limit: 1, workers: 0, running: 0 }
-        pools.set(name, pool)
-        return addWorker(pool)
-      })
-  }
+  return yield* makePools(addWorker)
 })

@@ -16,6 +16,8 @@ export const Grant = Schema.Struct({
   secrets: Limit,
   domains: Limit,
   namespaces: Limit,
+  project: Schema.optionalKey(Schema.String),
+  previewsOnly: Schema.optionalKey(Schema.Boolean),
   expiresAt: Schema.optionalKey(Schema.Finite)
 })
 

@@ -1,6 +1,7 @@
 /** The formats that the admin API uses for access tokens. PURE. */
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
+import { ProjectName } from "../functions/options/Options.ts"
 import * as Secrets from "../functions/options/Secrets.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
 import { Grant, TokenRecord } from "./TokenRecord.ts"
@@ -27,6 +28,9 @@ export const Create = Schema.Struct({
   domains: names(Schema.String.check(Schema.isMaxLength(300))),
   /** The key-value namespaces that the token may bind. With `functions` or `secrets`, the default is none. */
   namespaces: names(matching(KvNames.isNamespace, "a shared namespace's name, or FUNCTION/BINDING")),
+  /** Limits a `deploy` token to a project and its previews, in addition to any `functions`. */
+  project: Schema.optionalKey(ProjectName),
+  previewsOnly: Schema.optionalKey(Schema.Boolean),
   /** The token's lifetime in milliseconds. If omitted, the token never expires. */
   expiresInMs: Schema.optionalKey(
     Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxLifetimeDays * 86_400_000 }))

@@ -92,6 +92,7 @@ const prepare = Effect.gen(function*() {
 
 /** An older node would drop the list, and with it the limit. */
 const ensureNamespaces = FeatureCheck.ensure(FeatureLevel.v6, "granting a namespace")
+const ensureProjects = FeatureCheck.ensure(FeatureLevel.v7, "granting a project")
 
 const checkCapacity = (count: number): Effect.Effect<void, Invalid> =>
   count <= maxTokens ? Effect.void : Effect.fail(
@@ -101,7 +102,12 @@ const checkCapacity = (count: number): Effect.Effect<void, Invalid> =>
     })
   )
 
-const resolveLimits = ({ domains, functions, namespaces, scope, secrets }: Create) => {
+const resolveLimits = ({ domains, functions: listed, namespaces, previewsOnly, project, scope, secrets }: Create) => {
+  if (previewsOnly === true && project === undefined) {
+    return Effect.fail(new Invalid({ detail: "a token for previews needs a project: add --project NAME" }))
+  }
+  // With an empty list, a node that does not know projects grants nothing.
+  const functions = project === undefined ? listed : listed ?? []
   if (scope !== "deploy" && (functions ?? secrets ?? domains ?? namespaces) !== undefined) {
     return Effect.fail(
       new Invalid({ detail: "only a deploy token can be limited to functions, secrets, domains or namespaces" })
@@ -112,7 +118,9 @@ const resolveLimits = ({ domains, functions, namespaces, scope, secrets }: Creat
     ...defaults,
     ...(secrets && { secrets }),
     ...(domains && { domains }),
-    ...(namespaces && { namespaces })
+    ...(namespaces && { namespaces }),
+    ...(project !== undefined && { project }),
+    ...(previewsOnly === true && { previewsOnly })
   })
 }
 
@@ -121,6 +129,7 @@ const create = Effect.fn("Tokens.create")(function*(request: Create) {
   const limits = yield* resolveLimits(request)
   const existing = yield* prepare
   if (request.namespaces !== undefined) yield* ensureNamespaces
+  if (request.project !== undefined) yield* ensureProjects
   const now = Math.floor(yield* Clock.currentTimeMillis)
   if (existing.some((record) => record.grant.name === name && statusOf(record, now) === "active")) {
     return yield* new TokenError({
@@ -166,6 +175,7 @@ const restore = Effect.fn("Tokens.restore")(function*({ dryRun = false, tokens }
     return known === undefined ? !Grant.isExpired(grant, now) : revokedAt !== undefined && known.revokedAt === undefined
   })
   if (changed.some(({ grant }) => grant.namespaces !== undefined)) yield* ensureNamespaces
+  if (changed.some(({ grant }) => grant.project !== undefined)) yield* ensureProjects
   const added = changed.filter(({ hash }) => !existing.has(hash)).length
   if (added > 0) yield* checkCapacity(existing.size + added)
   if (!dryRun) yield* Effect.timeoutOption(follow(yield* Effect.forEach(changed, write)), "3 seconds")

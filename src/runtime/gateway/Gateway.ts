@@ -11,6 +11,7 @@ import * as Tcp from "../../os/Tcp.ts"
 import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../platform/functions/protocol/Link.ts"
+import { Cleanup } from "./Cleanup.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
@@ -178,6 +179,7 @@ interface Parts extends Drain.Parts {
   readonly metrics: GatewayMetrics
   readonly known: ControlState
   readonly sweeper: Sweeper
+  readonly cleanup: Cleanup
   readonly kv: KvAccess
   readonly unsealer: Unsealer.Unsealer
   readonly masks?: LogMasks | undefined
@@ -250,8 +252,21 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   options.telemetry?.measure(() => metrics.families(read()))
   const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log, kv }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
-  return { ...parts, known, sweeper, unsealer, masks: options.masks }
+  return { ...parts, known, sweeper, cleanup: makeCleanup(parts), unsealer, masks: options.masks }
 }
+
+/** Lists everything that the gateway frees after a removal. */
+const makeCleanup = (
+  { dispatcher, listeners, metrics }: Pick<Parts, "dispatcher" | "listeners" | "metrics">
+): Cleanup =>
+  new Cleanup(dispatcher, [
+    ({ names }) => metrics.retain(names),
+    ({ versions }) => listeners.retainPreviews(versions.flatMap(({ options }) => options?.project ?? [])),
+    ({ versions }) =>
+      void dispatcher.local.executor.retainCompiled?.(versions).catch(({ message }: Error) =>
+        dispatcher.local.log("warn", "cannot delete the compiled code of a removed version", { cause: message })
+      )
+  ])
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
 const makePeers = (
@@ -306,7 +321,7 @@ interface ControlState {
 }
 
 const makeHandlers = (
-  { dispatcher, known, masks, metrics, peers, router }: Parts
+  { cleanup, dispatcher, known, masks, metrics, peers, router }: Parts
 ): Channel.Handlers<Omit<GatewayApi, "kvLease">> => {
   const { moves } = dispatcher
   const isKnown = (version: string) => router.directory.versions.has(version)
@@ -355,6 +370,7 @@ const makeHandlers = (
       known.catalog = true
       capacity.expectHandlers(known.members.length)
       dispatcher.updateStages()
+      cleanup.schedule()
     },
     draining: () => {
       dispatcher.draining = true
@@ -379,7 +395,7 @@ const explainNotReady = (
     : `no function process has started yet${cause}`
 }
 
-const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
+const makeSweeper = (parts: Omit<Parts, "cleanup" | "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
   const { connectionLimit, dispatcher, now, peers, setTimer } = parts
   const sweep = (): boolean => {
     const at = now()
@@ -431,6 +447,7 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
     const host = address.host === "0.0.0.0" ? "127.0.0.1" : address.host === "::" ? "::1" : address.host
     const local = await listeners.openLocal(host)
     dispatcher.local.env = { SHOAL_SERVER: urlOf({ host, port: address.port }), SHOAL_LOCAL_SERVER: urlOf(local) }
+    dispatcher.local.previewUrl = async (preview) => urlOf(await listeners.openLocal(host, preview))
     return served = address
   }
   await serve(http)
@@ -456,6 +473,7 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
     close: () => {
       closed ??= (async () => {
         sweeper.stop()
+        parts.cleanup.stop()
         dispatcher.draining = true
         dispatcher.calls.forEach((call) => dispatcher.fail(call, "draining", { begun: call.startedAt > 0 }))
         listeners.close()

@@ -5,6 +5,7 @@
 import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
 import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
+import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
@@ -206,7 +207,7 @@ export class Router {
     const isPublic = exchange.connection?.ingress !== undefined
     const host = hostOf(exchange)
     const resolution = isPublic ? this.routes.resolveDomain(host, url) : this.routes.resolve(host, url)
-    const target = resolution === "not-found" ? undefined : resolution
+    const target = resolution === "not-found" ? undefined : this.#inPreview(exchange, resolution)
     if (headers.origin !== undefined) {
       exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
     }
@@ -235,6 +236,20 @@ export class Router {
       if (manifest !== "not-found") return this.#admit(exchange, { target, manifest, counted: undefined, arrivedAt })
       this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     })
+  }
+
+  /** Sends a preview's call to its own copy of the function. Only functions outside the project are shared. */
+  #inPreview({ connection }: Exchange.Exchange<Exchange.ResponseSink>, target: Match | undefined): Match | undefined {
+    const preview = connection?.preview
+    if (preview === undefined || target === undefined) return target
+    if (ProjectNames.isSame(ProjectNames.previewOf(target.name), preview)) return target
+
+    const { entries } = this.directory
+    const name = ProjectNames.qualify(preview, target.name)
+    const original = entries.get(target.name)
+    const isShared = original !== undefined && original.live?.options?.project?.name !== preview.name &&
+      !entries.has(name)
+    return isShared ? target : { ...target, name }
   }
 
   #choose(

@@ -71,6 +71,7 @@ const setup = Effect.gen(function*() {
         preview: () => Effect.never,
         restore: () => Effect.never
       },
+      isRemoved: () => false,
       repairBundle: (digest) =>
         digest === manifest.bundle ? Effect.succeed(true) : Effect.fail(new NoCopy({ detail: "nobody has it" })),
       bundlePath: (digest) =>

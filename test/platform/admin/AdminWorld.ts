@@ -17,6 +17,7 @@ import * as Deployer from "../../../src/platform/deploy/Deployer.ts"
 import { AdminDomain } from "../../../src/platform/domains/AdminDomain.ts"
 import * as DomainRecord from "../../../src/platform/domains/DomainRecord.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
+import type { Starter } from "../../../src/platform/functions/StartupCheck.ts"
 import { Activity } from "../../../src/platform/health/activity/Activity.ts"
 import { Ledger, type Reading } from "../../../src/platform/health/activity/Ledger.ts"
 import { Outbox } from "../../../src/platform/health/activity/Outbox.ts"
@@ -27,6 +28,7 @@ import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
 import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
 import type { Placer } from "../../../src/platform/placement/Placer.ts"
+import * as ProjectRecord from "../../../src/platform/projects/ProjectRecord.ts"
 import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../../src/platform/rollout/RolloutRecord.ts"
 import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
@@ -99,6 +101,8 @@ export interface Overrides {
   readonly jobs?: Layer.Layer<JobStore>
   readonly placer?: Layer.Layer<Placer>
   readonly secrets?: Layer.Layer<Secrets>
+  readonly seed?: number
+  readonly starter?: Starter
 }
 
 /** Builds a node's admin API, with real deploys, rollouts and tokens. */
@@ -136,8 +140,15 @@ export const layer = (
   )
 
 export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Overrides = {}) => {
-  const kinds = [DomainRecord.kind, RolloutRecord.kind, SecretRecord.kind, TokenRecord.kind]
-  const cluster = new CatalogCluster({ seed: 1, ids, kinds })
+  const kinds = [
+    DomainRecord.kind,
+    RolloutRecord.kind,
+    SecretRecord.kind,
+    TokenRecord.kind,
+    ProjectRecord.kind,
+    ProjectRecord.pageKind
+  ]
+  const cluster = new CatalogCluster({ seed: overrides.seed ?? 1, ids, kinds })
   const { upgrades } = MemoryUpgrades.make()
   let left = 0
   cluster.world.runFor(100)
@@ -158,7 +169,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides:
     }
     return Effect.scoped(
       Effect.gen(function*(): Effect.fn.Return<Asked, never, Scope.Scope> {
-        const reply = yield* Context.get(yield* Layer.build(admin), AdminHandler).handle(request)
+        const reply = yield* Context.get(yield* Layer.build(admin), AdminHandler).handle(request, overrides.starter)
         const answer = new TextDecoder().decode(yield* whole(reply.body))
         return { ...reply, body: reply.contentType === "application/json" ? JSON.parse(answer) : answer }
       })

@@ -11,7 +11,7 @@ import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 
 const setUp = Effect.gen(function*() {
   const store = yield* JobStore
-  const { handle } = yield* AdminRouter.make(JobRoutes.make(store))
+  const { handle } = yield* AdminRouter.make(JobRoutes.make(store, () => false))
   const ask = (url: string, method = "GET") => {
     const [path = "", query = ""] = url.split("?")
     return Effect.map(handle({ method, path, query, body: undefined }), ({ body, headers, status }) => ({
@@ -74,11 +74,11 @@ describe("the doctor's job check", () => {
   it.effect("is silent without jobs, and reports jobs that fall behind", () =>
     Effect.gen(function*() {
       const { add, store } = yield* setUp
-      expect(Findings.of(yield* JobCheck.examine(store))).toEqual([])
+      expect(Findings.of(yield* JobCheck.examine(store, () => false))).toEqual([])
       yield* add("a")
-      expect(Findings.of(yield* JobCheck.examine(store))).toMatchObject([{ isWell: true }])
+      expect(Findings.of(yield* JobCheck.examine(store, () => false))).toMatchObject([{ isWell: true }])
       yield* TestClock.adjust("6 minutes")
-      expect(Findings.of(yield* JobCheck.examine(store))).toMatchObject([{
+      expect(Findings.of(yield* JobCheck.examine(store, () => false))).toMatchObject([{
         isWell: false,
         text: "the jobs of work are 6 minutes behind"
       }])
@@ -86,6 +86,10 @@ describe("the doctor's job check", () => {
 
   it("reports dead letters", () => {
     const queue = { function: "work", waiting: 0, running: 0, succeeded: 5, dead: 2, cancelled: 0, lagMs: 0 }
-    expect(Findings.of(JobCheck.evaluate([queue]))).toMatchObject([{ isWell: false, text: "work has 2 dead jobs" }])
+    expect(Findings.of(JobCheck.evaluate([queue], () => false))).toMatchObject([{
+      isWell: false,
+      text: "work has 2 dead jobs"
+    }])
+    expect(JobCheck.evaluate([queue], (name) => name === "work")).toEqual([])
   })
 })

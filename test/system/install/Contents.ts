@@ -24,7 +24,7 @@ const roots = [
   "dist/peers/Peers.js",
   "dist/THIRD-PARTY-LICENSES.md",
   "README.md",
-  ...["LICENSE", Published.jsonSchema].flatMap((name) => [name, `dist/${name}`])
+  ...["LICENSE", ...Published.jsonSchemas].flatMap((name) => [name, `dist/${name}`])
 ]
 
 /** Examples are read rather than loaded, and the manual links to their directory. */

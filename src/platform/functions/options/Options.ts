@@ -5,6 +5,7 @@
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Lifecycle from "../Lifecycle.ts"
+import * as ProjectNames from "../protocol/ProjectNames.ts"
 import * as Volume from "../protocol/Volume.ts"
 import * as IntRange from "./IntRange.ts"
 import { Jobs } from "./Jobs.ts"
@@ -38,6 +39,11 @@ export const Group = Schema.String.check(
     message: "expected 1 to 63 lowercase letters, digits and hyphens, with no leading or trailing hyphen"
   })
 )
+
+export const ProjectName = Schema.String.check(
+  Schema.isPattern(ProjectNames.pattern, { message: `expected ${ProjectNames.rule}` })
+)
+export const Owner = Schema.Struct({ name: ProjectName, preview: Schema.optionalKey(ProjectName) })
 
 /** A slash-separated path that stays inside the function's files. */
 const Directory = Schema.String.check(
@@ -87,6 +93,8 @@ export const Options = Schema.Struct({
   groupChecks: Schema.optionalKey(Schema.Literals(["strict", "sampled"])),
   /** With `local`, each node that gets calls for the version starts an instance. Added in 0.9.0. */
   placement: Schema.optionalKey(Schema.Literals(["auto", "local"])),
+  /** The project that owns the function. Only a project deploy sets it, and other deploys keep it. Added in 0.9.0. */
+  project: Schema.optionalKey(Owner),
   /** The path that an instance must answer with a 2xx or 3xx status. */
   health: Schema.optionalKey(Health),
   /** How long an instance may take to start and pass its health check. */

@@ -85,6 +85,10 @@ export class Histograms {
     if (isError) counted.errors++
   }
 
+  retain(isWanted: (name: string) => boolean): void {
+    for (const name of this.#all.keys()) if (!isWanted(name)) this.#all.delete(name)
+  }
+
   countEvent(name: string, event: InstanceEvent): void {
     const counted = this.#all.get(name) ?? this.#begin(name)
     counted[event]++

@@ -276,6 +276,8 @@ export interface Executor {
   readonly memory?: Memory
   /** Set while the node is short of CPU: the share of their runnable time that its threads wait for a core. */
   readonly cpuShortage?: number | undefined
+  /** Deletes the compiled code of all other versions. */
+  retainCompiled?(versions: ReadonlyArray<Pick<StartSpec, "name" | "version">>): Promise<void>
   /** The versions that run outside their group. */
   readonly separations?: ReadonlyArray<Group.Separation>
   /** The number of instances that share a group's process. They do not count toward `limit`. */

@@ -1,5 +1,6 @@
 /** A token's permissions. When an admin request is authenticated with a scoped token, the gateway attaches that token's
  * grant to the request. A request without a grant was authenticated some other way, and has full access. PURE. */
+import type { Owner } from "./ProjectNames.ts"
 
 /** Each scope includes the ones before it. */
 export const scopes = ["read", "deploy", "admin"] as const
@@ -18,6 +19,10 @@ export type Grant = {
   readonly domains?: ReadonlyArray<string>
   /** The only key-value namespaces that the token may bind. If it is omitted, a limited token may bind none. */
   readonly namespaces?: ReadonlyArray<string>
+  /** The project that the token may deploy. `ProjectGrant` adds its functions and namespaces for each request. */
+  readonly project?: string
+  /** Limits the token to the project's previews. */
+  readonly previewsOnly?: boolean
   /** Unix time in milliseconds. Absent if the token never expires. */
   readonly expiresAt?: number
 }
@@ -34,5 +39,9 @@ export const isLimited = (grant: Grant | undefined): grant is Grant =>
 /** A function's name grants no namespace, not even a private one, because data outlives the function that had the name. */
 export const covers = (grant: Grant | undefined, resource: Resource, name: string): boolean =>
   grant?.[resource]?.includes(name) ?? (resource !== "namespaces" || !isLimited(grant))
+
+/** A token that lists functions reaches a project only if it names that too. */
+export const coversProject = (grant: Grant | undefined, { name, preview }: Owner): boolean =>
+  grant?.functions === undefined || (grant.project === name && (preview !== undefined || grant.previewsOnly !== true))
 
 export const isExpired = ({ expiresAt = Infinity }: Grant, now: number): boolean => expiresAt <= now

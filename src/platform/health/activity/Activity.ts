@@ -20,6 +20,7 @@ import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
+import * as Cleanup from "../../catalog/Cleanup.ts"
 import * as CallSample from "../../functions/protocol/CallSample.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
 import { ActivityRpc } from "./ActivityRpc.ts"
@@ -220,6 +221,7 @@ const make = Effect.gen(function*() {
       const isKeeper = view.role === "master" || isFollower(view)
       if (isKeeper && gateway.index.hasFunctions) yield* share("round", refresh(false), collectMs)
       else if (!isKeeper && time - Math.max(readAt, held?.at ?? 0) > unreadMs) held = undefined
+      held?.ledger.dropRemoved((name) => Cleanup.isRemoved(recordStore, name))
       held?.ledger.expire(time, isDeployed)
       local.forget(time, localIdleMs)
     }),

@@ -124,6 +124,11 @@ export class Ledger {
     this.gaps = [...this.gaps.filter((each) => each < minute && each > minute - Minutes.kept), minute]
   }
 
+  /** Drops the records of removed functions, so that a new function of the same name starts without them. */
+  dropRemoved(isRemoved: (name: string) => boolean): void {
+    for (const name of this.#functions.keys()) if (isRemoved(name)) this.#functions.delete(name)
+  }
+
   /** Frees the figures that are over an hour old, and the records that `isNeeded` rejects once they are that old. */
   expire(time: number, isNeeded: (record: VersionRecord.VersionRecord) => boolean): void {
     const now = this.now(time)

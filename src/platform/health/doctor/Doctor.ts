@@ -88,7 +88,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
         ...CoreChecks.of({ ...facts, keys: Option.getOrUndefined(held) }),
         ...yield* ClusterCheck.examine(roster, nodes),
         ...GroupCheck.separations(yield* VersionsInUse.filter(separated)),
-        ...yield* JobCheck.examine(jobs),
+        ...yield* JobCheck.examine(jobs, (yield* Catalog).isRemoved),
         ...listeners,
         ...ofCalls,
         ...WorkCheck.examine(ledger, { now, unixNow }, find),

@@ -111,7 +111,7 @@ export const make = Effect.gen(function*() {
     const find = yield* VersionsInUse.read
     ledger.clearUnused(find)
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), unixNow)
-    const ofJobs = JobCheck.evaluate(queues).filter(Check.isProblem)
+    const ofJobs = JobCheck.evaluate(queues, catalog.isRemoved).filter(Check.isProblem)
     const ofCalls = CallCheck.examine(ledger, now, find)
     const ofWork = [...WorkCheck.examine(ledger, { now, unixNow }, find), ...yield* RetryCheck.examine(ofCalls)]
     const ofCluster = [

@@ -5,6 +5,7 @@ import { formatList } from "../../api/NameList.ts"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
 import * as Group from "../../functions/protocol/Group.ts"
 import * as GroupTrust from "../../tokens/GroupTrust.ts"
+import * as ProjectGrant from "../../tokens/ProjectGrant.ts"
 import type { Listed } from "../../tokens/TokenSchemas.ts"
 import * as Check from "./Check.ts"
 
@@ -61,7 +62,7 @@ export const tokens = (
   records: ReadonlyArray<FunctionRecord>,
   listed: ReadonlyArray<Listed>
 ): Check.Results => {
-  const limited = GroupTrust.limitedAmong(listed)
+  const limited = GroupTrust.limitedAmong(listed).map((token) => ProjectGrant.expand(token, records))
   const exceeded = [...limited.length === 0 ? [] : GroupTrust.byGroup(records)].flatMap(([group, members]) =>
     limited.filter((token) => GroupTrust.isExceeded(token, members)).map(({ name }) => `${name} (group ${group})`)
   )

@@ -24,16 +24,19 @@ const describeLag = ({ function: name, lagMs }: JobSchemas.Queue): Check.Problem
     "Raise --job-concurrency, or add a node if the function is busy with synchronous calls."
   )
 
-/** Returns nothing if the cluster has no jobs. */
-export const evaluate = (queues: ReadonlyArray<JobSchemas.Queue>): Check.Results => {
+type IsRemoved = (name: string) => boolean
+
+/** Returns nothing if the cluster has no jobs. Those of a removed function are expected to die. */
+export const evaluate = (all: ReadonlyArray<JobSchemas.Queue>, isRemoved: IsRemoved): Check.Results => {
+  const queues = all.filter((queue) => !isRemoved(queue.function))
   const dead = queues.filter(({ dead }) => dead > 0).map((_) => Check.about(_.function, describeDead(_)))
   const late = queues.filter(({ lagMs }) => lagMs > maxLagMs).map((_) => Check.about(_.function, describeLag(_)))
   return queues.length === 0 ? [] : Check.orPass([...dead, ...late], check, "no jobs are dead or overdue")
 }
 
-export const examine = (store: JobStore["Service"]): Effect.Effect<Check.Results> =>
+export const examine = (store: JobStore["Service"], isRemoved: IsRemoved): Effect.Effect<Check.Results> =>
   Effect.match(JobView.readQueues(store), {
-    onSuccess: evaluate,
+    onSuccess: (queues) => evaluate(queues, isRemoved),
     onFailure: ({ message }) => [
       Check.failure(
         check,

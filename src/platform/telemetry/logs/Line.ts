@@ -49,6 +49,8 @@ export type Line = typeof Line.Type
 /** Selects log lines. An omitted field matches everything. */
 export const Filter = Schema.Struct({
   function: Schema.optionalKey(Schema.String),
+  /** Matches any of these functions. Requires feature level 7. */
+  functions: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The minimum severity. */
   level: Schema.optionalKey(Level),
   callId: Schema.optionalKey(Schema.String),
@@ -67,6 +69,7 @@ export const parseStatus = (text: string): string | undefined =>
 export const matches = (filter: Filter, line: Line): boolean =>
   (filter.status === undefined || (line.request !== undefined && `${line.request.status}`.startsWith(filter.status))) &&
   (filter.function === undefined || line.function === filter.function) &&
+  (filter.functions === undefined || filter.functions.includes(line.function ?? "")) &&
   (filter.callId === undefined || line.callId === filter.callId) &&
   (filter.since === undefined || line.at >= filter.since) &&
   (filter.level === undefined || levels.indexOf(line.level) >= levels.indexOf(filter.level))

@@ -4,6 +4,7 @@
  * before it is ready, and so before any caller could have subverted it. An entry goes only to instances of the same
  * function and version. The instance detects a damaged or outdated entry, and replaces it. Invariants: F2, M5. */
 import { createHash } from "node:crypto"
+import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -14,6 +15,7 @@ const minBundleBytes = 128 * 1024
 const defaultMaxBytes = 256 * 1024 * 1024
 
 type Key = Pick<Executor.StartSpec, "bundlePath" | "name" | "version">
+type Version = Omit<Key, "bundlePath">
 
 export class CompileCache {
   readonly #directory: string
@@ -37,7 +39,25 @@ export class CompileCache {
 
   /** Saves an entry, and removes the least recently used ones that no longer fit. */
   write(key: Key, entry: Uint8Array): Promise<void> {
-    const saved = this.#saving.then(() => this.#save(this.#pathOf(key), entry))
+    return this.#enqueue(() => this.#save(this.#pathOf(key), entry))
+  }
+
+  /** Deletes the entries of all other versions, because compiled code contains the strings of its source. */
+  retain(versions: ReadonlyArray<Version>): Promise<void> {
+    return this.#enqueue(async () => {
+      const unwanted = new Set(existsSync(this.#directory) ? await this.#list() : [])
+      for (const version of versions) if (unwanted.size > 0) unwanted.delete(this.#pathOf(version))
+      for (const path of unwanted) await Fs.rm(path, { force: true })
+    })
+  }
+
+  async #list(): Promise<ReadonlyArray<string>> {
+    const names = await Fs.readdir(this.#directory)
+    return names.filter((name) => /^[\da-f]{64}$/.test(name)).map((name) => Path.join(this.#directory, name))
+  }
+
+  #enqueue(change: () => Promise<void>): Promise<void> {
+    const saved = this.#saving.then(change)
     this.#saving = saved.catch(() => {}) // The caller reports it.
     return saved
   }
@@ -47,7 +67,7 @@ export class CompileCache {
     await this.#saving
   }
 
-  #pathOf({ name, version }: Key): string {
+  #pathOf({ name, version }: Version): string {
     return Path.join(this.#directory, createHash("sha256").update(JSON.stringify([name, version])).digest("hex"))
   }
 
@@ -57,11 +77,7 @@ export class CompileCache {
     const { bavail, bsize } = await Fs.statfs(this.#directory)
     if (bavail * bsize < 2 * this.#maxBytes) return
     await Fs.writeFile(path, entry, { mode: 0o600 })
-    const names = (await Fs.readdir(this.#directory)).filter((name) => /^[\da-f]{64}$/.test(name))
-    const files = await Promise.all(names.map(async (name) => {
-      const path = Path.join(this.#directory, name)
-      return { path, stats: await Fs.stat(path) }
-    }))
+    const files = await Promise.all((await this.#list()).map(async (path) => ({ path, stats: await Fs.stat(path) })))
     let bytes = 0
     for (const { path, stats } of files.sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs)) {
       bytes += stats.size

@@ -166,6 +166,10 @@ export class ExecutorPool implements Executor.Executor {
     this.#compileCache = new CompileCache(directory)
   }
 
+  async retainCompiled(versions: ReadonlyArray<Pick<Executor.StartSpec, "name" | "version">>): Promise<void> {
+    await this.#compileCache?.retain(versions)
+  }
+
   get bootFailure(): string | undefined {
     return this.#spares.lastFailure
   }

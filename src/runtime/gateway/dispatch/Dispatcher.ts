@@ -375,6 +375,7 @@ export class Dispatcher implements CallLifecycle {
     for (const pool of this.pools.values()) {
       pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
       if (pool.stage !== "current") this.#active.add(pool)
+      else pool.shortenHold()
     }
   }
 

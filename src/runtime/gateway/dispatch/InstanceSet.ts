@@ -55,6 +55,9 @@ export interface Owner extends InstanceStart.Resources {
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
 
+/** How long to keep the instance after a deploy, since the catalog update may not have reached this gateway yet. */
+export const graceMs = 5000
+
 /** Keeps idle instances while their version is being deployed: during its startup check, and for a while afterward. */
 type Hold = { readonly _tag: "Checking" } | { readonly _tag: "Until"; readonly at: number }
 
@@ -187,6 +190,11 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   /** Ends the startup check, but keeps idle instances for another `holdMs`. */
   endCheck(holdMs = 0): void {
     this.#hold = { _tag: "Until", at: this.#owner.now() + holdMs }
+  }
+
+  /** Limits the hold once the version is in use. */
+  shortenHold(): void {
+    if (this.#hold?._tag === "Until" && this.#hold.at > this.#owner.now() + graceMs) this.endCheck(graceMs)
   }
 
   /** Returns a running or starting instance, or starts one if there is none. */

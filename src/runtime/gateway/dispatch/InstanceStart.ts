@@ -4,6 +4,7 @@ import * as SystemError from "../../../os/SystemError.ts"
 import type { Route } from "../../../platform/domains/DomainRecord.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import type { SecretInjector } from "../secrets/SecretInjector.ts"
 
 /** Lets a deploy read a starting instance's logs and cancel its startup. */
@@ -13,6 +14,8 @@ export interface Resources extends Clock.Clock {
   readonly executor: Executor.Executor
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
+  /** Returns the URL at which the functions of a preview call each other. */
+  readonly previewUrl: (preview: ProjectNames.Owner) => Promise<string>
   readonly secrets: Pick<SecretInjector, "start">
   readonly volumes: {
     use<A extends Executor.Instance>(
@@ -95,6 +98,17 @@ const override = (env: Resources["env"], own: Resources["env"]): Resources["env"
   return { ...(own["SHOAL_SERVER"] ?? env["SHOAL_SERVER"]) === env["SHOAL_SERVER"] ? env : others, ...own }
 }
 
+/** Returns the variables that keep a preview's calls within the preview, or undefined for any other version. */
+export const previewEnv = (
+  { previewUrl }: Pick<Resources, "previewUrl">,
+  { options }: Link.Version
+): Promise<Resources["env"]> | undefined => {
+  const project = options?.project
+  if (project?.preview === undefined) return undefined
+  const { preview } = project
+  return previewUrl(project).then((url) => ({ SHOAL_SERVER: url, SHOAL_LOCAL_SERVER: url, SHOAL_PREVIEW: preview }))
+}
+
 /** Retries once if the bundle was corrupt and could be repaired. */
 export const run = async (
   resources: Resources,
@@ -103,7 +117,8 @@ export const run = async (
 ): Promise<Executor.Instance> => {
   const { executor } = resources
   const { limits, name, options, version } = manifest
-  const env = override(resources.env, manifest.env)
+  const ofPreview = previewEnv(resources, manifest)
+  const env = override(ofPreview === undefined ? resources.env : await ofPreview, manifest.env)
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes.values()]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]

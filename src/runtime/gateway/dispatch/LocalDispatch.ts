@@ -2,6 +2,7 @@
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import { young } from "../../../os/Closures.ts"
+import * as DevMode from "../../../os/DevMode.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
@@ -39,12 +40,17 @@ export interface Options extends Clock.Clock, Pick<SecretOptions, "kv" | "masks"
 /** How long to wait after a stream error for the instance's exit reason. */
 const exitReasonMs = 200
 
+const devFailure = "the function failed; its stack trace is in the terminal that runs `shoal dev`"
+
 export class LocalDispatch implements Owner<Call> {
   readonly executor: Executor.Executor
   readonly now: () => number
   readonly setTimer: Options["setTimer"]
   readonly log: Options["log"]
   env: Readonly<Record<string, string>> = {}
+  /** The commands that are running. A release command runs before the catalog has its version. */
+  readonly tasks = new Set<{ readonly manifest: Link.Version }>()
+  previewUrl: Owner<Call>["previewUrl"] = () => Promise.reject(new Error("the gateway is not listening yet"))
   readonly secrets: SecretInjector
   readonly routes: Owner<Call>["routes"]
   readonly stopped: ReadonlyMap<string, string>
@@ -199,7 +205,7 @@ export class LocalDispatch implements Owner<Call> {
       const { callId } = call.info
       this.log("error", Executor.logged.failure, { function: name, version, callId, cause: error.message })
       this.work.onHandlerError(call, error.message)
-      return this.#lifecycle.fail(call, "handler-error")
+      return this.#lifecycle.fail(call, "handler-error", DevMode.isOn ? { message: devFailure } : undefined)
     }
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
     if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")

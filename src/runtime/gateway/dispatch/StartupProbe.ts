@@ -15,15 +15,17 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
+import * as FunctionIndex from "./FunctionIndex.ts"
 import * as InstancePolicy from "./InstancePolicy.ts"
+import { graceMs } from "./InstanceSet.ts"
 
 const maxConcurrent = 2
 const maxLines = 20
 const maxLine = 500
 /** Ping timeout for a newly loaded instance. */
 const aliveMs = 500
-/** How long to keep the instance after a deploy, since the catalog update may not have reached this gateway yet. */
-const graceMs = 5000
+/** How long to keep the instance of a project's function, which waits for the others to start. It can be evicted. */
+const projectGraceMs = 60_000
 
 type Check = Channel.Reply<GatewayApi["startupCheck"]>
 
@@ -77,7 +79,9 @@ export class StartupProbe {
     if (version === undefined || this.#isOpen(version)) return
     this.#outputs.delete(version)
     if (pool === undefined) return
-    pool.endCheck(outcome === "failed" ? 0 : graceMs)
+    const awaitsProject = pool.manifest.options?.project !== undefined && !pool.isPinned &&
+      FunctionIndex.stageOf(dispatcher.directory, pool.manifest) !== "current"
+    pool.endCheck(outcome === "failed" ? 0 : awaitsProject ? projectGraceMs : graceMs)
     if (outcome === "live") return
     if (!isKnown(version)) pool.stage = "removed"
     if (outcome === "failed" && pool.queue.size === 0) this.#starts.get(version)?.abort()

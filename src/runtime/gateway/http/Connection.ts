@@ -6,6 +6,7 @@
  * Invariants: F1, M5 (every open connection has either a response in progress or a timeout). */
 import type * as Net from "node:net"
 import { NodeHttp } from "../../../os/NodeHttp.ts"
+import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
 import type { ClientConnection, Exchange, Ingress, ResponseSink } from "./Exchange.ts"
@@ -81,6 +82,7 @@ export class Connection implements ClientConnection {
   readonly peer: string
   ingress: Ingress | undefined
   isLocal = false
+  preview: ProjectNames.Owner | undefined
   /** The most recent response, which may still be in progress. */
   last: ResponseSink | undefined
   /** The exchange being handed from the fast path to `node:http`. */

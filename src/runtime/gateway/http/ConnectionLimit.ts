@@ -85,6 +85,7 @@ export class ConnectionLimit {
   /** Applies the limit to an additional listener. */
   admit(listener: Net.Server): void {
     this.#servers.push(listener)
+    listener.once("close", () => this.#servers.splice(this.#servers.indexOf(listener), 1))
     listener.maxConnections = this.#hardLimit
     listener.on("drop", () => this.#refused())
   }

@@ -5,6 +5,7 @@ import type { Writable } from "node:stream"
 import type { Release } from "../../../os/BufferLease.ts"
 import { NodeHttp } from "../../../os/NodeHttp.ts"
 import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import type { Body } from "../dispatch/Body.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
@@ -124,6 +125,8 @@ export interface Ingress {
 export interface ClientConnection {
   /** True if it is known to come from one of the node's own instances. */
   readonly isLocal?: boolean
+  /** Set if the client is a function in this preview. */
+  readonly preview?: ProjectNames.Owner | undefined
   readonly peer: string
   /** Set if the connection arrived on a public listener. */
   readonly ingress?: Ingress | undefined

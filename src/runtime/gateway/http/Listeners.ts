@@ -5,6 +5,7 @@
  * The local listener serves the same routes to the node's own instances, and closes only with the gateway. */
 import * as Net from "node:net"
 import * as SystemError from "../../../os/SystemError.ts"
+import * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import { Connection } from "./Connection.ts"
 import * as HttpServer from "./HttpServer.ts"
 
@@ -126,6 +127,12 @@ interface Taken {
   readonly address: Promise<Listener>
 }
 
+interface Local {
+  readonly server: Net.Server
+  readonly address: Promise<Listener>
+  readonly preview: ProjectNames.Owner | undefined
+}
+
 export class Listeners {
   /** True if another process also holds the socket, so pending connections survive when we close it. */
   isShared = false
@@ -136,7 +143,7 @@ export class Listeners {
   /** The listener on the address that clients use. */
   #serving: Net.Server
   #taken: Taken | undefined
-  readonly #local = new Map<string, { readonly server: Net.Server; readonly address: Promise<Listener> }>()
+  readonly #local = new Map<string, Local>()
 
   constructor(options: Options) {
     this.#options = options
@@ -148,20 +155,40 @@ export class Listeners {
     return (this.#options.listen ?? listen)(this.#options.server, "http", http)
   }
 
-  /** Opens the local listener on a free port of `host`, unless it is open. It accepts only this machine. */
-  openLocal(host: string): Promise<Listener> {
-    const known = this.#local.get(host)
+  /** Opens the local listener on a free port of `host`, unless it is open. It accepts only this machine.
+   *
+   * Each preview has a listener of its own, by which the router recognizes its calls. Unlike a header or a path prefix,
+   * a port works in any language and survives `new URL(path, SHOAL_SERVER)`. */
+  openLocal(host: string, preview?: ProjectNames.Owner): Promise<Listener> {
+    const key = preview === undefined ? host : `${host} ${ProjectNames.keyOf(preview)}`
+    const known = this.#local.get(key)
     if (known !== undefined) return known.address
     const server = Net.createServer({ ...HttpServer.socketOptions, allowHalfOpen: true }, (socket) => {
       if (!host.startsWith("127.") && socket.remoteAddress !== socket.localAddress) return void socket.destroy()
       this.#options.server.emit("connection", socket)
       const connection = Connection.of(socket)
-      if (connection !== undefined) connection.isLocal = true
+      if (connection === undefined) return
+      connection.isLocal = true
+      connection.preview = preview
     })
     this.#options.admit(server)
     const address = (this.#options.listen ?? listen)(server, "http", { host, port: 0 })
-    this.#local.set(host, { server, address })
+    this.#local.set(key, { server, address, preview })
+    address.catch(() => this.#closeLocal(key)) // The caller reports it.
     return address
+  }
+
+  /** Closes the listeners of all other previews. */
+  retainPreviews(owners: ReadonlyArray<ProjectNames.Owner>): void {
+    const wanted = new Set(owners.map(ProjectNames.keyOf))
+    for (const [key, { preview }] of this.#local) {
+      if (preview !== undefined && !wanted.has(ProjectNames.keyOf(preview))) this.#closeLocal(key)
+    }
+  }
+
+  #closeLocal(key: string): void {
+    this.#local.get(key)?.server.close()
+    this.#local.delete(key)
   }
 
   /** False if a firewall allows only the configured ports. */

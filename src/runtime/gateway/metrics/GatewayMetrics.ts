@@ -126,6 +126,15 @@ export class GatewayMetrics {
     this.functions.countEvent(name, event)
   }
 
+  /** Ends the series of every other function. */
+  retain(names: ReadonlySet<string>): void {
+    for (const table of [this.#responses, this.sampler.totals, ...Object.values(this.#instanceEvents)]) {
+      for (const name of table.keys()) if (name !== "" && !names.has(name)) table.delete(name)
+    }
+    // The sides of rollouts and upgrades have a slash in their keys.
+    this.functions.retain((key) => names.has(key) || key.includes("/"))
+  }
+
   move(reason: Warm.Reason, outcome: Warm.Outcome): void {
     const count = this.#moves.get(`${reason} ${outcome}`) ?? { labels: { reason, outcome }, value: 0 }
     count.value++

@@ -53,7 +53,7 @@ export const open = async (settings: Settings, log: Exporters.Log): Promise<Tele
 /** Returns a function that samples the metrics and adds any new series to Effect's registry. */
 const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
   const context = Context.empty()
-  const known = new Map<string, Set<string>>()
+  const known = new Map<string, Map<string, Metric.Registration>>()
   let values = new Map<string, number>()
   let families = new Map<string, Family>()
   const refresh = () => {
@@ -64,17 +64,21 @@ const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
   const hooks = <State>(get: () => State) => ({ get, update: () => {}, modify: () => {} })
   return () => {
     refresh()
+    const all = [...families.values()].flatMap((family) => family.type === "histogram" ? [] : family.values)
+    const functions = new Set(all.map(({ labels }) => labels["function"]))
     for (const family of families.values()) {
       const { help: description, name } = family
-      const series = known.get(name) ?? new Set()
+      const series = known.get(name) ?? new Map<string, Metric.Registration>()
       known.set(name, series)
       if (family.type === "histogram") {
         if (series.size > 0) continue
-        series.add("")
-        Metric.registerUnsafe(
-          Metric.histogram(name, { description, boundaries: family.bounds }),
-          context,
-          hooks(() => stateOf(families.get(name)))
+        series.set(
+          "",
+          Metric.registerUnsafe(
+            Metric.histogram(name, { description, boundaries: family.bounds }),
+            context,
+            hooks(() => stateOf(families.get(name)))
+          )
         )
         continue
       }
@@ -82,14 +86,22 @@ const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
         const key = JSON.stringify(labels)
         values.set(name + key, value)
         if (series.has(key) || ("function" in labels && series.size >= maxSeries)) continue
-        series.add(key)
         const options = { description, attributes: labels }
         if (family.type === "gauge") {
-          Metric.registerUnsafe(Metric.gauge(name, options), context, hooks(() => ({ value: valueOf(name, key) })))
+          const get = () => ({ value: valueOf(name, key) })
+          series.set(key, Metric.registerUnsafe(Metric.gauge(name, options), context, hooks(get)))
         } else {
           const get = () => ({ count: valueOf(name, key), incremental: true })
-          Metric.registerUnsafe(Metric.counter(name, { ...options, incremental: true }), context, hooks(get))
+          const counter = Metric.counter(name, { ...options, incremental: true })
+          series.set(key, Metric.registerUnsafe(counter, context, hooks(get)))
         }
+      }
+      // An idle function's gauges are exported as zero, for as long as it has any other series.
+      for (const [key, registration] of series) {
+        const owner = /"function":"([^"]+)"/.exec(key)?.[1]
+        if (owner === undefined || functions.has(owner)) continue
+        registration.remove()
+        series.delete(key)
       }
     }
   }

@@ -13,7 +13,7 @@ import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
-import { isInterrupted } from "../dispatch/InstanceStart.ts"
+import { isInterrupted, previewEnv } from "../dispatch/InstanceStart.ts"
 import { OutputMask, OutputWatch } from "./OutputMask.ts"
 
 type Prepared = Pick<Executor.StartSpec, "env" | "volume">
@@ -107,10 +107,19 @@ export class TaskRelay {
     start: (launch: Prepared, secrets: ReadonlyArray<string>) => Promise<Executor.Task>,
     onChange?: () => void
   ): Promise<Executor.Task> {
-    const { env, secrets, volumes } = this.#dispatcher.local
-    const use = (values: Environment, masked: ReadonlyArray<string>) =>
-      volumes.use(manifest, kind, (volume) => start({ volume, env: { ...env, ...manifest.env, ...values } }, masked))
-    return secrets.start(manifest, use, onChange)
+    const { local } = this.#dispatcher
+    const { secrets, volumes } = local
+    const running = { manifest }
+    const forget = () => local.tasks.delete(running)
+    local.tasks.add(running)
+
+    const use = async (values: Environment, masked: ReadonlyArray<string>) => {
+      const env = { ...await previewEnv(local, manifest) ?? local.env, ...manifest.env, ...values }
+      return volumes.use(manifest, kind, (volume) => start({ volume, env }, masked))
+    }
+    const started = secrets.start(manifest, use, onChange)
+    started.then(({ exited }) => exited).then(forget, forget)
+    return started
   }
 
   async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {

@@ -15,7 +15,7 @@ const calls = (name: string, check = "calls") => ({
 })
 const many = (length: number) => Array.from({ length }, (_, at) => calls(`f${at}`))
 const deadJobs = (...names: ReadonlyArray<string>) =>
-  JobCheck.evaluate(names.map((name) => ({ function: name, dead: 1, lagMs: 0 }) as never))
+  JobCheck.evaluate(names.map((name) => ({ function: name, dead: 1, lagMs: 0 }) as never), () => false)
 const missing = (...names: ReadonlyArray<string>) =>
   SecretCheck.examine(names.map((name) => ({ name, status: "missing", usedBy: ["shop"] }) as never))
 const failed = (...ids: ReadonlyArray<string>) =>

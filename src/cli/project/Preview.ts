@@ -1,0 +1,48 @@
+/** Turns a project's function into its copy in a preview.
+ *
+ * The copy uses the `preview` environment, so it inherits no domains, variables or secrets. Unless that environment sets
+ * them, it also has no schedules, and its group and shared namespaces are the preview's own. */
+import * as Record from "effect/Record"
+import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
+import * as Project from "../../platform/declaration/Project.ts"
+import { FunctionName } from "../../platform/functions/Manifest.ts"
+import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
+import type { Bundle } from "../deploy/DeployBundle.ts"
+
+const ownFields = ({ declared }: Project.Member): FunctionJson.Decoded =>
+  declared.environments.get(Project.previewEnvironment) ?? {}
+
+/** Returns the member to bundle. It keeps production's bindings for `isolate` to rename. */
+export const rename = (owner: ProjectNames.Owner, member: Project.Member): Project.Member => {
+  const name = FunctionName.make(ProjectNames.qualify(owner, member.name))
+  const fields = { kv: member.settings.kv, ...ownFields(member), name }
+  const environments = new Map([...member.declared.environments, [Project.previewEnvironment, fields]])
+  return { ...member, declared: { ...member.declared, environments } }
+}
+
+/** Works on the bundle, because routes and a Wrangler configuration also add schedules and namespaces. */
+export const isolate = (owner: ProjectNames.Owner, member: Project.Member, bundle: Bundle): Bundle => {
+  const own = ownFields(member)
+  const declared = FunctionJson.bindingsOf(own.kv)
+  const { group, kv, schedules, ...options } = bundle.options
+  const toNamespace = (to: string | true, binding: string): string | true =>
+    to === true || Object.hasOwn(declared, binding) ? to : ProjectNames.qualify(owner, to)
+
+  return {
+    ...bundle,
+    domains: bundle.domains.map((domain) => ProjectNames.domainOf(owner, domain)),
+    options: {
+      ...options,
+      ...group !== undefined && { group: own.group ?? ProjectNames.qualify(owner, group) },
+      ...kv && { kv: Record.map(kv, toNamespace) },
+      ...schedules && (own.schedule ?? own.routes) !== undefined && { schedules }
+    }
+  }
+}
+
+/** Finds a function, group or namespace whose copy would have too long a name. */
+export const findTooLong = (owner: ProjectNames.Owner, members: ReadonlyArray<Project.Member>): string | undefined =>
+  members.flatMap(({ name, settings: { group, kv } }) => [name, group, ...Object.values(FunctionJson.bindingsOf(kv))])
+    .filter((name) => typeof name === "string")
+    .map((name) => ProjectNames.qualify(owner, name))
+    .find((name) => name.length > 63)

@@ -1,0 +1,72 @@
+/** Bundles every function of a project, so that a compile error stops the deploy before it has changed anything. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { abridge } from "../../os/Phrase.ts"
+import * as Project from "../../platform/declaration/Project.ts"
+import type * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
+import * as DeployBundle from "../deploy/DeployBundle.ts"
+import * as DeployReport from "../deploy/DeployReport.ts"
+import * as EntryFallback from "../deploy/EntryFallback.ts"
+import { CommandError, usage } from "../Failure.ts"
+import * as Progress from "../output/Progress.ts"
+import * as Preview from "./Preview.ts"
+
+export interface Options {
+  readonly owner: ProjectNames.Owner
+  readonly flags: DeployBundle.Flags
+  readonly isQuiet: boolean
+}
+
+const concurrency = 4
+const maxErrors = 10
+
+const build = Effect.fnUntraced(function*(member: Project.Member, { flags, owner }: Options) {
+  const isPreview = owner.preview !== undefined
+  const made = yield* isPreview
+    ? DeployBundle.make(
+      member.path,
+      { ...flags, environment: Project.previewEnvironment },
+      Preview.rename(owner, member)
+    )
+    : DeployBundle.make(member.path, flags, member)
+  const bundle = yield* EntryFallback.choose<DeployBundle.Bundle>(flags.target, made)
+  return isPreview ? Preview.isolate(owner, member, bundle) : bundle
+})
+
+export const buildAll = Effect.fnUntraced(function*({ functions }: Project.Project, options: Options) {
+  const long = Preview.findTooLong(options.owner, functions)
+  if (long !== undefined) {
+    return yield* usage(`--preview: ${long} would be longer than 63 characters; use a shorter name`)
+  }
+
+  let done = 0
+  const count = Effect.sync(() => done++)
+  const results = yield* Progress.unless(
+    options.isQuiet,
+    () => `bundled ${done} of ${functions.length}`,
+    Effect.forEach(functions, (member) => Effect.tap(Effect.result(build(member, options)), count), { concurrency })
+  )
+
+  const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
+  if (failures.length === 0) return results.filter(Result.isSuccess).map(({ success }) => success)
+
+  // An error in a shared module is the same for every function.
+  const messages = [...new Set(failures.map(({ message }) => message))].slice(0, maxErrors)
+  const names = functions.filter((_, at) => results[at]?._tag === "Failure").map(({ name }) => name)
+  return yield* failures.find(({ answer, reason }) => answer !== undefined || reason === "unreachable") ??
+    new CommandError({
+      message: messages.join("\n"),
+      remedy: `Nothing was deployed, because ${abridge(names, 5)} could not be bundled.`,
+      reason: "not-bundled"
+    })
+})
+
+/** Prints each of the bundler's warnings once, with the functions that it applies to. */
+export const warn = Effect.fnUntraced(function*(bundles: ReadonlyArray<DeployBundle.Bundle>) {
+  const all = bundles.flatMap(({ name, notices = [], warning }) =>
+    [...notices, warning.replace(/^shoal: /, "").trim()].filter((text) => text !== "").map((text) => ({ name, text }))
+  )
+  for (const [text, group] of Map.groupBy(all, ({ text }) => text)) {
+    yield* DeployReport.warn(`${abridge(group.map(({ name }) => name), 3)}: ${text}`)
+  }
+})

@@ -1,0 +1,105 @@
+/** Deploys a project or a preview. Each run plans from the catalog as it is, so repeating one finishes it. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Background from "../../library/actor/Background.ts"
+import * as AdminError from "../api/AdminError.ts"
+import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import type * as StartupCheck from "../functions/StartupCheck.ts"
+import * as ProjectHistory from "./ProjectHistory.ts"
+import * as ProjectPlan from "./ProjectPlan.ts"
+import * as ProjectRecord from "./ProjectRecord.ts"
+import * as Projects from "./Projects.ts"
+import * as ProjectSwitch from "./ProjectSwitch.ts"
+
+type Record = ProjectRecord.ProjectRecord
+
+/** Nodes delete code that no version uses after ten minutes, and release commands may take longer. */
+const renewInterval = "2 minutes"
+
+export const plan = Effect.fnUntraced(function*(owner: ProjectNames.Owner, request: ProjectPlan.Request) {
+  yield* Projects.ensureSupported
+  yield* (yield* Catalog).refresh
+  const record = yield* Projects.read(owner)
+  const { changes, warnings } = yield* ProjectPlan.make(record, request)
+  return { ...Projects.summarize(record), functions: changes, warnings } satisfies ProjectSchemas.Outcome
+})
+
+const stage = Effect.fnUntraced(
+  function*({ manifest, validated }: ProjectPlan.Update, starter: StartupCheck.Starter | undefined) {
+    const bundle = yield* (yield* Catalog).backup.read(manifest.bundle)
+    if (Option.isNone(bundle)) {
+      return yield* AdminError.unavailable(
+        `no reachable node has the new code of ${manifest.name}; deploy again to upload it`
+      )
+    }
+
+    const steps = yield* Effect.mapError(validated.stage(bundle.value), ProjectPlan.blame(manifest.name))
+    return {
+      manifest: steps.manifest,
+      release: steps.release(starter),
+      start: steps.start(starter),
+      publish: Effect.map(steps.publish(undefined), ({ warnings }) => warnings)
+    }
+  }
+)
+
+/** A preview is recorded before it owns anything, so that it expires even if its deploy fails. */
+const begin = (
+  { isRemoved: _, lifetime, ...record }: Record,
+  { lifetimeMs }: ProjectPlan.Request,
+  now: number
+): Record => {
+  if (record.owner.preview === undefined) return ProjectRecord.beginDeploy(record, now)
+  const ms = lifetimeMs === undefined ? lifetime?.ms ?? null : lifetimeMs
+  return ms === null ? record : { ...record, lifetime: { ms, endsAt: now + ms } }
+}
+
+export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
+  owner: ProjectNames.Owner,
+  request: ProjectPlan.Request,
+  starter: StartupCheck.Starter | undefined
+) {
+  const catalog = yield* Catalog
+  const found = yield* Projects.lock(owner)
+  const { changes, removals, undo, updates, warnings } = yield* ProjectPlan.make(found, request)
+  if (undo.length === 0 && owner.preview === undefined && ProjectRecord.unfinished(found) === undefined) {
+    return { ...Projects.summarize(found), functions: changes, warnings }
+  }
+
+  // The revision opens first, so that a rollback after an interruption does not undo the deploy before this one.
+  const opened = yield* Projects.replace(found, begin(found, request, yield* Clock.currentTimeMillis))
+  // Publishing reports any code that is lost.
+  const renew = Effect.forEach(updates, ({ manifest }) => Effect.ignore(catalog.bundlePath(manifest.bundle)))
+  yield* Background.fork("project code renewal", Effect.forever(Effect.delay(renew, renewInterval)))
+
+  const formers = new Map(changes.map(({ former, name }) => [name, former ?? undefined]))
+  const moves = yield* Effect.forEach(updates, (update) => stage(update, starter), {
+    concurrency: ProjectSwitch.concurrency
+  }).pipe(
+    Effect.map((staged) => staged.map((each) => ({ ...each, former: formers.get(each.manifest.name) }))),
+    Effect.tap(ProjectSwitch.start),
+    Effect.tapError((error) => {
+      const isInterrupted = error._tag === "NotStarted" && error.reason === "closed"
+      return owner.preview === undefined && !isInterrupted ? Projects.replace(opened, found) : Effect.void
+    })
+  )
+
+  const logged = yield* ProjectHistory.append(opened, undo)
+  const notes = [...warnings, ...yield* ProjectSwitch.publish(moves)]
+  // No gateway may still run a version that calls a function which is about to go.
+  notes.push(...yield* ProjectSwitch.confirm(moves.map(({ manifest }) => manifest.name)))
+  yield* ProjectSwitch.remove(owner, removals)
+  notes.push(...yield* ProjectSwitch.confirm(removals), ...yield* FunctionRemoval.warnOfJobs(removals))
+
+  const done = yield* Projects.replace(logged, ProjectRecord.endDeploy(logged))
+  yield* ProjectHistory.sweep(done)
+  yield* Effect.annotateLogs(Effect.logInfo("a project was deployed"), {
+    project: ProjectNames.keyOf(owner),
+    changes: undo.length
+  })
+  return { ...Projects.summarize(done), functions: changes, warnings: notes } satisfies ProjectSchemas.Outcome
+}, Effect.scoped)

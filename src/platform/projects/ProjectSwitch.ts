@@ -1,0 +1,112 @@
+/** The order in which a deploy or a rollback changes a project: start every version, make them live, and then remove. */
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import { abridge } from "../../os/Phrase.ts"
+import * as AdminError from "../api/AdminError.ts"
+import * as ProgressStream from "../api/ProgressStream.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import type * as StartupCheck from "../functions/StartupCheck.ts"
+import * as Projects from "./Projects.ts"
+
+type Failure = AdminError.Failure | StartupCheck.NotStarted
+
+/** One version to make live. */
+export interface Move {
+  readonly manifest: Manifest.Manifest
+  /** The live version that the plan was based on. */
+  readonly former: string | undefined
+  readonly release: Effect.Effect<void, Failure, Scope.Scope>
+  readonly start: Effect.Effect<unknown, Failure, Scope.Scope>
+  /** Returns warnings. */
+  readonly publish: Effect.Effect<ReadonlyArray<string>, Failure>
+}
+
+export const concurrency = 8
+/** Apps need far more memory and CPU time to start than handlers do. */
+const appConcurrency = 2
+
+/** Reports about ten steps of the way to `total`. */
+const makeCounter = (verb: string, total: number): Effect.Effect<void> => {
+  let done = 0
+  return Effect.suspend(() =>
+    ++done === total || done % Math.max(5, Math.ceil(total / 10)) === 0
+      ? ProgressStream.step(`${verb} ${done} of ${total}`)
+      : Effect.void
+  )
+}
+
+const kindOf = ({ manifest: { options } }: Move): "volume" | "release" | "app" | "handler" =>
+  options?.volumes ? "volume" : options?.release ? "release" : options?.runtime ? "app" : "handler"
+
+/** The project's lock does not keep out another project, or a command for one function. */
+const ensureUntouched = Effect.fnUntraced(function*({ former, manifest: { name, version } }: Move) {
+  const live = (yield* Projects.findLive(name))?.version
+  if (live === former || live === version) return
+  return yield* AdminError.of("deploy-in-progress", `another command has changed ${name} in the meantime; try again`)
+})
+
+/** Starts every version that can run beside its predecessor. Release commands cannot be undone, so they come last. */
+export const start = Effect.fnUntraced(function*(moves: ReadonlyArray<Move>) {
+  const { app = [], handler = [], release = [] } = Object.groupBy(moves, kindOf)
+  const count = makeCounter("started", handler.length + app.length + release.length)
+  // Ending each check at once lets its instance be evicted, so a project need not fit in memory.
+  const run = (move: Move) => Effect.all([move.release, Effect.scoped(move.start), count])
+
+  yield* Effect.forEach(handler, run, { concurrency, discard: true })
+  yield* Effect.forEach(app, run, { concurrency: appConcurrency, discard: true })
+  yield* Effect.forEach(release, run, { discard: true })
+  yield* Effect.forEach(moves, ensureUntouched, { discard: true })
+})
+
+/** Makes the versions live, and returns warnings. */
+export const publish = Effect.fnUntraced(function*(moves: ReadonlyArray<Move>) {
+  const count = makeCounter("switched", moves.length)
+  const warnings: Array<string> = []
+  const run = Effect.fnUntraced(function*(move: Move) {
+    yield* ensureUntouched(move)
+    const { name } = move.manifest
+    for (const text of yield* Effect.uninterruptible(move.publish)) warnings.push(`${name}: ${text}`)
+    yield* count
+  })
+
+  // A version with a volume stops its predecessor in order to start, so it cannot wait for the others. New functions
+  // come next, because the changed ones may call them.
+  const { added = [], changed = [], volume = [] } = Object.groupBy(
+    moves,
+    (move) => kindOf(move) === "volume" ? "volume" : move.former === undefined ? "added" : "changed"
+  )
+  for (const move of volume) yield* Effect.scoped(Effect.all([move.release, move.start, run(move)]))
+  for (const batch of [added, changed]) yield* Effect.forEach(batch, run, { concurrency, discard: true })
+  return warnings
+})
+
+/** Removes those of the functions that the project still owns. */
+export const remove = Effect.fnUntraced(function*(owner: ProjectNames.Owner, names: ReadonlyArray<string>) {
+  const count = makeCounter("removed", names.length)
+  yield* Effect.forEach(
+    names,
+    Effect.fnUntraced(function*(name) {
+      if (ProjectNames.isSame((yield* Projects.findLive(name))?.options?.project, owner)) {
+        yield* FunctionRemoval.ensureRemoved(name)
+      }
+      yield* count
+    }),
+    { concurrency, discard: true }
+  )
+})
+
+/** Waits until every gateway has the changes, or some node has failed to confirm one. Returns warnings. */
+export const confirm = (names: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, never, Catalog> =>
+  Catalog.use(({ follow }) =>
+    Effect.forEach(
+      names,
+      (name) => Effect.filterOrFail(follow(name), (nodes) => nodes.length === 0, (nodes) => nodes),
+      { concurrency }
+    )
+  ).pipe(Effect.match({
+    onSuccess: () => [],
+    onFailure: (nodes) => [`${abridge(nodes, 5)} did not confirm the change, and will apply it once reachable`]
+  }))

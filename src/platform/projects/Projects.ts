@@ -1,0 +1,106 @@
+/** Reads, locks and writes projects and previews. Reads use the local catalog. */
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as AdminError from "../api/AdminError.ts"
+import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
+import { iso } from "../api/RolloutView.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import { Placer } from "../placement/Placer.ts"
+import * as TaskPeers from "../placement/TaskPeers.ts"
+import * as ProjectRecord from "./ProjectRecord.ts"
+
+type Record = ProjectRecord.ProjectRecord
+
+const maxRecords = 2000
+
+/** Returns the live version of every function in the cluster. */
+export const liveVersions: Effect.Effect<ReadonlyArray<Manifest.Manifest>, never, Catalog> = Catalog.use(({ list }) =>
+  Effect.map(list, (records) => records.flatMap((record) => CatalogState.liveOf(record) ?? []))
+)
+
+export const findLive = (name: string): Effect.Effect<Manifest.Manifest | undefined, never, Catalog> =>
+  Catalog.use(({ describe }) =>
+    Effect.map(describe(name), (record) => CatalogState.liveOf(Option.getOrUndefined(record)))
+  )
+
+export const membersOf = (owner: ProjectNames.Owner): typeof liveVersions =>
+  Effect.map(liveVersions, (all) => all.filter(({ options }) => ProjectNames.isSame(options?.project, owner)))
+
+export const records: Effect.Effect<ReadonlyArray<Record>, never, Catalog> = Catalog.use(({ values }) =>
+  Effect.map(values(ProjectRecord.kind), (all) => all.flatMap(([, record]) => record.isRemoved ? [] : [record]))
+)
+
+/** A preview's key can be longer than the name of a value. */
+const nameOf = (owner: ProjectNames.Owner): Effect.Effect<Manifest.FunctionName, never, Digest.Digest> =>
+  Digest.Digest.use((_) => _.digestHex(Digest.sha256, new TextEncoder().encode(ProjectNames.keyOf(owner)))).pipe(
+    Effect.map((digest) => Manifest.FunctionName.make(digest.slice(0, 40)))
+  )
+
+export const removed = (owner: ProjectNames.Owner): Record => ({ ...ProjectRecord.empty(owner), isRemoved: true })
+
+/** A project that has never existed is the same as a removed one. */
+export const read = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
+  return Option.getOrElse(yield* (yield* Catalog).value(ProjectRecord.kind, yield* nameOf(owner)), () => removed(owner))
+})
+
+const inProgress = (owner: ProjectNames.Owner, where = ""): AdminError.AdminError =>
+  AdminError.of(
+    "deploy-in-progress",
+    `another change to ${ProjectNames.describe(owner)} is in progress${where}; try again when it has finished`
+  )
+
+/** Replaces a record unless it has changed, which stops a node that was cut off while it held the lock. */
+export const replace = Effect.fnUntraced(function*(before: Record, after: Record) {
+  const { encode } = ProjectRecord.kind
+  if (encode(before) === encode(after)) return after
+  if (before.isRemoved && (yield* records).length >= maxRecords) {
+    return yield* AdminError.badRequest(
+      `a cluster is limited to ${maxRecords} projects and previews: remove some first`
+    )
+  }
+
+  return yield* (yield* Catalog).update(
+    ProjectRecord.kind,
+    yield* nameOf(before.owner),
+    (known = removed(before.owner)) =>
+      encode(known) === encode(before) ? Result.succeed(after) : Result.fail(inProgress(before.owner))
+  )
+}, Effect.uninterruptible)
+
+export const ensureSupported = FeatureCheck.ensure(FeatureLevel.v7, "using a project")
+
+/** Keeps other changes out until the scope closes, and returns the latest record. The lock ends with its request or its
+ * node, so a crash leaves none behind. */
+export const lock = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
+  yield* ensureSupported
+  const { peers, tasks: { claims } } = yield* Placer
+  const { self } = yield* (yield* ClusterManager).view
+  yield* Effect.mapError(
+    TaskPeers.lock({ claims, peers, self }, `project/${ProjectNames.keyOf(owner)}`),
+    ({ node, reason }) =>
+      reason === "held"
+        ? inProgress(owner, ` on ${node}`)
+        : AdminError.unavailable(
+          `${node} is not responding, and may be changing ${ProjectNames.describe(owner)}; try again`
+        )
+  )
+
+  yield* (yield* Catalog).refresh
+  return yield* read(owner)
+})
+
+/** Returns the fields that every response about a project has. */
+export const summarize = (record: Record): Omit<ProjectSchemas.Outcome, "functions" | "warnings"> => {
+  const { lifetime, owner: { name, preview } } = record
+  return preview === undefined
+    ? { project: name, revision: ProjectRecord.current(record) }
+    : { project: name, preview, ...lifetime && { expiresAt: iso(lifetime.endsAt) } }
+}
