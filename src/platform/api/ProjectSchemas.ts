@@ -6,8 +6,6 @@ import { ProjectName } from "../functions/options/Options.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as Schemas from "./Schemas.ts"
 
-const { Array, Boolean, Int, optionalKey, String } = Schema
-
 export const maxLifetimeMs = 365 * 86_400_000
 
 /** One function of a project. `bundle` is the SHA-256 of its code, which is uploaded separately. */
@@ -19,65 +17,70 @@ export type Declared = typeof Declared.Type
 
 export const Deploy = Schema.Struct({
   /** Every function of the project. In a preview, each is named `FUNCTION--PREVIEW--PROJECT`. */
-  functions: Array(Declared).check(Schema.isMinLength(1), Schema.isMaxLength(ProjectNames.maxFunctions)),
-  preview: optionalKey(ProjectName),
+  functions: Schema.Array(Declared).check(Schema.isMinLength(1), Schema.isMaxLength(ProjectNames.maxFunctions)),
+  preview: Schema.optionalKey(ProjectName),
   /** The time after its latest deploy at which a preview is removed. Null means never. Default: unchanged. */
-  lifetimeMs: optionalKey(Schema.NullOr(Int.check(Schema.isBetween({ minimum: 1000, maximum: maxLifetimeMs })))),
+  lifetimeMs: Schema.optionalKey(
+    Schema.NullOr(Schema.Int.check(Schema.isBetween({ minimum: 1000, maximum: maxLifetimeMs })))
+  ),
   /** Whether to remove the project's other functions. A preview always does. */
-  prune: optionalKey(Boolean),
+  prune: Schema.optionalKey(Schema.Boolean),
   /** Whether to replace functions that belong to another project. */
-  takeOver: optionalKey(Boolean)
+  takeOver: Schema.optionalKey(Schema.Boolean)
 })
 export type Deploy = typeof Deploy.Type
 
 /** A `gone` function is no longer declared, but keeps serving. */
 export const Change = Schema.Struct({
-  name: String,
+  name: Schema.String,
   status: Schema.Literals(["new", "changed", "unchanged", "gone", "removed"]),
-  version: Schema.NullOr(String),
-  former: Schema.NullOr(String),
+  version: Schema.NullOr(Schema.String),
+  former: Schema.NullOr(Schema.String),
   /** What differs, such as `code`, `env` or `domains`. */
-  differences: optionalKey(Array(String)),
-  domains: optionalKey(Array(String))
+  differences: Schema.optionalKey(Schema.Array(Schema.String)),
+  domains: Schema.optionalKey(Schema.Array(Schema.String))
 })
 export type Change = typeof Change.Type
 
 /** A plan, or what a request has done. */
 export const Outcome = Schema.Struct({
-  project: String,
-  preview: optionalKey(String),
+  project: Schema.String,
+  preview: Schema.optionalKey(Schema.String),
   /** The latest complete deploy. Previews have no revisions. */
-  revision: optionalKey(Int),
-  expiresAt: optionalKey(String),
-  functions: Array(Change),
-  warnings: Array(String)
+  revision: Schema.optionalKey(Schema.Int),
+  expiresAt: Schema.optionalKey(Schema.String),
+  functions: Schema.Array(Change),
+  warnings: Schema.Array(Schema.String)
 })
 export type Outcome = typeof Outcome.Type
 
-export const Rollback = Schema.Struct({ revision: optionalKey(Int) })
+export const Rollback = Schema.Struct({ revision: Schema.optionalKey(Schema.Int) })
 
-export const Remove = Schema.Struct({ preview: optionalKey(ProjectName), cancelJobs: optionalKey(Boolean) })
+export const Remove = Schema.Struct({
+  preview: Schema.optionalKey(ProjectName),
+  cancelJobs: Schema.optionalKey(Schema.Boolean)
+})
 
 export const Removed = Schema.Struct({
-  project: String,
-  preview: optionalKey(String),
+  project: Schema.String,
+  preview: Schema.optionalKey(Schema.String),
   /** False if it did not exist. */
-  removed: Boolean,
-  functions: Array(String),
-  namespaces: Array(String),
-  volumes: Array(String),
-  cancelledJobs: Int,
-  warnings: Array(String)
+  removed: Schema.Boolean,
+  functions: Schema.Array(Schema.String),
+  namespaces: Schema.Array(Schema.String),
+  volumes: Schema.Array(Schema.String),
+  cancelledJobs: Schema.Int,
+  warnings: Schema.Array(Schema.String)
 })
 export type Removed = typeof Removed.Type
 
 export const Listed = Schema.Struct({
-  project: String,
-  preview: optionalKey(String),
-  revision: optionalKey(Int),
-  expiresAt: optionalKey(String),
-  functions: Array(String),
+  project: Schema.String,
+  preview: Schema.optionalKey(Schema.String),
+  revision: Schema.optionalKey(Schema.Int),
+  expiresAt: Schema.optionalKey(Schema.String),
+  functions: Schema.Array(Schema.String),
   /** Oldest first. A state other than `complete` means that the change is running, or was interrupted. */
-  revisions: Array(Schema.Struct({ number: Int, at: String, state: String }))
+  revisions: Schema.Array(Schema.Struct({ number: Schema.Int, at: Schema.String, state: Schema.String }))
 })
 export type Listed = typeof Listed.Type

@@ -126,7 +126,9 @@ export const stop = async (node: number): Promise<void> => {
 export const admin = (node: number, path: string, body?: string, method?: string): Promise<Reply> => {
   const file = `${scratch}/n${node}/admin-token`
   const token = Fs.existsSync(file) ? { authorization: `Bearer ${Fs.readFileSync(file, "utf8").trim()}` } : {}
-  return request(node, path, body, { "content-type": "application/json", ...token }, method)
+  // Node.js would send the body of a DELETE without any framing.
+  const length = body === undefined ? {} : { "content-length": Buffer.byteLength(body) }
+  return request(node, path, body, { "content-type": "application/json", ...length, ...token }, method)
 }
 
 export interface DeployOptions {

@@ -8,6 +8,7 @@ import * as Growth from "./Growth.ts"
 import * as Hogs from "./Hogs.ts"
 import * as Light from "./Light.ts"
 import * as Policy from "./Policy.ts"
+import * as Project from "./Project.ts"
 import * as Realistic from "./realistic/Realistic.ts"
 import * as Spread from "./Spread.ts"
 import * as Starts from "./Starts.ts"
@@ -63,6 +64,7 @@ const scenarios = new Map([
   ["growth", () => Growth.run(parse(Growth.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))],
   ["realistic", () => Realistic.run(parse(Realistic.defaults))],
+  ["project", () => Project.run(parse(Project.defaults))],
   ["hogs", () => Hogs.run(parse(Hogs.defaults))]
 ])
 const run = scenarios.get(name ?? "") ?? usage(`unknown scenario; use ${[...scenarios.keys()].join(", ")}`)

@@ -1,10 +1,10 @@
 #!/bin/bash
 # Runs one scenario. See README.md.
-if [[ "${1:-}" =~ ^(changes|density|realistic|hogs)$ ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
+if [[ "${1:-}" =~ ^(changes|density|realistic|project|hogs)$ ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
 . "$(dirname "$0")/../conditions/namespaces.sh"
 
 # A handler's packages and workerd must be installed before the network is cut off.
-if [[ "$*" == starts*file=* || "$*" == *handler=hono* || "${1:-}" == realistic ]]; then
+if [[ "$*" == starts*file=* || "$*" == *handler=hono* || "${1:-}" =~ ^(realistic|project)$ ]]; then
   "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../../system/packages/Corpus.ts" || exit 2
 fi
 if [[ "${1:-}" =~ ^(spread|curve|light)$ || "$*" == *workerd=1* ]]; then

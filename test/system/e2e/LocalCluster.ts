@@ -146,11 +146,13 @@ export const shoal = async (
     readonly entry?: string
     readonly timeoutMs?: number
     readonly input?: string
+    readonly cwd?: string
   } = {}
 ): Promise<Run> => {
   const entry = options.entry ?? await bundled()
   return new Promise((resolve) => {
     const child = spawn(process.execPath, [entry, ...args], {
+      cwd: options.cwd,
       env: { ...process.env, ...options.env },
       stdio: [options.input === undefined ? "ignore" : "pipe", "pipe", "pipe"]
     })
