@@ -1,0 +1,86 @@
+/** The formats that the admin API uses for projects. */
+import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
+import * as Manifest from "../functions/Manifest.ts"
+import { ProjectName } from "../functions/options/Options.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import * as Schemas from "./Schemas.ts"
+
+export const maxLifetimeMs = 365 * 86_400_000
+
+/** One function of a project. `bundle` is the SHA-256 of its code, which is uploaded separately. */
+export const Declared = Schema.Struct({
+  ...Struct.pick(Manifest.Manifest.fields, ["name", "bundle", "size"]),
+  ...Struct.pick(Schemas.Deploy.fields, ["env", "limits", "options", "domains"])
+})
+export type Declared = typeof Declared.Type
+
+export const Deploy = Schema.Struct({
+  /** Every function of the project. In a preview, each is named `FUNCTION--PREVIEW--PROJECT`. */
+  functions: Schema.Array(Declared).check(Schema.isMinLength(1), Schema.isMaxLength(ProjectNames.maxFunctions)),
+  preview: Schema.optionalKey(ProjectName),
+  /** The time after its latest deploy at which a preview is removed. Null means never. Default: unchanged. */
+  lifetimeMs: Schema.optionalKey(
+    Schema.NullOr(Schema.Int.check(Schema.isBetween({ minimum: 1000, maximum: maxLifetimeMs })))
+  ),
+  /** Whether to remove the project's other functions. A preview always does. */
+  prune: Schema.optionalKey(Schema.Boolean),
+  /** Whether to replace functions that belong to another project. */
+  takeOver: Schema.optionalKey(Schema.Boolean)
+})
+export type Deploy = typeof Deploy.Type
+
+/** A `gone` function is no longer declared, but keeps serving. */
+export const Change = Schema.Struct({
+  name: Schema.String,
+  status: Schema.Literals(["new", "changed", "unchanged", "gone", "removed"]),
+  version: Schema.NullOr(Schema.String),
+  former: Schema.NullOr(Schema.String),
+  /** What differs, such as `code`, `env` or `domains`. */
+  differences: Schema.optionalKey(Schema.Array(Schema.String)),
+  domains: Schema.optionalKey(Schema.Array(Schema.String))
+})
+export type Change = typeof Change.Type
+
+/** A plan, or what a request has done. */
+export const Outcome = Schema.Struct({
+  project: Schema.String,
+  preview: Schema.optionalKey(Schema.String),
+  /** The latest complete deploy. Previews have no revisions. */
+  revision: Schema.optionalKey(Schema.Int),
+  expiresAt: Schema.optionalKey(Schema.String),
+  functions: Schema.Array(Change),
+  warnings: Schema.Array(Schema.String)
+})
+export type Outcome = typeof Outcome.Type
+
+export const Rollback = Schema.Struct({ revision: Schema.optionalKey(Schema.Int) })
+
+export const Remove = Schema.Struct({
+  preview: Schema.optionalKey(ProjectName),
+  cancelJobs: Schema.optionalKey(Schema.Boolean)
+})
+
+export const Removed = Schema.Struct({
+  project: Schema.String,
+  preview: Schema.optionalKey(Schema.String),
+  /** False if it did not exist. */
+  removed: Schema.Boolean,
+  functions: Schema.Array(Schema.String),
+  namespaces: Schema.Array(Schema.String),
+  volumes: Schema.Array(Schema.String),
+  cancelledJobs: Schema.Int,
+  warnings: Schema.Array(Schema.String)
+})
+export type Removed = typeof Removed.Type
+
+export const Listed = Schema.Struct({
+  project: Schema.String,
+  preview: Schema.optionalKey(Schema.String),
+  revision: Schema.optionalKey(Schema.Int),
+  expiresAt: Schema.optionalKey(Schema.String),
+  functions: Schema.Array(Schema.String),
+  /** Oldest first. A state other than `complete` means that the change is running, or was interrupted. */
+  revisions: Schema.Array(Schema.Struct({ number: Schema.Int, at: Schema.String, state: Schema.String }))
+})
+export type Listed = typeof Listed.Type
