@@ -144,6 +144,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Start the nodes that are down, restore a backup, or redeploy."
     ],
     ["backup lacks a key-value namespace", "Check `shoal kv status`, and take a new backup."],
+    [
+      "opened a namespace that is named like a function's binding; for that, provide Functions.layerAs",
+      "A [host app](../functions/effect.md#in-a-host-app) is using a shared namespace instead of the function's data."
+    ],
     ["a key-value download failed", "Check `shoal kv status`, and repeat the export or the read."],
     [
       "backup lacks a volume's current data",

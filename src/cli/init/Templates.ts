@@ -73,7 +73,7 @@ const packageFiles = (test: string, devDependencies?: object, dependencies?: obj
   "package.json": json({
     private: true,
     type: "module",
-    scripts: { check: "tsc", test },
+    scripts: { typecheck: "tsc", test },
     dependencies,
     devDependencies: { "@types/node": ">=22", typescript: ">=5.9", ...devDependencies }
   }),

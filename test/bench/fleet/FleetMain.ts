@@ -37,7 +37,7 @@ const formats: Readonly<Record<string, RegExp>> = {
   kinds: /^(plain|read|write)(,(plain|read|write))*$/,
   tuned: /^[01]$/,
   root: /^[01]$/,
-  handler: /^(trivial|hono)$/,
+  handler: /^(trivial|hono|effect)$/,
   group: /./,
   file: /./,
   plot: /./,

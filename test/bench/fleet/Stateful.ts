@@ -1,7 +1,8 @@
-/** Saturates grouped functions that use the store, through a round-robin load balancer. The baseline is the same
+/** Calls grouped functions that use the store, through a round-robin load balancer. The baseline is the same
  * handlers in one Node.js server per machine, with three synced copies of Valkey. */
 import * as Fs from "node:fs"
 import * as Programs from "../../tools/Programs.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import * as Goal from "../Goal.ts"
 import * as Ballast from "../kv/Ballast.ts"
@@ -12,14 +13,16 @@ import { median } from "../Row.ts"
 import { type Contestant, load, total } from "./Contestant.ts"
 import { sum } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
+import * as Steady from "./Steady.ts"
 
-/** `keys` adds other keys to Shoal's store. */
+/** `keys` adds other keys to Shoal's store. `rate` first measures that many calls a second, before the full load. */
 export const defaults = {
   nodes: 3,
   functions: 200,
   kinds: "plain,read,write",
   tuned: 0,
   keys: 0,
+  rate: 0,
   connections: 48,
   warmup: 10,
   seconds: 4,
@@ -102,6 +105,36 @@ const compare = async (shoal: Contestant, baseline: Contestant, kind: string, op
   return sum([...warmups, ...samples].map(({ failed }) => failed))
 }
 
+/** Returns the number of failed calls. */
+const compareSteady = async (
+  shoal: Contestant,
+  baseline: Contestant,
+  kind: string,
+  options: Options
+): Promise<number> => {
+  console.log(`${kind}, at ${options.rate} calls/s:`)
+  const results = await Steady.compare(shoal, baseline, {
+    ...options,
+    settle: options.warmup,
+    seconds: options.rounds * options.seconds,
+    query: () => `kind=${kind}&user=${Math.floor(users * Math.random())}`,
+    isRight: (name, body) => body.startsWith(`{"name":"${name}"`)
+  })
+  return sum(results.map(({ failed }) => failed))
+}
+
+/** Local instances start in the background, which must not count toward a call. */
+const awaitLocal = async ({ nodes }: Contestant, functions: number): Promise<void> => {
+  const isLocal = async (node: number, index: number): Promise<boolean> =>
+    (await Fleet.request(node, `/function/f${index}?kind=plain`)).headers["x-shoal-node"] === `n${node}`
+  await waitUntil("every node runs every function", async () => {
+    const results = await Promise.all(
+      nodes.map((node) => Fleet.inTurn(Array(functions).keys(), (index) => isLocal(node, index)))
+    )
+    return results.flat().every(Boolean)
+  })
+}
+
 const countUpsets = ({ nodes }: Contestant): number =>
   sum(
     nodes.map((node) =>
@@ -116,9 +149,13 @@ export const run = async (options: Options): Promise<boolean> => {
   const nodes = shoal.nodes.map((node) => 100 + node)
   const baseline = { name: "Node.js and Valkey", nodes, pids: await Baselines.hono(nodes, codes), emptyMb: 0 }
   for (const contestant of [shoal, baseline]) await fill(contestant, options.functions)
+  if (options.tuned === 1) await awaitLocal(shoal, options.functions)
 
   const earlier = countUpsets(shoal)
-  const failed = sum(await Fleet.inTurn(options.kinds.split(","), (kind) => compare(shoal, baseline, kind, options)))
+  let failed = 0
+  for (const measure of options.rate > 0 ? [compareSteady, compare] : [compare]) {
+    for (const kind of options.kinds.split(",")) failed += await measure(shoal, baseline, kind, options)
+  }
   const upsets = countUpsets(shoal) - earlier
 
   for (const { name, pids } of [shoal, baseline]) {
