@@ -12,7 +12,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     warns: "A backup is incomplete, or a cluster of machines has none."
   },
   "calls": {
-    fails: "A function [fails or hangs](function-health.md#checks).",
+    fails: "A function [fails or hangs](../operations/function-health.md#checks).",
     warns: "Some of its calls keep failing."
   },
   "certificates": {
@@ -40,7 +40,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "groups": {
     warns:
-      "A function [moved out of its group](../functions/groups.md#functions-that-move-out) after a fault, or a token [covers only part of a group](tokens.md#groups)."
+      "A function [moved out of its group](../functions/groups.md#functions-that-move-out) after a fault, or a token [covers only part of a group](../operations/tokens.md#groups)."
   },
   "handover": { fails: "Replicated state cannot be handed to a new master.", warns: "It may be out of date." },
   "internal": {
@@ -51,12 +51,12 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "jobs": { fails: "A function has dead jobs, or its jobs are five minutes behind." },
   "key": { fails: "Nodes use different cluster keys, or a rotation is unfinished." },
   "kv": {
-    fails: "The [key-value store](kv-store.md) rejects writes, has conflicts, or cannot use a disk.",
+    fails: "The [key-value store](../operations/kv-store.md) rejects writes, has conflicts, or cannot use a disk.",
     warns: "It lacks a copy, is 90% full, or has set a damaged file aside."
   },
-  "latency": { warns: "A function has [become slow](function-health.md#checks)." },
+  "latency": { warns: "A function has [become slow](../operations/function-health.md#checks)." },
   "logs": { warns: "The node cannot write its error log." },
-  "machines": { fails: "A [machine](machines.md) has stopped." },
+  "machines": { fails: "A [machine](../operations/machines.md) has stopped." },
   "members": {
     fails: "A node has failed or cannot join, or there is no master.",
     warns:
@@ -71,14 +71,16 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "packet size": { fails: "The network drops full-size packets." },
   "processes": { fails: "A background process is in a crash loop.", warns: "It has exited three times in 15 minutes." },
   "public": {
-    fails: "A domain does not answer on a machine's [public listener](#domains).",
+    fails: "A domain does not answer on a machine's [public listener](../operations/monitoring.md#domains).",
     warns: "No other machine can test it."
   },
   "reboot": { fails: "A machine would not start its node after a reboot.", warns: "It cannot be examined over SSH." },
   "replication": { fails: "Code has too few copies." },
-  "responses": { warns: "A function's responses [stall after their headers](function-health.md#other-work)." },
+  "responses": {
+    warns: "A function's responses [stall after their headers](../operations/function-health.md#other-work)."
+  },
   "schedules": {
-    fails: "A schedule cannot run, or [all its runs fail](function-health.md#other-work).",
+    fails: "A schedule cannot run, or [all its runs fail](../operations/function-health.md#other-work).",
     warns: "One run keeps failing, or later ones are stuck behind its retry."
   },
   "secrets": { fails: "A secret that a function needs is missing or cannot be decrypted." },
@@ -87,7 +89,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     warns: "They differ in another setting, or other nodes differ in such a setting."
   },
   "streams": { fails: "A node cannot connect to another, or sync its catalog." },
-  "tasks": { warns: "A function's `waitUntil` tasks [keep failing](function-health.md#other-work)." },
+  "tasks": { warns: "A function's `waitUntil` tasks [keep failing](../operations/function-health.md#other-work)." },
   "tokens": { fails: "A long-lived access token expires within a week." },
   "upgrade": {
     fails: "An upgrade has failed or is stuck, or the release source cannot be read.",

@@ -75,7 +75,9 @@ export class ModuleGraph {
     if (target === undefined) return undefined
     const root = Packages.rootOf(target)
     const isKvEntry = /^shoal\/kv(?:\/Kv)?$/.test(value) && root !== undefined && Packages.isInShoal(root)
-    if (isKvEntry) tree.follow(Packages.locate("shoal", Path.dirname(file)) ?? root)
+    if (isKvEntry) {
+      tree.add(Path.join(tree.follow(Packages.locate("shoal", Path.dirname(file)) ?? root), "package.json"))
+    }
     if (isKvEntry || (this.#kvClient.has(file) && value.startsWith("."))) {
       this.#kvClient.add(target)
       return target

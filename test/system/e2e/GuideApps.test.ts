@@ -163,10 +163,27 @@ it("passes the tests of the examples and of the project template", async () => {
   for (const name of ["donations", "sessions"]) {
     Fs.cpSync(Path.join(root, "examples", name), Path.join(project.folder, "tested", name), { recursive: true })
   }
+  site.write(
+    "tested",
+    Object.fromEntries(["visits.js", "visits.test.js"].map((name) => [name, blockOf("README.md", `// ${name}`)]))
+  )
   const script = `cd tested/sessions; echo '{"type":"module"}' >package.json
     npm install --prefer-offline --no-audit --ignore-scripts express@5.3.0 express-session@1.18.2
     cd ..; shoal init shop --template project; shoal types shop --check; node --test --test-reporter=tap`
-  expect(await project.run("sh", ["-ec", script])).toContain("# pass 5")
+  expect(await project.run("sh", ["-ec", script])).toContain("# pass 6")
+})
+
+it("follows the quick start", async () => {
+  const server = site.cluster.node("n1").http
+  const [create, ...steps] = blocksOf("docs/getting-started/quick-start.md").map(({ code }) => code)
+  const script = steps.join("").replace("shoal deploy --preview", "sed -i s/Hello/Hi/ fns/hello/index.ts; $&")
+    .replaceAll("http://127.0.0.1:8080", server)
+  const printed = await project.run("sh", ["-ec", `${create}cd shop; ${script}shoal remove --project shop`], {
+    ...site.env,
+    SHOAL_SERVER: server,
+    no_proxy: "*"
+  })
+  expect(printed.match(/Visit \d|\w+, world!/g)).toEqual(script.match(/(?<=# ).*/g))
 })
 
 example("serves an Effect RpcGroup", {
