@@ -16,7 +16,9 @@ export interface Target {
 export const rpc = (tag: string): string =>
   `${JSON.stringify({ _tag: "Request", id: "1", tag, payload: null, headers: [] })}\n`
 
-export const suite = ({ enqueue, fetch, job, logs, restart, sleep }: Target): void => {
+export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Target): void => {
+  // A busy node may repeat a GET request.
+  const fetch: Target["fetch"] = (path, init) => send(path, { method: "POST", ...init })
   const json = async <A = string>(path: string, init?: RequestInit) => await (await fetch(path, init)).json() as A
   const eventually = <A>(read: () => Promise<A>) => expect.poll(() => sleep(300).then(read), { interval: 1 })
   const logged = ({ headers }: Response) => eventually(() => logs(headers.get("x-call-id") ?? ""))

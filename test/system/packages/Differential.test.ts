@@ -14,6 +14,7 @@ import { type Answer, LocalCluster, request, type Run, shoal } from "../e2e/Loca
 import * as Conventions from "./differential/Conventions.ts"
 import * as Differences from "./differential/Differences.ts"
 import * as Handlers from "./differential/Handlers.ts"
+import * as Plans from "./differential/Plans.ts"
 import type { Program } from "./differential/Program.ts"
 import * as Projects from "./differential/Projects.ts"
 import * as Servers from "./differential/Servers.ts"
@@ -192,3 +193,11 @@ it.each(Object.entries(Differences.byRelease))(
     assert.sameMembers(listed, different.map(({ name }) => name))
   }
 )
+
+it("differs from 0.8.0 in no program's runtime, size or files", async () => {
+  await (current ??= record("current"))
+  const args = ["deploy", ...programs.map(directoryOf), "--dry-run", "--json"]
+  const before = Plans.parse((await shoal(args, { entry: unpack("0.8.0") })).stdout)
+  assert.lengthOf(before, programs.length)
+  assert.deepStrictEqual(Plans.compare(before, Plans.parse((await shoal(args)).stdout)), [])
+})

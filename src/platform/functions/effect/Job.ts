@@ -61,7 +61,7 @@ export interface Job<A> {
  * @example
  * const Welcome = Job.make("welcome", { payload: Schema.Struct({ to: Schema.String }) })
  * const handler = Welcome.toLayer(({ to }) => Effect.log(`welcoming ${to}`))
- * const send = Welcome.enqueue({ to: "ada@example.com" }, { delay: "1 hour" }) */
+ * const send = Welcome.enqueue({ to: "Ada" }, { delay: "1 hour" }) */
 export const make = <A>(name: string, options: Options<A>): Job<A> => {
   if (!/^\w[\w.-]{0,99}$/.test(name)) {
     throw new TypeError(`"${name}" is not a job name: use up to 100 letters, digits, dots, hyphens and underscores`)

@@ -9,7 +9,7 @@ const many = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
   Effect.replicateEffect(effect, 300, { concurrency: "unbounded" })
 
 const route = <A, E, R>(path: `/${string}`, effect: Effect.Effect<A, E, R>) =>
-  HttpRouter.add("GET", path, Effect.map(effect, (value) => HttpServerResponse.jsonUnsafe(value ?? null)))
+  HttpRouter.add("POST", path, Effect.map(effect, (value) => HttpServerResponse.jsonUnsafe(value ?? null)))
 
 export default Functions.run(Layer.mergeAll(
   route("/die", Effect.withSpan(Effect.die(new Error("no mail server")), "sendMail")),

@@ -29,5 +29,6 @@ export const byRelease: Readonly<Record<string, Readonly<Record<string, string>>
     "It broke the program, which works in 0.2.0.":
       "server-with-page main-guard mixed-module commonjs-import commonjs-variables development-server own-helper " +
       "event-parameter"
-  }
+  },
+  "0.8.0": {}
 }
