@@ -117,6 +117,10 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     expect(await json("plain/brief")).toBe(1)
   })
 
+  it("applies an update at once, however often its key is renewed", async () => {
+    expect(await json("plain/renewals", { method: "POST" })).toEqual([[20, 2, 5e9], [20, 100_001, 5e9]])
+  })
+
   it("lists keys in pages", async () => {
     expect(await json("plain/list")).toMatchObject([[{ name: "l/a" }, { name: "l/\uffff" }], {
       keys: [{ name: "l/😀" }],

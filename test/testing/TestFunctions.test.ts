@@ -1,9 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "@effect/vitest"
 import { Config, Effect, ErrorReporter, Fiber, Layer, Logger, Option, Schema, Stream, Tracer } from "effect"
+import { HttpRouter, HttpServerResponse } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup } from "effect/http-api"
 import { Rpc, RpcGroup } from "effect/rpc"
 import { TestClock } from "effect/testing"
-import { pbkdf2 } from "node:crypto"
+import { pbkdf2, randomBytes } from "node:crypto"
+import { readFile } from "node:fs/promises"
 import type * as Http from "node:http"
 import { promisify } from "node:util"
 import * as Job from "../../src/platform/functions/effect/Job.ts"
@@ -41,6 +43,54 @@ const start = (handler: Handler.Fetch<{ DATA: Kv.Binding }>, settings?: object, 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 describe("TestFunctions.start", () => {
+  it("finishes cryptography and file operations before a timeout beside them", async () => {
+    const work = async () => {
+      const bytes = await promisify(pbkdf2)("a", randomBytes(8), 100_000, 32, "sha256")
+      const key = await crypto.subtle.importKey("raw", bytes, "PBKDF2", false, ["deriveBits"])
+      await crypto.subtle.deriveBits({ name: "PBKDF2", hash: "SHA-256", salt: bytes, iterations: 100_000 }, key, 256)
+      await readFile(import.meta.filename)
+      return 200
+    }
+    const functions = await start(async () =>
+      new Response(null, { status: await Promise.race([work(), sleep(10).then(() => 504)]) })
+    )
+    await functions.enqueue("app", {})
+    await functions.advance("1 minute")
+    expect(functions.jobs()).toMatchObject([{ state: "succeeded", attempts: 1 }])
+  })
+
+  it("aborts a mocked fetch, and clears a timer by its ID", async () => {
+    const handler = async () => {
+      let hasFired = false
+      clearTimeout(Number(setTimeout(() => hasFired = true, 1)))
+      const error = await fetch("https://example.test", { signal: AbortSignal.timeout(1000) }).catch(({ name }) => name)
+      return Response.json([error, hasFired, Date() === new Date().toString()])
+    }
+    const functions = await start(handler, {}, { fetch: () => sleep(3000).then(() => new Response()) })
+    expect(await (await functions.fetch("app")).json()).toEqual(["TimeoutError", false, true])
+  })
+
+  it.each([{ idempotencyKey: "k" }, { ifVersion: null }, { metadata: 1 }])(
+    "rejects an update with %j",
+    async (options) => {
+      const kv = (await start(() => new Response())).kv("DATA")
+      await expect(kv.update("key", () => "", { keepTtl: false, ...options })).rejects.toMatchObject({
+        code: "invalid"
+      })
+    }
+  )
+
+  it("fails a schedule that has no handler, even if a route matches", async () => {
+    const app = Layer.merge(
+      Functions.layerScheduled(() => Effect.void),
+      HttpRouter.add("*", "*", HttpServerResponse.empty())
+    )
+    const functions = await open(Functions.run(app), { schedules: [{ cron: "0 1 * * *", path: "/nightly" }] })
+    await functions.advance("12 hours")
+    expect(functions.jobs()).toMatchObject([{ state: "dead" }])
+    expect(functions.logs({ level: "error" })[0]?.text).toContain("the schedule for /nightly has no handler")
+  })
+
   it("gives each concurrent test its own time and variables, and restores the globals", async () => {
     const globals = () => [Date, Date.now, setTimeout, fetch, console.log, process.env]
     const before = globals()

@@ -11,7 +11,8 @@ export const format = (environments: ReadonlyArray<Fields>): string => {
   const names = [...new Set(environments.flatMap((fields) => [...fields.keys()]))].sort()
   const lines = names.map((name) => {
     const types = new Set(environments.map((fields) => fields.get(name)))
-    return `  readonly ${name}${types.delete(undefined) ? "?" : ""}: ${[...types].join(" | ")}`
+    const key = /^[a-z_$][\w$]*$/i.test(name) ? name : JSON.stringify(name)
+    return `  readonly ${key}${types.delete(undefined) ? "?" : ""}: ${[...types].join(" | ")}`
   })
 
   const imports = lines.some((line) => line.includes("Kv.Binding")) ? [`import type { Kv } from "shoal/kv"`] : []

@@ -138,7 +138,7 @@ export const serve: {
   // The server needs the handlers' tracer for its span. Their other services stay private.
   const tracer = Layer.flatMap(own, (context) => Layer.succeedContext(Context.pick(Tracer.Tracer)(context)))
 
-  const app = make(Layer.provide(Layer.merge(routes, tracer), HttpServer.layerServices))
+  const app = make(Layer.provide(Layer.merge(routes, tracer), HttpServer.layerServices), { unlessHandled: true })
   return mark(new Promise<Served>((resolve, reject) => void app.then(resolve, reject)), app)
 }
 

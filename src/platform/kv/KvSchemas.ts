@@ -88,7 +88,8 @@ const lifetime = { ttlMs: Schema.optional(Schema.Finite), expiresAt: Schema.opti
 const write = {
   ...target,
   idempotencyKey: Schema.optional(Schema.String),
-  ifVersion: Schema.optional(Schema.NullOr(Schema.String))
+  ifVersion: Schema.optional(Schema.NullOr(Schema.String)),
+  orContent: Schema.optional(Schema.String)
 }
 const content = { value: Schema.Uint8Array, blob: Schema.optional(Blob) }
 

@@ -7,6 +7,7 @@ import * as RouterLink from "../../platform/functions/protocol/RouterLink.ts"
 import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
 import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
 import type { LogLine } from "./Records.ts"
+import * as ThreadPool from "./ThreadPool.ts"
 import { type Owner, VirtualTimer } from "./VirtualTimer.ts"
 
 export interface Ambient extends Owner {
@@ -50,13 +51,20 @@ const overrideTimer = (kind: "Interval" | "Timeout"): ReadonlyArray<Restore> => 
     replace(
       globalThis,
       `clear${kind}`,
-      (timer: NodeJS.Timeout | VirtualTimer) => timer instanceof VirtualTimer ? void timer.close() : clear(timer)
+      (timer: NodeJS.Timeout | VirtualTimer | number | undefined) => {
+        if (timer instanceof VirtualTimer) return void timer.close()
+        if (typeof timer === "number") {
+          ;[...storage.getStore()?.timers ?? []].find((own) => Number(own) === timer)?.close()
+        }
+        return clear(timer)
+      }
     )
   ]
 }
 
 const overrideDate = (): ReadonlyArray<Restore> => {
   const virtual: DateConstructor = new Proxy(Date, {
+    apply: () => new virtual().toString(),
     construct: (Real, values, Target) => {
       const now = values.length === 0 ? storage.getStore()?.timeline.now() : undefined
       return Reflect.construct(Real, now === undefined ? values : [now], Target === virtual ? Real : Target)
@@ -75,6 +83,17 @@ const overrideEnv = (): Restore => {
   return () => void Object.defineProperty(process, "env", { value: real, writable: true })
 }
 
+const overrideWebCrypto = (): ReadonlyArray<Restore> => {
+  const subtle: Record<string, Function> = Object.getPrototypeOf(crypto.subtle)
+  return Object.entries(subtle).map(([name, method]) =>
+    override(
+      subtle,
+      name,
+      ({ timeline }, values) => Reflect.apply(method, crypto.subtle, values).finally(timeline.hold("transfers"))
+    )
+  )
+}
+
 const overrideAll = (): ReadonlyArray<Restore> => [
   ...overrideDate(),
   ...overrideTimer("Timeout"),
@@ -91,6 +110,8 @@ const overrideAll = (): ReadonlyArray<Restore> => [
   ),
   override(globalThis, "fetch", ({ fetch }, values) => Reflect.apply(fetch, undefined, values)),
   overrideEnv(),
+  ...overrideWebCrypto(),
+  ThreadPool.follow(() => storage.getStore()?.timeline),
   replace(process, RouterLink.instance, Disposal.current),
   replace(process, RouterLink.bindings, Bindings.current)
 ]

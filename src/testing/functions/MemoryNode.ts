@@ -21,6 +21,14 @@ export interface Setup extends Pick<TimeOptions, "now" | "onMove"> {
 
 const maxLines = 100_000
 
+/** Like a real `fetch`, this rejects as soon as the request is aborted. */
+const abortable = (mock: NonNullable<Options["fetch"]>, request: Request): Promise<Response> =>
+  new Promise((resolve, reject) => {
+    request.signal.throwIfAborted()
+    request.signal.addEventListener("abort", () => reject(request.signal.reason), { once: true })
+    Promise.resolve(mock(request)).then(resolve, reject)
+  })
+
 export class MemoryNode {
   readonly timeline: Timeline
   readonly store: MemoryStore
@@ -135,7 +143,7 @@ export class MemoryNode {
       }
 
       // A mock runs as part of the function, so that it can wait in virtual time.
-      if (this.#options.fetch !== undefined) return this.#options.fetch(new Request(input, init))
+      if (this.#options.fetch !== undefined) return abortable(this.#options.fetch, new Request(input, init))
       return Globals.run(undefined, async () => fetch(input, init)).finally(this.timeline.hold("transfers"))
     }
   }

@@ -7,7 +7,11 @@ export interface Owner {
   readonly timers: Set<VirtualTimer>
 }
 
+/** Far above the IDs of real timers. */
+let lastId = 2 ** 48
+
 export class VirtualTimer {
+  readonly #id = ++lastId
   readonly #owner: Owner
   readonly #delayMs: number
   readonly #fire: () => void
@@ -52,6 +56,10 @@ export class VirtualTimer {
   ref(): this {
     this.#isReferenced = true
     return this
+  }
+
+  [Symbol.toPrimitive](): number {
+    return this.#id
   }
 
   hasRef(): boolean {

@@ -47,6 +47,20 @@ describe.each([["alone", []], ["in a group", ["--group=g"]]])("functions on a no
     expect(node().stderr).not.toMatch(/out of its group/)
   })
 
+  it("leaves the layer of `serve` open for the function's own SIGTERM listener", async () => {
+    await site.run("deploy", Path.join(Platform.project, "rpc/listener.ts"), "--name=listener", ...flags)
+    await node().call("/function/listener")
+    await site.run("restart", "listener")
+    await expect.poll(() => node().stderr).toContain("the pool is open")
+    expect(node().stderr).not.toContain("the pool is closed")
+  })
+
+  it("awaits the export of a function that has a type", async () => {
+    const code = `export default { then: (start) => start({ fetch: () => new Response("started") }) }`
+    await site.deploy("typed", { "index.js": code, "function.json": `{ "type": "fetch" }` }, ...flags)
+    expect((await node().call("/function/typed")).body).toBe("started")
+  })
+
   it("names a finalizer that hangs, and still stops", async () => {
     const code = `export const handler = () => new Response(), dispose = () => new Promise(() => {})`
     await site.deploy(

@@ -49,6 +49,14 @@ const loadHandler = async (
   const module = await route.code.load()
   const handler = await route.code.adapter({ ...source, route, module })
   if (handler !== undefined) return handler
+
+  // The export may be a promise, or an Effect function, which starts when it is awaited.
+  const name = route.export ?? "default"
+  const started = await Adapter.exportOf(module, name)
+  const late = Adapter.methodOf(started, "fetch") &&
+    await route.code.adapter({ ...source, route, module: { [name]: started } })
+  if (late !== undefined) return late
+
   const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
   throw new Error(
     `${route.label}: ${route.file} has ${wanted}. It exports ${describeExports(module) || "nothing"}. ` +

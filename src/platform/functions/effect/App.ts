@@ -56,7 +56,11 @@ const servicesOf = (request: Request, call: Call["Service"] | undefined): Contex
   return call === undefined ? traced : Context.add(traced, Call, call)
 }
 
-const start = async <E>(root: Root<E>, instance: RouterLink.Instance | undefined): Promise<Served> => {
+const start = async <E>(
+  root: Root<E>,
+  instance: RouterLink.Instance | undefined,
+  options?: RouterLink.StopOptions
+): Promise<Served> => {
   const defaults = defaultsOf(instance)
   const run = Effect.runPromiseWith(defaults)
   const scope = Scope.makeUnsafe()
@@ -64,7 +68,7 @@ const start = async <E>(root: Root<E>, instance: RouterLink.Instance | undefined
     Layer.buildWithScope(Layer.provideMerge(root, HttpRouter.layer), scope),
     (cause) => Scope.close(scope, Exit.failCause(cause))
   ))
-  instance?.onStop(() => run(Scope.close(scope, Exit.void)))
+  instance?.onStop(() => run(Scope.close(scope, Exit.void)), options)
 
   const context = Reporting.withReporter(Context.merge(defaults, built))
   const triggers = Context.get(context, Triggers.Triggers)
@@ -80,12 +84,12 @@ const start = async <E>(root: Root<E>, instance: RouterLink.Instance | undefined
 export const mark = <A extends object>(value: A, app: App): A => Object.defineProperty(value, source, { value: app })
 
 /** Every release of the executor awaits a default export, so a lazy promise starts on all of them. */
-export const make = <E>(root: Root<E>): App => {
+export const make = <E>(root: Root<E>, options?: RouterLink.StopOptions): App => {
   const started = new WeakMap<object, Promise<Served>>()
   const app: App = {
     then: (onStart, onFailure) => {
       const instance: RouterLink.Instance | undefined = Reflect.get(process, RouterLink.instance)?.()
-      const served = started.get(instance ?? app) ?? start(root, instance).then((found) => mark(found, app))
+      const served = started.get(instance ?? app) ?? start(root, instance, options).then((found) => mark(found, app))
       started.set(instance ?? app, served)
       return served.then(onStart, onFailure)
     }

@@ -32,7 +32,8 @@ export interface Options<A> {
 export interface EnqueueOptions {
   /** The time before the first attempt, up to 30 days. */
   readonly delay?: Duration.Input | undefined
-  /** Until the job expires, enqueuing a job of the same name with this key returns its ID instead. */
+  /** Until the job expires, enqueuing a job of the same name with this key returns its ID instead. The name and the
+   * percent-encoded key can have 254 characters together. */
   readonly idempotencyKey?: string | undefined
 }
 

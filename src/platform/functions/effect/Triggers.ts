@@ -81,7 +81,11 @@ export const route = (
 
   // With `keepPrefix`, the path begins with the function's URL.
   const path = request.url.replace(/^\/function\/[^/]+/, "")
-  if (headers[ScheduledCall.timeHeader] !== undefined) return triggers.get(scheduleKey(path))?.(request)
+  if (headers[ScheduledCall.timeHeader] !== undefined) {
+    if (![...triggers.keys()].some((key) => key.startsWith(scheduleKey("")))) return undefined
+    const key = scheduleKey(path)
+    return triggers.get(key)?.(request) ?? refuse(501, `${key} has no handler: pass that path to layerScheduled()`)
+  }
   if (!path.startsWith(jobPrefix)) return undefined
 
   // The job is retried, because its sender may have gone live just before its handler.

@@ -13,8 +13,13 @@ type Decode = (bytes: Uint8Array) => unknown
 type Present = (found: KvLink.Found, decode: Decode) => unknown
 
 type Send = (fields: Operations.Fields, value?: Uint8Array) => Promise<Operations.Result>
+
 /** A key during an update. */
-type Content = Pick<KvLink.Put, "expiresAt" | "metadata" | "ttlMs" | "value"> | undefined
+interface Content extends Pick<KvLink.Put, "expiresAt" | "keepsLifetime" | "metadata" | "ttlMs" | "value"> {
+  /** Receives the version of the batch's write. */
+  readonly stored?: { version?: string } | undefined
+}
+type Updates = Updater<Content | undefined>
 
 const maxBulkKeys = 100
 
@@ -97,21 +102,31 @@ const reject = (result: Operations.Result): never => {
 
 const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
 
-const makeUpdate = (send: Send, now: () => number) => {
-  const updater = new Updater<Content>({
+/** A write depends only on the content that was read, so a concurrent renewal neither fails it nor is undone by it. */
+const makeUpdater = (send: Send, now: () => number): Updates =>
+  new Updater<Content | undefined>({
     now,
     read: async (key) => {
       const result = await send({ _tag: "Get", key })
       if (result._tag === "Missing") return [undefined, null]
-      return result._tag === "Found" ? [result, result.version] : reject(result)
+      return result._tag === "Found" ? [{ ...result, keepsLifetime: true, stored: {} }, result.version] : reject(result)
     },
-    write: async (key, content, ifVersion) =>
-      written(await send({ ...content, _tag: content ? "Put" : "Delete", key, ifVersion }, content?.value))
+    write: async (key, content, ifVersion, before) => {
+      const orContent = before && Operations.fingerprint(before.value, before.metadata)
+      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent }
+      const { version } = written(await send(fields, content?.value))
+      if (content?.stored) content.stored.version = version
+    }
   })
 
-  return async (key: unknown, change: (text: string | null) => unknown, options: Namespace.UpdateOptions = {}) => {
-    const given = Operations.lifetime(options, now)
-    const renews = (given.ttlMs ?? given.expiresAt) !== undefined && options.keepTtl !== true
+const makeUpdate =
+  (updater: Updates, now: () => number) =>
+  async (key: unknown, change: (text: string | null) => unknown, options?: Namespace.PutOptions | null) => {
+    for (const name of ["idempotencyKey", "ifVersion", "metadata"] as const) {
+      if (options?.[name] !== undefined) Operations.invalid(`an update takes no ${name}: use set`)
+    }
+    const given = Operations.lifetime(options ?? {}, now)
+    const renews = (given.ttlMs ?? given.expiresAt) !== undefined && options?.keepTtl !== true
     // An invalid update must not fail the others in its batch.
     Operations.parse({ _tag: "Put", key: toKey(key), ...given }, "", 0)
 
@@ -124,36 +139,43 @@ const makeUpdate = (send: Send, now: () => number) => {
 
       const value = toBytes(text)
       Operations.checkSize("the value", value.length, KvLink.maxValueBytes)
-      const { expiresAt, ttlMs } = renews ? given : old ?? given
-      return [{ value, metadata: old?.metadata, expiresAt, ttlMs }, text]
+      return [old && !renews ? { ...old, value } : { stored: {}, ...old, ...given, value, keepsLifetime: false }, text]
     })
   }
-}
-
-const maxRewrites = 8
 
 /** The store cannot renew a large value in place, so that is written again. */
-const touch = async (send: Send, fields: Operations.Fields): Promise<string | null> => {
-  for (let rewrites = 0; rewrites < maxRewrites; rewrites++) {
-    const touched = await send(fields)
-    if (touched._tag === "Missing") return null
-    if (touched._tag !== "Failure" || touched.reason !== "too-large") return written(touched).version
+const touch = async (
+  send: Send,
+  updater: Updates,
+  fields: Operations.Fields & KvLink.Lifetime
+): Promise<string | null> => {
+  const touched = await send(fields)
+  if (touched._tag === "Missing") return null
+  if (touched._tag !== "Failure" || touched.reason !== "too-large") return written(touched).version
 
-    const found = await send({ _tag: "Get", key: fields["key"] })
-    if (found._tag === "Failure") return reject(found)
-    if (found._tag !== "Found") continue
-    const ifVersion = fields["ifVersion"] ?? found.version
-    const put = await send({ ...fields, _tag: "Put", metadata: found.metadata, ifVersion }, found.value)
-    if (put._tag !== "Failure" || put.reason !== "condition-failed") return written(put).version
+  const { expiresAt, idempotencyKey, ifVersion, key, ttlMs } = fields
+  if ((ifVersion ?? idempotencyKey) === undefined) {
+    const renewal = { expiresAt, ttlMs, keepsLifetime: false }
+    const stored = await updater.update(String(key), (old) => [old && { ...old, ...renewal }, old?.stored])
+    return stored?.version ?? null
   }
-  throw new KvError("overloaded", "a large value keeps changing")
+
+  const found = await send({ _tag: "Get", key })
+  if (found._tag !== "Found") return found._tag === "Missing" ? null : reject(found)
+  const put = { ...fields, _tag: "Put", metadata: found.metadata, ifVersion: ifVersion ?? found.version }
+  return written(await send(put, found.value)).version
 }
 
 /** `now` returns the store's time, in Unix milliseconds. */
 export const make = (binding: string, run: Run, now = (): number => Date.now()): Namespace.Binding => {
   const send: Send = (fields, value = noValue) => run(Operations.parse(fields, binding, value.length), value)
+  const updater = makeUpdater(send, now)
 
-  const toWrite = (_tag: KvLink.Write["_tag"], key: unknown, options?: Namespace.PutOptions): Operations.Fields => ({
+  const toWrite = (
+    _tag: KvLink.Write["_tag"],
+    key: unknown,
+    options?: Namespace.PutOptions
+  ): Operations.Fields & KvLink.Lifetime => ({
     _tag,
     key: toKey(key),
     ifVersion: options?.ifVersion,
@@ -189,8 +211,9 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     },
     set,
     put: async (...values: Parameters<typeof set>): Promise<void> => void await set(...values),
-    touch: async (key: unknown, options?: Namespace.TouchOptions) => touch(send, toWrite("Touch", key, options)),
-    update: makeUpdate(send, now),
+    touch: async (key: unknown, options?: Namespace.TouchOptions) =>
+      touch(send, updater, toWrite("Touch", key, options)),
+    update: makeUpdate(updater, now),
     delete: async (key: unknown, options?: Namespace.DeleteOptions): Promise<void> => {
       const result = await send(toWrite("Delete", key, options))
       if (result._tag !== "Missing") written(result)

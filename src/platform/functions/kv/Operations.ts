@@ -89,13 +89,15 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   }
   const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
   const ifVersion = version === null ? null : optionalText("ifVersion", version, maxVersionBytes)
-  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion }
+  const orContent = optionalText("orContent", fields["orContent"], maxVersionBytes)
+  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion, ...orContent && { orContent } }
   const ttlMs = time(fields["ttlMs"], 1, "expirationTtl must be a number of seconds, at least 0.001")
   const expiresAt = time(fields["expiresAt"], 1000, "expiration must be in seconds since the Unix epoch")
   if (_tag === "Put") {
     const metadata = checkJson(optionalText("the metadata", fields["metadata"], KvLink.maxMetadataBytes))
     const put = { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata } as const
-    return fields["keepsLifetime"] === true ? { ...put, keepsLifetime: true } : put
+    const keepsLifetime = fields["keepsLifetime"] === true
+    return keepsLifetime || orContent !== undefined ? { ...put, keepsLifetime, orContent } : put
   }
   if (_tag === "Touch") {
     if ((ttlMs ?? expiresAt) === undefined) invalid("a renewal needs expirationTtl or expiration")
@@ -109,6 +111,12 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   const amount = integer(by, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER, "the increment must be a safe integer")
   return { _tag, namespace, key, idempotencyKey, ttlMs, expiresAt, by: amount }
 }
+
+/** Identifies a value and its metadata. JSON cannot contain the separator. */
+export const fingerprint = (value: Uint8Array, metadata: string | null | undefined): string =>
+  process.getBuiltinModule("node:crypto").createHash("sha256").update(`${metadata ?? ""}\0`).update(value).digest(
+    "base64url"
+  )
 
 const toMs = (seconds: number | undefined): number | undefined =>
   seconds === undefined || seconds === null ? undefined : Math.round(Number(seconds) * 1000)

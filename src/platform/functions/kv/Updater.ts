@@ -8,7 +8,7 @@ import { KvError } from "./KvError.ts"
 
 export interface Store<State> {
   readonly read: (key: string) => Promise<readonly [state: State, version: string | null]>
-  readonly write: (key: string, state: State, ifVersion: string | null) => Promise<unknown>
+  readonly write: (key: string, state: State, ifVersion: string | null, before: State) => Promise<unknown>
   /** In milliseconds. */
   readonly now: () => number
 }
@@ -86,7 +86,7 @@ export class Updater<State> {
         return settle
       })
 
-      if (state !== stored) await this.#store.write(key, state, version)
+      if (state !== stored) await this.#store.write(key, state, version, stored)
       for (const settle of outcomes) settle()
       return []
     } catch (error) {

@@ -31,6 +31,8 @@ interface Repeatable {
 interface Conditional {
   /** The version that the key must have, or null if it must not exist. */
   readonly ifVersion?: string | null | undefined
+  /** Also accepts another version with this `Operations.fingerprint`, such as a renewal. Since feature level 7. */
+  readonly orContent?: string | undefined
 }
 
 export interface Get extends Target {

@@ -14,10 +14,15 @@ export const kvClient: unique symbol = Symbol.for("shoal.kvClient")
 /** The method of `process` with this name returns the running function's `Instance`. */
 export const instance: unique symbol = Symbol.for("shoal.instance")
 
+export interface StopOptions {
+  readonly unlessHandled: boolean
+}
+
 export interface Instance {
   readonly name: string
-  /** Runs `dispose` within the shutdown grace. Unlike a SIGTERM listener, it does not count as background work. */
-  readonly onStop: (dispose: () => unknown) => void
+  /** Runs `dispose` within the shutdown grace. Unlike a SIGTERM listener, it does not count as background work. With
+   * `unlessHandled`, it is skipped if the function handles the signal, because that listener may need the resources. */
+  readonly onStop: (dispose: () => unknown, options?: StopOptions) => void
   /** Under `TestFunctions`, an Effect `Context` with the test's clock and the like. */
   readonly services?: unknown
 }

@@ -1,6 +1,7 @@
 /** Builds the next batch from the callers' writes, for either engine. It only reads the table. */
 import { hash } from "node:crypto"
 import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
+import { fingerprint } from "../../functions/kv/Operations.ts"
 import { failure } from "../../functions/protocol/KvLink.ts"
 import * as Gate from "../engine/Gate.ts"
 import type { Batch, Result, Row, Submission, Write } from "../KvSchemas.ts"
@@ -46,6 +47,11 @@ const receiptOf = (write: Write): string | undefined => {
   if (idempotencyKey === undefined) return undefined
   const kind = write._tag === "Increment" ? write.by : write._tag
   return hash("sha256", JSON.stringify([namespace, key, kind, idempotencyKey]), "base64url")
+}
+
+const meetsCondition = ({ ifVersion, orContent }: Write, live: Row | undefined): boolean => {
+  if (ifVersion === undefined || ifVersion === (live === undefined ? null : Rows.versionOf(live))) return true
+  return orContent !== undefined && live?.blob === null && orContent === fingerprint(live.value, live.metadata)
 }
 
 /** The rows that a submission may read. */
@@ -160,7 +166,7 @@ export class Draft {
     const path = Paths.of(write.namespace, write.key)
     const old = this.#get(path)
     const live = old !== undefined && Rows.isLive(old, now) ? old : undefined
-    if (write.ifVersion !== undefined && write.ifVersion !== (live === undefined ? null : Rows.versionOf(live))) {
+    if (!meetsCondition(write, live)) {
       const found = live === undefined ? "does not exist" : write.ifVersion === null ? "already exists" : "has changed"
       return failure("condition-failed", `the key ${found}`)
     }

@@ -163,6 +163,7 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
     if (this.#state._tag !== "Serving" || graceMs === 0) return this.unload()
     this.#state = { _tag: "Stopping" }
     const deadline = performance.now() + graceMs
+    Shutdown.beforeSignal(this.events.listeners("SIGTERM"))
     for (const [event, value] of [["SIGTERM", "SIGTERM"], ["beforeExit", 0]] as const) {
       if (!this.#listensFor(event)) continue
       this.#emitLast(event, value)

@@ -17,6 +17,9 @@ const maxPending = 1000
 
 const own = FunctionScope.local((): State => ({ pending: [] }))
 
+const listenerWarning = "this function has a SIGTERM listener, which runs beside its finalizers. If it calls " +
+  "process.exit, they are skipped. Move its work into Effect.addFinalizer"
+
 /** Never rejects. The timer keeps the instance alive until the finalizers have finished. */
 const run = async (pending: ReadonlyArray<Dispose>): Promise<void> => {
   let hasWarned = false
@@ -35,9 +38,13 @@ const run = async (pending: ReadonlyArray<Dispose>): Promise<void> => {
   clearInterval(timer)
 }
 
-const listen = (dispose: Dispose): void => {
+const listen: RouterLink.Instance["onStop"] = (dispose, { unlessHandled } = { unlessHandled: false }) => {
   const { pending } = own()
-  if (pending.length >= maxPending || pending.push(dispose) > 1) return
+  const finalize = (): unknown => unlessHandled && Shutdown.wasHandled() ? undefined : dispose()
+  if (pending.length >= maxPending || pending.push(finalize) > 1) return
+
+  // The warning cannot wait for the signal, because the function's listener runs first and may exit.
+  if (!unlessHandled && process.listeners("SIGTERM").some(Shutdown.isActive)) console.warn(listenerWarning)
 
   const stop = (): void => {
     // A group unloads its member, and a function that handles the signal decides when to exit.

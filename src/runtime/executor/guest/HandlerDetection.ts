@@ -1,7 +1,6 @@
 /** Detects a function's handler style from its exports. Fetch handlers are tried first, and other adapters load on
  * demand. */
 import { readFileSync } from "node:fs"
-import process from "node:process"
 import * as HandlerSignature from "../../../platform/functions/HandlerSignature.ts"
 import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
@@ -178,8 +177,7 @@ const detectEffectRouter = (module: unknown): Handler.Handler | undefined => {
   const dispose = fieldOf(module, "dispose")
   if (!isFunction(handler) || !isFunction(dispose)) return undefined
 
-  // A function that handles the signal may still need its layer then.
-  if (process.listenerCount("SIGTERM") === 0) Disposal.current()?.onStop(dispose)
+  Disposal.current()?.onStop(dispose, { unlessHandled: true })
   return Handler.fetchStyle((request) => handler(request))
 }
 

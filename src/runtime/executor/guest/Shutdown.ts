@@ -39,9 +39,11 @@ let isHandled = false
 /** Whether the function had a SIGTERM listener of its own when the signal arrived. */
 export const wasHandled = (): boolean => isHandled
 
+export const beforeSignal = (listeners: ReadonlyArray<object>): void => void (isHandled = listeners.some(isActive))
+
 /** Runs the `beforeExit` and `exit` listeners of a function that does not handle SIGTERM. */
 export const exitUnlessHandled = (): void => {
-  isHandled = process.listeners("SIGTERM").some(isActive)
+  beforeSignal(process.listeners("SIGTERM"))
   if (process.listenerCount("SIGTERM") > 0) return
   process.emit("beforeExit", 0)
   // A `beforeExit` listener may have started asynchronous work, so exit immediately only if there are no such

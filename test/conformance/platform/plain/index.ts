@@ -20,10 +20,25 @@ const lifetimes = async (kv: Kv.Binding, value: string) => {
   return [kept, stale, renewed, await kv.touch("key", { expirationTtl: 60 }), await kv.get("key")]
 }
 
+const renewals = async (key: string, size: number) => {
+  await opened.put(key, "x".repeat(size), { expiration: 4e9 })
+  const touches: Array<Promise<string | null>> = []
+  await opened.update(key, (text) => {
+    for (let i = 0; i < 20; i++) touches.push(opened.touch(key, { expiration: 5e9 }))
+    return `${text}x`
+  })
+
+  const versions = await Promise.all(touches)
+  const { expiration, value } = await opened.getWithMetadata(key)
+  return [versions.filter(Boolean).length, value?.length, expiration]
+}
+
 const fetchHandler: Handler.Fetch<{ DATA: Kv.Binding; SHOAL_SERVER: string }> = async (request, env, context) => {
   switch (new URL(request.url).pathname) {
     case "/lifetimes":
       return Response.json([await lifetimes(env.DATA, "small"), await lifetimes(opened, "x".repeat(100_000))])
+    case "/renewals":
+      return Response.json([await renewals("small", 1), await renewals("large", 100_000)])
     case "/list": {
       for (const key of ["l/😀", "l/\uffff", "l/a", "l/gone", "m"]) await opened.put(key, "")
       await opened.delete("l/gone")

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
+import { fingerprint } from "../../../../src/platform/functions/kv/Operations.ts"
 import * as Paths from "../../../../src/platform/kv/Paths.ts"
 import { LocalPostgres } from "../../jobs/store/LocalPostgres.ts"
 import * as KvNode from "./KvNode.ts"
@@ -92,6 +93,16 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect([await get("past"), await list(""), await scan()]).toEqual([missing, { _tag: "Page", keys: [] }, []])
     expect(await increment("past", { ttlMs: 200 })).toMatchObject({ count: 1 })
     await expect.poll(() => usage("lifetimes")).toBeUndefined()
+  })
+
+  it("accepts another version only if it has the expected content", async () => {
+    const { put } = node.in("contents")
+    const condition = { ifVersion: "old.1", orContent: fingerprint(Buffer.from("a"), "1") }
+    for (const [value, metadata] of [["a", "2"], ["b", "1"], ["a", "1"]] as const) {
+      expect(await put("key", "c", condition)).toMatchObject(failed)
+      await put("key", value, { metadata })
+    }
+    expect(await put("key", "c", condition)).toMatchObject({ _tag: "Written" })
   })
 
   it("keeps and renews a lifetime, and revives no key", async () => {
