@@ -34,11 +34,12 @@ import * as Projects from "./Projects.ts"
 export interface Flags extends Deploy.DeployFlags {
   readonly preview: string | undefined
   readonly expires: string | undefined
+  readonly rebuild: boolean
   readonly prune: boolean
   readonly takeOver: boolean
 }
 
-const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "takeOver"]
+const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild", "takeOver"]
 /** Any other flag sets something that the next deploy would silently reset, or applies to only one function. */
 const sharedFlags: ReadonlyArray<string> =
   "paths server context key keyFile json dryRun environment env envFile acceptRoute startScript replace".split(" ")
@@ -55,7 +56,9 @@ export const select = Effect.fnUntraced(function*(flags: Flags) {
   const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
   if (directory === undefined) {
     if (paths.length === 0) {
-      return yield* usage(`argument PATH is missing for "shoal deploy", and there is no ${Project.fileName} here`)
+      return yield* usage(
+        `argument PATH is missing for "shoal deploy", and no ${Project.fileName} here lists "functions"`
+      )
     }
     const flag = givenIn(flags).find((name) => projectFlags.includes(name))
     return flag === undefined
@@ -196,6 +199,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: str
   const bundles = yield* ProjectBuild.buildAll(project, {
     owner,
     flags: { ...flags, target: server },
+    rebuild: flags.rebuild,
     isQuiet: flags.json
   })
   const { preview, prune, takeOver } = flags

@@ -101,6 +101,7 @@ export const deploy = Command.make(
     }),
     dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
     prune: toggle("prune", "Remove the project's functions that it no longer declares, but not their data"),
+    rebuild: toggle("rebuild", "Bundle every function of the project again, without the local cache"),
     takeOver: toggle("take-over", "Replace functions that belong to another project"),
     preview: text({
       flag: "preview",

@@ -9,11 +9,14 @@ import * as DeployReport from "../deploy/DeployReport.ts"
 import * as EntryFallback from "../deploy/EntryFallback.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
+import { Session } from "../Session.ts"
+import * as BundleCache from "./BundleCache.ts"
 import * as Preview from "./Preview.ts"
 
 export interface Options {
   readonly owner: ProjectNames.Owner
   readonly flags: DeployBundle.Flags
+  readonly rebuild: boolean
   readonly isQuiet: boolean
 }
 
@@ -33,11 +36,18 @@ const build = Effect.fnUntraced(function*(member: Project.Member, { flags, owner
   return isPreview ? Preview.isolate(owner, member, bundle) : bundle
 })
 
-export const buildAll = Effect.fnUntraced(function*({ functions }: Project.Project, options: Options) {
+export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Project.Project, options: Options) {
   const long = Preview.findTooLong(options.owner, functions)
   if (long !== undefined) {
     return yield* usage(`--preview: ${long} would be longer than 63 characters; use a shorter name`)
   }
+
+  const session = yield* Session
+  const bundler = BundleCache.wrap(yield* session.loadBundler, {
+    directory,
+    rebuild: options.rebuild,
+    release: `${session.version} ${import.meta.url}`
+  })
 
   let done = 0
   const count = Effect.sync(() => done++)
@@ -45,7 +55,7 @@ export const buildAll = Effect.fnUntraced(function*({ functions }: Project.Proje
     options.isQuiet,
     () => `bundled ${done} of ${functions.length}`,
     Effect.forEach(functions, (member) => Effect.tap(Effect.result(build(member, options)), count), { concurrency })
-  )
+  ).pipe(Effect.provideService(Session, { ...session, loadBundler: Effect.succeed(bundler) }))
 
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
   if (failures.length === 0) return results.filter(Result.isSuccess).map(({ success }) => success)

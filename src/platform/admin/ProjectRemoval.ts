@@ -54,7 +54,9 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   )
   warnings.push(...yield* FunctionRemoval.warnOfJobs(functions))
 
-  const stored = yield* Effect.mapError((yield* Kv).namespaces, ({ message }) => AdminError.unavailable(message))
+  const stored = owner.preview === undefined
+    ? []
+    : yield* Effect.mapError((yield* Kv).namespaces, ({ message }) => AdminError.unavailable(message))
   const namespaces: Array<string> = []
   for (const { namespace } of stored.filter((each) => isOwn(each.namespace))) {
     yield* removeNamespace(namespace).pipe(

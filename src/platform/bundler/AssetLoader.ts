@@ -107,8 +107,9 @@ export const plugin: Plugin = {
   },
   load: {
     filter: { id: { include: /^[^\0]*\.[^./\\]+$/, exclude: code } },
-    handler: async (id) => {
+    async handler(id) {
       if (!Path.isAbsolute(id)) return null
+      this.addWatchFile(id.replace(marked, ""))
       return /\.json$/i.test(id) ? loadJsonWithBom(id) : { code: await load(id), moduleType: "js" }
     }
   }

@@ -75,10 +75,36 @@ const matches = (file: string, content: RegExp): boolean =>
   Fs.statSync(file, { throwIfNoEntry: false })?.isFile() === true && Fs.statSync(file).size <= 2 ** 20 &&
   content.test(TextFile.decode(Fs.readFileSync(file)) ?? "")
 
+const expandBraces = (glob: string): ReadonlyArray<string> => {
+  const [group, choices = ""] = /\{([^{}]*)\}/.exec(glob) ?? []
+  return group === undefined
+    ? [glob]
+    : choices.split(",").flatMap((choice) => expandBraces(glob.replace(group, choice)))
+}
+
+/** Matches the entries of a directory at which a marker's glob may begin. Running every glob takes far longer. */
+const beginnings: ReadonlyMap<string, RegExp> = new Map(
+  Object.values(platforms).flatMap(([_, ...markers]) => markers).map(([glob]) => {
+    const names = expandBraces(glob).map((each) => each.replace(/\/.*/, "").replaceAll("*", ".*"))
+    return [glob, new RegExp(`^(?:${names.join("|")})$`, "is")]
+  })
+)
+
+/** Like a glob, this finds nothing in a directory that cannot be read. */
+const list = (directory: string): ReadonlyArray<string> => {
+  try {
+    return Fs.readdirSync(Path.resolve(directory))
+  } catch {
+    return []
+  }
+}
+
 const markersOf = (directory: string, id: Id): IteratorObject<string> => {
   const [_, ...markers] = platforms[id]
   const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
-  return markers.values().flatMap(([glob, content]) =>
+  const names = list(directory)
+  const possible = markers.filter(([glob]) => names.some((name) => beginnings.get(glob)?.test(name)))
+  return possible.values().flatMap(([glob, content]) =>
     Fs.globSync(glob, { cwd: directory, exclude }).sort().values()
       .filter((file) => content === undefined || matches(Path.join(directory, file), content))
   )

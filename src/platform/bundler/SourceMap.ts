@@ -11,13 +11,14 @@ export const thin = (mappings: string, sources: ReadonlyArray<string>): string =
   return encode(
     decode(mappings).map((line) => {
       let last: number | undefined
-      return line.flatMap((segment): typeof line => {
-        if (segment.length === 1) return [segment]
-        const [column, source, sourceLine, sourceColumn] = segment
-        const again = source === last
-        last = source
-        return again && packages[source] === true ? [] : [[column, source, sourceLine, sourceColumn]]
-      })
+      const kept: typeof line = []
+      for (const segment of line) {
+        const source = segment[1]
+        if (source !== undefined && source === last && packages[source] === true) continue
+        last = source ?? last
+        kept.push(segment.length === 5 ? [segment[0], segment[1], segment[2], segment[3]] : segment)
+      }
+      return kept
     })
   )
 }

@@ -359,7 +359,7 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
     meta !== undefined && status !== "alive" && status !== "left"
   )
   const isRedundant = isDeploy === true && alias === Manifest.live &&
-    Changes.isRedundant(before, { version: manifest.version, mayBePartitioned })
+    Changes.isRedundant(before, { version: manifest.version, epoch: reign.epoch, mayBePartitioned })
   // The version is written in any case, so that the deploy proves that it has enough copies.
   const change = isRedundant
     ? { ...CatalogState.empty(draft.name), versions: [{ stamp, manifest }] }

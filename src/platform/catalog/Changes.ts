@@ -47,15 +47,19 @@ export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, isD
   return { ...CatalogState.deployment({ manifest, alias, stamp, at, over, by }), aborted }
 }
 
-/** The number of moves in a row to the same version that a history gets while a node is out of reach. */
+/** The number of moves in a row to the same version that a history gets if another master may have written. */
 const maxRepeats = 3
 
 /** Whether a deploy of the live version needs no move, which would push an older one out of the history.
  *
- * Such a move still overrules a canary, settles a conflict, and beats an earlier deploy behind a partition. */
+ * Such a move still overrules a canary, settles a conflict, and beats an earlier deploy through another master. */
 export const isRedundant = (
   before: FunctionRecord,
-  { mayBePartitioned, version }: { readonly version: string; readonly mayBePartitioned: boolean }
+  { epoch, mayBePartitioned, version }: {
+    readonly epoch: number
+    readonly version: string
+    readonly mayBePartitioned: boolean
+  }
 ): boolean => {
   const moves = before.aliases[Manifest.live] ?? []
   const [live] = moves
@@ -63,7 +67,9 @@ export const isRedundant = (
 
   const canary = before.aliases[Aliases.rollout]?.[0]
   if (canary !== undefined && Stamp.compare(canary.stamp, live.stamp) > 0) return false
-  return !mayBePartitioned ||
+
+  const mayHaveRival = mayBePartitioned || live.stamp.epoch !== epoch
+  return !mayHaveRival ||
     moves.slice(0, maxRepeats).filter((move) => move.version === version).length === maxRepeats
 }
 

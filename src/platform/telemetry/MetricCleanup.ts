@@ -17,9 +17,9 @@ export const layer: Layer.Layer<never, never, Catalog | CatalogNode> = Layer.eff
     const before = registry.size
     for (const [key, { attributes, id }] of registry) {
       const name = attributes?.["function"]
-      if (!id.startsWith("shoal_") || name === undefined || !Cleanup.isRemoved(recordStore, name)) continue
+      if (!/^shoal_\w/.test(id) || name === undefined || !Cleanup.isRemoved(recordStore, name)) continue
       // A volume outlives its function.
-      if (!(id.startsWith("shoal_volume_") && withVolume.has(name))) registry.delete(key)
+      if (!(id.includes("_volume_") && withVolume.has(name))) registry.delete(key)
     }
     // A process that is still stopping may bring a series back.
     return registry.size < before

@@ -1,5 +1,6 @@
 /** Measures a project's deploys against deploying each function on 0.8.0, and what removed previews leave on a node. */
 import { hash } from "node:crypto"
+import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as KernelFiles from "../../../src/os/KernelFiles.ts"
 import { write } from "../../platform/bundler/Project.ts"
@@ -72,7 +73,9 @@ const measureDeploys = async (first: number, entry: string, { functions, rounds 
     const before = await countVersions(first, names)
     const oneMs = await deploy({ "fns/f0/index.ts": handler("f0", round) })
     const versions = await countVersions(first, names) - before
-    return { oneMs, versions, sharedMs: await deploy({ "shared.ts": `export const shared = ${round}` }) }
+    Fs.rmSync(env.XDG_CACHE_HOME, { recursive: true, force: true })
+    const uncachedMs = entry === Fleet.cli ? await deploy({ "fns/f1/index.ts": handler("f1", round) }) : oneMs
+    return { oneMs, uncachedMs, versions, sharedMs: await deploy({ "shared.ts": `export const shared = ${round}` }) }
   })
   clearInterval(timer)
 
@@ -147,9 +150,10 @@ const compareDeploys = async (options: Options): Promise<boolean> => {
   const own = await measure(0, Fleet.cli)
   if (options.beside === 1) {
     const old = await measure(3, Builds.recorded("0.8.0"))
-    const ratio = (key: "oneMs" | "sharedMs") =>
+    const ratio = (key: "oneMs" | "uncachedMs" | "sharedMs") =>
       median(own.runs.map((_) => _[key])) / median(old.runs.map((_) => _[key]))
     report("one function changed, against 0.8.0", ratio("oneMs"), 1 / 10)
+    report("the same without the CLI's cache", ratio("uncachedMs"), 1 / 10)
     report("the shared module changed, against 0.8.0", ratio("sharedMs"), 1 / 3)
   }
   return own.failed === 0 && own.runs.every(({ versions }) => versions === 1)

@@ -33,7 +33,8 @@ const start = () => {
       onFailure: () => ({ _tag: "Dead", message: "gone", missing })
     })
   }
-  const runner = Effect.flatMap(JobRunner.make(deliver), ({ watch }) => watch("work"))
+  let announce: Effect.Effect<void> = Effect.void
+  const runner = Effect.flatMap(JobRunner.make(deliver), ({ watch }) => announce = watch("work"))
   const layer = Layer.effectDiscard(runner).pipe(
     Layer.provideMerge([EmbeddedStore.layerMemory, JobPermits.layer]),
     Layer.provideMerge([
@@ -53,6 +54,8 @@ const start = () => {
   return {
     enqueue: (missing: JobLink.Missing) =>
       cluster.get(store.enqueue({ name: "work", id: "job", element: JSON.stringify(missing), isCustomId: true })),
+    announce: () => cluster.get(Effect.delay(announce, 1)),
+    wait: (ms: number) => cluster.world.runFor(ms),
     after: (ms: number) => {
       cluster.world.runFor(ms)
       const { attempts, state } = Option.getOrThrow(cluster.get(store.get("job")))
@@ -66,6 +69,18 @@ const start = () => {
 }
 
 describe("JobRunner", () => {
+  it("ends a removed function's workers until the store announces another job", () => {
+    const { after, announce, deploy, enqueue, remove, wait } = start()
+    deploy()
+    remove()
+    wait(5000)
+    deploy()
+    enqueue({})
+    expect(after(1000).state).toBe("waiting")
+    announce()
+    expect(after(1000).state).toBe("succeeded")
+  })
+
   it("keeps the jobs of a function that it does not know, and reports them within a minute", () => {
     const { after, deploy, enqueue } = start()
     enqueue({})

@@ -15,6 +15,14 @@ afterAll(() => folder.remove())
 const large = folder.write(`const all = [${Array.from({ length: 12_000 }, (_, index) => `() => ${index}`)}]
   export default () => new Response(String(all[7]()))`)
 
+it("deletes the entries of versions that are gone", async () => {
+  const cache = new CompileCache(Path.join(folder.path, "retained"))
+  const erased = { ...large, version: "erased" }
+  for (const key of [large, erased]) await cache.write(key, Buffer.from("tok_example"))
+  await cache.retain([large])
+  assert.deepEqual([(await cache.read(large))?.length, (await cache.read(erased))?.length], [11, 0])
+})
+
 describe.each(process.platform === "linux" ? ["off", "required"] : ["off"])("With isolation %s", async (isolation) => {
   const sandboxes = isolation === "off"
     ? undefined
