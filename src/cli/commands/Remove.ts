@@ -27,7 +27,7 @@ interface Flags extends Inspect.Flags, ProjectOption.Flags {
 const removeAlias = Effect.fnUntraced(function*(server: URL, target: string) {
   const [name = "", ...rest] = target.split(":")
   const alias = rest.join(":")
-  if (!Schema.is(Alias)(alias)) return yield* usage(`"${alias}" is not an alias; \`shoal versions ${name}\` lists them`)
+  if (!Schema.is(Alias)(alias)) return yield* usage(`"${target}" names no alias; \`shoal versions ${name}\` lists them`)
 
   const params = { ...yield* Versions.checkName(name), alias }
   yield* OldNodes.reject(server, "removing an alias", FeatureLevel.v7)

@@ -40,7 +40,7 @@ export const follow = Effect.fnUntraced(function*(
     readonly initial: ReadonlyArray<Running>
   }
 ) {
-  const fibers = yield* FiberMap.make<string>()
+  const fibers = yield* FiberMap.make<string, void, never>()
   const names = new Map<string, string>()
   let added = 0
   const watch = (source: Running) => {
@@ -76,6 +76,6 @@ export const follow = Effect.fnUntraced(function*(
   })
   return yield* Effect.raceFirst(
     paths.some(Project.isAt) ? Effect.forever(poll) : Effect.never,
-    Effect.andThen(Effect.orDie(FiberMap.join(fibers)), Effect.never)
+    Effect.andThen(FiberMap.join(fibers), Effect.never)
   )
 })

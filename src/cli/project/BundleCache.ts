@@ -43,9 +43,9 @@ const describeSettings = (file: string, depth = 0): string => {
 
   const root = JsonText.parse(text, { lenient: true })
   if ("cause" in root || depth > 10) throw new Error(`cannot follow ${file}`)
-  const parents = [root.fields?.get("extends")?.value ?? []].flat().map((name) =>
-    createRequire(file).resolve(String(name))
-  )
+  const parents = [root.fields?.get("extends")?.value ?? []].flat().filter((name) => typeof name === "string").map((
+    name
+  ) => createRequire(file).resolve(name))
   return [text, ...parents.map((parent) => describeSettings(parent, depth + 1))].join()
 }
 
@@ -71,16 +71,26 @@ const describeLayout = (root: string): string => {
   return hash("sha256", lines.sort().join())
 }
 
+/** Marks the project as used. Returns the time by the clock that stamps files, which lags behind the system's. */
+const touch = (folder: string): number => {
+  Fs.mkdirSync(folder, { recursive: true, mode: 0o700 })
+  Fs.rmdirSync(Fs.mkdtempSync(folder + Path.sep))
+  return Fs.statSync(folder).mtimeMs
+}
+
 /** Deletes the entries of other layouts, and the least recently used projects. */
 const prune = (folder: string, layout: string): void => {
-  Fs.mkdirSync(folder, { recursive: true, mode: 0o700 })
-  Fs.utimesSync(folder, new Date(), new Date())
-  for (const name of Fs.readdirSync(folder)) if (!name.startsWith(layout)) Fs.rmSync(Path.join(folder, name))
+  for (const name of Fs.readdirSync(folder)) {
+    if (!name.startsWith(layout)) Fs.rmSync(Path.join(folder, name), { recursive: true })
+  }
 
   const projects = Fs.readdirSync(Path.dirname(folder)).map((name) => Path.join(folder, "..", name))
   const byUse = projects.map((path) => ({ path, at: Fs.statSync(path).mtimeMs })).sort((a, b) => b.at - a.at)
   for (const { path } of byUse.slice(maxProjects)) Fs.rmSync(path, { recursive: true })
 }
+
+const describeOptions = (options: Parameters<BundlerModule["bundle"]>[1]): string =>
+  JSON.stringify([options, [...options?.procfile ?? []]])
 
 const read = (file: string): Entry | undefined => {
   const bytes = Fs.readFileSync(file)
@@ -96,7 +106,7 @@ const write = (file: string, entry: Entry): void => {
 const open = (bundler: BundlerModule, { directory, rebuild, release }: Options): BundlerModule => {
   const root = Fs.realpathSync(directory)
   const folder = Path.join(cacheDirectory(), "bundles", hash("sha256", root))
-  const began = Date.now()
+  const began = touch(folder)
   const layout = describeLayout(root)
   prune(folder, layout)
 
@@ -116,7 +126,7 @@ const open = (bundler: BundlerModule, { directory, rebuild, release }: Options):
 
   const bundle: BundlerModule["bundle"] = Effect.fnUntraced(function*(path, options) {
     const file = Path.join(folder, layout + hash("sha256", Path.resolve(path)))
-    const settings = JSON.stringify([release, options, [...options?.procfile ?? []]])
+    const settings = release + describeOptions(options)
     const fingerprintOf = ({ inputs = [] }: Bundled): string => hash("sha256", settings + inputs.map(digestOf).join())
 
     const known = rebuild ? undefined : attempt(() => read(file))

@@ -141,12 +141,9 @@ export const rejectFailedStart = Effect.fnUntraced(
 const remove = Effect.fnUntraced(
   function*({ grant, payload: { cancelJobs = false, functionName: name } }: RouteRequest<"functions.remove">) {
     yield* Permissions.require(grant, "functions", [name])
-    const missing = yield* Effect.catchTag(
-      Effect.as(FunctionRemoval.remove(name), undefined),
-      "NotFound",
-      (error) => Effect.succeed(error)
-    )
-    if (missing?.unavailable === true) return yield* missing
+    const result = yield* Effect.result(FunctionRemoval.remove(name))
+    const missing = result._tag === "Failure" ? result.failure : undefined
+    if (missing !== undefined && (missing._tag !== "NotFound" || missing.unavailable)) return yield* missing
 
     const hadHistory = yield* ProjectHistory.erase(name)
     const cancelledJobs = cancelJobs ? yield* FunctionRemoval.cancelJobs(name) : 0

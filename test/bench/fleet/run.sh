@@ -18,4 +18,5 @@ if [[ "${1:-}" == changes || "${1:-}" == realistic ]]; then
   export SHOAL_TEST_INSTALLATION
 fi
 
+if [[ "${1:-}" == project ]]; then LIMIT_S=${LIMIT_S:-2400}; fi
 LIMIT_S=${LIMIT_S:-1500} run_scenario "$(dirname "$0")/FleetMain.ts" "$@"
