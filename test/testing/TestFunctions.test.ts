@@ -85,7 +85,7 @@ describe("TestFunctions.start", () => {
       Functions.layerScheduled(() => Effect.void),
       HttpRouter.add("*", "*", HttpServerResponse.empty())
     )
-    const functions = await open(Functions.run(app), { schedules: [{ cron: "0 1 * * *", path: "/nightly" }] })
+    const functions = await open(Functions.run(app), { schedule: [{ cron: "0 1 * * *", path: "/nightly" }] })
     await functions.advance("12 hours")
     expect(functions.jobs()).toMatchObject([{ state: "dead" }])
     expect(functions.logs({ level: "error" })[0]?.text).toContain("the schedule for /nightly has no handler")
