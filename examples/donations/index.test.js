@@ -3,7 +3,7 @@ import { createHmac } from "node:crypto"
 import { test } from "node:test"
 import { TestFunctions } from "shoal/testing"
 
-test("counts a donation once, through an outage and a repeated job", async (t) => {
+await test("counts a donation once, through an outage and a repeated job", async (t) => {
   const functions = await TestFunctions.start(import.meta.dirname, { env: { WEBHOOK_SECRET: "test" }, silent: true })
   t.after(functions.close)
 

@@ -10,7 +10,7 @@ afterEach(() => functions.close())
 
 const login = () => functions.fetch("sessions/login", { method: "POST" })
 
-test("a session lasts an hour from its last use", async () => {
+await test("a session lasts an hour from its last use", async () => {
   const headers = { cookie: (await login()).headers.get("set-cookie").split(";")[0] }
   for (const [minutes, status] of [[50, 200], [50, 200], [50, 200], [61, 401]]) {
     await functions.advance(`${minutes} minutes`)
@@ -18,7 +18,7 @@ test("a session lasts an hour from its last use", async () => {
   }
 })
 
-test("a slow request cannot undo a logout", async () => {
+await test("a slow request cannot undo a logout", async () => {
   const store = makeStore(functions.kv("SESSIONS"))
   await promisify(store.set)("id", { cookie: {} })
   await promisify(store.destroy)("id")
@@ -26,7 +26,7 @@ test("a slow request cannot undo a logout", async () => {
   assert.equal(await promisify(store.get)("id"), null)
 })
 
-test("ten of sixty concurrent logins are admitted", async () => {
+await test("ten of sixty concurrent logins are admitted", async () => {
   const responses = await Promise.all(Array.from({ length: 60 }, login))
   assert.equal(responses.filter(({ ok }) => ok).length, 10)
 

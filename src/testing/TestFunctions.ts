@@ -97,7 +97,7 @@ const toHarness = (node: MemoryNode): Harness => {
       await timeline.advance(0)
     },
     failStore: (fault = {}) => void (store.fault = fault),
-    restoreStore: () => void (store.fault = undefined),
+    restoreStore: () => store.fault = undefined,
     restart: (name, handler) => node.restart(name, handler),
     close: () => node.close(),
     [Symbol.asyncDispose]: () => node.close()

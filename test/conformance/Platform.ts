@@ -50,7 +50,7 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     const recovers = await json("shop/flaky/2")
     const fails = await json("shop/flaky/3")
     await eventually(() => job(recovers)).toMatchObject({ state: "succeeded", attempts: 3 })
-    await eventually(() => job(fails)).toMatchObject(dead(3, /the job flaky failed with RangeError/))
+    await eventually(() => job(fails)).toMatchObject(dead(3, /the job flaky failed with TimeoutError/))
     await eventually(() => logs(fails)).toContainEqual(expect.objectContaining(line("error", /not yet/)))
     expect([await json(`shop/count/${recovers}`), await json(`shop/count/${fails}`)]).toEqual([7, null])
   })

@@ -132,13 +132,14 @@ export const serve: {
     handlers: Layer.Layer<Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>, E, Call | Platform>
   ): Promise<Served>
 } = <E>(contract: Contract, handlers: Layer.Layer<never, E, unknown>): Promise<Served> => {
-  // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- the overloads match the handlers to the contract
+  // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion, effecttsgo/any-unknown-in-error-context -- overloaded
   const own = handlers as Layer.Layer<HttpApiGroup.Service<string, string> | Rpc.Handler<string>, E>
   const routes = isGroup(contract) ? layerRpc(contract, own) : layerApi(contract, own)
   // The server needs the handlers' tracer for its span. Their other services stay private.
   const tracer = Layer.flatMap(own, (context) => Layer.succeedContext(Context.pick(Tracer.Tracer)(context)))
 
   const app = make(Layer.provide(Layer.merge(routes, tracer), HttpServer.layerServices), { unlessHandled: true })
+  // oxlint-disable-next-line effecttsgo/new-promise -- unlike Promise.resolve, this starts the app at once
   return mark(new Promise<Served>((resolve, reject) => void app.then(resolve, reject)), app)
 }
 

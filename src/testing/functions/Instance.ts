@@ -178,15 +178,12 @@ export class Instance implements Globals.Ambient {
   #makeServices(): Context.Context<never> {
     const { skew, soon, world } = this.timeline
     const sleep: Clock.Clock["sleep"] = (duration) =>
-      Effect.callback((resume) => {
+      Duration.toMillis(duration) <= 0 ? Effect.yieldNow : Effect.callback((resume) => {
         const timer = new VirtualTimer(this, { delayMs: Duration.toMillis(duration) }, () => resume(Effect.void))
         return Effect.sync(() => timer.close())
       })
     return this.#host.services.pipe(
-      Context.add(Clock.Clock, {
-        ...world.clock(skew),
-        sleep: (time) => Duration.toMillis(time) > 0 ? sleep(time) : Effect.yieldNow
-      }),
+      Context.add(Clock.Clock, Object.assign(world.clock(skew), { sleep })),
       Context.add(Scheduler.Scheduler, new Scheduler.MixedScheduler("async", soon)),
       Context.add(ConfigProvider.ConfigProvider, ConfigProvider.fromEnv({ env: this.env }))
     )

@@ -28,6 +28,8 @@ export const follow = (current: () => Timeline | undefined): () => void => {
     if (type.endsWith("REQUEST")) queueMicrotask(() => "ondone" in request || end(id))
   }
 
-  const hook = createHook({ init, after: end, trackPromises: false }).enable()
+  // Older releases of Node.js ignore `trackPromises`, which only saves time.
+  const options = { init, after: end, trackPromises: false }
+  const hook = createHook(options).enable()
   return () => void hook.disable()
 }

@@ -1,5 +1,4 @@
 /** Compiles in the checkout, and against the package with the oldest and the newest Effect. */
-/* oxlint-disable effecttsgo/missing-layer-context, effecttsgo/missing-effect-context -- the errors are the test */
 import { Context, Effect, Layer, Schema } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup } from "effect/http-api"

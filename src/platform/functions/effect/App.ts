@@ -87,6 +87,7 @@ export const mark = <A extends object>(value: A, app: App): A => Object.definePr
 export const make = <E>(root: Root<E>, options?: RouterLink.StopOptions): App => {
   const started = new WeakMap<object, Promise<Served>>()
   const app: App = {
+    // oxlint-disable-next-line unicorn/no-thenable -- awaiting the app starts it
     then: (onStart, onFailure) => {
       const instance: RouterLink.Instance | undefined = Reflect.get(process, RouterLink.instance)?.()
       const served = started.get(instance ?? app) ?? start(root, instance, options).then((found) => mark(found, app))

@@ -1,4 +1,4 @@
-import { Effect, Layer, Option, Schema } from "effect"
+import { Cause, Effect, Layer, Option, Schema } from "effect"
 import { FetchHttpClient, HttpClient, HttpRouter, HttpServerResponse } from "effect/http"
 import { KeyValueStore } from "effect/persistence"
 import { Functions, Job, KvNamespace, KvStore } from "shoal"
@@ -51,7 +51,7 @@ export default Functions.run(Layer.mergeAll(
     ).pipe(Effect.withSpan("inner"))
   ),
   Flaky.toLayer(({ at, failures }, { attempt, id }) =>
-    attempt <= failures ? Effect.fail(new RangeError("not yet")) : Counts.set(id, at.getTime())
+    attempt <= failures ? Effect.fail(new Cause.TimeoutError("not yet")) : Counts.set(id, at.getTime())
   ),
   Functions.layerScheduled(() => Counts.set("ran", 1)),
   Layer.effectDiscard(Effect.addFinalizer(() => Effect.orDie(Effect.delay(Counts.increment("closed"), 50)))),
