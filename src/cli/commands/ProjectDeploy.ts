@@ -3,6 +3,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Schedule from "effect/Schedule"
 import { hash } from "node:crypto"
 import { gzipSync } from "node:zlib"
 import * as DurationText from "../../os/DurationText.ts"
@@ -50,6 +51,16 @@ const uploadConcurrency = 4
 const givenIn = (flags: Flags): ReadonlyArray<string> =>
   Object.entries(flags).filter(([, value]) => value !== false && [value ?? []].flat().length > 0).map(([name]) => name)
 
+const warnIfMembers = Effect.fnUntraced(function*(paths: ReadonlyArray<string>) {
+  // The deploy itself reports an invalid declaration.
+  const found = yield* Effect.forEach(paths, (path) => Effect.orElseSucceed(Project.findMember(path), () => undefined))
+  if (found.every((member) => member === undefined)) return
+  yield* DeployReport.warn(
+    "this deploy makes no revision, so a project rollback does not undo it. A new function joins the project, " +
+      "and can be pruned, only after a deploy of the whole project"
+  )
+})
+
 /** Returns the project's directory, or undefined if the command deploys separate functions. */
 export const select = Effect.fnUntraced(function*(flags: Flags) {
   const { paths } = flags
@@ -60,6 +71,7 @@ export const select = Effect.fnUntraced(function*(flags: Flags) {
         `argument PATH is missing for "shoal deploy", and no ${Project.fileName} here lists "functions"`
       )
     }
+    yield* warnIfMembers(paths)
     const flag = givenIn(flags).find((name) => projectFlags.includes(name))
     return flag === undefined
       ? undefined
@@ -133,7 +145,14 @@ const upload = (server: URL, name: string, bundles: ReadonlyArray<Bundle>, isQui
       params: { name, digest: hash("sha256", codeOf(bundle)) },
       payload: gzipSync(codeOf(bundle), { level: 1 }),
       timeout: "5 minutes"
-    }).pipe(Effect.retry({ times: 3, while: ({ reason }) => reason === "not-durable" }), Effect.map(() => done++))
+    }).pipe(
+      Effect.retry({
+        times: 3,
+        schedule: Schedule.exponential("1 second"),
+        while: ({ reason }) => reason === "not-durable"
+      }),
+      Effect.map(() => done++)
+    )
 
   return Progress.unless(
     isQuiet,

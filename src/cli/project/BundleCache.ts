@@ -36,17 +36,28 @@ const steersImports = /^(?:package\.json|[jt]sconfig.*\.json|.*[.-]lock(?:\.json
 
 const attempt = <A>(run: () => A): A | undefined => Result.getOrUndefined(Result.try(run))
 
+/** Whether a `tsconfig.json` can send an import to a directory that the layout does not cover. */
+const pointsOutside = (project: string, file: string, options: JsonText.Value | undefined): boolean => {
+  const baseUrl = options?.fields?.get("baseUrl")?.value
+  const base = Path.resolve(file, "..", typeof baseUrl === "string" ? baseUrl : "")
+  const targets = [...options?.fields?.get("paths")?.fields?.values() ?? []].flatMap(({ value }) => value)
+  return [...targets, ...baseUrl === undefined ? [] : [""]]
+    .some((target) => Path.relative(project, Path.resolve(base, String(target))).startsWith(".."))
+}
+
 /** Describes a settings file, and those that it extends. */
-const describeSettings = (file: string, depth = 0): string => {
+const describeSettings = (project: string, file: string, depth = 0): string => {
   const text = Fs.readFileSync(file, "utf8")
   if (depth === 0 && !Path.basename(file).includes("sconfig")) return hash("sha256", text)
 
   const root = JsonText.parse(text, { lenient: true })
-  if ("cause" in root || depth > 10) throw new Error(`cannot follow ${file}`)
+  if ("cause" in root || depth > 10 || pointsOutside(project, file, root.fields?.get("compilerOptions"))) {
+    throw new Error(`cannot follow ${file}`)
+  }
   const parents = [root.fields?.get("extends")?.value ?? []].flat().filter((name) => typeof name === "string").map((
     name
   ) => createRequire(file).resolve(name))
-  return [text, ...parents.map((parent) => describeSettings(parent, depth + 1))].join()
+  return [text, ...parents.map((parent) => describeSettings(project, parent, depth + 1))].join()
 }
 
 /** Describes the project's tree, the settings above it, and the names of the installed packages. */
@@ -60,7 +71,11 @@ const describeLayout = (root: string): string => {
       if (isAbove && !isSettings && name !== "node_modules") continue
 
       lines.push(
-        JSON.stringify([path, entry.isSymbolicLink() && Fs.readlinkSync(path), isSettings && describeSettings(path)])
+        JSON.stringify([
+          path,
+          entry.isSymbolicLink() && Fs.readlinkSync(path),
+          isSettings && describeSettings(root, path)
+        ])
       )
       if (lines.length > maxPaths) throw new Error("the project is too large")
       const isTree = Packages.isInstalled(path) ? name.startsWith("@") : name !== ".git"
@@ -69,6 +84,14 @@ const describeLayout = (root: string): string => {
   }
   for (const directory of Packages.ancestors(root)) visit(directory, directory !== root)
   return hash("sha256", lines.sort().join())
+}
+
+/** Describes an installed package's file names and manifests. */
+const describePackage = (root: string): string => {
+  const manifestOf = (name: string): string =>
+    Path.basename(name) === "package.json" ? Fs.readFileSync(Path.join(root, name), "utf8") : ""
+  const names = Fs.readdirSync(root, { recursive: true, encoding: "utf8" }).sort()
+  return hash("sha256", names.map((name) => name + manifestOf(name)).join("\0"))
 }
 
 /** Marks the project as used. Returns the time by the clock that stamps files, which lags behind the system's. */
@@ -117,8 +140,9 @@ const open = (bundler: BundlerModule, { directory, rebuild, release }: Options):
 
     const installed = Packages.rootOf(file)
     if (installed === undefined && !file.startsWith(root + Path.sep)) throw new Error("the layout does not cover it")
-    const manifest = installed === undefined ? file : Path.join(installed, "package.json")
-    const digest = hash("sha256", Fs.readFileSync(file)) + (manifest === file ? "" : digestOf(manifest))
+    const digest = installed === file
+      ? describePackage(file)
+      : hash("sha256", Fs.readFileSync(file)) + (installed === undefined ? "" : digestOf(installed))
     if (Fs.statSync(file).ctimeMs >= began) throw new Error("the bundler may have read other content")
     digests.set(file, digest)
     return digest

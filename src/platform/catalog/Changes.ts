@@ -50,6 +50,13 @@ export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, isD
 /** The number of moves in a row to the same version that a history gets if another master may have written. */
 const maxRepeats = 3
 
+/** Names what competes with the live version until the next deploy, even one of that same version. */
+export const findRival = (record: FunctionRecord): "canary" | "conflict" | undefined => {
+  const [live, canary] = [Manifest.live, Aliases.rollout].map((alias) => record.aliases[alias]?.[0])
+  if (live !== undefined && canary !== undefined && Stamp.compare(canary.stamp, live.stamp) > 0) return "canary"
+  return Conflicts.of(record).length > 0 ? "conflict" : undefined
+}
+
 /** Whether a deploy of the live version needs no move, which would push an older one out of the history.
  *
  * Such a move still overrules a canary, settles a conflict, and beats an earlier deploy through another master. */
@@ -63,10 +70,7 @@ export const isRedundant = (
 ): boolean => {
   const moves = before.aliases[Manifest.live] ?? []
   const [live] = moves
-  if (live?.version !== version || Conflicts.of(before).length > 0) return false
-
-  const canary = before.aliases[Aliases.rollout]?.[0]
-  if (canary !== undefined && Stamp.compare(canary.stamp, live.stamp) > 0) return false
+  if (live?.version !== version || findRival(before) !== undefined) return false
 
   const mayHaveRival = mayBePartitioned || live.stamp.epoch !== epoch
   return !mayHaveRival ||

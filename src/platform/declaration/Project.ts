@@ -9,6 +9,7 @@ import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import * as Entry from "../bundler/Entry.ts"
 import * as FileTree from "../bundler/FileTree.ts"
+import * as Packages from "../bundler/Packages.ts"
 import { FunctionName } from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as FunctionJson from "./FunctionJson.ts"
@@ -121,7 +122,8 @@ const match = ({ directory, globs }: Declaration): ReadonlyMap<string, ReadonlyA
     exclusions.flatMap((glob) => Fs.globSync(glob.slice(1), { cwd: directory }))
       .map((path) => Path.resolve(directory, path))
   )
-  const find = (glob: string) => expand(directory, glob).filter((path) => !excluded.has(Path.resolve(path)))
+  const isKept = (path: string): boolean => !Packages.ancestors(Path.resolve(path)).some((each) => excluded.has(each))
+  const find = (glob: string) => expand(directory, glob).filter(isKept)
   return new Map(globs.filter((glob) => !exclusions.includes(glob)).map((glob) => [glob, find(glob)]))
 }
 
@@ -141,7 +143,8 @@ const readMember = ({ defaults, directory: root, name: project }: Declaration, p
 
   // The name of the project's own directory differs between clones.
   const isRoot = directory !== undefined && Path.resolve(directory) === Path.resolve(root)
-  const name = merged.base.name ?? (isRoot ? project : Entry.nameOf(path))
+  const isGeneric = directory !== undefined && /^(?:index|handler|main)$/.test(Path.basename(Path.resolve(directory)))
+  const name = merged.base.name ?? (isRoot ? project : Entry.nameOf(isGeneric ? Path.join(directory, "index") : path))
   if (!Schema.is(FunctionName)(name)) {
     throw new DeclarationError({
       message: `cannot derive a function name from ${path}: set "name" in its function.json`

@@ -9,6 +9,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
+import * as ProjectDrift from "./ProjectDrift.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
 import * as ProjectPlan from "./ProjectPlan.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
@@ -66,7 +67,8 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
   const catalog = yield* Catalog
   const found = yield* Projects.lock(owner)
   const { changes, removals, undo, updates, warnings } = yield* ProjectPlan.make(found, request)
-  if (undo.length === 0 && owner.preview === undefined && ProjectRecord.unfinished(found) === undefined) {
+  const isSame = updates.length + removals.length === 0
+  if (isSame && owner.preview === undefined && ProjectRecord.unfinished(found) === undefined) {
     return { ...Projects.summarize(found), functions: changes, warnings }
   }
 
@@ -95,7 +97,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
   yield* ProjectSwitch.remove(owner, removals)
   notes.push(...yield* ProjectSwitch.confirm(removals), ...yield* FunctionRemoval.warnOfJobs(removals))
 
-  const done = yield* Projects.replace(logged, ProjectRecord.endDeploy(logged))
+  const done = yield* Projects.replace(logged, ProjectRecord.endDeploy(logged, yield* ProjectDrift.lastMoveAt(owner)))
   yield* ProjectHistory.sweep(done)
   yield* Effect.annotateLogs(Effect.logInfo("a project was deployed"), {
     project: ProjectNames.keyOf(owner),

@@ -8,6 +8,7 @@ import * as AdminError from "../api/AdminError.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
+import * as Changes from "../catalog/Changes.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as Domains from "../domains/Domains.ts"
@@ -84,16 +85,13 @@ const compare = (before: Manifest.Manifest, after: Manifest.Manifest): ReadonlyA
 export const toChange = (
   name: string,
   { after, before }: Readonly<Record<"after" | "before", Manifest.Manifest | undefined>>,
-  movesDomains = false
+  others: ReadonlyArray<string> = []
 ): ProjectSchemas.Change => {
   const versions = { version: after?.version ?? null, former: before?.version ?? null }
   if (after === undefined) return { name, status: "removed", ...versions }
   if (before === undefined) return { name, status: "new", ...versions }
 
-  const differences = [
-    ...before.version === after.version ? [] : compare(before, after),
-    ...movesDomains ? ["domains"] : []
-  ]
+  const differences = [...before.version === after.version ? [] : compare(before, after), ...others]
   return differences.length === 0
     ? { name, status: "unchanged", ...versions }
     : { name, status: "changed", ...versions, differences }
@@ -154,13 +152,14 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
 
     const before = yield* Projects.findLive(name)
     const added = domains.filter((domain) => owners.get(domain) !== name)
-    const change = toChange(name, { before, after: manifest }, added.length > 0)
+    const rivals = Option.toArray(yield* catalog.describe(name)).flatMap((found) => Changes.findRival(found) ?? [])
+    const change = toChange(name, { before, after: manifest }, [...added.length > 0 ? ["domains"] : [], ...rivals])
     changes.push({ ...change, ...domains.length > 0 && { domains } })
     if (change.status === "unchanged") continue
 
     if (change.differences?.includes("project") === true) adopted.push(name)
     updates.push({ manifest, validated })
-    undo.push(yield* toUndo(name, added.map(withOwner)))
+    if (change.version !== change.former || added.length > 0) undo.push(yield* toUndo(name, added.map(withOwner)))
   }
 
   for (const { name, version } of gone) {

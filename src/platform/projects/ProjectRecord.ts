@@ -24,6 +24,7 @@ export type Page = typeof Page.Type
 
 const Revision = Schema.Struct({
   number: Schema.Int,
+  /** Once it is complete, this is no earlier than any of its switches. */
   at: Schema.Finite,
   /** Only the latest revision can be incomplete. */
   state: Schema.Literals(["deploying", "complete", "rolling-back"]),
@@ -65,11 +66,11 @@ export const beginDeploy = (record: ProjectRecord, at: number): ProjectRecord =>
   withLatest(record, { number: record.highest + 1, at, state: "deploying", pages: unfinished(record)?.pages ?? [] })
 
 /** A deploy that has changed nothing uses up no history. */
-export const endDeploy = (record: ProjectRecord): ProjectRecord => {
+export const endDeploy = (record: ProjectRecord, lastMoveAt: number): ProjectRecord => {
   const latest = unfinished(record)
   if (latest === undefined || latest.pages.length === 0) return withLatest(record)
 
-  const { revisions } = withLatest(record, { ...latest, state: "complete" })
+  const { revisions } = withLatest(record, { ...latest, at: Math.max(latest.at, lastMoveAt), state: "complete" })
   const base = revisions.at(-keptRevisions - 1)?.number ?? record.base
   return { ...record, revisions: revisions.slice(-keptRevisions), base, highest: latest.number }
 }

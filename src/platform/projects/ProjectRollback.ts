@@ -17,6 +17,7 @@ import type * as StartupCheck from "../functions/StartupCheck.ts"
 import { Placer } from "../placement/Placer.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import * as ProjectAccess from "./ProjectAccess.ts"
+import * as ProjectDrift from "./ProjectDrift.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
 import * as ProjectPlan from "./ProjectPlan.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
@@ -132,6 +133,7 @@ export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: P
     } else {
       names.push(name)
       changes.push(ProjectPlan.toChange(name, { before: live, after: wanted }))
+      if (live !== undefined && wanted !== undefined) warnings.push(...ProjectDrift.warnOfVariables(live, wanted))
       if (wanted !== undefined) {
         moves.push(yield* Effect.mapError(prepare(wanted, stopped, { ...request, grant }), ProjectPlan.blame(name)))
       }
@@ -152,6 +154,7 @@ export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: P
 
   // This is the last write, because repeating the command after it goes further back. The next deploy frees the pages.
   const done = yield* Projects.replace(opened, ProjectRecord.withLatest(opened))
+  warnings.push(...yield* ProjectDrift.warnOfVersions(done, entries))
   yield* Effect.annotateLogs(Effect.logInfo("a project was rolled back"), { project: owner.name, revision: target })
   return { ...Projects.summarize(done), functions: changes, warnings } satisfies ProjectSchemas.Outcome
 }, Effect.scoped)

@@ -29,7 +29,9 @@ const files = {
   "shop/first.ts": old,
   "shop/second.ts": changed,
   "node_modules/dep/package.json": `{ "main": "first.js" }`,
-  "node_modules/dep/first.js": old,
+  "node_modules/dep/first.js": `export { default } from "./lib"`,
+  "node_modules/dep/lib/package.json": `{ "main": "old.js" }`,
+  "node_modules/dep/lib/old.js": old,
   "node_modules/dep/second.js": changed
 }
 
@@ -40,6 +42,8 @@ it.each([
   ["shop/node_modules/dep/index.js", changed],
   ["node_modules/dep/first.js", changed],
   ["node_modules/dep/package.json", `{ "main": "second.js" }`],
+  ["node_modules/dep/lib.js", changed],
+  ["node_modules/dep/lib/package.json", `{ "main": "../second.js" }`],
   ["config/base.json", paths("second.ts")]
 ])("reuses a bundle until %s is written", async (path, text) => {
   const home = Fs.mkdtempSync(`${root}/home-`)
@@ -58,4 +62,10 @@ it.each([
   expect(await build()).not.toContain("CHANGED")
   write(home, { [path]: text })
   expect(await build()).toContain("CHANGED")
+})
+
+it("caches nothing if an alias can resolve outside the project", () => {
+  const home = Fs.mkdtempSync(`${root}/home-`)
+  write(home, { ...files, "config/base.json": paths("../missing.ts") })
+  expect(BundleCache.wrap(Bundler, { directory: `${home}/shop`, release: "1", rebuild: false })).toBe(Bundler)
 })

@@ -39,6 +39,12 @@ it("skips helpers, tests, exclusions and the remains of deleted functions", () =
     .toMatchObject({ functions: [{ name: "a" }, { name: "mail" }], unmatched: ["typo/*"] })
 })
 
+it("excludes the files of an excluded directory, and names a function after any directory", () => {
+  const files = { "fns/main/index.ts": "", "jobs/drafts/k.ts": "", "jobs/mail.ts": "" }
+  expect(find(declare({ functions: ["fns/main", "jobs/**/*.ts", "!jobs/drafts"] }), files))
+    .toMatchObject({ functions: [{ name: "main" }, { name: "mail" }] })
+})
+
 it("reads UTF-16, comments and trailing commas", () => {
   const text = `\ufeff// Shop\r\n{ "name": "shop", "functions": ["fns/*",], }`
   expect(find(Buffer.from(text, "utf16le"))).toMatchObject({ name: "shop" })

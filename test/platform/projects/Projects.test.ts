@@ -35,6 +35,24 @@ describe("a project", () => {
     expect(state()).toEqual({ b: "1", bank: "x" })
   })
 
+  it("overrules a canary although the live version is unchanged, without a revision", () => {
+    const { deploy, deployAlone } = ProjectWorld.make()
+    deploy({ a: "1" })
+    expect(deployAlone("a", "2", { rollout: { shares: [10] } }).status).toBeLessThan(300)
+    expect(deploy({ a: "1" }).body).toMatchObject({ revision: 1, functions: [{ differences: ["canary"] }] })
+    expect(deploy({ a: "1" }).body).toMatchObject({ functions: [{ status: "unchanged" }] })
+  })
+
+  it("names the single deploys that a rollback leaves live", () => {
+    const { cluster, deploy, deployAlone, rollback } = ProjectWorld.make()
+    deploy({ a: "1", b: "1" })
+    cluster.world.runFor(1000)
+    deployAlone("b", "bad")
+    for (const a of ["2", "3"]) deploy({ a, b: "bad" })
+    expect(rollback().body).toMatchObject({ warnings: [] })
+    expect(rollback().body).toMatchObject({ warnings: [expect.stringContaining("to b alone since revision 1")] })
+  })
+
   it("switches nothing unless every function starts", () => {
     const { ask, deploy, state } = ProjectWorld.make({ starter })
     deploy({ a: "1", b: "1" })

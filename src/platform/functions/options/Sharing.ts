@@ -27,4 +27,4 @@ export const explain = (
 ): string =>
   `${name} cannot join the group ${group}: ${obstacle}. ${
     alternative === undefined ? "Only handlers in the worker runtime can share an instance, so" : `${alternative}, or`
-  } leave out --group and the "group" setting`
+  } leave out --group and the "group" setting. To override a project's default, set "group": null in function.json`
