@@ -51,10 +51,10 @@ const overrideTimer = (kind: "Interval" | "Timeout"): ReadonlyArray<Restore> => 
     replace(
       globalThis,
       `clear${kind}`,
-      (timer: NodeJS.Timeout | VirtualTimer | number | undefined) => {
+      (timer: NodeJS.Timeout | VirtualTimer | number | string | undefined) => {
         if (timer instanceof VirtualTimer) return void timer.close()
-        if (typeof timer === "number") {
-          ;[...storage.getStore()?.timers ?? []].find((own) => Number(own) === timer)?.close()
+        if (timer !== undefined && typeof timer !== "object") {
+          ;[...storage.getStore()?.timers ?? []].find((own) => Number(own) === Number(timer))?.close()
         }
         return clear(timer)
       }

@@ -21,13 +21,21 @@ export interface Setup extends Pick<TimeOptions, "now" | "onMove"> {
 
 const maxLines = 100_000
 
-/** Like a real `fetch`, this rejects as soon as the request is aborted. */
-const abortable = (mock: NonNullable<Options["fetch"]>, request: Request): Promise<Response> =>
-  new Promise((resolve, reject) => {
-    request.signal.throwIfAborted()
-    request.signal.addEventListener("abort", () => reject(request.signal.reason), { once: true })
-    Promise.resolve(mock(request)).then(resolve, reject)
-  })
+/** Like a real `fetch`, this fails as soon as the request is aborted. A `Request` follows a signal only until it is
+ * collected, so this listens to the caller's own. */
+const callMock = async (
+  mock: NonNullable<Options["fetch"]>,
+  ...[input, init]: Parameters<typeof fetch>
+): Promise<Response> => {
+  const request = new Request(input, init)
+  const signal = init?.signal ?? (input instanceof Request ? input : request).signal
+  signal.throwIfAborted()
+
+  const { promise, reject } = Promise.withResolvers<never>()
+  const abort = (): void => reject(request.signal.reason ?? signal.reason)
+  signal.addEventListener("abort", abort)
+  return Promise.race([mock(request), promise]).finally(() => signal.removeEventListener("abort", abort))
+}
 
 export class MemoryNode {
   readonly timeline: Timeline
@@ -143,7 +151,7 @@ export class MemoryNode {
       }
 
       // A mock runs as part of the function, so that it can wait in virtual time.
-      if (this.#options.fetch !== undefined) return abortable(this.#options.fetch, new Request(input, init))
+      if (this.#options.fetch !== undefined) return callMock(this.#options.fetch, input, init)
       return Globals.run(undefined, async () => fetch(input, init)).finally(this.timeline.hold("transfers"))
     }
   }

@@ -55,6 +55,16 @@ describe.each([["alone", []], ["in a group", ["--group=g"]]])("functions on a no
     expect(node().stderr).not.toContain("the pool is closed")
   })
 
+  it("reports finalizers that an exit cuts short", async () => {
+    const code = `export const handler = () => new Response()
+      export const dispose = () => new Promise(() => setTimeout(() => process.exit(0), 10))`
+    expect(node().stderr).not.toContain("before its finalizers had finished")
+    await site.deploy("exits", { "index.js": code }, ...flags)
+    await node().call("/function/exits")
+    await site.run("restart", "exits")
+    await expect.poll(() => node().stderr).toContain("before its finalizers had finished")
+  })
+
   it("awaits the export of a function that has a type", async () => {
     const code = `export default { then: (start) => start({ fetch: () => new Response("started") }) }`
     await site.deploy("typed", { "index.js": code, "function.json": `{ "type": "fetch" }` }, ...flags)

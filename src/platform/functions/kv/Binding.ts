@@ -163,7 +163,12 @@ const touch = async (
   const found = await send({ _tag: "Get", key })
   if (found._tag !== "Found") return found._tag === "Missing" ? null : reject(found)
   const put = { ...fields, _tag: "Put", metadata: found.metadata, ifVersion: ifVersion ?? found.version }
-  return written(await send(put, found.value)).version
+  const result = await send(put, found.value)
+  if (result._tag !== "Failure" || result.reason !== "condition-failed" || ifVersion !== undefined) {
+    return written(result).version
+  }
+  // The key has changed since the read, but the caller set no condition.
+  return touch(send, updater, { ...fields, idempotencyKey: undefined })
 }
 
 /** `now` returns the store's time, in Unix milliseconds. */

@@ -17,8 +17,8 @@ const maxPending = 1000
 
 const own = FunctionScope.local((): State => ({ pending: [] }))
 
-const listenerWarning = "this function has a SIGTERM listener, which runs beside its finalizers. If it calls " +
-  "process.exit, they are skipped. Move its work into Effect.addFinalizer"
+const cutShort = "the instance stopped before its finalizers had finished, because of process.exit, an uncaught " +
+  "error or its --shutdown-grace"
 
 /** Never rejects. The timer keeps the instance alive until the finalizers have finished. */
 const run = async (pending: ReadonlyArray<Dispose>): Promise<void> => {
@@ -40,18 +40,19 @@ const run = async (pending: ReadonlyArray<Dispose>): Promise<void> => {
 
 const listen: RouterLink.Instance["onStop"] = (dispose, { unlessHandled } = { unlessHandled: false }) => {
   const { pending } = own()
-  const finalize = (): unknown => unlessHandled && Shutdown.wasHandled() ? undefined : dispose()
-  if (pending.length >= maxPending || pending.push(finalize) > 1) return
+  const isSkipped = (): boolean => unlessHandled && Shutdown.wasHandled()
+  if (pending.length >= maxPending || pending.push(() => isSkipped() || dispose()) > 1) return
 
-  // The warning cannot wait for the signal, because the function's listener runs first and may exit.
-  if (!unlessHandled && process.listeners("SIGTERM").some(Shutdown.isActive)) console.warn(listenerWarning)
-
-  const stop = (): void => {
+  const warn = Shutdown.passive(() => isSkipped() || console.warn(cutShort))
+  const stop = async (): Promise<void> => {
     // A group unloads its member, and a function that handles the signal decides when to exit.
     const exits = FunctionScope.current() === undefined && !Shutdown.wasHandled()
-    void run(pending).then(() => exits && Shutdown.exitUnlessHandled())
+    await run(pending)
+    process.off("exit", warn)
+    if (exits) Shutdown.exitUnlessHandled()
   }
-  process.once("SIGTERM", Shutdown.passive(stop))
+  process.once("SIGTERM", Shutdown.passive(() => void stop()))
+  process.on("exit", warn)
 }
 
 export const current = (): RouterLink.Instance | undefined => own().instance
