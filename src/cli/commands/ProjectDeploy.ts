@@ -56,7 +56,7 @@ const warnIfMembers = Effect.fnUntraced(function*(paths: ReadonlyArray<string>) 
   const found = yield* Effect.forEach(paths, (path) => Effect.orElseSucceed(Project.findMember(path), () => undefined))
   if (found.every((member) => member === undefined)) return
   yield* DeployReport.warn(
-    "this deploy makes no revision, so a project rollback does not undo it. A new function joins the project, " +
+    "this deploy makes no revision, so undo it with `shoal rollback NAME`. A new function joins the project, " +
       "and can be pruned, only after a deploy of the whole project"
   )
 })
@@ -149,7 +149,7 @@ const upload = (server: URL, name: string, bundles: ReadonlyArray<Bundle>, isQui
       Effect.retry({
         times: 3,
         schedule: Schedule.exponential("1 second"),
-        while: ({ reason }) => reason === "not-durable"
+        while: ({ answer }) => answer?.["reason"] === "not-durable"
       }),
       Effect.map(() => done++)
     )
@@ -171,7 +171,7 @@ const explain = Effect.fnUntraced(
     const error = bundle === undefined
       ? cause
       : yield* Effect.flip(Deploy.addSourceExcerpt(Deploy.addInstallCommand(cause, bundle), { bundle }))
-    if (plan.preview !== undefined || error.reason === "deploy-in-progress") return yield* error
+    if (plan.preview !== undefined || error.answer?.["reason"] === "deploy-in-progress") return yield* error
 
     const state = yield* Effect.result(Projects.find(server, plan.project))
     const { revision = 0, revisions = [] } = Result.getOrUndefined(state) ?? {}

@@ -117,6 +117,7 @@ export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: P
   const target = yield* targetOf(found, request.revision)
   const entries = yield* ProjectHistory.read(found, found.revisions.filter(({ number }) => number > target))
   const grant = yield* ProjectAccess.withHistory(request.grant, found)
+  const drifted = yield* ProjectDrift.list(found)
 
   const names: Array<string> = (yield* Projects.membersOf(owner)).map(({ name }) => name)
   const changes: Array<ProjectSchemas.Change> = []
@@ -133,8 +134,9 @@ export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: P
     } else {
       names.push(name)
       changes.push(ProjectPlan.toChange(name, { before: live, after: wanted }))
-      if (live !== undefined && wanted !== undefined) warnings.push(...ProjectDrift.warnOfVariables(live, wanted))
       if (wanted !== undefined) {
+        const last = live ?? entries.findLast((entry) => entry.name === name)?.before
+        if (typeof last === "object") warnings.push(...ProjectDrift.warnOfVariables(last, wanted))
         moves.push(yield* Effect.mapError(prepare(wanted, stopped, { ...request, grant }), ProjectPlan.blame(name)))
       }
     }
@@ -154,7 +156,7 @@ export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: P
 
   // This is the last write, because repeating the command after it goes further back. The next deploy frees the pages.
   const done = yield* Projects.replace(opened, ProjectRecord.withLatest(opened))
-  warnings.push(...yield* ProjectDrift.warnOfVersions(done, entries))
+  warnings.push(...yield* ProjectDrift.warn(done, entries, drifted))
   yield* Effect.annotateLogs(Effect.logInfo("a project was rolled back"), { project: owner.name, revision: target })
   return { ...Projects.summarize(done), functions: changes, warnings } satisfies ProjectSchemas.Outcome
 }, Effect.scoped)

@@ -50,7 +50,18 @@ describe("a project", () => {
     deployAlone("b", "bad")
     for (const a of ["2", "3"]) deploy({ a, b: "bad" })
     expect(rollback().body).toMatchObject({ warnings: [] })
-    expect(rollback().body).toMatchObject({ warnings: [expect.stringContaining("to b alone since revision 1")] })
+    expect(rollback().body).toMatchObject({ warnings: [expect.stringMatching(/^b: .* still live/)] })
+  })
+
+  it("names the hotfix that a rollback undoes, and the canary that it leaves", () => {
+    const { cluster, deploy, deployAlone, rollback } = ProjectWorld.make()
+    for (const a of ["1", "2"]) deploy({ a, b: "1" })
+    cluster.world.runFor(1000)
+    deployAlone("a", "hotfix")
+    deployAlone("b", "2", { rollout: { shares: [10] } })
+    expect(rollback().body).toMatchObject({
+      warnings: [expect.stringMatching(/^a: .* also undid/), expect.stringMatching(/^b: a canary/)]
+    })
   })
 
   it("switches nothing unless every function starts", () => {

@@ -1,5 +1,5 @@
 /** Follows the guide to projects on a real node, with the commands of its CI workflow. */
-import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { afterAll, beforeAll, expect, it, onTestFinished } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -115,4 +115,16 @@ it("reports a pruned function's jobs, and rolls it back with its data", async ()
   await run("rollback --project shop", tokens[0])
   expect(await call("/function/cart")).toBe("one 3 production")
   expect(await run("remove cart stock --cancel-jobs")).toContain("removed stock and cancelled 3 jobs")
+})
+
+it("deploys while a replica is paused", async () => {
+  const three = await LocalCluster.start(3)
+  onTestFinished(() => three.stop())
+  const options = { cwd: Path.join(three.folder, "shop"), env: { SHOAL_SERVER: three.node("n1").http } }
+  write(options.cwd, { "shoal.json": files["shoal.json"], "fns/a/index.js": `export default () => new Response("a")` })
+
+  three.node("n3").kill("SIGSTOP")
+  const { code, stderr } = await shoal(["deploy"], options).finally(() => three.node("n3").kill("SIGCONT"))
+  expect(code, stderr).toBe(0)
+  expect((await three.node("n2").call("/function/a")).body).toBe("a")
 })
