@@ -51,7 +51,10 @@ export default Functions.run(Layer.mergeAll(
     ).pipe(Effect.withSpan("inner"))
   ),
   Flaky.toLayer(({ at, failures }, { attempt, id }) =>
-    attempt <= failures ? Effect.fail(new Cause.TimeoutError("not yet")) : Counts.set(id, at.getTime())
+    Effect.andThen(
+      attempt <= failures ? Effect.fail(new Cause.TimeoutError("not yet")) : Effect.void,
+      Counts.set(id, at.getTime())
+    )
   ),
   Functions.layerScheduled(() => Counts.set("ran", 1)),
   Layer.effectDiscard(Effect.addFinalizer(() => Effect.orDie(Effect.delay(Counts.increment("closed"), 50)))),
