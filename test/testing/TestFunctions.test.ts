@@ -94,11 +94,11 @@ describe("TestFunctions.start", () => {
   it("gives each concurrent test its own time and variables, and restores the globals", async () => {
     const globals = () => [Date, Date.now, setTimeout, fetch, console.log, process.env]
     const before = globals()
-    const handler = () => sleep(5000).then(() => Response.json([new Date(), process.env["COLOR"]]))
-    const both = [await start(handler, { env: { COLOR: "red" } }), await start(handler, {}, { now: 0 })]
+    const handler = () => sleep(5000).then(() => Response.json([new Date(), process.env["TEAM_COLOR"]]))
+    const both = [await start(handler, { env: { TEAM_COLOR: "red" } }), await start(handler, {}, { now: 0 })]
     expect(await Promise.all(both.map(async ({ fetch }) => (await fetch("app")).json())))
       .toEqual([["2030-01-01T00:00:05.000Z", "red"], ["1970-01-01T00:00:05.000Z", null]])
-    expect(process.env["COLOR"]).toBeUndefined()
+    expect(process.env["TEAM_COLOR"]).toBeUndefined()
 
     for (const { close } of both) await close()
     for (const [index, value] of globals().entries()) expect(value).toBe(before[index])

@@ -37,7 +37,7 @@ const facts: Facts = {
 
 describe("shoal doctor", () => {
   it("matches the documented output", () => {
-    const page = Fs.readFileSync(new URL("../../../docs/operations/troubleshooting.md", import.meta.url), "utf8")
+    const page = Fs.readFileSync(new URL("../../../docs/reference/health-checks.md", import.meta.url), "utf8")
     const shown = /```\n\$ shoal doctor\n([^]*?)\n```/.exec(page)?.[1]
     assert.strictEqual(
       Doctor.render({ node: "n1", findings: Findings.of(CoreChecks.of(facts)) }, { color: false }),
