@@ -13,9 +13,8 @@ interface Plan {
 /** Shoal's own code in a bundle may grow a little. */
 const isSimilar = (before: number, after: number): boolean => Math.abs(after - before) <= Math.max(12_000, before / 10)
 
-/** Reads the output of `shoal deploy --dry-run --json`. */
-export const parse = (output: string): ReadonlyArray<Plan> =>
-  output.split("\n").filter((line) => line.startsWith("{")).map((line) => JSON.parse(line))
+/** Reads the output of `shoal deploy --dry-run --json`, after any warnings. */
+export const parse = (output: string): ReadonlyArray<Plan> => [JSON.parse(output.slice(output.search(/^[[{]/m)))].flat()
 
 /** Returns a line such as `shop: runtime, size` for each function that differs. */
 export const compare = (before: ReadonlyArray<Plan>, after: ReadonlyArray<Plan>): ReadonlyArray<string> =>
