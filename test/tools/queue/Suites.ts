@@ -78,8 +78,11 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/GuideApps.test.ts": online,
   "test/system/e2e/Histories.test.ts": online,
   "test/system/e2e/PublicFiles.test.ts": online,
+  // It needs an address other than loopback.
+  "test/system/e2e/Security.test.ts": online,
   "test/system/e2e/WorkerData.test.ts": online,
-  "test/system/e2e/Workerd.test.ts": online
+  "test/system/e2e/Workerd.test.ts": online,
+  "test/system/e2e/WorkersKv.test.ts": online
 }
 
 /** Every file that a list in this directory names. */
@@ -93,7 +96,7 @@ const project = (name: Projects.Name, options: Options): ReadonlyArray<Task> =>
     file,
     command: vitest(`--project=${name}`),
     ...options,
-    ...Gate.long.includes(file) || Gate.clusters.includes(file) ? { ...gate, access: defaults.access } : {},
+    ...Gate.long.includes(file) || Gate.clusters.includes(file) ? gate : {},
     ...exceptions[file]
   }))
 
@@ -168,8 +171,7 @@ const regular = [
   ),
 
   project("shared", { ...gate, isIndivisible: true }),
-  // Outside the gate, several files install packages or need an address other than loopback.
-  project("clusters", { ...full, ...online }),
+  project("clusters", full),
   project("guide", { ...full, ...alone, ...needing("mmdebstrap", "pebble") }),
   variant("packages-isolated", packageFiles, { ...packageVariant, env: isolated }),
   variant("packages-grouped", packageFiles, { ...packageVariant, env: grouped }),
