@@ -3,6 +3,7 @@ import { assert } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import { setTimeout as sleep } from "node:timers/promises"
 import type { ReleaseStatus } from "../../../../src/platform/api/Schemas.ts"
 import * as TestCertificates from "../../../platform/certificates/TestCertificates.ts"
 import * as Installed from "../../../tools/Installed.ts"
@@ -33,6 +34,10 @@ interface Calls {
 const perSecond = 60
 /** Environment variables that shorten an upgrade to seconds. */
 export const quick = "SHOAL_RELEASE_HOLD=1s SHOAL_RELEASE_CALLS=50 SHOAL_RELEASE_SHARES=20%"
+
+/** Pauses after each miss, because running the CLI without a break would take a core from the nodes. */
+const poll = <A>(what: string, check: () => Promise<A>): Promise<A> =>
+  waitUntil(what, () => check().catch((error: unknown) => sleep(2000).then(() => Promise.reject(error))))
 
 /** Returns the manual's command block that contains `words`, so that tests run the documented commands. */
 export const documented = (page: string, words: string): string => {
@@ -68,9 +73,11 @@ export class Trial {
 
   /** Waits until three nodes are members, and `count` finds three pods or containers. */
   async whole(count: () => Promise<number> = () => Promise.resolve(3)): Promise<void> {
-    await waitUntil("three nodes", async () => {
+    await poll("three nodes", async () => {
       const members: ReadonlyArray<{ readonly status: string }> = JSON.parse(await this.shoal("members", "--json"))
-      return await count() === 3 && members.filter(({ status }) => status === "alive").length === 3
+      const running = await count()
+      if (running === 3 && members.filter(({ status }) => status === "alive").length === 3) return true
+      throw new Error(`${running} are running\n${await this.shoal("members")}${await this.shoal("release", "status")}`)
     })
   }
 
@@ -123,7 +130,7 @@ export class Trial {
   /** Waits until every node runs `version`, timing out only when progress stops. */
   async settled(version: string): Promise<ReleaseStatus> {
     for (let last = "";;) {
-      const found = await waitUntil(`every node to run ${version}`, async () => {
+      const found = await poll(`every node to run ${version}`, async () => {
         const status: ReleaseStatus = JSON.parse(await this.shoal("release", "status", "--json"))
         const { found, problem, release, running } = status
         const seen = JSON.stringify({ running, found, problem, steps: release?.steps.map(({ text }) => text) })
