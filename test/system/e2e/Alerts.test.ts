@@ -334,8 +334,8 @@ describe("a fault", { concurrent: true }, () => {
     const post = (body: string) => cluster.node("n1").call("/function/parser", { method: "POST", body }).catch(() => {})
     for (const body of [...Array(6).fill("{"), "{}"]) await post(body)
     for (let turn = 0; turn < 100; turn++) await post("x".repeat(2000))
-    await expect.poll(async () => (await activityOf("poll")).abandoned, { interval: 1000, timeout: 200_000 })
-      .toBeGreaterThan(100)
+    // The global `expect.poll` does not work in concurrent tests.
+    await vi.waitUntil(async () => (await activityOf("poll")).abandoned > 100, { interval: 1000, timeout: 200_000 })
     expect(harmless.flatMap((name) => webhook.about(name))).toEqual([])
     expect((await run("doctor")).stdout).not.toMatch(/canary|blip|parser|poll|events/)
     expect(await activityOf("parser")).toMatchObject({ errors: 6 })
