@@ -43,12 +43,19 @@ const pick = <A>({ random }: Pick<Run, "random">, all: ReadonlyArray<A>): A => a
 const shuffle = ({ random }: Run, all: ReadonlyArray<string>): ReadonlyArray<string> =>
   all.map((name) => ({ name, place: Prng.float(random) })).sort((a, b) => a.place - b.place).map(({ name }) => name)
 
+/** A replaced master is not a witness for 30 s, which leaves three members with one. That witness pings the master for
+ * 400 ms before it trusts a refused connection. */
+const confirmationSeconds = ({ strategy, trial: { names, terms } }: Run, now: number): number => {
+  const hasOneWitness = names.length === 3 && terms.some(({ isTakeover, start }) => isTakeover && now - start < 30)
+  return hasOneWitness && (strategy === "roles" || strategy === "nodes") ? 0.4 : 0
+}
+
 const within = Effect.fnUntraced(function*(
   run: Run,
   event: keyof typeof limits.gossip,
   holds: () => boolean
 ): Effect.fn.Return<void, Violation> {
-  const limit = limits[run.strategy][event]
+  const limit = limits[run.strategy][event] + (event === "kill" ? confirmationSeconds(run, yield* Trial.now) : 0)
   const seconds = yield* Trial.until(holds, limit + 60)
   run.onTime(`${run.strategy} ${event}`, seconds)
   const detail = `${event}: the leaders were [${run.trial.leaders()}] after ${

@@ -15,6 +15,8 @@ export interface Term {
   readonly start: number
   /** The members whose work was running when this term began, except paused ones. */
   readonly rivals: ReadonlyArray<string>
+  /** Whether it replaced a leader that was still running or paused. */
+  readonly isTakeover: boolean
 }
 
 export interface Options {
@@ -103,7 +105,7 @@ export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Ret
     Leader.layerRun("job", ({ fence }) =>
       Effect.acquireRelease(
         Effect.map(now, (start) => {
-          terms.push({ name, fence, start, rivals: leaders() })
+          terms.push({ name, fence, start, rivals: leaders(), isTakeover: working.size > 0 })
           working.add(name)
         }),
         () => Effect.sync(() => working.delete(name))
