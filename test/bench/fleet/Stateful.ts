@@ -15,7 +15,8 @@ import { sum } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Steady from "./Steady.ts"
 
-/** `keys` adds other keys to Shoal's store. `rate` first measures that many calls a second, before the full load. */
+/** `keys` adds other keys to Shoal's store. `rate` first measures that many calls a second, before the full load and
+ * after `settle` seconds at that rate, in which V8 optimizes the paths that they take. */
 export const defaults = {
   nodes: 3,
   functions: 200,
@@ -23,6 +24,7 @@ export const defaults = {
   tuned: 0,
   keys: 0,
   rate: 0,
+  settle: 90,
   connections: 48,
   warmup: 10,
   seconds: 4,
@@ -115,7 +117,6 @@ const compareSteady = async (
   console.log(`${kind}, at ${options.rate} calls/s:`)
   const results = await Steady.compare(shoal, baseline, {
     ...options,
-    settle: options.warmup,
     seconds: options.rounds * options.seconds,
     query: () => `kind=${kind}&user=${Math.floor(users * Math.random())}`,
     isRight: (name, body) => body.startsWith(`{"name":"${name}"`)
