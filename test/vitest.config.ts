@@ -21,6 +21,8 @@ const project = (
   groupOrder: number,
   test: TestProjectInlineConfiguration["test"] = {}
 ): TestProjectInlineConfiguration => ({
+  // Otherwise, vitest evaluates this file again for each project, and each evaluation starts a CPU meter.
+  extends: false,
   root,
   test: {
     name,

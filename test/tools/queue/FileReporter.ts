@@ -22,14 +22,9 @@ export const read = (report: string): ReadonlyArray<Entry> =>
   Fs.existsSync(report) ? Fs.readFileSync(report, "utf8").split("\n").slice(0, -1).map((line) => JSON.parse(line)) : []
 
 export const make = (report: string): Reporter => {
-  // vitest evaluates its configuration once for each project, and uses only one of the reporters.
-  let meter: CpuMeter.CpuMeter | undefined
-  let began: Costs.Cost = { wall: 0, cpu: 0 }
-
-  const now = (): Costs.Cost => {
-    meter ??= CpuMeter.start("/proc")
-    return { wall: process.uptime(), cpu: meter.seconds() }
-  }
+  const meter = CpuMeter.start("/proc")
+  const now = (): Costs.Cost => ({ wall: process.uptime(), cpu: meter.seconds() })
+  let began = now()
 
   return {
     onTestModuleQueued: () => void (began = now()),
