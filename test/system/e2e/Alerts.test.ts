@@ -152,6 +152,9 @@ describe("a fault", { concurrent: true }, () => {
       "search",
       `export default () => new Promise((done) => setTimeout(done, ${isBroken} ? 25_000 : 0, new Response("ok")))`
     )
+    // A start behind those of the other tests would use up the five seconds that these calls have to spare.
+    await waitUntil("it is warm", async () => (await cluster.node("n2").call("/function/search")).status === 200)
+
     // Calls that nearly time out are slow even before the function's usual latency is known.
     set(true)
     using _ = visit("search", 1000)

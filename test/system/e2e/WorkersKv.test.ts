@@ -11,6 +11,10 @@ import * as Site from "./Site.ts"
 const differences = {
   "short lifetime": ["undefined", "v"],
   "short cacheTtl": ["undefined", "v"],
+  expiration: [
+    { value: "v", metadata: null, cacheStatus: null, expiration: 2_100_000_000 },
+    { keys: [{ name: "expiration:", expiration: 2_100_000_000 }], list_complete: true, cacheStatus: null }
+  ],
   "undefined key": "rejected",
   "negative limit": "rejected"
 }
