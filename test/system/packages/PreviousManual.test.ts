@@ -57,11 +57,9 @@ const record = async (project: Project) => {
     const responses: Array<string> = []
     for (const path of plans.flatMap(({ name }) => [`${name}/`, `${name}/7?name=Ada`])) {
       const { body, headers, status } = await node.call(`/function/${path}`, { headers: { "x-call-id": "same" } })
-      // A platform error's message is meant for people.
-      const text = body.replace(/,"message":.*/, "").replaceAll(new URL(node.http).port, "PORT").replace(
-        /\d{4}-[\d-]+T[\d:.]+Z/g,
-        "TIME"
-      )
+      // A platform error's message is meant for people, and a schedule may or may not have run yet.
+      const text = body.replace(/,"message":.*/, "").replaceAll(new URL(node.http).port, "PORT")
+        .replace(/\d{4}-[\d-]+T[\d:.]+Z/g, "TIME").replace(`"lastRun":null`, `"lastRun":"TIME"`)
       responses.push(`${path} ${status} ${headers["content-type"]} ${text}`)
     }
     return { plans, responses }
