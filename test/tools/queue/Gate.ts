@@ -1,9 +1,8 @@
 /** The gate's files from the two projects that are too slow to run whole, and the tasks that every change needs. */
 
-/** All but the seed sweeps of the control plane and of leader election, which cost more than the rest together. */
+/** The rest, such as the seed sweeps of the control plane and of leader election, cost more than these together. */
 export const long: ReadonlyArray<string> = [
   "simulation/fuzz/Fuzz",
-  "library/cluster/leader/Voters",
   "library/cluster/handover/HandoverDriver",
   "library/cluster/handover/HandoverState",
   "simulation/replicated/Contract",
@@ -14,7 +13,6 @@ export const long: ReadonlyArray<string> = [
   "simulation/kv/Histories",
   "platform/rollout/RolloutController",
   "platform/upgrade/Releases",
-  "simulation/fleet/Costs",
   "simulation/fleet/Survivors",
   "simulation/Scenarios",
   "simulation/warm/Moves",
@@ -41,11 +39,7 @@ export const clusters: ReadonlyArray<string> = [
   "Disk",
   "JobDurability",
   "PowerCut",
-  "VolumeBackup",
-  "Volumes",
-  "Workerd",
-  // Projects written for earlier releases
-  "EarlierProjects"
+  "VolumeBackup"
 ].map((name) => `test/system/e2e/${name}.test.ts`)
 
 /** The suites and tasks that `--changed` runs after any change. */

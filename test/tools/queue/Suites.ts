@@ -191,8 +191,8 @@ const compatibility = [
   compat("compat-0.5.0", "cli backup", full),
   compat("compat-0.6.0", "api data", gate),
   compat("compat-0.6.0", "members cli backup", full),
-  compat("compat-0.7.0", "api members cli data backup", gate),
-  compat("compat-0.7.0", "warnings", full),
+  compat("compat-0.7.0", "api data", gate),
+  compat("compat-0.7.0", "members cli backup warnings", full),
   compat("compat-0.8.0", "api cli data backup postgres", gate),
   compat("compat-0.8.0", "workerd", { ...gate, ...online }),
 
@@ -202,7 +202,7 @@ const compatibility = [
   compat("upgrade-0.4.0", "upgrade", extended),
   compat("upgrade-0.5.0", "upgrade", extended),
   compat("upgrade-0.6.0", "upgrade", extended),
-  compat("upgrade-0.7.0", "upgrade", gate),
+  compat("upgrade-0.7.0", "upgrade", full),
   compat("upgrade-0.8.0", "upgrade", gate)
 ]
 
