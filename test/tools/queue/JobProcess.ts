@@ -52,6 +52,9 @@ export const canUseNamespaces = (): boolean => {
  * then stays until stdin closes, because its exit would hide the processes that the job has leaked. */
 const supervisor = `echo started; "$@" </dev/null >&2; echo $?; read -r`
 
+/** Returns the path of the `/proc` that a process sees, through the kernel's link to its root directory. */
+const procOf = (pid: number | undefined): string => Path.join("/proc", String(pid), "root", "proc")
+
 interface Exit {
   /** Null if the job was killed. */
   readonly code: number | null
@@ -86,7 +89,7 @@ const execute = async (job: Plan.Job, testRun: TestRun.TestRun, options: Options
 
   const messages = createInterface(child.stdout)[Symbol.asyncIterator]()
   await messages.next()
-  using meter = access === "host" ? undefined : CpuMeter.start(`/proc/${child.pid}/root/proc`)
+  using meter = access === "host" ? undefined : CpuMeter.start(procOf(child.pid))
   const exit = await messages.next()
   clearTimeout(timer)
   const cost = { wall: (performance.now() - began) / 1000, cpu: meter?.seconds() ?? 0 }
