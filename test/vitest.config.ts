@@ -28,6 +28,7 @@ const project = (
     name,
     include: [...Projects.filesOf(name)],
     isolate: false,
+    maxWorkers: Os.availableParallelism(),
     // The simulations allocate heavily, and a larger young generation makes them about 20% faster.
     execArgv: ["--max-semi-space-size=64"],
     // Node.js runs the TypeScript itself, as it does in a clone.
@@ -54,7 +55,6 @@ export default defineConfig({
       Path.join(import.meta.dirname, "tools/SummaryReporter.ts")
     ],
     globalSetup: Path.join(import.meta.dirname, "tools/TestRun.ts"),
-    maxWorkers: Os.availableParallelism(),
     projects: [
       project("smoke", 0),
       project("unit", 0, { setupFiles: [noIo] }),
