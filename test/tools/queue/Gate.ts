@@ -48,6 +48,6 @@ export const always: ReadonlyArray<string> = [
   "test",
   "test/system/e2e/Features.test.ts",
   "test/system/e2e/PausedMaster.test.ts",
-  "compat-0.8.0:data",
-  "upgrade-0.8.0"
+  "compat-0.9.0:data",
+  "upgrade-0.9.0"
 ]

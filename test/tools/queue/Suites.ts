@@ -193,8 +193,10 @@ const compatibility = [
   compat("compat-0.6.0", "members cli backup", full),
   compat("compat-0.7.0", "api data", gate),
   compat("compat-0.7.0", "members cli backup warnings", full),
-  compat("compat-0.8.0", "api cli data backup postgres", gate),
-  compat("compat-0.8.0", "workerd", { ...gate, ...online }),
+  compat("compat-0.8.0", "api data", gate),
+  compat("compat-0.8.0", "cli backup postgres", full),
+  compat("compat-0.8.0", "workerd", { ...full, ...online }),
+  compat("compat-0.9.0", "api cli functions data backup", gate),
 
   compat("upgrade-0.1.0", "old-node", extended),
   compat("upgrade-0.2.0", "upgrade/processes upgrade/in-place", extended),
@@ -203,7 +205,8 @@ const compatibility = [
   compat("upgrade-0.5.0", "upgrade", extended),
   compat("upgrade-0.6.0", "upgrade", extended),
   compat("upgrade-0.7.0", "upgrade", full),
-  compat("upgrade-0.8.0", "upgrade", gate)
+  compat("upgrade-0.8.0", "upgrade", full),
+  compat("upgrade-0.9.0", "upgrade", gate)
 ]
 
 const sweep = { ...extended, needs: [] }
