@@ -40,6 +40,18 @@ const sequence = `${table}_sequence_seq`
 /** Before 4.2.1, Effect's migrations leave the sequence that numbers the jobs at 32 bits. */
 export const wideningStatement = `ALTER SEQUENCE ${sequence} AS bigint`
 
+/** Marks Effect's migration for the same change as done, in a table that is waiting for it. Only the table's owner can
+ * run it, and its failure would leave other roles without a queue. `widenSequence` does its work, or warns. */
+export const skipWideningMigration = Effect.fnUntraced(function*(sql: SqlClient) {
+  const migrations = `${table}_migrations`
+  const missing = yield* sql`SELECT 1 WHERE to_regclass(${migrations}) IS NULL`
+  if (missing.length > 0) return
+
+  const waiting = yield* sql`SELECT 1 FROM ${sql(migrations)} HAVING max(migration_id) = 2`
+  if (waiting.length === 0) return
+  yield* sql`INSERT INTO ${sql(migrations)} (migration_id, name) VALUES (3, 'widen_sequence') ON CONFLICT DO NOTHING`
+})
+
 export const widenSequence = (sql: SqlClient) =>
   sql.withTransaction(Effect.gen(function*() {
     yield* sql`SELECT pg_advisory_xact_lock(hashtext(${table}))`

@@ -144,6 +144,7 @@ const makeConnection = Effect.fnUntraced(function*({ label, pollInterval = "250 
     isWarning: true
   }))(PostgresQueries.widenSequence(sql))
   const create = Effect.gen(function*() {
+    yield* PostgresQueries.skipWideningMigration(sql)
     // Opening a store runs its migrations.
     if (base === undefined) base = yield* open
     else yield* Effect.scoped(open)

@@ -115,10 +115,17 @@ describe("the PostgreSQL store", () => {
       yield* awaitProblems(/the embedded store is used by n2/)
     }).pipe(Effect.provide(Problems.layer)))
 
+  /** Leaves the table as Effect 4.1.0 creates it. */
+  const revertWidening = Effect.andThen(
+    execute("DELETE FROM shoal_jobs_migrations WHERE migration_id > 2"),
+    execute("ALTER SEQUENCE shoal_jobs_sequence_seq AS integer")
+  )
+
   it.live("numbers more than 2^31 jobs, also in a table from an earlier release", () =>
     Effect.gen(function*() {
       yield* Effect.scoped(Effect.flatMap(openEmpty, ({ store }) => store.enqueue(job("first"))))
-      yield* execute("ALTER SEQUENCE shoal_jobs_sequence_seq AS integer RESTART 2147483647")
+      yield* revertWidening
+      yield* execute("ALTER SEQUENCE shoal_jobs_sequence_seq RESTART 2147483647")
       const { store } = yield* open()
       for (const id of ["last", "beyond"]) yield* store.enqueue(job(id))
       assert.deepStrictEqual(yield* Effect.replicateEffect(takeId(store), 3), ["first", "last", "beyond"])
@@ -128,10 +135,12 @@ describe("the PostgreSQL store", () => {
   it.live("works for a role that does not own the table, and reports the loss of its privileges", () =>
     Effect.gen(function*() {
       yield* Effect.scoped(Effect.flatMap(openEmpty, ({ store }) => store.enqueue(job("first"))))
+      yield* revertWidening
       yield* execute(`CREATE ROLE second LOGIN PASSWORD '${password}'`)
       for (const kind of ["TABLES", "SEQUENCES"]) yield* execute(`GRANT ALL ON ALL ${kind} IN SCHEMA public TO second`)
       const { store } = yield* open(postgres.url.replace("shoal:", "second:"))
       yield* store.enqueue(job("second"))
+      yield* awaitProblems(/limited to 2,147,483,647 jobs/)
       yield* execute("REVOKE INSERT ON shoal_jobs FROM second")
       const { message } = yield* Effect.flip(store.enqueue(job("third")))
       assert.match(message, /^cannot use PostgreSQL at \S+: permission denied for table shoal_jobs$/)
