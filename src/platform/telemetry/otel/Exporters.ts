@@ -1,6 +1,6 @@
 /** Wraps Effect's OpenTelemetry exporters with request limits and failure logging. Loaded only if export is enabled.
  *
- * Invariants: M5 (at most `maxOpen` requests per exporter; beyond that, Effect drops data and pauses for a minute). */
+ * Invariants: M5 (at most `maxOpen` requests per exporter; beyond that, Effect queues 2,048 spans and drops the rest). */
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
@@ -9,10 +9,12 @@ import * as Layer from "effect/Layer"
 import type * as OtlpExporter from "effect/observability/OtlpExporter"
 import * as OtlpMetrics from "effect/observability/OtlpMetrics"
 import * as OtlpTracer from "effect/observability/OtlpTracer"
+import * as References from "effect/References"
+import * as Struct from "effect/Struct"
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as CollectorClient from "./CollectorClient.ts"
-import { type Protocol, type Settings, type Signal, timeoutMs } from "./OtelSettings.ts"
+import { type Protocol, type Settings, type Signal, timeoutMs, variableFor } from "./OtelSettings.ts"
 import * as Serialization from "./Serialization.ts"
 
 const maxOpen = 4
@@ -63,6 +65,10 @@ const causeOf = ({ reason }: HttpClientError.HttpClientError): string => {
 /** Strips credentials and the query string from a URL. */
 const redactUrl = (url: string): string => URL.canParse(url) ? `${new URL(url).origin}${new URL(url).pathname}` : "-"
 
+/** The gateway has already sampled each span, so the exporter must not sample again. A queue that is smaller than a
+ * batch would drop spans. */
+const withheld = ["OTEL_TRACES_SAMPLER", "OTEL_BSP_MAX_QUEUE_SIZE"]
+
 const exporterDependencies = (settings: Settings, signal: Signal, protocol: Protocol, log: Log) =>
   Layer.mergeAll(
     Layer.effect(
@@ -71,7 +77,9 @@ const exporterDependencies = (settings: Settings, signal: Signal, protocol: Prot
     ).pipe(Layer.provide(CollectorClient.layer(settings, signal, (cause) =>
       log("ignoring an OpenTelemetry setting", { cause })))),
     Serialization.layer(protocol),
-    ConfigProvider.layer(ConfigProvider.fromEnv({ env: settings.variables }))
+    ConfigProvider.layer(ConfigProvider.fromEnv({ env: Struct.omit(settings.variables, withheld) })),
+    // Effect's warning about a failed export has the whole URL, which may contain a secret. `bounded` reports it.
+    Layer.succeed(References.MinimumLogLevel, "Error")
   )
 
 const resourceOf = ({ instance, release }: Settings) => ({
@@ -83,11 +91,13 @@ export const traces = (
   settings: Settings,
   protocol: Protocol,
   log: Log
-): Layer.Layer<OtlpExporter.Flusher> =>
-  Layer.provide(
-    OtlpTracer.layerFromConfig(resourceOf(settings)),
-    exporterDependencies(settings, "TRACES", protocol, log)
-  )
+): Layer.Layer<OtlpExporter.Flusher> => {
+  const report = makeReporter(log)
+  const collector = redactUrl(settings.variables[variableFor(settings.variables, "TRACES", "ENDPOINT")] ?? "")
+  const onDrop = () => report({ collector, cause: "too many spans are waiting for the collector" })
+  const options = { ...resourceOf(settings), onDrop }
+  return Layer.provide(OtlpTracer.layerFromConfig(options), exporterDependencies(settings, "TRACES", protocol, log))
+}
 
 /** Exports all registered metrics at the configured interval. */
 export const metrics = (

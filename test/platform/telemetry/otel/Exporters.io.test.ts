@@ -1,11 +1,15 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import { Flusher } from "effect/observability/OtlpExporter"
 import type { MetricsData } from "effect/observability/OtlpMetrics"
 import type { TraceData } from "effect/observability/OtlpTracer"
 import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import { text } from "node:stream/consumers"
 import * as Exporters from "../../../../src/platform/telemetry/otel/Exporters.ts"
@@ -16,10 +20,10 @@ import * as TlsServer from "../../../tools/TlsServer.ts"
 const started = Effect.fnUntraced(function*(exporter: typeof Exporters.traces, env: Record<string, string> = {}) {
   const bodies = yield* Queue.unbounded<string>()
   const logs = yield* Queue.unbounded<unknown>()
-  const collector = { responds: true }
+  const collector = { responds: true, status: 200 }
   const origin = yield* TlsServer.make((request, response) =>
     void text(request).then((body) => {
-      if (collector.responds) response.end("{}")
+      if (collector.responds) response.writeHead(collector.status).end("{}")
       Queue.offerUnsafe(bodies, body)
     }), { requestCert: true })
   const { settings } = OtelSettings.read({
@@ -30,8 +34,14 @@ const started = Effect.fnUntraced(function*(exporter: typeof Exporters.traces, e
     ...env
   }, { instance: "n1", release: "1" })
   assert.isDefined(settings)
-  const context = yield* Layer.build(
-    exporter(settings, "http/json", (_, { cause }) => void Queue.offerUnsafe(logs, cause))
+  // Closing an exporter waits for its requests, until a timeout.
+  const scope = yield* Effect.acquireRelease(
+    Scope.make(),
+    (scope) => Effect.all([Scope.close(scope, Exit.void), TestClock.adjust("1 minute")], { concurrency: 2 })
+  )
+  const context = yield* Layer.buildWithScope(
+    exporter(settings, "http/json", (_, { cause }) => void Queue.offerUnsafe(logs, cause)),
+    scope
   )
   const send = (work: Effect.Effect<unknown>) =>
     Effect.forkScoped(Effect.provideContext(Effect.andThen(work, Flusher.use(({ flush }) => flush)), context))
@@ -55,6 +65,38 @@ describe("Exporters", () => {
       const data: TraceData = JSON.parse(yield* Queue.take(bodies))
       assert.deepStrictEqual(data.resourceSpans[0]?.scopeSpans[0]?.spans.map(({ status }) => status.code), [0, 2])
     }))
+
+  it.effect("export every span that the gateway has sampled", () =>
+    Effect.gen(function*() {
+      const { bodies, send } = yield* started(Exporters.traces, {
+        OTEL_TRACES_SAMPLER: "traceidratio",
+        OTEL_TRACES_SAMPLER_ARG: "0.5",
+        OTEL_BSP_MAX_QUEUE_SIZE: "10"
+      })
+      yield* send(Effect.replicateEffect(span, 100))
+      const data: TraceData = JSON.parse(yield* Queue.take(bodies))
+      assert.lengthOf(data.resourceSpans[0]?.scopeSpans[0]?.spans ?? [], 100)
+    }))
+
+  it.effect("report the spans that a slow collector makes them drop", () =>
+    Effect.gen(function*() {
+      const { collector, logs, send } = yield* started(Exporters.traces)
+      collector.responds = false
+      yield* send(Effect.replicateEffect(span, 7000))
+      assert.strictEqual(yield* Queue.take(logs), "too many spans are waiting for the collector")
+    }))
+
+  it.effect("keep the collector's URL out of the log when they give up", () => {
+    const lines: Array<string> = []
+    const logger = Logger.map(Logger.formatJson, (line) => void lines.push(line))
+    return Effect.gen(function*() {
+      const { collector, logs, send } = yield* started(Exporters.traces)
+      collector.status = 400
+      yield* Fiber.join(yield* send(span))
+      assert.strictEqual(yield* Queue.take(logs), "status 400")
+      assert.deepStrictEqual(lines, [])
+    }).pipe(Effect.provide(Logger.layer([logger])))
+  })
 
   it.effect("give metrics the unit that their name states", () =>
     Effect.gen(function*() {
