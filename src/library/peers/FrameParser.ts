@@ -83,8 +83,14 @@ export const make = (library: RpcSerialization.Parser): Parser => {
 
 export const layer: Layer.Layer<RpcSerialization.RpcSerialization> = Layer.effect(
   RpcSerialization.RpcSerialization,
-  Effect.map(
-    RpcSerialization.RpcSerialization,
-    (library) => RpcSerialization.RpcSerialization.of({ ...library, makeUnsafe: () => make(library.makeUnsafe()) })
-  )
+  Effect.gen(function*() {
+    const library = yield* RpcSerialization.RpcSerialization
+    // `FrameLimit` rejects an oversized message with its size, which Effect's own limit would not report.
+    const unbounded = RpcSerialization.layerSchemaBinary({ maxFrameSize: "unbounded" })
+    const { encode } = (yield* Effect.provide(RpcSerialization.RpcSerialization, unbounded)).makeUnsafe()
+    return RpcSerialization.RpcSerialization.of({
+      ...library,
+      makeUnsafe: () => make({ ...library.makeUnsafe(), encode })
+    })
+  })
 ).pipe(Layer.provide(RpcSerialization.layerSchemaBinary()))
