@@ -405,6 +405,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ["skipping scheduled runs", "Raise `maxDelay` if you want the job to run even when it is late."],
     ["ignoring member state", "Make new fields in your `MemberState` schema optional."],
     ["a member on Deno", "Run seeds and RPC servers on Node.js."],
+    ["this version of Effect can skip", "Run the command shown in the message."],
     ["two versions of Effect are installed", "Run the command shown in the message."]
   ],
   "Internal errors": [

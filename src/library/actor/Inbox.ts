@@ -1,5 +1,5 @@
 /** The bounded queue and request tracking behind `Mailbox.layer`. The protocol's actor uses it directly, because it does
- * some of its work once per batch. Invariants: M5. */
+ * some of its work once per batch. Invariants: M5, A1. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -105,6 +105,8 @@ export class Inbox<M> {
   private failures = 0
   /** Cleared by the first warning, or by choosing how replies run. */
   private warnsOfDelay: boolean
+  /** The number of calls to `enqueue` on the stack. */
+  private enqueuing = 0
 
   private constructor(queue: Inbox<M>["queue"], { askTimeout, overflow = "wait", replies }: Options) {
     this.queue = queue
@@ -139,9 +141,10 @@ export class Inbox<M> {
       this.unanswered.add(request)
       const answer = Effect.ensuring(
         Effect.andThen(this.offer(request, overflow), Deferred.await(result)),
-        Effect.sync(() => {
+        Effect.suspend(() => {
           this.unanswered.delete(request)
           if (this.replying.delete(request) && this.replying.size === 0) this.replied.openUnsafe()
+          return this.leaveOtherCall
         })
       )
       return this.askTimeout === undefined ? answer : Effect.timeoutOrElse(answer, {
@@ -167,15 +170,32 @@ export class Inbox<M> {
   private offer(item: M | Request<M>, overflow = this.overflow): Effect.Effect<void, MailboxError> {
     return Effect.suspend(() => {
       if (this.isClosed) return refuse("closed")
-      if (Queue.offerUnsafe(this.queue, item)) return Effect.void
+      if (this.enqueue(item, overflow)) return Effect.void
       if (overflow === "reject") return refuse("full")
-      if (overflow === "drop-oldest") {
-        const oldest = Queue.takeUnsafe(this.queue)
-        if (oldest?._tag === "Success" && oldest.value instanceof Request) oldest.value.fail("full")
-      }
-      return Effect.flatMap(Queue.offer(this.queue, item), (isQueued) => isQueued ? Effect.void : refuse("closed"))
+
+      const waitForSpace = Effect.tap(Queue.offer(this.queue, item), this.leaveOtherCall)
+      return Effect.flatMap(waitForSpace, (isQueued) => isQueued ? Effect.void : refuse("closed"))
     })
   }
+
+  /** Queues a message if that needs no wait. This can resume other senders: the one whose request is dropped, one that
+   * waits for space, or one that the consumer replies to, since a mailbox without capacity runs it at once. */
+  private enqueue(item: M | Request<M>, overflow: Overflow): boolean {
+    this.enqueuing++
+    try {
+      if (Queue.offerUnsafe(this.queue, item)) return true
+      if (overflow !== "drop-oldest") return false
+
+      const oldest = Queue.takeUnsafe(this.queue)
+      if (oldest?._tag === "Success" && oldest.value instanceof Request) oldest.value.fail("full")
+      return Queue.offerUnsafe(this.queue, item)
+    } finally {
+      this.enqueuing--
+    }
+  }
+
+  /** Lets a sender that was resumed inside another's call continue in a turn of its own. */
+  private readonly leaveOtherCall = Effect.suspend(() => this.enqueuing > 0 ? Effect.yieldNow : Effect.void)
 
   /** Receives one message, or `empty` once the mailbox is closed. Unlike a batch, this leaves the other messages in the
    * queue, where they count toward its capacity. */

@@ -4,6 +4,8 @@
  * `@effect/platform-node` is imported dynamically. If it is missing or incompatible, the user then sees install
  * instructions instead of a module loader error. */
 import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as SemVer from "effect/SemVer"
 import * as Version from "effect/Version"
 import * as Fs from "node:fs"
 import * as Module from "node:module"
@@ -42,6 +44,25 @@ export const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
 }
 
 export const nodeSocket = fromImport(import("./DuplexSocket.ts"))
+
+/** The first version whose concurrent `forEach` runs every item once. */
+const soundVersion = "4.2.2"
+
+let hasWarnedOfFault = false
+
+/** Warns once if the installed Effect has a fault that can make the program skip work. Shoal's own calls avoid it. */
+export const warnOfFault: Effect.Effect<void> = Effect.suspend(() => {
+  const installed = Version.getCurrentVersion()
+  const version = SemVer.parse(installed)
+  const isFaulty = Result.isSuccess(version) && SemVer.isLessThan(version.success, SemVer.parseUnsafe(soundVersion))
+  if (!isFaulty || hasWarnedOfFault) return Effect.void
+
+  hasWarnedOfFault = true
+  return Effect.annotateLogs(
+    Effect.logWarning("this version of Effect can skip and repeat the items of a concurrent `forEach` or `all`"),
+    { installed, remedy: `Install Effect ${soundVersion} or later: ${remedy}.` }
+  )
+})
 
 let warned = false
 

@@ -27,6 +27,7 @@ import * as KeySettings from "../settings/KeySettings.ts"
 import * as MemberConfig from "../settings/MemberConfig.ts"
 import type { Key } from "../settings/MemberSettings.ts"
 import * as MemberTable from "../settings/MemberTable.ts"
+import * as Installation from "./Installation.ts"
 import * as MemberCore from "./MemberCore.ts"
 import * as MemberSecurity from "./MemberSecurity.ts"
 import * as NodeTransport from "./NodeTransport.ts"
@@ -60,6 +61,7 @@ const make = Effect.fnUntraced(function*(
     Result.mapError(KeySettings.parse(keys), (problem) => new InvalidConfig({ field: "keys", problem }))
   )
   yield* checkRuntime(given.length > 0)
+  yield* Installation.warnOfFault
   const metadata = yield* Effect.fromResult(MemberCore.toMetadata(tags, release))
   const { keyring, tcp } = yield* security(given)
   const address = yield* Effect.mapError(

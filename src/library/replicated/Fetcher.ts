@@ -70,6 +70,8 @@ export class Fetcher {
       const needed = fetch.sentAt === undefined || fetch.sentAt === mark ? 0 : Version.latest(version)
       return Effect.andThen(this.dispatch, Deferred.await(fetch.result)).pipe(
         Effect.map((fetched) => fetched !== undefined && fetched.sequence >= needed ? fetched.entry : undefined),
+        // Another reader's `dispatch` may have given up on this fetch. This read must not end in that call (A1).
+        Effect.tap((entry) => entry === undefined ? Effect.yieldNow : Effect.void),
         Effect.ensuring(Effect.sync(() => fetch.readers--))
       )
     })

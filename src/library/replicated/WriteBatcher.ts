@@ -39,10 +39,11 @@ export const make = <A>(send: Send<A>): Batcher<A> => {
       // Retrying an interrupted write could overwrite its caller's next one.
       queued = queued.filter(({ request }) => request.isAwaited)
       return queued.map(({ request }) => request.latest?.() ?? request.write)
-    }).pipe(Effect.ensuring(Effect.sync(() => --inFlight === 0 && idle.openUnsafe())))
-    // The call that fills a batch runs it, and a local master responds at once. If the other calls ended within that one,
-    // an `Effect.forEach` around them would be reentered, and would repeat one item and skip the next.
-    yield* Effect.yieldNow
+    }).pipe(
+      Effect.ensuring(Effect.sync(() => --inFlight === 0 && idle.openUnsafe())),
+      // The call that fills a batch runs it, and a local master responds at once. The other calls must not end in it (A1).
+      Effect.ensuring(Effect.yieldNow)
+    )
     for (const [at, entry] of queued.entries()) {
       const outcome = outcomes[at]
       entry.completeUnsafe(
