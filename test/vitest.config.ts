@@ -16,6 +16,10 @@ const hangs = 1_200_000
 
 const report = process.env[FileReporter.variable]
 
+const oldestEffect = process.env["SHOAL_TEST_EFFECT"] === "oldest"
+  ? ["--import", Path.join(root, "test/tools/OldestEffect.ts")]
+  : []
+
 const project = (
   name: Projects.Name,
   groupOrder: number,
@@ -30,7 +34,7 @@ const project = (
     isolate: false,
     maxWorkers: Os.availableParallelism(),
     // The simulations allocate heavily, and a larger young generation makes them about 20% faster.
-    execArgv: ["--max-semi-space-size=64"],
+    execArgv: ["--max-semi-space-size=64", ...oldestEffect],
     // Node.js runs the TypeScript itself, as it does in a clone.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     testTimeout: hangs,

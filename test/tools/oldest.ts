@@ -1,6 +1,6 @@
-/** Fails if the shipped source uses a built-in that the oldest supported Node.js lacks: `node test/tools/oldest.ts`.
+/** Fails if the shipped source uses a name that the oldest supported Node.js or Effect lacks: `node test/tools/oldest.ts`.
  *
- * That version's typings are less precise than the current ones, so mismatched types are left to the main check. */
+ * Their typings are less precise than the current ones, so mismatched types are left to the main check. */
 import { spawnSync } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
@@ -23,6 +23,6 @@ const errors = stdout.split("\n").filter((line) => line.includes("error TS"))
 if (status !== 0 && errors.length === 0) throw new Error(`tsc exited with ${status}: ${stderr}`)
 const missing = errors.filter((line) => !tolerated.some((pattern) => pattern.test(line)))
 if (missing.length > 0) {
-  console.log(["The oldest supported Node.js lacks these built-ins:", ...missing].join("\n"))
+  console.log(["The oldest supported Node.js or Effect lacks these names:", ...missing].join("\n"))
   process.exitCode = 1
 }

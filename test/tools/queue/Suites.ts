@@ -139,6 +139,13 @@ const handlerFiles = [
 const packageFiles = ["test/system/packages/Differential.test.ts", "test/system/packages/Packages.test.ts"]
 const packageVariant = { ...full, ...online, command: vitest("-t", "^(?!differs from)") }
 
+/** The tests of the code that runs on a program's own Effect, rather than the bundled one. */
+const libraryFiles = (["unit", "slow", "io"] as const).flatMap(Projects.filesOf)
+  .filter((file) => /^test\/(?:library|testing|node|platform\/(?:functions|jobs))\//.test(file))
+/** Those that depend most on Effect's scheduling and on its unstable modules. */
+const isSensitive = (file: string) => /\/(?:Callers\.test|actor\/|member\/|peers\/|stores\/|functions\/)/.test(file)
+const oldestEffect = { env: { SHOAL_TEST_EFFECT: "oldest" } }
+
 const lifecycle = { ...compute, entry: "test/simulation/lifecycle/main.ts" }
 
 const regular = [
@@ -155,6 +162,8 @@ const regular = [
   sim("mutants", "mutants", { ...full, ...compute }),
 
   project("io", gate),
+  variant("oldest-effect", libraryFiles.filter(isSensitive), { ...gate, ...oldestEffect }),
+  variant("oldest-effect", libraryFiles.filter((file) => !isSensitive(file)), { ...full, ...oldestEffect }),
   variant("handlers-grouped", handlerFiles, {
     ...full,
     env: grouped,
