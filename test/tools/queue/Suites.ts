@@ -214,7 +214,8 @@ const compatibility = [
   compat("upgrade-0.5.0", "upgrade", extended),
   compat("upgrade-0.6.0", "upgrade", extended),
   compat("upgrade-0.7.0", "upgrade", full),
-  compat("upgrade-0.8.0", "upgrade", full),
+  // Unlike the check of 0.9.0, this one has the cluster upgrade itself.
+  compat("upgrade-0.8.0", "upgrade", gate),
   compat("upgrade-0.9.0", "upgrade", gate)
 ]
 
