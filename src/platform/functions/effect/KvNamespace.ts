@@ -40,6 +40,7 @@ export interface Options {
 
 /** When a key expires. */
 export interface Lifetime {
+  /** With `Duration.infinity`, the key never expires. */
   readonly timeToLive?: Duration.Input | undefined
   /** Applies `timeToLive` only to a new key, and otherwise keeps the lifetime. */
   readonly keepTtl?: boolean | undefined
@@ -93,10 +94,18 @@ export interface Counters extends KvNamespace<number> {
   ) => Operation<number>
 }
 
-const toOptions = ({ timeToLive, ...rest }: Conditions & Lifetime = {}): PutOptions => ({
-  ...rest,
-  expirationTtl: timeToLive === undefined ? undefined : Duration.toSeconds(Duration.fromInputUnsafe(timeToLive))
-})
+/** The latest expiration that the store accepts, in Unix seconds. It is in the year 5138. */
+const never = 1e11
+
+/** `forever` replaces an infinite lifetime. */
+const toOptions = ({ timeToLive, ...rest }: Conditions & Lifetime = {}, forever: PutOptions = {}): PutOptions => {
+  if (timeToLive === undefined) return rest
+  const expirationTtl = Duration.toSeconds(Duration.fromInputUnsafe(timeToLive))
+  return { ...rest, ...expirationTtl === Infinity ? forever : { expirationTtl } }
+}
+
+/** An update or a renewal can replace a lifetime but cannot remove it, so `never` stands for none. */
+const toRenewal = (options?: Conditions & Lifetime): PutOptions => toOptions(options, { expiration: never })
 
 const makeError = (binding: string, code: Code | "schema", problem: string): NamespaceError =>
   new NamespaceError({ code, retryable: code !== "schema" && isRetryable(code), message: `${binding}: ${problem}` })
@@ -130,7 +139,9 @@ export const make = <A>(
     attempt(async (kv) => {
       const { expiration, value, version } = await kv.getWithMetadata(prefix + key)
       if (value === null || version === null) return Option.none()
-      const expiresAt = expiration === undefined ? undefined : DateTime.makeUnsafe(expiration * 1000)
+      const expiresAt = expiration === undefined || expiration === never
+        ? undefined
+        : DateTime.makeUnsafe(expiration * 1000)
       return Option.some({ value: decode(value), version, expiresAt })
     })
 
@@ -142,7 +153,7 @@ export const make = <A>(
         const [result, next] = change(Option.map(Option.fromNullOr(text), decode))
         last = Option.some(result)
         return Option.getOrNull(Option.map(next, encode))
-      }, toOptions(options))
+      }, toRenewal(options))
       return Option.getOrThrow(last)
     })
 
@@ -157,7 +168,7 @@ export const make = <A>(
         return [value, Option.some(value)]
       }, options),
     touch: (key, timeToLive, options) =>
-      Effect.map(attempt((kv) => kv.touch(prefix + key, toOptions({ ...options, timeToLive }))), Option.fromNullOr),
+      Effect.map(attempt((kv) => kv.touch(prefix + key, toRenewal({ ...options, timeToLive }))), Option.fromNullOr),
     remove: (key, options) => attempt((kv) => kv.delete(prefix + key, options)),
     keys: (start = "") =>
       Stream.paginate("", (after) =>
