@@ -149,10 +149,12 @@ export const layer = (
 
     const original = { ...clock }
     const context = yield* Effect.context()
+    const tracer = yield* Tracer.Tracer
     const setup = {
       now: clock.currentTimeMillisUnsafe(),
       onMove: (time: number) => Effect.runPromiseWith(context)(original.setTime(time)),
-      services: Context.make(Tracer.Tracer, yield* Tracer.Tracer)
+      // As on a node, a call has no tracer by default, so that a client can have its own.
+      services: tracer === Tracer.nativeTracer ? Context.empty() : Context.make(Tracer.Tracer, tracer)
     }
     const node = yield* Effect.acquireRelease(
       Effect.tryPromise({ try: async () => new MemoryNode(source, options, setup).start(), catch: toStartError }),

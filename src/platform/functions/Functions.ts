@@ -17,7 +17,7 @@ import * as HttpClientError from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
 import type * as HttpRouter from "effect/http/HttpRouter"
-import * as HttpServer from "effect/http/HttpServer"
+import type * as HttpServer from "effect/http/HttpServer"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Rpc from "effect/rpc/Rpc"
@@ -31,6 +31,7 @@ import * as Tracer from "effect/Tracer"
 import { DefaultServer } from "./DefaultServer.ts"
 import { type App, make, mark, type Root, type Served } from "./effect/App.ts"
 import { Call } from "./effect/Call.ts"
+import * as Files from "./effect/Files.ts"
 import { Host, Platform } from "./effect/Platform.ts"
 import * as RpcRoute from "./effect/RpcRoute.ts"
 import * as Triggering from "./effect/Triggers.ts"
@@ -41,18 +42,19 @@ export { Call } from "./effect/Call.ts"
 export { Host, Platform } from "./effect/Platform.ts"
 export type { Requirements, Triggers } from "./effect/Triggers.ts"
 
-/** Services that are always available to handlers: `HttpServer.layerServices`, the router and `Call`. */
-export type Provided =
-  | Layer.Success<typeof HttpServer.layerServices>
-  | HttpRouter.HttpRouter
-  | HttpRouter.Request<"Requires", Call>
+/** `FileSystem`, `Path`, `HttpPlatform` and `Etag.Generator`. By default, they use the real file system. */
+export type FileServices = Layer.Success<typeof HttpServer.layerServices>
 
-/** The services that `run` provides. Routes can also use `A`, the layer's own output. */
+/** Services that are always available to handlers: `FileServices`, the router and `Call`. */
+export type Provided = FileServices | HttpRouter.HttpRouter | HttpRouter.Request<"Requires", Call>
+
+/** The services that `run` provides, unless the layer has its own. Routes can also use `A`, the layer's output. */
 export type Services<A = never> =
   | Platform
+  | FileServices
   | Triggering.Triggers
   | HttpRouter.HttpRouter
-  | HttpRouter.Request<"Requires" | "GlobalRequires", A | Call | Platform>
+  | HttpRouter.Request<"Requires" | "GlobalRequires", A | Call | FileServices | Platform>
   | HttpRouter.Request<"Error" | "GlobalError", unknown>
 
 /** Creates a function's default export from a layer of routes, jobs and schedules.
@@ -70,9 +72,9 @@ export const run = <A, E>(layer: Layer.Layer<A, E, Services<NoInfer<A>>>): App =
 export const layerApi = <Id extends string, Groups extends HttpApiGroup.Constraint, E, R>(
   api: HttpApi.HttpApi<Id, Groups>,
   handlers: Layer.Layer<HttpApiGroup.ToService<Id, Groups>, E, R>
-): Layer.Layer<never, E, HttpRouter.HttpRouter | Exclude<R, Layer.Success<typeof HttpServer.layerServices>>> =>
+): Layer.Layer<never, E, HttpRouter.HttpRouter | Exclude<R, FileServices>> =>
   // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- `Exclude` does not resolve for generic groups
-  HttpApiBuilder.layer(api).pipe(Layer.provide(handlers), Layer.provide(HttpServer.layerServices)) as Layer.Layer<
+  HttpApiBuilder.layer(api).pipe(Layer.provide(handlers), Layer.provide(Files.layerMissing)) as Layer.Layer<
     never,
     E
   >
@@ -129,16 +131,23 @@ export const serve: {
   ): Promise<Served>
   <Rpcs extends Rpc.Any, E>(
     group: RpcGroup.RpcGroup<Rpcs>,
-    handlers: Layer.Layer<Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>, E, Call | Platform>
+    handlers: Layer.Layer<
+      Rpc.ToHandler<Rpcs> | Rpc.Middleware<Rpcs> | Rpc.ServicesServer<Rpcs>,
+      E,
+      Call | FileServices | Platform
+    >
   ): Promise<Served>
 } = <E>(contract: Contract, handlers: Layer.Layer<never, E, unknown>): Promise<Served> => {
   // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion, effecttsgo/any-unknown-in-error-context -- overloaded
   const own = handlers as Layer.Layer<HttpApiGroup.Service<string, string> | Rpc.Handler<string>, E>
-  const routes = isGroup(contract) ? layerRpc(contract, own) : layerApi(contract, own)
-  // The server needs the handlers' tracer for its span. Their other services stay private.
-  const tracer = Layer.flatMap(own, (context) => Layer.succeedContext(Context.pick(Tracer.Tracer)(context)))
+  const root = Layer.flatMap(own, (context) => {
+    const built = Layer.succeedContext(context)
+    const routes = isGroup(contract) ? layerRpc(contract, built) : layerApi(contract, built)
+    // The server needs the handlers' tracer for its span. Their other services stay private.
+    return Layer.merge(routes, Layer.succeedContext(Context.pick(Tracer.Tracer)(context)))
+  })
 
-  const app = make(Layer.provide(Layer.merge(routes, tracer), HttpServer.layerServices), { unlessHandled: true })
+  const app = make(root, { unlessHandled: true })
   // oxlint-disable-next-line effecttsgo/new-promise -- unlike Promise.resolve, this starts the app at once
   return mark(new Promise<Served>((resolve, reject) => void app.then(resolve, reject)), app)
 }
@@ -193,9 +202,10 @@ const groupClient = /* @__PURE__ */ Effect.fnUntraced(function*<Rpcs extends Rpc
 const httpClient = /* @__PURE__ */ Effect.fnUntraced(
   function*(name: string, { server, transformClient }: ClientOptions) {
     const given = yield* Effect.serviceOption(HttpClient.HttpClient)
+    // A memoized layer could be another client's, with that client's `fetch` and credentials.
     const plain = Option.isSome(given)
       ? given.value
-      : yield* Effect.provide(HttpClient.HttpClient, FetchHttpClient.layer)
+      : yield* Effect.provide(HttpClient.HttpClient, FetchHttpClient.layer, { local: true })
     const address = server ?? (yield* Effect.catch(Config.NonEmptyString("SHOAL_SERVER"), () => DefaultServer))
     const client = plain.pipe(
       HttpClient.mapRequest(HttpClientRequest.prependUrl(`${address.replace(/\/$/, "")}/function/${name}`)),

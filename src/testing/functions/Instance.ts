@@ -8,6 +8,7 @@ import * as Scheduler from "effect/Scheduler"
 import { AsyncResource } from "node:async_hooks"
 import { devNull } from "node:os"
 import * as App from "../../platform/functions/effect/App.ts"
+import * as Files from "../../platform/functions/effect/Files.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
@@ -162,7 +163,8 @@ export class Instance implements Globals.Ambient {
     )
     Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
 
-    const { module: loaded, path = devNull } = await load().finally(this.timeline.hold("transfers"))
+    // Virtual time would move on if a call had to import the file system.
+    const { module: loaded, path = devNull } = await Files.preload().then(load).finally(this.timeline.hold("transfers"))
     // `Functions.serve` may have built its layer already, outside this instance.
     const app: unknown = Object.getOwnPropertyDescriptor(Object(Object(loaded).default), App.source)?.value
     const module: unknown = app === undefined ? loaded : { ...Object(loaded), default: app }

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Defaults from "../../conformance/Defaults.ts"
 import * as Platform from "../../conformance/Platform.ts"
 import * as Site from "./Site.ts"
 
@@ -84,5 +85,20 @@ describe.each([["alone", []], ["in a group", ["--group=g"]]])("functions on a no
     stopping.kill("SIGTERM")
     await expect.poll(() => stopping.exit).toBe(0)
     expect(stopping.stderr).toContain("a finalizer is still running")
+  })
+})
+
+describe.each(["required", "off"])("the default services on a node with isolation %s", (isolation) => {
+  let site: Site.Site
+  beforeAll(async () => void (site = await Site.start(1, { args: [`--isolation=${isolation}`] })))
+  afterAll(() => site?.cluster.stop())
+
+  describe.each([["alone", []], ["in a group", ["--group=g"]]])("%s", (_, flags) => {
+    beforeAll(async () => void await site.run("deploy", ...Defaults.functions, ...flags))
+    Defaults.suite((path, init) => fetch(`${site.cluster.node("n1").http}/function/${path}`, init))
+
+    it("keeps a function that uses files in its group", () => {
+      expect(site.cluster.node("n1").stderr).not.toMatch(/files.*out of its group|out of its group.*files/)
+    })
   })
 })

@@ -11,12 +11,9 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import * as Tracer from "effect/Tracer"
-import { DefaultServer } from "../DefaultServer.ts"
-import * as Enqueue from "../Enqueue.ts"
-import * as Binding from "../kv/Binding.ts"
 import * as RouterLink from "../protocol/RouterLink.ts"
 import { Call } from "./Call.ts"
-import { Platform } from "./Platform.ts"
+import * as Defaults from "./Defaults.ts"
 import * as Reporting from "./Reporting.ts"
 import * as Triggers from "./Triggers.ts"
 
@@ -28,22 +25,10 @@ export interface Served {
 /** The default export of a function module. Awaiting it builds its layer, and importing it does not. */
 export interface App extends PromiseLike<Served> {}
 
-export type Root<E> = Layer.Layer<never, E, HttpRouter.HttpRouter | Platform | Triggers.Triggers>
+export type Root<E> = Layer.Layer<never, E, Defaults.Services | HttpRouter.HttpRouter | Triggers.Triggers>
 
 /** The property that leads from a running function to its `App`, so that each test can start it again. */
 export const source: unique symbol = Symbol.for("shoal.app")
-
-const defaultsOf = (instance: RouterLink.Instance | undefined) => {
-  const server = Enqueue.own.server() ?? DefaultServer.defaultValue()
-  const enqueue = Enqueue.make({ ...Enqueue.own, server: () => server })
-  // `Kv.open` imports Node.js modules, which would keep `Functions.client` out of browsers.
-  const kv = (name: string) => Binding.findOwn(name) ?? Binding.unbound(name)
-  const defaults = Reporting.services.pipe(
-    Context.merge(Context.isContext(instance?.services) ? instance.services : Context.empty()),
-    Context.add(Platform, { name: instance?.name, server, enqueue, kv })
-  )
-  return defaults.pipe(Context.add(Reporting.Defaults, defaults), Context.add(Triggers.Triggers, new Map()))
-}
 
 const servicesOf = (request: Request, call: Call["Service"] | undefined): Context.Context<never> => {
   const traceparent = request.headers.get("traceparent")
@@ -56,12 +41,21 @@ const servicesOf = (request: Request, call: Call["Service"] | undefined): Contex
   return call === undefined ? traced : Context.add(traced, Call, call)
 }
 
+/** A web request has no socket, so its address comes from the call. */
+const withAddress = <R>(context: Context.Context<HttpServerRequest | R>): Context.Context<HttpServerRequest | R> => {
+  const client = Context.getOrUndefined(context, Call)?.client
+  if (client === undefined) return context
+  const request = Context.get(context, HttpServerRequest).modify({ remoteAddress: Option.some(client) })
+  return Context.add(context, HttpServerRequest, request)
+}
+
 const start = async <E>(
   root: Root<E>,
   instance: RouterLink.Instance | undefined,
   options?: RouterLink.StopOptions
 ): Promise<Served> => {
-  const defaults = defaultsOf(instance)
+  Reporting.continueTraces()
+  const defaults = Context.add(Defaults.make(instance), Triggers.Triggers, new Map())
   const run = Effect.runPromiseWith(defaults)
   const scope = Scope.makeUnsafe()
   const built = await run(Effect.onError(
@@ -75,7 +69,9 @@ const start = async <E>(
   /* oxlint-disable effecttsgo/any-unknown-in-error-context -- the router's own; it becomes a response */
   const routes = Context.get(context, HttpRouter.HttpRouter).asHttpEffect()
   const handle = HttpEffect.toWebHandlerWith<HttpRouter.HttpRouter, HttpServerRequest | Scope.Scope>(context)(
-    Effect.flatMap(HttpServerRequest, (request) => Triggers.route(triggers, request) ?? routes)
+    Effect.flatMap(HttpServerRequest, (request) => Triggers.route(triggers, request) ?? routes).pipe(
+      Effect.updateContext(withAddress<Scope.Scope>)
+    )
   )
   /* oxlint-enable effecttsgo/any-unknown-in-error-context */
   return { fetch: (request, _, call) => handle(request, servicesOf(request, call)) }

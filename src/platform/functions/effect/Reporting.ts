@@ -4,7 +4,6 @@ import * as Console from "effect/Console"
 import * as Context from "effect/Context"
 import * as ErrorReporter from "effect/ErrorReporter"
 import * as Fiber from "effect/Fiber"
-import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Logger from "effect/Logger"
 import type * as LogLevel from "effect/LogLevel"
@@ -19,11 +18,6 @@ export interface CallState {
 
 export const CurrentCall = Context.Reference<CallState | undefined>("shoal/functions/CurrentCall", {
   defaultValue: () => undefined
-})
-
-/** The services that the function's layer was built with. */
-export const Defaults = Context.Reference<Context.Context<never>>("shoal/functions/Defaults", {
-  defaultValue: Context.empty
 })
 
 type AnyFiber = Fiber.Fiber<unknown, unknown>
@@ -77,29 +71,30 @@ const reporter: ErrorReporter.ErrorReporter = {
   }
 }
 
-/** Returns the header that makes outgoing work a child of the fiber's span. The spans of the default tracer are never
- * exported, so the gateway's span stands in for them. Otherwise, the trace would have a gap. */
+/** Returns the header that makes outgoing work a child of the fiber's span. */
 export const traceparentOf = (fiber: AnyFiber): string | undefined => {
-  const own = Context.getOrUndefined(fiber.context, Tracer.ParentSpan)
-  const parent = fiber.getRef(CurrentCall)?.parent
-  const span = fiber.getRef(Tracer.Tracer) === Tracer.nativeTracer && own?.traceId === parent?.traceId ? parent : own
+  const span = Context.getOrUndefined(fiber.context, Tracer.ParentSpan)
   return span && `00-${span.traceId.padStart(32, "0")}-${span.spanId}-${span.sampled ? "01" : "00"}`
 }
 
-const tracedFetch: typeof fetch = (url, init) => {
-  const fiber = Fiber.getCurrent()
-  const headers: object = init?.headers ?? {}
-  const own = fiber && Context.getOrUndefined(fiber.context, Tracer.ParentSpan)
-  const isGenerated = own !== undefined && String(Reflect.get(headers, "traceparent")).includes(own.spanId)
-  const traceparent = fiber && isGenerated ? traceparentOf(fiber) : undefined
-  return fetch(url, traceparent === undefined ? init : { ...init, headers: { ...headers, traceparent } })
+const spanInCall: Tracer.Tracer["span"] = (options) => {
+  const span = new Tracer.NativeSpan(options)
+  const parent = Fiber.getCurrent()?.getRef(CurrentCall)?.parent
+  const isInTrace = parent !== undefined && span.traceId === parent.traceId
+  return isInTrace ? Object.defineProperty(span, "spanId", { value: parent.spanId }) : span
 }
+
+/** Gives the default tracer's spans the ID of the gateway's span. They are never exported, so a request that named one
+ * as its parent would leave a gap in the trace. Spans outside a call's trace are not affected.
+ *
+ * This changes Effect's fallback itself, because a tracer or a `Fetch` in the call's context would override the one
+ * that a client was built with. */
+export const continueTraces = (): void => void Reflect.set(Tracer.nativeTracer, "span", spanInCall)
 
 /** The defaults of a function's layer, which it may replace. */
 export const services: Context.Context<never> = Context.empty().pipe(
   Context.add(Logger.CurrentLoggers, new Set([logger, Logger.tracerLogger])),
-  Context.add(ErrorReporter.CurrentErrorReporters, new Set([reporter])),
-  Context.add(FetchHttpClient.Fetch, tracedFetch)
+  Context.add(ErrorReporter.CurrentErrorReporters, new Set([reporter]))
 )
 
 /** Adds the platform's reporter to those in a context. */
@@ -108,12 +103,4 @@ export const withReporter = <R>(context: Context.Context<R>): Context.Context<R>
   return reporters.has(reporter)
     ? context
     : Context.add(context, ErrorReporter.CurrentErrorReporters, new Set([...reporters, reporter]))
-}
-
-/** Removes the defaults from a context, so that merging it cannot undo a replacement in another. */
-export const withoutDefaults = <R>(context: Context.Context<R>): Context.Context<R> => {
-  const defaults = Context.get(context, Defaults).mapUnsafe
-  return Context.makeUnsafe(
-    new Map([...context.mapUnsafe].filter(([key, value]) => !defaults.has(key) || defaults.get(key) !== value))
-  )
 }

@@ -11,6 +11,7 @@ import * as Tracer from "effect/Tracer"
 import * as JobHeaders from "../protocol/JobHeaders.ts"
 import * as ScheduledCall from "../protocol/ScheduledCall.ts"
 import type { Call } from "./Call.ts"
+import * as Defaults from "./Defaults.ts"
 import * as Reporting from "./Reporting.ts"
 
 type Response = HttpServerResponse.HttpServerResponse
@@ -58,7 +59,7 @@ export const layer = <E, R>(
     if (triggers.has(key)) return yield* Effect.die(new Error(`${key} has two handlers: remove one`))
 
     const built = Context.omit(Scope.Scope, Tracer.ParentSpan)(yield* Effect.context<Exclude<R, Call | Scope.Scope>>())
-    const services = Context.makeUnsafe<R>(Reporting.withoutDefaults(built).mapUnsafe)
+    const services = Context.makeUnsafe<R>(Defaults.omit(built).mapUnsafe)
     return void triggers.set(key, (request) =>
       // A finalizer may commit the work, so it must succeed before the job does.
       Effect.scoped(Effect.suspend(() => handle(request))).pipe(
