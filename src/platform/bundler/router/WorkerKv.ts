@@ -1,11 +1,9 @@
-/** Converts the arguments of a Worker's KV calls as workerd does. Shoal's own bindings reject them instead. */
-import { warningPrefix } from "../../functions/Lifecycle.ts"
+/** Converts the arguments of a Worker's KV calls as workerd does. Shoal's own bindings reject them instead. Any other
+ * argument is passed on, so that the binding can report it. */
 import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as Adapter from "./Adapter.ts"
 
 type Values = ReadonlyArray<unknown>
-
-let hasWarned = false
 
 const withKeys = ([key, ...rest]: Values): Values => [Array.isArray(key) ? key.map(String) : String(key), ...rest]
 
@@ -13,19 +11,21 @@ const conversions: Readonly<Record<string, (values: Values) => Values>> = {
   get: withKeys,
   getWithMetadata: withKeys,
   delete: ([key, ...rest]) => [String(key), ...rest],
-  put: ([key, value, options]) => {
-    // workerd throws here, but handlers have always stored the key.
-    if (options !== undefined && typeof options !== "object" && !hasWarned) {
-      hasWarned = true
-      console.warn(`${warningPrefix}a KV put() ignores options that are not an object. Pass { expirationTtl }`)
-    }
-    return [String(key), value === null || typeof value === "bigint" ? String(value) : value, options]
-  },
-  list: ([options]) => {
+  put: ([key, value, ...rest]) => [
+    String(key),
+    value === null || typeof value === "bigint" ? String(value) : value,
+    ...rest
+  ],
+  list: ([options, ...rest]) => {
+    if (Object.prototype.toString.call(options) !== "[object Object]") return [options, ...rest]
+
     const [cursor, limit, prefix] = ["cursor", "limit", "prefix"].map((name): unknown =>
       Adapter.fieldOf(options, name) ?? ""
     )
-    return [{ cursor, prefix: String(prefix), limit: Math.max(0, Math.trunc(Number(limit)) || 0) }]
+    return [
+      { ...Object(options), cursor, prefix: String(prefix), limit: Math.max(0, Math.trunc(Number(limit)) || 0) },
+      ...rest
+    ]
   }
 }
 

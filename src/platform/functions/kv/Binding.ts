@@ -1,6 +1,7 @@
 /** Implements the Workers KV interface with key-value operations. */
 import * as KvLink from "../protocol/KvLink.ts"
 import * as RouterLink from "../protocol/RouterLink.ts"
+import * as Arguments from "./Arguments.ts"
 import type { Run } from "./Client.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
@@ -22,6 +23,24 @@ interface Content extends Pick<KvLink.Put, "expiresAt" | "keepsLifetime" | "meta
 type Updates = Updater<Content | undefined>
 
 const maxBulkKeys = 100
+
+/** Leads from a caller's object to the methods that it shares. A bundle and its node each have a copy of this module. */
+const original = Symbol.for("shoal.kv.original")
+
+/** Every caller gets its own object, and can change it without affecting another's. */
+const copy = (binding: Namespace.Binding): Namespace.Binding => {
+  const methods: Namespace.Binding = Reflect.get(binding, original) ?? binding
+  return Object.defineProperty({ ...methods }, original, { value: methods })
+}
+
+/** Returns one object for all the copies of a binding, unless the caller has replaced any of the methods in `used`. */
+export const identify = (
+  kv: Namespace.Namespace,
+  used: ReadonlyArray<keyof Namespace.Namespace>
+): Namespace.Namespace => {
+  const methods: Namespace.Namespace = Reflect.get(kv, original) ?? kv
+  return used.every((name) => kv[name] === methods[name]) ? methods : kv
+}
 
 /** Unlike `TextDecoder`, this keeps a byte order mark. */
 const toText = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
@@ -208,7 +227,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     return result._tag === "Found" ? present(result, decoders[type]) : reject(result)
   }
 
-  const methods: Record<keyof Namespace.Binding, unknown> = {
+  const methods: Arguments.Methods = {
     get: (key: unknown, format: Format): Promise<unknown> => read(key, format, toValue),
     getWithMetadata: async (key: unknown, format: Format): Promise<unknown> => {
       const found = await read(key, format, toEntry) ?? { value: null, metadata: null, version: null }
@@ -232,25 +251,25 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
       return result._tag === "Page" ? Operations.toPage(result) : reject(result)
     }
   }
-  return methods as Namespace.Binding
+  return copy(Arguments.check(methods))
 }
 
 const maxShared = 256
 
-/** Returns the same binding for each use of a name, so that its updates wait for each other. */
+/** Returns a copy of the same binding for each use of a name, so that their updates wait for each other. */
 export const share = (create: (name: string) => Namespace.Binding): (name: string) => Namespace.Binding => {
   const known = new Map<string, Namespace.Binding>()
   return (name) => {
     const binding = known.get(name) ?? create(name)
     if (known.size < maxShared) known.set(name, binding)
-    return binding
+    return copy(binding)
   }
 }
 
-/** Finds one of the running function's bindings in its `env`. */
+/** Copies one of the running function's bindings from its `env`. */
 export const findOwn = (name: string): Namespace.Binding | undefined => {
   const bindings = Reflect.get(process, RouterLink.bindings)?.() ?? {}
-  return Object.hasOwn(bindings, name) ? bindings[name] : undefined
+  return Object.hasOwn(bindings, name) ? copy(bindings[name]) : undefined
 }
 
 export const unbound = (name: string): Namespace.Binding => {

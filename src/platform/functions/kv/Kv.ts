@@ -39,7 +39,7 @@ const openOutside = (name: string): Binding => {
 
 /** Returns one of the bindings that `"kv"` declares in `function.json`. It connects on first use, and needs no closing.
  * If the function has no such binding, every operation rejects with the code `unbound`. Opening never throws, so a
- * framework can import the module during its build.
+ * framework can import the module during its build. Each call returns a new object, which the caller may extend.
  *
  * @example
  * const visits = await Kv.open("STATS").increment("visits") */

@@ -5,6 +5,7 @@ import * as Option from "effect/Option"
 import * as KeyValueStore from "effect/persistence/KeyValueStore"
 import { Platform } from "../effect/Platform.ts"
 import { tokenVariable } from "../protocol/KvNames.ts"
+import * as Binding from "./Binding.ts"
 import * as Kv from "./Kv.ts"
 import { Updater } from "./Updater.ts"
 
@@ -19,7 +20,8 @@ const attempt = <A>(method: string, run: (signal: AbortSignal) => Promise<A>): A
 const updaters = new WeakMap<Kv.Namespace, Updater<Buffer | null>>()
 
 /** Stores on one binding share an updater, because a program may build its layer for each call. */
-const updaterOf = (kv: Kv.Namespace): Updater<Buffer | null> => {
+const updaterOf = (binding: Kv.Namespace): Updater<Buffer | null> => {
+  const kv = Binding.identify(binding, ["getWithMetadata", "put"])
   const updater = updaters.get(kv) ?? new Updater<Buffer | null>({
     now: () => Date.now(),
     read: async (key) => {

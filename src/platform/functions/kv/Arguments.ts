@@ -1,0 +1,110 @@
+/** Reports the arguments that a binding's methods do not understand.
+ *
+ * Invariants: M5 (a binding's warnings are bounded). A warning names methods and options, but no key or value. */
+import { warningPrefix } from "../Lifecycle.ts"
+import { KvError } from "./KvError.ts"
+import type * as Namespace from "./Namespace.ts"
+
+type Name = keyof Namespace.Binding
+type Values = ReadonlyArray<unknown>
+export type Methods = Readonly<Record<Name, (...values: never) => Promise<unknown>>>
+
+/** Whether a method takes notice of an option's value. It may still reject the value. */
+type Understands = (value: unknown) => boolean
+type Options<A> = Readonly<Record<keyof A, Understands>>
+
+interface Signature {
+  /** The index of the options, which are the last parameter. */
+  readonly at: number
+  readonly options: Readonly<Record<string, Understands>>
+  /** What a value other than an object means there. By default, it is ignored. */
+  readonly shorthand?: "format" | "invalid"
+}
+
+const maxWarnings = 64
+
+const always: Understands = () => true
+
+const lifetime: Options<Namespace.Lifetime> = { expirationTtl: always, expiration: always }
+const conditions: Options<Namespace.DeleteOptions> = { ifVersion: always, idempotencyKey: always }
+const update: Options<Namespace.UpdateOptions> = { ...lifetime, keepTtl: (value) => typeof value === "boolean" }
+const put: Options<Namespace.PutOptions> = { ...update, ...conditions, metadata: always }
+const touch: Options<Namespace.TouchOptions> = { ...lifetime, ...conditions }
+const increment: Options<Namespace.IncrementOptions> = { ...lifetime, idempotencyKey: always }
+const list: Options<Namespace.ListOptions> = { prefix: always, limit: always, cursor: always }
+const read: Options<Namespace.Format<never>> = { type: always, cacheTtl: always }
+
+const signatures: Readonly<Record<Name, Signature>> = {
+  get: { at: 1, options: read, shorthand: "format" },
+  getWithMetadata: { at: 1, options: read, shorthand: "format" },
+  // Other stores take a lifetime here, as in `set(key, text, "EX", 60)`. Ignoring it would keep the key forever.
+  set: { at: 2, options: put, shorthand: "invalid" },
+  put: { at: 2, options: put },
+  touch: { at: 1, options: touch },
+  update: { at: 2, options: update },
+  delete: { at: 1, options: conditions },
+  increment: { at: 2, options: increment },
+  list: { at: 0, options: list }
+}
+
+/** An object that was passed by mistake may have data for names. */
+const describeOption = (name: string): string =>
+  /^[a-z_]{1,32}$/i.test(name) ? `the option "${name}"` : "an unknown option"
+
+const findIgnored = ({ at, options: known, shorthand }: Signature, values: Values): ReadonlyArray<string> => {
+  const ignored: Array<string> = []
+  const hasMore = values.length > at + 1 && values.slice(at + 1).some((value) => value !== undefined)
+  if (hasMore) ignored.push("arguments after its options")
+
+  const options = values[at]
+  if (options === undefined || options === null) return ignored
+  if (Object.prototype.toString.call(options) !== "[object Object]") {
+    return shorthand === "format" && typeof options === "string"
+      ? ignored
+      : [...ignored, "options that are not an object"]
+  }
+
+  for (const name of Object.keys(options)) {
+    const value: unknown = Reflect.get(options, name)
+    if (value === undefined) continue
+    if (!Object.hasOwn(known, name)) ignored.push(describeOption(name))
+    else if (known[name]?.(value) !== true) ignored.push(`this value of "${name}"`)
+  }
+  return ignored
+}
+
+/** A falsy value, as from `ttl && { expirationTtl: ttl }`, asks for nothing. */
+const isInvalid = ({ at, shorthand }: Signature, { [at]: options }: Values): boolean =>
+  shorthand === "invalid" && Boolean(options) && (typeof options !== "object" || Array.isArray(options))
+
+/** Wraps one binding's methods, so that they warn once about each argument that they ignore. */
+export const check = (methods: Methods): Namespace.Binding => {
+  const warned = new Set<string>()
+  const warn = (text: string): void => {
+    if (warned.has(text) || warned.size >= maxWarnings) return
+    warned.add(text)
+    console.warn(warningPrefix + text)
+  }
+
+  const wrap = (name: Name, method: Methods[Name], signature: Signature) => (...values: Values): Promise<unknown> => {
+    const ignored = findIgnored(signature, values)
+    if (ignored.length === 0) return Reflect.apply(method, undefined, values)
+
+    const usage = `Its options are { ${Object.keys(signature.options).join(", ")} }`
+    if (isInvalid(signature, values)) {
+      return Promise.reject(new KvError("invalid", `the options of ${name}() must be an object. ${usage}`))
+    }
+
+    // A call that fails has ignored nothing, and its error says more.
+    const pending: Promise<unknown> = Reflect.apply(method, undefined, values)
+    return pending.then((result) => {
+      for (const subject of ignored) warn(`a KV ${name}() ignores ${subject}. ${usage}`)
+      return result
+    })
+  }
+
+  const names = Object.keys(signatures) as ReadonlyArray<Name>
+  const checked: Partial<Record<Name, unknown>> = {}
+  for (const name of names) checked[name] = wrap(name, methods[name], signatures[name])
+  return checked as Namespace.Binding
+}

@@ -1,0 +1,157 @@
+import { beforeEach, describe, expect, it, onTestFinished, vi } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as WorkerKv from "../../../../src/platform/bundler/router/WorkerKv.ts"
+import * as Binding from "../../../../src/platform/functions/kv/Binding.ts"
+import type { Run } from "../../../../src/platform/functions/kv/Client.ts"
+import type * as Kv from "../../../../src/platform/functions/kv/Kv.ts"
+import * as KvStore from "../../../../src/platform/functions/kv/KvStore.ts"
+import * as RouterLink from "../../../../src/platform/functions/protocol/RouterLink.ts"
+
+let writes: Array<string>
+let warnings: Array<string>
+beforeEach(() => {
+  writes = []
+  warnings = []
+  const spy = vi.spyOn(console, "warn").mockImplementation((text) => void warnings.push(text))
+  return () => spy.mockRestore()
+})
+
+const run: Run = async (head) => {
+  if (head._tag === "Get") return { _tag: "Found", value: new Uint8Array(), version: "1" }
+  if (head._tag === "List") return { _tag: "Page", keys: [] }
+  writes.push(head.key)
+  return { _tag: "Written", version: "2", count: 1 }
+}
+
+const make = () => Binding.make("DATA", run)
+
+const provideEnv = (): Kv.Binding => {
+  const DATA = make()
+  Reflect.set(process, RouterLink.bindings, () => ({ DATA }))
+  onTestFinished(() => void Reflect.deleteProperty(process, RouterLink.bindings))
+  return DATA
+}
+
+const call = (kv: Kv.Binding, method: keyof Kv.Binding, ...values: ReadonlyArray<unknown>): Promise<unknown> =>
+  Reflect.apply(kv[method], undefined, values)
+
+const sources: Readonly<Record<string, () => () => Kv.Binding>> = {
+  "a shared binding": () => Binding.share(make).bind(undefined, "DATA"),
+  "the binding in `env`": () => {
+    provideEnv()
+    return () => Binding.findOwn("DATA") ?? expect.unreachable()
+  }
+}
+
+describe.each(Object.entries(sources))("the copies of %s", (_, prepare) => {
+  const append = (text: string | null) => `${text}x`
+
+  it("can be changed separately, even after a store has adopted them", async () => {
+    const open = prepare()
+    const tables = ["user/", "cart/"].map((prefix) => {
+      const kv = open()
+      const put = kv.put.bind(kv)
+      const store = KvStore.make(kv)
+      Object.assign(kv, { put: (key: string, text: string) => put(prefix + key, text) })
+      return store
+    })
+
+    for (const store of [...tables, KvStore.make(open())]) await Effect.runPromise(store.modify("7", append))
+    expect(writes).toEqual(["user/7", "cart/7", "7"])
+  })
+
+  it("combine their updates", async () => {
+    const open = prepare()
+    await Promise.all(Array.from({ length: 20 }, () => open().update("a", append)))
+    await Promise.all(Array.from({ length: 20 }, () => Effect.runPromise(KvStore.make(open()).modify("b", append))))
+    expect(writes).toEqual(["a", "a", "b", "b"])
+  })
+})
+
+const lifetime = { expirationTtl: 60, expiration: 4e9 }
+const conditions = { ifVersion: "1", idempotencyKey: "secret" }
+const all = { ...lifetime, ...conditions, keepTtl: true, metadata: "secret" }
+
+/** The arguments before a method's options, and every option that it takes. */
+const calls: Readonly<Record<keyof Kv.Binding, readonly [ReadonlyArray<unknown>, object]>> = {
+  get: [["secret"], { type: "text", cacheTtl: 60 }],
+  getWithMetadata: [["secret"], { type: "text", cacheTtl: 60 }],
+  set: [["secret", "secret"], all],
+  put: [["secret", "secret"], all],
+  touch: [["secret"], { ...lifetime, ...conditions }],
+  update: [["secret", () => "secret"], { ...lifetime, keepTtl: false }],
+  delete: [["secret"], conditions],
+  increment: [["secret", 1], { ...lifetime, idempotencyKey: "secret" }],
+  list: [[], { prefix: "secret", limit: 5, cursor: null }]
+}
+
+const inWorker = (): Kv.Binding => {
+  const kv = provideEnv()
+  WorkerKv.install()
+  return kv
+}
+
+describe.each([["a binding", make], ["a Worker's binding", inWorker]])("%s", (_, open) => {
+  it.each(Object.keys(calls) as Array<keyof Kv.Binding>)(
+    "warns once about each thing that %s ignores",
+    async (name) => {
+      const kv = open()
+      const [values, options] = calls[name]
+      await call(kv, name, ...values, { ...options, unset: undefined }, undefined)
+      expect(warnings).toEqual([])
+
+      for (let i = 0; i < 2; i++) {
+        await call(kv, name, ...values, { ...options, expirationTTL: "secret", "secret@example.com": 1 })
+        await call(kv, name, ...values, options, "secret")
+      }
+      expect(warnings).toEqual(
+        [`the option "expirationTTL"`, "an unknown option", "arguments after its options"].map((subject) =>
+          expect.stringContaining(`${name}() ignores ${subject}`)
+        )
+      )
+      expect(warnings.join()).not.toContain("secret")
+    }
+  )
+
+  it.each([60, "EX", ["EX", 60], new Date(), () => {}])("still works with the options %s", async (options) => {
+    const kv = open()
+    const names = ["put", "update", "delete", "increment", "list"] as const
+    for (const name of names) await call(kv, name, ...calls[name][0], options)
+    expect(warnings).toEqual(names.map((name) => expect.stringContaining(`${name}() ignores options that are not`)))
+  })
+})
+
+it.each([[60], ["EX", 60], [["EX", 60]], [true]])("stores nothing if the options of `set` are %j", async (...rest) => {
+  await expect(call(make(), "set", "code", "1234", ...rest)).rejects.toMatchObject({ code: "invalid" })
+  expect(writes).toEqual([])
+})
+
+it("accepts a falsy value for options, and a format for a read's", async () => {
+  const kv = make()
+  await call(kv, "get", "a", "text")
+  await call(kv, "set", "a", "", null)
+  expect(warnings).toEqual([])
+
+  await call(kv, "set", "b", "", false)
+  expect(writes).toEqual(["a", "b"])
+})
+
+it("warns about another method's option, and about a value that has no effect", async () => {
+  await call(make(), "delete", "a", { expirationTtl: 60 })
+  await call(make(), "put", "a", "", { keepTtl: "yes" })
+  expect(warnings).toEqual([
+    expect.stringContaining(`delete() ignores the option "expirationTtl"`),
+    expect.stringContaining(`put() ignores this value of "keepTtl"`)
+  ])
+})
+
+it("bounds its warnings, and has none for a call that fails", async () => {
+  await expect(call(Binding.unbound("DATA"), "put", "a", "", { ttl: 1 })).rejects.toMatchObject({ code: "unbound" })
+  expect(warnings).toEqual([])
+
+  const kv = make()
+  for (let i = 0; i < 500; i++) {
+    await call(kv, "put", "a", "", { [String(i).replace(/\d/g, (n) => "abcdefghij".charAt(+n))]: 1 })
+  }
+  expect(warnings).toHaveLength(64)
+})
