@@ -73,6 +73,39 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     await eventually(() => job(first)).toMatchObject(dead(1, /410, which is not retried$/))
   })
 
+  const receivedBy = async (id: string) => {
+    await eventually(() => job(id)).toMatchObject({ state: "succeeded" })
+    return json<{ headers: Record<string, string>; body: string }>("plain/recorded", { body: id })
+  }
+
+  it("enqueues a job with a request's headers, except those of its connection and its old body", async () => {
+    const stale = { "content-encoding": "gzip", "content-digest": "sha-256=:AAAA:", "x-shoal-schedule": "* * * * *" }
+    const transport = { "Connection": "X-Hop", "x-hop": "1", "Expect": "100-continue", "Transfer-Encoding": "chunked" }
+    const kept = { "x-event": "push", "origin": "https://shop.test", "sec-fetch-site": "cross-site" }
+
+    for (const added of [{}, { ...stale, ...transport, "host": "shop.test", "x-shoal-attempt": "7", ...kept }]) {
+      const sent = { "content-type": "application/x-www-form-urlencoded", "x-event": "push" }
+      const id = await json("plain/forward", { headers: sent, body: JSON.stringify({ added, body: { to: "é" } }) })
+      const { body, headers } = await receivedBy(id)
+
+      expect(body).toBe(`{"to":"é"}`)
+      expect(headers).toMatchObject({
+        "content-length": "11",
+        "content-type": "application/json",
+        "x-event": "push",
+        "x-shoal-attempt": "1",
+        "host": expect.not.stringContaining("shop.test")
+      })
+      expect(Object.keys({ ...stale, ...transport }).filter((name) => name.toLowerCase() in headers)).toEqual([])
+    }
+  })
+
+  it("gives a streamed job its length, and no header of its connection", async () => {
+    const { callId } = await json<{ callId: string }>("plain/post", { body: "tea" })
+    const { body, headers } = await receivedBy(callId)
+    expect([body, headers["content-length"], headers["te"]]).toEqual(["tea", "3", undefined])
+  })
+
   it("runs a schedule", () => eventually(() => json("shop/count/ran")).toBe(1))
 
   it("responds to RPCs with status 200, and logs only defects", async () => {
@@ -119,6 +152,17 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
 
   it("applies an update at once, however often its key is renewed", async () => {
     expect(await json("plain/renewals", { method: "POST" })).toEqual([[20, 2, 5e9], [20, 100_001, 5e9]])
+  })
+
+  it("keeps the wrappers of a binding apart", async () => {
+    expect(await json("plain/wrappers")).toEqual(["cart/7", "env/7", "user/7"])
+  })
+
+  it("rejects or reports the arguments that a binding does not understand", async () => {
+    const response = await fetch("plain/misuse/env")
+    expect(await response.json()).toEqual(["invalid", null, "kept"])
+    await logged(response).toMatchObject([line("warn", /put\(\) ignores the option "ttl"/)])
+    expect(await json("plain/misuse/opened")).toEqual(["invalid", null, "kept"])
   })
 
   it("lists keys in pages", async () => {

@@ -4,6 +4,7 @@
 export interface EnqueueOptions {
   /** The path and query to call, relative to the function. Default: `/`. */
   readonly path?: string | undefined
+  /** May be a request's headers. Those of its connection and its body's framing are dropped. */
   readonly headers?: Readonly<Record<string, string>> | undefined
   /** How long to wait before the first attempt, in milliseconds. */
   readonly delayMs?: number | undefined

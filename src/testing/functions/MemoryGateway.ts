@@ -137,7 +137,7 @@ export class MemoryGateway {
       ref,
       url,
       client,
-      headers: HeaderBlock.toPairs(headers),
+      headers: JobRules.headersOf(headers, body),
       body: Buffer.from(body).toString("base64")
     }
     this.queue.offer(version, id, request, JobRules.parseDelay(header("x-shoal-delay") ?? "0"))

@@ -3,18 +3,7 @@
  * Hop-by-hop headers (RFC 9110 7.6.1) are dropped in both directions, and functions cannot set `X-Shoal-*` or
  * `X-Call-Id`. The HTTP server checks for invalid characters. */
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-
-const hopByHop = new Set([
-  "connection",
-  "keep-alive",
-  "proxy-authenticate",
-  "proxy-authorization",
-  "proxy-connection",
-  "te",
-  "trailer",
-  "transfer-encoding",
-  "upgrade"
-])
+import { hopByHop, listedIn } from "../../../platform/functions/protocol/TransportHeaders.ts"
 
 const longestCallId = 128
 const callIdOf = /^[A-Za-z0-9._:+/=-]+$/
@@ -31,14 +20,6 @@ export const depth = (sent: string | undefined): number => {
     const value = text.trim()
     return /^\d{1,4}$/.test(value) ? Math.max(deepest, Number(value)) : deepest
   }, 0)
-}
-
-/** Headers listed in `Connection` are hop-by-hop too. */
-const listed = (connection: string | undefined): ReadonlySet<string> | undefined => {
-  if (connection === undefined || connection.length > 1024) return undefined
-  const lower = connection.toLowerCase()
-  if (lower === "keep-alive" || lower === "close") return undefined
-  return new Set(lower.split(",").map((name) => name.trim()))
 }
 
 const isOurs = (lower: string): boolean =>
@@ -90,7 +71,7 @@ const treatmentOf = (name: string): Treatment => {
  * `Host` header. */
 export const request = (received: Received, peer: Peer, host?: string): HeaderBlock.HeaderBlock => {
   const { connection } = received
-  const own = listed(typeof connection === "string" ? connection : undefined)
+  const own = listedIn(typeof connection === "string" ? connection : undefined)
   let block = ""
   let callers = peer.address
   for (const name in received) {
@@ -133,7 +114,7 @@ export interface Reply {
 export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Array<string>): Reply => {
   let length: number | undefined
   let trailer: string | undefined
-  const own = listed(pairs.find((pair) => pair[0] === "connection")?.[1])
+  const own = listedIn(pairs.find((pair) => pair[0] === "connection")?.[1])
   for (const pair of pairs) {
     const name = pair[0]
     const value = pair[1]

@@ -4,7 +4,7 @@
  * Invariants: F1, M5 (the number, total size and age of unanswered requests are bounded). */
 import * as Crypto from "node:crypto"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Target from "../../../platform/functions/protocol/Target.ts"
@@ -134,7 +134,7 @@ export class JobIntake {
       request: JobLink.encodeRequest({
         ref: target.ref,
         url: target.url,
-        headers: HeaderBlock.toPairs(headers),
+        headers: JobRules.headersOf(headers, body),
         body: Buffer.from(body.buffer, body.byteOffset, body.length).toString("base64"),
         origin: caller.origin,
         client: caller.client,

@@ -3,7 +3,9 @@ import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
 import * as DurationText from "../../../os/DurationText.ts"
+import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
+import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import { headerOf } from "../http/ResponseHeadCache.ts"
@@ -41,6 +43,12 @@ export const bodyLimitOf = ({ limits }: Version): number => Math.min(limits.body
 export const tooLarge = (limit: number): CallError.Detail => ({
   message: `the body of an async call is limited to ${limit} bytes; store the data elsewhere and send a reference`
 })
+
+/** Returns the headers to store. However its body was framed, a job has the length of the bytes that arrived. */
+export const headersOf = (received: HeaderBlock.HeaderBlock, body: Uint8Array): Array<HeaderBlock.Pair> => [
+  ...TransportHeaders.remove(HeaderBlock.toPairs(received)),
+  ["content-length", String(body.length)]
+]
 
 /** Returns the ID of the job that has an idempotency key. */
 export const idOf = ({ name }: Version, key: string): string =>

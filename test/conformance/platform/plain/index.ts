@@ -33,7 +33,29 @@ const renewals = async (key: string, size: number) => {
   return [versions.filter(Boolean).length, value?.length, expiration]
 }
 
-const fetchHandler: Handler.Fetch<{ DATA: Kv.Binding; SHOAL_SERVER: string }> = async (request, env, context) => {
+/** Changes `env.WRAPPED` for good, so no other route uses it. */
+const wrappers = async (own: Kv.Binding) => {
+  const table = (kv: Kv.Binding, prefix: string) => {
+    const put = kv.put.bind(kv)
+    return Object.assign(kv, { put: (key: string, text: string) => put(prefix + key, text) })
+  }
+  const tables = [table(own, "env/"), table(Kv.open("WRAPPED"), "user/"), table(Kv.open("WRAPPED"), "cart/")]
+  for (const each of tables) await each.put("7", "")
+  return (await own.list()).keys.map(({ name }) => name)
+}
+
+const misuse = async (kv: Kv.Binding) => {
+  const call = (method: keyof Kv.Binding, ...values: ReadonlyArray<unknown>): Promise<unknown> =>
+    Reflect.apply(kv[method], kv, values)
+  const code = await call("set", "code", "1234", "EX", 60).catch(({ code }) => code)
+  const stored = await kv.get("code")
+  for (let i = 0; i < 2; i++) await call("put", "misspelled", "kept", { ttl: 60 })
+  return [code, stored, await kv.get("misspelled", { cacheTtl: 60 })]
+}
+
+type Env = { DATA: Kv.Binding; WRAPPED: Kv.Binding; SHOAL_SERVER: string }
+
+const fetchHandler: Handler.Fetch<Env> = async (request, env, context) => {
   switch (new URL(request.url).pathname) {
     case "/lifetimes":
       return Response.json([await lifetimes(env.DATA, "small"), await lifetimes(opened, "x".repeat(100_000))])
@@ -53,6 +75,27 @@ const fetchHandler: Handler.Fetch<{ DATA: Kv.Binding; SHOAL_SERVER: string }> = 
       const enqueue = () => context.enqueue("plain", {}, { idempotencyKey: "k", path: "/gone", delayMs: 100 })
       return Response.json([await enqueue(), await enqueue()])
     }
+    case "/wrappers":
+      return Response.json(await wrappers(env.WRAPPED))
+    case "/misuse/env":
+      return Response.json(await misuse(env.DATA))
+    case "/misuse/opened":
+      return Response.json(await misuse(opened))
+    case "/forward": {
+      const { added, body } = await request.json() as { added: object; body: unknown }
+      const headers = { ...Object.fromEntries(request.headers), ...added }
+      return Response.json(await context.enqueue("plain", body, { headers, path: "/record" }))
+    }
+    case "/post": {
+      const init = { method: "POST", headers: { te: "trailers" }, body: request.body, duplex: "half" } as const
+      return fetch(`${env.SHOAL_SERVER}/async-function/plain/record`, init)
+    }
+    case "/record": {
+      const received = { headers: Object.fromEntries(request.headers), body: await request.text() }
+      return Response.json(await opened.set(context.callId, JSON.stringify(received)))
+    }
+    case "/recorded":
+      return Response.json(await opened.get(await request.text(), "json"))
     case "/gone":
       return new Response(null, { status: 410 })
     case "/loop":
