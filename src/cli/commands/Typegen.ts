@@ -11,6 +11,7 @@ import * as Environments from "../../platform/declaration/Environments.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Members from "../../platform/declaration/Members.ts"
 import * as Project from "../../platform/declaration/Project.ts"
+import * as DeployReport from "../deploy/DeployReport.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
 import { CommandError } from "../Failure.ts"
 import * as EnvTypes from "../init/EnvTypes.ts"
@@ -75,6 +76,7 @@ const generate = Effect.fnUntraced(function*({ declared: { base, environments },
 
 export const types = Effect.fn("Typegen.types")(function*({ check, json, path = "." }: Flags) {
   const session = yield* Session
+  for (const warning of Project.describeIgnored(path)) yield* DeployReport.warn(warning)
   const members = yield* Effect.mapError(Members.list(path), ({ message }) => new CommandError({ message }))
   const outputs = yield* Effect.forEach(yield* attempt(path, () => members.filter(hasHandler)), generate)
   if (outputs.length === 0) {

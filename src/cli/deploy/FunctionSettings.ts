@@ -78,7 +78,8 @@ const readOwn = (file: string): SettingsFile.SettingsFile | undefined => {
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
   function*(path: string, environment?: string, known?: Project.Member) {
-    const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
+    const bare: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
+    const defaults = known ? bare : { ...bare, notices: [...Project.describeIgnored(path), ...bare.notices] }
     const member = known ?? (yield* Effect.mapError(Project.findMember(path), failed))
     const home = Project.settingsDirectoryOf(path)
     const directory = home ?? dirname(path)

@@ -4,20 +4,20 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as JsonText from "../../os/JsonText.ts"
+import type * as JsonText from "../../os/JsonText.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import * as TextFile from "../../os/TextFile.ts"
 import * as Entry from "../bundler/Entry.ts"
 import * as FileTree from "../bundler/FileTree.ts"
 import * as Packages from "../bundler/Packages.ts"
 import { FunctionName } from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as FunctionJson from "./FunctionJson.ts"
+import * as ProjectFile from "./ProjectFile.ts"
 import { ProjectJson } from "./ProjectJson.ts"
 import * as SettingsFile from "./SettingsFile.ts"
 import { DeclarationError } from "./SettingsFile.ts"
 
-export const fileName = "shoal.json"
+export const fileName = ProjectFile.name
 /** The environment that previews use. Every function of a project has it, even if no file declares it. */
 export const previewEnvironment = "preview"
 
@@ -50,24 +50,35 @@ interface Declaration extends Pick<Project, "directory" | "name"> {
   readonly defaults: SettingsFile.SettingsFile
 }
 
-/** Whether a directory declares a project. A node's `--config` file may have the same name, but lacks these fields. */
+/** Whether a directory declares a project, or seems meant to. */
 export const isAt = (directory: string): boolean => {
-  const file = Path.join(directory, fileName)
-  if (!FileTree.isFile(file)) return false
+  const { _tag } = ProjectFile.classify(directory)
+  return _tag === "Project" || _tag === "Doubtful"
+}
 
-  const bytes = Result.getOrElse(Result.try(() => Fs.readFileSync(file)), () => Buffer.alloc(0))
-  const text = TextFile.decode(bytes) ?? bytes.toString("latin1").replaceAll("\0", "")
-  const root = JsonText.parse(text, { lenient: true })
-  return "cause" in root
-    ? /\b(?:functions|defaults)\W?\s*:/.test(text)
-    : [...root.fields?.keys() ?? []].some((name) => /^(?:functions?|defaults)$/i.test(name))
+/** Lists `path` and the directories above it, which are relative if it is. */
+const upward = (path: string): ReadonlyArray<string> => {
+  const parent = Path.join(path, "..")
+  return Path.resolve(parent) === Path.resolve(path) ? [path] : [path, ...upward(parent)]
 }
 
 /** Returns the nearest directory at or above `path` that declares a project. */
-export const locate = (path: string): string | undefined => {
-  const parent = Path.join(path, "..")
-  return isAt(path) ? path : Path.resolve(parent) === Path.resolve(path) ? undefined : locate(parent)
+export const locate = (path: string): string | undefined => upward(path).find(isAt)
+
+/** Searches for the project of a function that was given by its path. Only a file that is clearly a project's counts. */
+const search = (path: string): { readonly directory?: string; readonly warnings: ReadonlyArray<string> } => {
+  const warnings: Array<string> = []
+  for (const directory of upward(path)) {
+    const kind = ProjectFile.classify(directory)
+    if (kind._tag === "Project") return { directory, warnings }
+    if (kind._tag === "None") continue
+    warnings.push(`${Path.join(directory, fileName)} declares no project and was ignored, because ${kind.problem}`)
+  }
+  return { warnings }
 }
+
+/** Warns about each `shoal.json` that `findMember` skips, in case it was meant to be a project's. */
+export const describeIgnored = (path: string): ReadonlyArray<string> => search(path).warnings
 
 const decodeDefaults = (source: SettingsFile.Source, root: JsonText.Value): SettingsFile.SettingsFile => {
   const value = root.fields?.get("defaults") ?? { ...root, fields: new Map() }
@@ -200,10 +211,13 @@ export const find = (path: string): Effect.Effect<Project | undefined, Declarati
 /** Loads the function at `path`, if a project lists it. The other functions' files are not read. */
 export const findMember = (path: string): Effect.Effect<Member | undefined, DeclarationError> =>
   attempt(() => {
-    const directory = locate(path)
+    const { directory } = search(path)
     if (directory === undefined) return undefined
 
-    const declaration = readDeclaration(directory)
+    const declaration = Result.getOrThrowWith(Result.try(() => readDeclaration(directory)), (cause) => {
+      const remedy = `Correct this project file, which may apply to ${path}, or rename it if it is not Shoal's`
+      return new DeclarationError({ message: `${SystemError.messageOf(cause)}\n${remedy}` })
+    })
     const wanted = [path, settingsDirectoryOf(path) ?? path].map((each) => Path.resolve(each))
     const isListed = [...match(declaration).values()].flat().some((each) => wanted.includes(Path.resolve(each)))
     return isListed ? readMember(declaration, path) : undefined

@@ -8,6 +8,7 @@ import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Members from "../../platform/declaration/Members.ts"
+import * as Project from "../../platform/declaration/Project.ts"
 import * as SettingsFile from "../../platform/declaration/SettingsFile.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
@@ -101,6 +102,10 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
 
   const path = String(source).startsWith("file:") ? fileURLToPath(source) : String(source)
   const members = Effect.runSync(Members.list(Path.resolve(path)))
+  const warnings = options.silent === true ? [] : Project.describeIgnored(path)
+  // oxlint-disable-next-line effecttsgo/global-console -- a test's output is its console
+  for (const warning of warnings) console.warn(warning)
+
   const handlers = new Map(Object.entries(options.handlers ?? {}))
   const unknown = handlers.keys().find((name) => !members.some((member) => member.name === name))
   if (unknown !== undefined) throw new Error(`"handlers" names ${unknown}, but ${path} has no such function`)
