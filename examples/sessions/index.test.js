@@ -22,7 +22,10 @@ await test("a slow request cannot undo a logout", async () => {
   const store = makeStore(functions.kv("SESSIONS"))
   await promisify(store.set)("id", { cookie: {} })
   await promisify(store.destroy)("id")
-  for (const save of [store.touch, store.set]) await promisify(save)("id", { cookie: {} })
+  for (const cookie of [{ expires: new Date(0) }, {}]) {
+    for (const save of [store.touch, store.set]) await promisify(save)("id", { cookie })
+    await functions.advance("1 minute")
+  }
   assert.equal(await promisify(store.get)("id"), null)
 })
 

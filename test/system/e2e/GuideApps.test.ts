@@ -170,7 +170,7 @@ it("passes the tests of the examples and of the project template", async () => {
   const script = `cd tested/sessions; echo '{"type":"module"}' >package.json
     npm install --prefer-offline --no-audit --ignore-scripts express@5.3.0 express-session@1.18.2
     cd ..; shoal init shop --template project; shoal types shop --check; node --test --test-reporter=tap`
-  expect(await project.run("sh", ["-ec", script])).toContain("# pass 6")
+  expect(await project.run("sh", ["-ec", script])).toContain("# pass 16")
 })
 
 it("follows the quick start", async () => {
