@@ -159,7 +159,7 @@ export const platform: Rule = eachImport(({ file, specifier }) => {
       ? undefined
       : `node:* is limited to ${platformFolders.join(", ")}`
   }
-  const mayLoadPlatform = /^(node|member|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
+  const mayLoadPlatform = /^(node|member|functions\/effect|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
   return specifier.startsWith("@effect/platform-node") && !mayLoadPlatform ? `not allowed in ${folder}` : undefined
 })
 
