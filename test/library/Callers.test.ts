@@ -9,8 +9,8 @@ import * as WriteBatcher from "../../src/library/replicated/WriteBatcher.ts"
 import { get, increment, remove, set, start, Stock } from "./replicated/Fixtures.ts"
 
 /** Runs the calls in two loops at once, and returns the faults that it saw. */
-const faultsOf = Effect.fnUntraced(function*<R>(
-  calls: ReadonlyArray<Effect.Effect<unknown, unknown, R>>,
+const faultsOf = Effect.fnUntraced(function*<E, R>(
+  calls: ReadonlyArray<Effect.Effect<unknown, E, R>>,
   concurrency: number
 ) {
   const faults: Array<string> = []
@@ -71,7 +71,7 @@ describe("concurrent callers", () => {
     ({ capacity, overflows }) =>
       Effect.gen(function*() {
         const box = Context.get(yield* Layer.build(Mailbox.layer(Box, consumer, { capacity, drainTimeout: 0 })), Box)
-        const calls = yield* draw<Effect.Effect<unknown, unknown>>(400, [
+        const calls = yield* draw<Effect.Effect<unknown, Error>>(400, [
           () => Effect.sleep(2),
           ...overflows.map((overflow) => () => box.ask<void>((reply) => reply, overflow)),
           ...overflows.map((overflow) => () => box.tell(undefined, overflow))
@@ -93,7 +93,7 @@ describe("concurrent callers", () => {
     Effect.gen(function*() {
       const { on } = yield* start("abcd")
       const change = Stock.use(({ changes }) => Effect.timeout(Stream.runHead(Stream.drop(changes, 1)), 100))
-      const calls = yield* draw<Effect.Effect<unknown, unknown, Stock>>(900, [
+      const calls = yield* draw<Effect.Effect<unknown, Error, Stock>>(900, [
         (index) => set(`key ${index}`, "value"),
         (index) => set(`key ${index % 3}`, "value"),
         (index) => remove(`key ${index % 3}`),

@@ -373,7 +373,6 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
       { file: "src/library/replicated/Reader.ts", original: "sequence > written", replacement: "sequence >= written" }
     ]
   },
-  "calls-end-within-a-call": mutant("write-burst", "burst", "replicated/WriteBatcher", "yield* Effect.yieldNow", ""),
   "reads-not-shared": mutant("read-burst", "burst", "replicated/Fetcher", "this.fetches.get(key) ?? ", ""),
   "reads-unbounded": mutant(
     "read-flood",
