@@ -94,6 +94,8 @@ export const manifestText = (root: string, builtIn: "." | "dist"): string => {
   const published = {
     ...Object.fromEntries(kept.map((key) => [key, manifest[key]])),
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
+    // A page may import `Functions.client`, and bundlers resolve even the imports that it never reaches.
+    browser: { "@effect/platform-node/NodeFileSystem": false },
     bin: { shoal: builtIn === "." ? `./${outputName(Entries.launcher)}.js` : `./${Entries.launcher}` },
     // The build is packed whole, with its own manifest, so it runs the same way in a checkout and once installed.
     files: builtIn === "." ? undefined : [builtIn, `!${builtIn}/${saved}`, Entries.launcher, ...manual, `!${readme}`]

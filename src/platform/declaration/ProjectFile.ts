@@ -27,19 +27,20 @@ export type Kind =
 type Marks = Readonly<Record<"defaults" | "functions" | "name" | "schema", boolean>>
 
 const functionsField = /^functions?$/i
-const defaultsField = /^defaults?$/i
-const schemaFile = /\bproject\.schema\.json/
+const defaultsField = /^defaults$/i
+const schemaFile = /\bshoal\b.*\/project\.schema\.json/
 
 const marksOfFields = (fields: ReadonlyMap<string, JsonText.Value>): Marks => {
   const has = (pattern: RegExp, test: (field: JsonText.Value) => boolean): boolean =>
     [...fields].some(([key, field]) => pattern.test(key) && test(field))
   const isText = (value: unknown): value is string => typeof value === "string"
+  const arePaths = (values: ReadonlyArray<unknown>): boolean => values.length > 0 && values.every(isText)
   const isSetting = (key: string): boolean => Object.hasOwn(FunctionJson.fields, key)
 
   return {
     schema: has(/^\$schema$/, ({ value }) => isText(value) && schemaFile.test(value)),
     name: has(/^name$/i, ({ value }) => isText(value) && ProjectNames.pattern.test(value)),
-    functions: has(functionsField, ({ value }) => [value].flat().every(isText)),
+    functions: has(functionsField, ({ value }) => arePaths([value].flat())),
     defaults: has(defaultsField, (field) => [...field.fields?.keys() ?? []].some(isSetting))
   }
 }
@@ -48,7 +49,7 @@ const marksOfFields = (fields: ReadonlyMap<string, JsonText.Value>): Marks => {
 const marksOfText = (text: string): Marks => ({
   schema: schemaFile.test(text),
   name: /\bname\W?\s*:/.test(text),
-  functions: /\bfunctions\W?\s*:\s*[^\s{]/.test(text),
+  functions: /\bfunctions\W?\s*:[\s[]*[^\s[\]{]/.test(text),
   defaults: /\bdefaults\W?\s*:/.test(text)
 })
 
@@ -73,8 +74,7 @@ export const classify = (directory: string): Kind => {
 
   const fields = root.fields ?? new Map<string, JsonText.Value>()
   const marks = marksOfFields(fields)
-  const isRelated = marks.schema ||
-    [...fields.keys()].some((key) => functionsField.test(key) || defaultsField.test(key))
+  const isRelated = [...fields.keys()].some((key) => functionsField.test(key) || defaultsField.test(key))
   if (!isRelated) return { _tag: "None" }
   return judge(marks, marks.functions ? `it has no "name" of ${ProjectNames.rule}` : `it has no list of "functions"`)
 }

@@ -34,13 +34,14 @@ const headersFor = (body: unknown, given: Headers): Headers => {
 
 export const make =
   ({ fetch, server }: Gateway): Enqueue =>
-  async (name, body, { delayMs, headers: own, idempotencyKey, path = "" } = {}) => {
+  async (name, given, { delayMs, headers: own, idempotencyKey, path = "" } = {}) => {
     if (!/^[a-z\d][\w.:@-]*$/.test(name)) throw new TypeError(`cannot enqueue a job: "${name}" is not a function name`)
     const base = `${server()}/async-function/${name}/`
     const url = new URL(base + path.replace(/^\//, ""))
     if (!url.href.startsWith(new URL(base).href)) {
       throw new TypeError(`cannot enqueue a job: ${path} is outside the function's URL`)
     }
+    const body = given instanceof ArrayBuffer ? new Uint8Array(given) : given
     const headers = headersFor(body, new Headers(own))
     if (delayMs !== undefined) {
       const isExact = delayMs < 1e9 // A duration has at most nine digits.

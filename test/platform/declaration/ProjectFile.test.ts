@@ -30,6 +30,9 @@ const foreign = [
   script.slice(0, -1),
   `{ "name": "shop", "functions": { "cart": "fns/cart" }, "defaults": { "region": "eu" } }`,
   `{ "name": "shop", "functions": [{ "path": "fns/cart" }] }`,
+  `{ "name": "shop", "functions": [], "region": "eu" }`,
+  `{ "$schema": "https://example.com/project.schema.json", "name": "shop", "functions": {} }`,
+  `{ "service": { "name": "shop" }, "functions": [{ "memory": {{MEMORY}} }] }`,
   `{ "functions": null }`,
   `{ "defaults": 3 }`,
   "functions = cart",
@@ -54,6 +57,8 @@ describe("a function that is given by its path", () => {
 
   it.live.each([
     { "shoal.json": `{ "name": "n1", "join": ["a:7946"] }` },
+    { "shoal.json": `{ "name": "shop", "default": { "name": "cart" } }` },
+    { "shoal.json": `{ "$schema": "https://example.com/project.schema.json", "name": "shop" }` },
     { "shoal.json": `["fns/cart"]` },
     { "shoal.json": "null" },
     { "shoal.json/notes.txt": "" }

@@ -1,6 +1,7 @@
 /** Tests a cluster built from the installed package: five CLI nodes, plus an embedded member and a bundled node from
  * each project. */
 import * as Assert from "node:assert/strict"
+import * as Fs from "node:fs"
 import { waitUntil } from "../../tools/Waiting.ts"
 import type { Project, Running } from "./Project.ts"
 
@@ -64,6 +65,10 @@ export const use = async ({ newest, oldest, test }: Options): Promise<void> => {
   await test("a program that embeds a node can be bundled", async () => {
     await newest.run("esbuild", ["node.ts", "--bundle", "--platform=node", "--format=esm", "--outfile=out/node.js"])
     await oldest.run("rolldown", ["node.ts", "--platform", "node", "--dir", "out"])
+  })
+  await test("a page that uses the typed client can be bundled for a browser", async () => {
+    Fs.writeFileSync(`${newest.folder}/page.js`, `export { client } from "shoal/Functions"`)
+    await newest.run("esbuild", ["page.js", "--bundle", "--outfile=out/page.js"])
   })
   await test("embedded members and bundled nodes on both Effect versions join and call each other's functions", async () => {
     const programs = [newest, oldest].map((project) => {

@@ -79,7 +79,9 @@ export const traceparentOf = (fiber: AnyFiber): string | undefined => {
 
 const spanInCall: Tracer.Tracer["span"] = (options) => {
   const span = new Tracer.NativeSpan(options)
-  const parent = Fiber.getCurrent()?.getRef(CurrentCall)?.parent
+  const fiber = Fiber.getCurrent()
+  // Another tracer may wrap this one, and export its spans.
+  const parent = fiber?.getRef(Tracer.Tracer) === Tracer.nativeTracer ? fiber.getRef(CurrentCall)?.parent : undefined
   const isInTrace = parent !== undefined && span.traceId === parent.traceId
   return isInTrace ? Object.defineProperty(span, "spanId", { value: parent.spanId }) : span
 }
