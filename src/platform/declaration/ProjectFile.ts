@@ -75,6 +75,6 @@ export const classify = (directory: string): Kind => {
   const fields = root.fields ?? new Map<string, JsonText.Value>()
   const marks = marksOfFields(fields)
   const isRelated = [...fields.keys()].some((key) => functionsField.test(key) || defaultsField.test(key))
-  if (!isRelated) return { _tag: "None" }
+  if (!isRelated) return marks.schema ? { _tag: "Foreign", problem: `it has no list of "functions"` } : { _tag: "None" }
   return judge(marks, marks.functions ? `it has no "name" of ${ProjectNames.rule}` : `it has no list of "functions"`)
 }

@@ -32,6 +32,12 @@ const headersFor = (body: unknown, given: Headers): Headers => {
   return headers
 }
 
+/** As JSON, these would be `{}`. */
+const toBytes = (body: unknown): unknown => {
+  if (body instanceof DataView) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength)
+  return body instanceof ArrayBuffer ? new Uint8Array(body) : body
+}
+
 export const make =
   ({ fetch, server }: Gateway): Enqueue =>
   async (name, given, { delayMs, headers: own, idempotencyKey, path = "" } = {}) => {
@@ -41,7 +47,7 @@ export const make =
     if (!url.href.startsWith(new URL(base).href)) {
       throw new TypeError(`cannot enqueue a job: ${path} is outside the function's URL`)
     }
-    const body = given instanceof ArrayBuffer ? new Uint8Array(given) : given
+    const body = given instanceof Blob ? await given.bytes() : toBytes(given)
     const headers = headersFor(body, new Headers(own))
     if (delayMs !== undefined) {
       const isExact = delayMs < 1e9 // A duration has at most nine digits.

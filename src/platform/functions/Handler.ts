@@ -13,7 +13,7 @@ export interface EnqueueOptions {
 }
 
 /** Enqueues a job, and resolves to its call ID once the job is durable. `name` may end in `:alias` or `@version`. A
- * string, `Uint8Array` or `ArrayBuffer` is sent unchanged, and any other body is sent as JSON. */
+ * string, `Uint8Array`, `ArrayBuffer` or `Blob` is sent unchanged, and any other body is sent as JSON. */
 export type Enqueue = (name: string, body?: unknown, options?: EnqueueOptions) => Promise<string>
 
 /** The third argument of a fetch handler. */

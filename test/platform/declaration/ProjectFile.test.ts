@@ -33,6 +33,7 @@ const foreign = [
   `{ "name": "shop", "functions": [], "region": "eu" }`,
   `{ "$schema": "https://example.com/project.schema.json", "name": "shop", "functions": {} }`,
   `{ "service": { "name": "shop" }, "functions": [{ "memory": {{MEMORY}} }] }`,
+  `{ "$schema": "./node_modules/shoal/docs/project.schema.json", "name": "shop" }`,
   `{ "functions": null }`,
   `{ "defaults": 3 }`,
   "functions = cart",

@@ -29,6 +29,7 @@ const description = { ...digest, "content-encoding": "gzip" }
 it.each([
   ["bytes", Uint8Array.of(1), description],
   ["a buffer", new ArrayBuffer(1), description],
+  ["a blob", new Blob(["a"]), description],
   ["text", "<a/>", digest],
   ["a JSON value", { a: 1 }, { "content-type": "application/json" }],
   ["no body", undefined, {}]
