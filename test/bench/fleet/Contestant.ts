@@ -54,7 +54,7 @@ export const startWorkerd = async (
     name: "workerd, a port each",
     nodes: [100],
     hasPorts: true,
-    pids: [await Workerd.start(100, functions, true)],
+    pids: [await Workerd.start(100, functions, { hasPorts: true })],
     emptyMb: 0
   }
 ]

@@ -4,6 +4,7 @@ import process from "node:process"
 import * as Changes from "./Changes.ts"
 import * as Curve from "./Curve.ts"
 import * as Density from "./Density.ts"
+import * as Everyday from "./Everyday.ts"
 import * as Growth from "./Growth.ts"
 import * as Hogs from "./Hogs.ts"
 import * as Light from "./Light.ts"
@@ -36,6 +37,8 @@ const formats: Readonly<Record<string, RegExp>> = {
   kind: /^(handler|app|command)$/,
   kinds: /^(plain|read|write)(,(plain|read|write))*$/,
   tuned: /^[01]$/,
+  floor: /^[01]$/,
+  against: /^(monolith|workerd|processes)$/,
   root: /^[01]$/,
   handler: /^(trivial|hono|effect)$/,
   group: /./,
@@ -58,6 +61,7 @@ const scenarios = new Map([
   ["starts", () => Starts.run(parse(Starts.defaults))],
   ["spread", () => Spread.run(parse(Spread.defaults))],
   ["stateful", () => Stateful.run(parse(Stateful.defaults))],
+  ["everyday", () => Everyday.run(parse(Everyday.defaults))],
   ["light", () => Light.run(parse(Light.defaults))],
   ["curve", () => Curve.run(parse(Curve.defaults))],
   ["density", () => Density.run(parse(Density.defaults))],

@@ -14,7 +14,7 @@ interface Options extends Readonly<Record<"functions" | "rate" | "seconds" | "se
 type Target = Omit<Contestant, "emptyMb">
 
 /** Returns the latency of each call, or `Infinity` if its response was wrong. */
-const visit = async (
+export const visit = async (
   nodes: ReadonlyArray<number>,
   { functions, isRight, query, rate, seconds }: Options
 ): Promise<Array<number>> => {

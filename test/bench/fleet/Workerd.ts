@@ -6,7 +6,6 @@ import process from "node:process"
 import { createInterface } from "node:readline"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Fleet from "./Fleet.ts"
-import * as Handlers from "./Handlers.ts"
 
 const version = "1.20261211.1"
 const compatibilityDate = "2026-11-01"
@@ -27,30 +26,49 @@ export const install = (): void => {
   execFileSync("npm", ["install", ...flags, `${packageName}@${version}`], { stdio: ["ignore", "inherit", "inherit"] })
 }
 
-const toService = (name: string, targets: ReadonlyArray<string> = []): string =>
-  `(name = "${name}", worker = (
-    modules = [(name = "main", esModule = embed "${name}.js")],
+export interface Options {
+  /** Gives each function its own port, from that of the node on. */
+  readonly hasPorts?: boolean
+  /** Binds the server on the port of `node` as `STORE`. The module `entry` imports each function as `handler`. */
+  readonly store?: { readonly node: number; readonly entry: string }
+}
+
+const toService = (name: string, modules: Readonly<Record<string, string>>, targets: ReadonlyArray<string>): string => {
+  const files = Object.entries(modules).map(([module, file]) => `(name = "${module}", esModule = embed "${file}.js")`)
+  const bindings = targets.map((target) => `(name = "${target}", service = "${target}")`)
+  return `(name = "${name}", worker = (
+    modules = [${files.join(", ")}],
     compatibilityDate = "${compatibilityDate}",
-    bindings = [${targets.map((target) => `(name = "${target}", service = "${target}")`).join(", ")}]))`
+    bindings = [${bindings.join(", ")}]))`
+}
+
+const toServices = (names: ReadonlyArray<string>, store: Options["store"]): ReadonlyArray<string> => {
+  const routing = toService("router", { main: "router" }, names)
+  if (store === undefined) return [routing, ...names.map((name) => toService(name, { main: name }, []))]
+
+  const bridge = `(name = "STORE", external = (address = "${new URL(Fleet.urlOf(store.node)).host}", http = ()))`
+  return [routing, bridge, ...names.map((name) => toService(name, { main: "entry", handler: name }, ["STORE"]))]
+}
 
 const toSocket = (service: string, node: number): string =>
   `(name = "${service}", address = "${new URL(Fleet.urlOf(node)).host}", http = (), service = "${service}")`
 
 /** Serves the functions behind a routing Worker on the port of the node with the index `node`, and returns the process
- * ID. With `hasPorts`, each function gets one of the ports from there on instead. */
+ * ID. */
 export const start = async (
   node: number,
   functions: ReadonlyMap<string, string>,
-  hasPorts = false
+  { hasPorts = false, store }: Options = {}
 ): Promise<number> => {
   const directory = Path.join(Fleet.scratch, `workerd${node}`)
   const names = [...functions.keys()]
   const config = `using Workerd = import "/workerd/workerd.capnp";
     const config :Workerd.Config = (
       sockets = [${(hasPorts ? names : ["router"]).map((name, at) => toSocket(name, node + at)).join(", ")}],
-      services = [${[...names.map((name) => toService(name)), toService("router", names)].join(", ")}]);`
+      services = [${toServices(names, store).join(", ")}]);`
   Fs.mkdirSync(directory)
-  for (const [name, code] of new Map(functions).set("router", router)) Fs.writeFileSync(`${directory}/${name}.js`, code)
+  const files = new Map(functions).set("router", router).set("entry", store?.entry ?? "")
+  for (const [name, code] of files) Fs.writeFileSync(`${directory}/${name}.js`, code)
   Fs.writeFileSync(`${directory}/config.capnp`, config)
   const { pid, stderr, stdout } = spawn(binary, ["serve", "config.capnp"], { cwd: directory })
   for (const input of [stdout, stderr]) {
@@ -60,6 +78,9 @@ export const start = async (
     )
   }
   if (pid === undefined) throw new Error(`cannot start ${binary}`)
-  await waitUntil("workerd listens", async () => (await Handlers.call(node, names[0] ?? "")).status !== 0)
+  await waitUntil(
+    "workerd listens",
+    async () => (await Fleet.request(node, `/function/${names[0]}?kind=plain`)).status !== 0
+  )
   return pid
 }

@@ -7,10 +7,10 @@ if [[ "${1:-}" =~ ^(changes|density|realistic|project|hogs)$ ]]; then export MEM
 if [[ "$*" == starts*file=* || "$*" == *handler=hono* || "${1:-}" =~ ^(realistic|project)$ ]]; then
   "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../../system/packages/Corpus.ts" || exit 2
 fi
-if [[ "${1:-}" =~ ^(spread|curve|light)$ || "$*" == *workerd=1* ]]; then
+if [[ "${1:-}" =~ ^(spread|curve|light)$ || "$*" == *workerd=1* || "$*" == *against=workerd* ]]; then
   "$node" "$(dirname "$0")/WorkerdMain.ts" || exit 2
 fi
-if [[ "${1:-}" == stateful ]]; then . "$rig/../kv/baselines.sh"; fi
+if [[ "${1:-}" =~ ^(stateful|everyday)$ ]]; then . "$rig/../kv/baselines.sh"; fi
 
 # The next release is made from the checkout's package, even if CLI names another.
 if [[ "${1:-}" == changes || "${1:-}" == realistic ]]; then

@@ -8,9 +8,9 @@ import * as ProcessTree from "../functions/ProcessTree.ts"
 import { type Contestant, treeMicros } from "./Meter.ts"
 import * as Store from "./Store.ts"
 
-const valkeyPort = 6400
+export const valkeyPort = 6400
 
-const launch = (command: string, args: ReadonlyArray<string>): number => {
+export const launch = (command: string, args: ReadonlyArray<string>): number => {
   const { pid } = spawn(command, args, { cwd: Fleet.scratch, stdio: ["ignore", "ignore", "inherit"] })
   if (pid === undefined) throw new Error(`cannot start ${command}`)
   return pid
@@ -29,7 +29,7 @@ const serve = async (file: string, node: number, argument: string): Promise<numb
 const stop = (pids: ReadonlyArray<number>) => (): void => Store.signal(pids.flatMap(ProcessTree.pids), "SIGKILL")
 
 /** A primary and two replicas, which all sync a write before it is acknowledged. */
-const startValkey = (): Promise<ReadonlyArray<number>> =>
+export const startValkey = (): Promise<ReadonlyArray<number>> =>
   Fleet.inTurn([0, 1, 2], async (index) => {
     const directory = Fs.mkdtempSync(`${Fleet.scratch}/valkey-`)
     const pid = launch(
@@ -43,24 +43,6 @@ const startValkey = (): Promise<ReadonlyArray<number>> =>
     await waitUntil("Valkey starts", () => Fs.existsSync(`${directory}/appendonlydir`))
     return pid
   })
-
-/** Serves the functions from one process for each node, with Valkey. Returns all process IDs. */
-export const hono = async (
-  nodes: ReadonlyArray<number>,
-  functions: ReadonlyMap<string, string>
-): Promise<ReadonlyArray<number>> => {
-  const directory = Fs.mkdtempSync(`${Fleet.scratch}/handlers-`)
-  for (const [name, code] of functions) Fs.writeFileSync(`${directory}/${name}.mjs`, code)
-
-  const servers = await startValkey()
-  const callers = await Fleet.inTurn(nodes, async (node) => {
-    const { port } = new URL(Fleet.urlOf(node))
-    const pid = launch(process.execPath, [`${process.env["BASELINES"]}/hono.js`, port, `${valkeyPort}`, directory])
-    await waitUntil("the server listens", async () => (await Fleet.request(node, "/function/f0?kind=plain")).status > 0)
-    return pid
-  })
-  return [...servers, ...callers]
-}
 
 export const valkey = async (node: number, keys: number): Promise<Contestant & Disposable> => {
   const servers = await startValkey()

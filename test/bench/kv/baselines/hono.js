@@ -1,50 +1,13 @@
-/** Serves many handlers from one process, with Valkey as their store: `hono.js PORT VALKEY_PORT DIRECTORY`. */
+/** Serves handlers from one process, with Valkey as their store: `hono.js PORT VALKEY_PORT DIRECTORY NAME...`. */
 import { serve } from "@hono/node-server"
-import { Redis } from "ioredis"
-import * as Fs from "node:fs"
 import process from "node:process"
+import { open } from "./data.js"
 
-const [port, valkeyPort, directory] = process.argv.slice(2)
-const connect = (options) => new Redis({ host: "127.0.0.1", port: Number(valkeyPort), ...options })
-const reader = connect({ enableAutoPipelining: true })
-const writer = connect()
-
-const queue = []
-let isFlushing = false
-
-/** Concurrent writes share one `WAITAOF`. Without the `WAIT`, a lone write would wait for a replica's periodic report. */
-const flush = async () => {
-  while (queue.length > 0) {
-    const batch = queue.splice(0)
-    const commands = [...batch.map(({ command }) => command), ["wait", 2, 0], ["call", "WAITAOF", 1, 2, 0]]
-    const results = await writer.pipeline(commands).exec()
-    batch.forEach(({ reject, resolve }, at) => {
-      const error = results[at][0] ?? results.at(-1)[0]
-      return error === null ? resolve(results[at][1]) : reject(error)
-    })
-  }
-  isFlushing = false
-}
-
-const write = (...command) =>
-  new Promise((resolve, reject) => {
-    queue.push({ command, reject, resolve })
-    if (!isFlushing) setImmediate(flush)
-    isFlushing = true
-  })
-
-const env = {
-  DATA: {
-    get: async (key) => JSON.parse(await reader.get(key)),
-    put: (key, value) => write("set", key, value),
-    increment: (key, by) => write("incrby", key, by)
-  }
-}
+const [port, valkeyPort, directory, ...names] = process.argv.slice(2)
+const env = { DATA: open(valkeyPort) }
 
 const handlers = {}
-for (const file of Fs.readdirSync(directory)) {
-  handlers[file.replace(".mjs", "")] = (await import(`${directory}/${file}`)).default
-}
+for (const name of names) handlers[name] = (await import(`${directory}/${name}.mjs`)).default
 
 serve({
   hostname: "127.0.0.1",
