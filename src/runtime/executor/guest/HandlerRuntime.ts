@@ -125,7 +125,8 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
   install(nice, (line) => post({ _tag: "Line", line }))
   Uncaught.install({ failStart: server.failStart, retire: (cause) => post({ _tag: "Retired", cause }) })
   defineModule()
-  if (isWarm) await warm()
+  // A first call would otherwise take twice as long, which adds up when many idle functions are called at once.
+  await (isWarm ? warm() : Handler.warm())
   ListenInterceptor.install()
   Dormancy.install()
   Shutdown.onFirstListener(Dormancy.ruleOut, Shutdown.isActive)
