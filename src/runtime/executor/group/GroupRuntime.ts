@@ -63,6 +63,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
     marker,
     report,
     onEnter: (member) => {
+      probe.noteRunning()
       guard.enter(member)
       probe.enter(member)
       marker.update(member.id)
@@ -73,7 +74,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
     // The process leads its own group, which includes the members' child processes.
     onClose: () => setTimeout(() => process.kill(0, "SIGKILL"), HandlerRuntime.orphanMs)
   })
-  startWatchdog({ ...settings, fence: fence.buffer, probe: Probe.key }, probe)
+  startWatchdog({ ...settings, activity: probe.activity.buffer, fence: fence.buffer, probe: Probe.key }, probe)
   HandlerRuntime.install(nice, sendLine)
   // A module that loaded in a member's scope would belong to that member.
   await Promise.all([
@@ -87,7 +88,10 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   if (settings.markMs > 0) marker.follow(settings.markMs)
   Ownership.install({
     pool: new ThreadPool((member) => report({ _tag: "PoolBlocked", member, started: fence.close() })),
-    onCallback: (member) => guard.enter(member),
+    onCallback: (member) => {
+      probe.noteRunning()
+      guard.enter(member)
+    },
     onLingering: ({ start }) => retire(`an unloaded version of ${start.name} kept running`)
   })
   Subscriptions.install()

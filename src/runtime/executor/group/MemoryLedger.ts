@@ -66,6 +66,11 @@ export class MemoryLedger {
     this.#limitMb = limitMb
   }
 
+  /** Whether this much memory could make an audit due. */
+  isGrowth(usedMb: number): boolean {
+    return this.#liveMb === undefined || usedMb > this.#liveMb + growthMb
+  }
+
   /** Records a sample. Returns true if an audit is due. */
   record(sample: { readonly usedMb: number }, now: number): boolean {
     const liveMb = this.#liveMb

@@ -1,10 +1,12 @@
-/** Answers the watchdog from inside a group's event loop.
+/** Informs the watchdog from inside a group's event loop.
  *
- * The inspector interrupts the running code to call these functions, even in an endless loop. They must therefore change
- * no state but their own. */
+ * The inspector interrupts the running code to call `sample` and `census`, even in an endless loop. They must therefore
+ * change no state but their own. */
 import * as AsyncHooks from "node:async_hooks"
 import * as V8 from "node:v8"
 import * as GroupControl from "../channel/GroupControl.ts"
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import { Activity } from "./Activity.ts"
 import * as Member from "./Member.ts"
 import type { Allocations } from "./MemoryLedger.ts"
 import type { Sample } from "./StallDetector.ts"
@@ -12,6 +14,9 @@ import type { Sample } from "./StallDetector.ts"
 export const key = "shoal.group.probe"
 const MiB = 1024 * 1024
 const maxMetered = 16_384
+
+/** A member may replace the original. */
+const { setImmediate: afterTurn } = globalThis
 
 export interface Census {
   readonly heapMb: number
@@ -22,12 +27,13 @@ export interface Census {
 }
 
 export class Probe {
+  readonly activity = new Activity()
+  #isRunning = false
   #codeMb = 0
   readonly #allocations = new Map<number, { heapMb: number; buffersMb: number }>()
   /** The member that has been running since `#last` was measured. */
   #runner = GroupControl.noMember
   #last = { heapMb: 0, buffersMb: 0 }
-  #weighed = GroupControl.noMember
   #isMetering = false
   #isCharging = false
   readonly #hook = AsyncHooks.createHook({
@@ -35,18 +41,34 @@ export class Probe {
     after: () => this.enter(undefined)
   })
 
-  sample(): Sample & { readonly weighed: number } {
+  /** Call it before a member's code runs. This is on the hot path. */
+  noteRunning(): void {
+    if (this.#isRunning) return
+    this.#isRunning = true
+    this.activity.begin()
+    FunctionScope.run(undefined, () => afterTurn(this.#endTurn))
+  }
+
+  readonly #endTurn = (): void => {
+    this.#isRunning = false
+    const { external_memory, used_heap_size } = V8.getHeapStatistics()
+    this.activity.noteMemory((used_heap_size + external_memory) / MiB)
+    this.activity.end()
+  }
+
+  sample(): Sample {
     const member = Member.current()
     if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.noMember
     const { buffersMb, heapMb } = this.#charge()
     const youngBytes = V8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_used_size
+    const usedMb = heapMb + buffersMb - (youngBytes ?? 0) / MiB
+    this.activity.noteMemory(usedMb)
     return {
       member: member?.id ?? GroupControl.noMember,
       isLoading: member?.isLoading === true,
       limitMb: member?.start.memoryMb ?? 0,
       turn: performance.nodeTiming.uvMetricsInfo.loopCount,
-      usedMb: heapMb + buffersMb - (youngBytes ?? 0) / MiB,
-      weighed: this.#weighed
+      usedMb
     }
   }
 
@@ -60,7 +82,8 @@ export class Probe {
 
   /** Makes the next audit due, and lets it say that it follows a member's unload. */
   weigh(member: number): void {
-    this.#weighed = member
+    this.activity.noteWeighed(member)
+    this.noteRunning()
   }
 
   resize(mb: number): void {

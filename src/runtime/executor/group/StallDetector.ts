@@ -1,7 +1,7 @@
 /** Uses samples of a group's event loop to find the members that delay the others, or use most of its time. PURE. */
 import * as GroupControl from "../channel/GroupControl.ts"
 
-/** The time between samples, while any of them finds a member running. */
+/** The time between samples, unless the group is quiet. */
 export const intervalMs = 50
 /** The group gives up on its event loop after a stall of this length. A load stalls it only once, so it may take longer. */
 export const stallMs = 2000
@@ -57,14 +57,23 @@ export class StallDetector {
   #samples = 0
   #windowMs = 0
   #wasBusy = false
+  /** The samples that have found a member running, in this window and in the last. */
+  #hits = 0
+  #lastHits = 0
 
   constructor(limitMb: number) {
     this.#limitMb = limitMb
   }
 
-  /** Whether no recent sample has found a member running. */
+  /** Whether occasional samples are enough. Even a light load is caught running now and then. */
   get isQuiet(): boolean {
-    return !this.#wasBusy && this.#counts.size === 0
+    return (this.#first?.member ?? GroupControl.noMember) === GroupControl.noMember &&
+      Math.max(this.#hits, this.#lastHits) <= 1
+  }
+
+  /** Whether further samples of an idle event loop would change nothing. */
+  get isSettled(): boolean {
+    return this.#hits + this.#lastHits + this.#scores.size === 0
   }
 
   record(sample: Sample, timing: Timing): ReadonlyArray<Verdict> {
@@ -103,6 +112,7 @@ export class StallDetector {
     // Another process would not help a member that is waiting for a core.
     const weight = Math.max(0, 1 - starvedMs / elapsedMs) || 0
     if (member !== GroupControl.noMember && !isLoading) {
+      this.#hits++
       this.#counts.set(member, (this.#counts.get(member) ?? 0) + weight)
     }
     this.#windowMs += elapsedMs
@@ -118,7 +128,8 @@ export class StallDetector {
     }
     this.#wasBusy = total > 0
     this.#counts.clear()
-    this.#samples = this.#windowMs = 0
+    this.#lastHits = this.#hits
+    this.#hits = this.#samples = this.#windowMs = 0
     return verdicts
   }
 }

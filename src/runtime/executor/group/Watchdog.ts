@@ -1,11 +1,14 @@
 /** Watches a group's event loop from another thread, and tells the node which member blocks it or fills its memory.
  *
+ * It samples the loop's `Activity`, and questions the loop itself only if that is running code or has grown.
+ *
  * Invariants: F2, M5 (at most one question is pending). */
 import { Session } from "node:inspector/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as MessagePipe from "../guest/MessagePipe.ts"
+import { Activity } from "./Activity.ts"
 import { Fence } from "./Fence.ts"
 import { findId } from "./MemberUrl.ts"
 import * as MemoryLedger from "./MemoryLedger.ts"
@@ -14,6 +17,7 @@ import * as StallDetector from "./StallDetector.ts"
 import * as Starvation from "./Starvation.ts"
 
 const quietIntervalMs = 200
+const maxSleepMs = 5000
 /** The time allowed for a full garbage collection. */
 const collectionMs = 10_000
 const timeoutMarginMs = 1500
@@ -22,9 +26,14 @@ const recheckMs = 1000
 const samplingBytes = 512 * 1024
 
 export interface Data extends GroupControl.Settings {
+  readonly activity: SharedArrayBuffer
   readonly fence: SharedArrayBuffer
   /** The key of the `Probe` in the symbol registry. */
   readonly probe: string
+}
+
+interface Observation extends Omit<StallDetector.Timing, "elapsedMs"> {
+  readonly sample: StallDetector.Sample
 }
 
 interface ProfileNode {
@@ -49,6 +58,7 @@ const report = (report: GroupControl.Report): void => MessagePipe.post({ _tag: "
 export class Watchdog {
   readonly #data: Data
   readonly #session = new Session()
+  readonly #activity: Activity
   readonly #fence: Fence
   readonly #stalls: StallDetector.StallDetector
   readonly #ledger: MemoryLedger.MemoryLedger
@@ -58,6 +68,8 @@ export class Watchdog {
   #recheckAt: number | undefined
   /** The member in the latest sample. */
   #running = GroupControl.noMember
+  /** Measures the loop's waits for a core, for as long as every sample is a question. */
+  #starvedMs: (() => number) | undefined
   #meterTimer: NodeJS.Timeout | undefined
   /** The latest `Stalled` verdict. */
   #stall: string | undefined
@@ -66,39 +78,83 @@ export class Watchdog {
   constructor(data: Data, meter: (isMetering: boolean) => void) {
     this.#data = data
     this.#meter = meter
+    this.#activity = new Activity(data.activity)
     this.#fence = new Fence(data.fence)
     this.#stalls = new StallDetector.StallDetector(data.limitMb)
     this.#ledger = new MemoryLedger.MemoryLedger(data.limitMb)
   }
 
   async run(): Promise<never> {
-    // A blocked event loop cannot notice that the node has died.
-    setInterval(() => process.ppid === this.#parent || process.kill(0, "SIGKILL"), 1000)
     this.#session.connectToMainThread()
     // A failure ends this thread, which `WatchdogMain` reports.
     void this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes })
-    const starvedMs = Starvation.measure()
+
     let sampledAt = performance.now()
+    let turns: number | undefined
     while (true) {
-      await this.#avoidTimeout()
-      const askedAt = performance.now()
-      const wasStalled = this.#stall !== undefined
-      const sample = await this.#await(this.#ask("sample"))
-      this.#running = sample.member
-      const now = performance.now()
-      const timing = { elapsedMs: now - sampledAt, delayMs: now - askedAt, starvedMs: starvedMs() }
-      // Native code that has stalled the loop is interrupted as soon as it returns.
-      if (!wasStalled && this.#stall !== undefined && timing.delayMs - timing.starvedMs >= StallDetector.stallMs) {
-        this.#act({ _tag: "Stalled", member: sample.member, isOutOfMemory: false })
-      }
-      for (const verdict of this.#stalls.record(sample, timing)) this.#act(verdict)
-      const isRecheckDue = this.#recheckAt !== undefined && now >= this.#recheckAt
-      if (this.#ledger.record(sample, now) || isRecheckDue || sample.weighed !== this.#weighed) {
-        await this.#audit(sample.weighed)
-      }
+      const previous = turns
+      turns = this.#activity.turns
+      this.#checkParent()
+      await this.#sample(sampledAt)
+
+      const isIdle = turns === previous && this.#isSettled
+      if (isIdle) this.#activity.sleep(turns, maxSleepMs)
       sampledAt = performance.now()
-      await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
+      await sleep(this.#stalls.isQuiet && !isIdle ? quietIntervalMs : StallDetector.intervalMs)
     }
+  }
+
+  /** Whether only a member's code could give the watchdog anything to do. */
+  get #isSettled(): boolean {
+    return this.#stalls.isSettled && this.#recheckAt === undefined && !this.#needsQuestion
+  }
+
+  get #needsQuestion(): boolean {
+    return this.#activity.isRunning || this.#ledger.isGrowth(this.#activity.usedMb)
+  }
+
+  /** A blocked event loop cannot notice that the node has died. */
+  #checkParent(): void {
+    if (process.ppid !== this.#parent) process.kill(0, "SIGKILL")
+  }
+
+  async #sample(sampledAt: number): Promise<void> {
+    const { sample, ...delays } = this.#needsQuestion ? await this.#question() : this.#observeIdle()
+    const now = performance.now()
+    this.#running = sample.member
+    for (const verdict of this.#stalls.record(sample, { ...delays, elapsedMs: now - sampledAt })) this.#act(verdict)
+
+    const { weighed } = this.#activity
+    const isRecheckDue = this.#recheckAt !== undefined && now >= this.#recheckAt
+    if (this.#ledger.record(sample, now) || isRecheckDue || weighed !== this.#weighed) await this.#audit(weighed)
+  }
+
+  #observeIdle(): Observation {
+    this.#starvedMs = undefined
+    const sample = {
+      member: GroupControl.noMember,
+      isLoading: false,
+      limitMb: 0,
+      turn: 0,
+      usedMb: this.#activity.usedMb
+    }
+    return { sample, delayMs: 0, starvedMs: 0 }
+  }
+
+  async #question(): Promise<Observation> {
+    const measureWait = this.#starvedMs ??= Starvation.measure()
+    await this.#avoidTimeout()
+    const askedAt = performance.now()
+    const wasStalled = this.#stall !== undefined
+    const sample = await this.#await(this.#ask("sample"))
+    const delayMs = performance.now() - askedAt
+    const starvedMs = measureWait()
+
+    // Native code that has stalled the loop is interrupted as soon as it returns.
+    if (!wasStalled && this.#stall !== undefined && delayMs - starvedMs >= StallDetector.stallMs) {
+      this.#act({ _tag: "Stalled", member: sample.member, isOutOfMemory: false })
+    }
+    return { sample, delayMs, starvedMs }
   }
 
   /** Sends no probe while a load is about to time out; see `#onProbeError`. */
@@ -115,6 +171,7 @@ export class Watchdog {
     let starvedMs: (() => number) | undefined
     let tickedAt = performance.now()
     const timer = setInterval(() => {
+      this.#checkParent()
       const elapsedMs = performance.now() - tickedAt
       tickedAt += elapsedMs
       starvedMs ??= Starvation.measure()

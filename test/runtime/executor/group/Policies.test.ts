@@ -28,6 +28,24 @@ describe("StallDetector", () => {
   it("suspects, then moves, then gives up on a member that never yields", () =>
     assert.deepStrictEqual(watch(60, () => ({})), { "Running 7": 50, "Blocking 7": 500, "Stalled 7": 2000 }))
 
+  it("needs few samples of a light load, and none once every sign of load has faded", () => {
+    const detector = new StallDetector(400)
+    const record = (member: number, count = 1, turn = 0) => {
+      const sample = { member, isLoading: false, limitMb: 128, turn, usedMb: 10 }
+      for (let at = 0; at < count; at++) detector.record(sample, { elapsedMs: 50, delayMs: 0, starvedMs: 0 })
+      return { isQuiet: detector.isQuiet, isSettled: detector.isSettled }
+    }
+    assert.deepStrictEqual(record(GroupControl.noMember), { isQuiet: true, isSettled: true })
+    assert.deepStrictEqual(record(7), { isQuiet: false, isSettled: false })
+    assert.deepStrictEqual(record(GroupControl.noMember), { isQuiet: true, isSettled: false })
+
+    // A stall counts toward the next one for a while.
+    record(7, 3, 1)
+    assert.deepStrictEqual(record(GroupControl.noMember), { isQuiet: false, isSettled: false })
+    assert.deepStrictEqual(record(GroupControl.noMember, 100), { isQuiet: true, isSettled: false })
+    assert.deepStrictEqual(record(GroupControl.noMember, 2000), { isQuiet: true, isSettled: true })
+  })
+
   it("gives a load longer, and does not hold it against the member", () =>
     assert.deepStrictEqual(watch(110, () => ({ isLoading: true })), { "Running 7": 50, "Stalled 7": 5000 }))
 

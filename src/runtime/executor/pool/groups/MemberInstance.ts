@@ -180,7 +180,6 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
     this.#position = ++link.sent
     this.calls++
     if (this.inflight > 1) link.backlogged.add(this)
-    link.worker.host.launcher.monitor?.wake()
     return stream
   }
 
