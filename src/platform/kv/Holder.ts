@@ -34,7 +34,7 @@ interface Holder extends Options {
   scans: number
 }
 
-const maintenanceIntervalMs = 1000
+const verificationPauseMs = 1000
 
 /** The caller decides when to give up on a request that is passed on. */
 const patient: StoreView.CallOptions = { timeoutMs: deadlineMs }
@@ -112,7 +112,7 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
 
 const maintain = Effect.fnUntraced(function*({ local, store }: Holder) {
   for (let round = 1;; round++) {
-    yield* Effect.sleep(maintenanceIntervalMs)
+    yield* StoreView.tick(store)
     // The inspection reports a failure. Without a copy, it only has problems to resolve.
     if (store.hasCopy) yield* Effect.ignore(local.run("maintain"))
     if (local.pace.isProbeDue(store.now())) yield* Effect.ignore(local.run("probe"))
@@ -131,7 +131,7 @@ const verifyInBackground = Effect.fnUntraced(function*({ local, store }: Holder)
     local.unverified.closeUnsafe()
     yield* local.inspect
     store.nudge()
-    yield* Effect.sleep(maintenanceIntervalMs)
+    yield* Effect.sleep(verificationPauseMs)
   }
 })
 
@@ -273,14 +273,14 @@ export const make = Effect.fnUntraced(function*(
 
   const handlers: Service["handlers"] = {
     ...route(holder),
-    KvPing: ({ copy }) =>
+    KvPing: ({ copy, knows }) =>
       Effect.sync(() => {
         contacts.grant(copy, store.now())
         const { state } = local
         return {
           copy: state?.copy,
           promised: state?.promised ?? 0,
-          known: store.known,
+          known: store.known?.id === knows ? undefined : store.known,
           wallTime: store.wallTime(),
           stalledMs: local.stalledMs,
           hasChangeLog: true,

@@ -35,7 +35,7 @@ export const rejected = Metric.counter("shoal_kv_rejected_total", {
   incremental: true
 })
 
-const intervalMs = 2000
+const intervalSeconds = 2
 /** How long a rejected write stays a problem. */
 const rejectionMs = 60_000
 
@@ -50,7 +50,7 @@ const publishLatencies = Effect.fnUntraced(function*({ holders }: Status) {
 })
 
 /** Publishes the master's review of the holders. They do not matter while the data is in PostgreSQL. */
-export const publish = Effect.fnUntraced(function*({ record, store }: Engines, reviewed: Status) {
+const publish = Effect.fnUntraced(function*({ record, store }: Engines, reviewed: Status) {
   const status = (yield* record).engine === "embedded" ? reviewed : KvStatus.unused
   yield* Problems.replace("kv", StoreView.isCoordinator(store.view) ? KvStatus.problems(status, store.view) : [], {
     isListed: true
@@ -67,12 +67,18 @@ export const publish = Effect.fnUntraced(function*({ record, store }: Engines, r
   }
 })
 
-/** Counts a client's rejections. `run` reports them, and withdraws the master's reports when the node loses that role. */
-export const watch = (
-  engines: Engines,
-  client: Client
-): { readonly post: Client; readonly run: Effect.Effect<never> } => {
+export interface Watch {
+  /** The client, with its rejections counted. */
+  readonly post: Client
+  readonly publish: (status: Status) => Effect.Effect<void>
+  /** Resolves old rejections, and withdraws the master's reports when the node loses that role. */
+  readonly run: Effect.Effect<never>
+}
+
+export const watch = (engines: Engines, client: Client): Watch => {
   const { store } = engines
+  let published: Status | undefined
+  const report = (status: Status) => Effect.map(publish(engines, status), () => void (published = status))
   /** By problem. A cache that keeps reaching its limit must not hide other rejections. */
   const rejectedAt = new Map<string, number>()
   const count = Effect.fnUntraced(
@@ -99,10 +105,11 @@ export const watch = (
         }
         done(result)
       }, caller),
+    publish: report,
     run: Effect.forever(Effect.gen(function*() {
-      yield* Effect.sleep(intervalMs)
+      yield* StoreView.tick(store, intervalSeconds)
       for (const [problem, at] of rejectedAt) if (store.now() > at + rejectionMs) yield* Problems.resolve(problem)
-      if (!StoreView.isCoordinator(store.view)) yield* publish(engines, KvStatus.unused)
+      if (!StoreView.isCoordinator(store.view) && published !== KvStatus.unused) yield* report(KvStatus.unused)
     }))
   }
 }

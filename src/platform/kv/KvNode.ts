@@ -53,7 +53,6 @@ export interface Options extends Pick<Holder.Options, "isLeaving" | "maxBytes"> 
 
 export type Requirements = Catalog | ClusterManager | KvDisk | Peers | Sealing
 
-const recordIntervalMs = 1000
 const handoverPollMs = 100
 /** How long a leaving node waits for a store that cannot change its holders. */
 const stallMs = 5000
@@ -77,7 +76,7 @@ const record = Effect.fnUntraced(function*(store: StoreView.StoreView) {
     }
     yield* Effect.timeoutOption(
       store.superseded(known),
-      known !== undefined && recorded === undefined ? 20 : recordIntervalMs
+      known !== undefined && recorded === undefined ? 20 : StoreView.untilTick(store)
     )
   })
   yield* Background.fork("key-value record", Effect.forever(step))
@@ -139,7 +138,7 @@ export const make = Effect.fnUntraced(function*(
   const wantsTiebreaker = (yield* Catalog).value(Tiebreaker.kind, Tiebreaker.recordName)
   const handlers: Handlers = {
     ...holder.handlers,
-    KvReview: Coordinator.make(store, wantsTiebreaker, (status) => KvHealth.publish(engines, status)),
+    KvReview: Coordinator.make(store, wantsTiebreaker, (status) => watched.publish(status)),
     KvProbe: ({ database, pass }) =>
       // The catalog has the key that the URL was sealed with.
       Effect.andThen(engines.latest, engines.visit(database)).pipe(

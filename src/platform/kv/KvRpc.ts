@@ -47,7 +47,8 @@ export class KvRpc extends RpcGroup.make(
   }),
   /** Renews the caller's read lease, unless the receiver has promised a later term. */
   Rpc.make("KvPing", {
-    payload: { copy: Schema.String },
+    /** The response omits a layout that the caller `knows`. Since 0.10.0. */
+    payload: { copy: Schema.String, knows: Schema.optional(term) },
     success: Schema.Struct({
       copy: Schema.optional(Schema.String),
       promised: Schema.Finite,

@@ -22,7 +22,7 @@ import { Latencies } from "./Latencies.ts"
 import type { Layout, Seat } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
-import type { Request, StoreView } from "./StoreView.ts"
+import { type Request, type StoreView, tick } from "./StoreView.ts"
 
 export interface Parts {
   readonly store: StoreView
@@ -37,7 +37,6 @@ export interface Parts {
 /** Well within the time for which a copy keeps an unused blob. */
 const uploadMs = 30_000
 const maxTracked = 4096
-const sweepIntervalMs = 1000
 /** Sorts after every namespace. */
 const lastPath = "~"
 
@@ -241,6 +240,6 @@ export class Primary {
     Effect.suspend(() =>
       this.#mayWrite ? Effect.map(this.#write([]), (_) => _.batch.removed.length) : Effect.succeed(0)
     ),
-    (removed) => Effect.sleep(removed >= 500 ? 10 : sweepIntervalMs)
+    (removed) => removed >= 500 ? Effect.sleep(10) : tick(this.parts.store)
   ))
 }

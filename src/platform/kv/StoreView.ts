@@ -63,11 +63,27 @@ const reviewTimeoutMs = 15_000
 const reviewPauseMs = 100
 const near = { withinMs: 5, forMs: 30_000, maxNodes: 64 }
 
+const tickMs = 1000
+/** A timer may fire slightly before its tick. */
+const earlyMs = 20
+
 const isKvError = Schema.is(KvError)
 const isUnreachable = Schema.is(PeerClient.Unreachable)
 
 export const isAlive = ({ members }: ClusterView, node: string): boolean =>
   members.some(({ id, status }) => id === node && status === "alive")
+
+/** Returns the time until the first whole second after `began`. The store's periodic work on all nodes waits for the same
+ * moment, because a process that wakes with cold caches takes longer for its first task than for all the others. */
+export const untilTick = ({ now, wallTime }: StoreView, began = now()): number => {
+  const elapsedMs = now() - began
+  const phaseMs = (wallTime() - elapsedMs + earlyMs) % tickMs - earlyMs
+  return Math.max(0, Math.min(tickMs + earlyMs, tickMs - phaseMs - elapsedMs))
+}
+
+/** Waits for the next tick, or for a later one. */
+export const tick = (store: StoreView, count = 1): Effect.Effect<void> =>
+  Effect.suspend(() => Effect.sleep(untilTick(store) + (count - 1) * tickMs))
 
 /** The nodes that could hold a copy. */
 export const candidates = ({ members }: ClusterView): ClusterView["members"] =>

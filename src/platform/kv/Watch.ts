@@ -7,11 +7,11 @@ import * as Layout from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as StoreView from "./StoreView.ts"
 
-const intervalMs = 1000
 const pingTimeoutMs = 1000
 const mergeWaitMs = 2000
-/** Tells a new master about this copy, even if nothing is wrong. */
-const reviewIntervalMs = 10_000
+/** Tells a new master about this copy, even if nothing is wrong. A review surveys all holders, so the primary's serves the
+ * others too. */
+const reviewIntervalMs = { primary: 10_000, other: 60_000 }
 
 export class Watch {
   readonly contacts: Contacts
@@ -85,10 +85,8 @@ export class Watch {
   #ping({ copy, node }: Layout.Seat): Effect.Effect<void> {
     const store = this.#store
     const askedAt = store.now()
-    return store.call(node, (peer) => peer.KvPing({ copy: this.#local.state?.copy ?? "" }), {
-      timeoutMs: pingTimeoutMs,
-      confirmsExit: true
-    }).pipe(
+    const ping = { copy: this.#local.state?.copy ?? "", knows: store.known?.id }
+    return store.call(node, (peer) => peer.KvPing(ping), { timeoutMs: pingTimeoutMs, confirmsExit: true }).pipe(
       Effect.match({
         onFailure: ({ reason }): Response => ({ _tag: reason === "exited" ? "Gone" : "Silent" }),
         onSuccess: ({ isVerified = false, known, promised, wallTime, ...found }): Response => {
@@ -125,7 +123,8 @@ export class Watch {
       (layout.active.length >= Layout.copies || layout.active.length >= StoreView.candidates(store.view).length) &&
       this.#hasLease(layout) &&
       this.#others(layout.active).every((seat) => this.contacts.isAnswering(seat))
-    if (store.hasCopy && (!isWell || store.now() > store.reviewedAt + reviewIntervalMs)) store.nudge()
-    yield* Effect.timeoutOption(this.wake.await, Math.max(0, began + intervalMs - store.now()))
+    const reviewAt = store.reviewedAt + reviewIntervalMs[layout?.active[0]?.node === store.self ? "primary" : "other"]
+    if (store.hasCopy && (!isWell || store.now() > reviewAt)) store.nudge()
+    yield* Effect.timeoutOption(this.wake.await, StoreView.untilTick(store, began))
   }))
 }

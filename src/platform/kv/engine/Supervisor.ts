@@ -12,7 +12,7 @@ import * as Gate from "./Gate.ts"
 import * as Move from "./Move.ts"
 
 const pollMs = 1000
-const checkMs = 5000
+const checkSeconds = 5
 const maxAttempts = 3
 /** How long the parts of a large value outlive their row, or wait for one. */
 const partGraceMs = 300_000
@@ -41,7 +41,7 @@ const check = Effect.fnUntraced(function*(engines: Engines.Engines) {
     message: Engine.unavailable(obstacle).message,
     remedy: "Repair the database. If its address or password has changed, run `shoal kv connect`."
   })
-  yield* Effect.sleep(checkMs)
+  yield* StoreView.tick(engines.store, checkSeconds)
 })
 
 const runMoves = Effect.fnUntraced(function*(engines: Engines.Engines) {
@@ -49,7 +49,7 @@ const runMoves = Effect.fnUntraced(function*(engines: Engines.Engines) {
   const deposed = Effect.repeat(Effect.sleep(pollMs), { while: isMaster })
   let failures = 0
   while (true) {
-    yield* Effect.sleep(pollMs)
+    yield* StoreView.tick(engines.store)
     const record = yield* engines.record
     const result = record.move === undefined || !isMaster()
       ? undefined
