@@ -83,6 +83,8 @@ export interface GatewayApi {
    * then stays warm if the version went live. */
   readonly startupCheck: Request<Link.StartupRequest, never, Link.StartupResult, "live">
   readonly measure: Request<void, Link.NodeLoad>
+  /** The part of `measure` that the routine checks need. Its cost does not grow with the number of functions. */
+  readonly troubles: Request<void, Link.Troubles>
   /** Returns the calls since the previous request, with times relative to the response. */
   readonly samples: Request<void, ReadonlyArray<CallSample>>
   /** Returns the statistics with these names, for the client calls since the node started. */

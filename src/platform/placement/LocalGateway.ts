@@ -44,6 +44,11 @@ export class Connection {
     this.#state === "serving" ? this.#request("measure", undefined, null) : Effect.succeed(null)
   )
 
+  /** Like `load`. */
+  readonly troubles: Effect.Effect<Link.Troubles | null> = Effect.suspend(() =>
+    this.#state === "serving" ? this.#request("troubles", undefined, null) : Effect.succeed(null)
+  )
+
   /** The versions that are warm on this node, or undefined if the gateway does not respond. */
   readonly warmSet: Effect.Effect<ReadonlyArray<Warm.Version> | undefined> = Effect.timeoutOrElse(
     Effect.suspend(() => this.#request("warmSet", { isLeaving: this.#state !== "serving" }, undefined)),

@@ -215,7 +215,7 @@ export class Drain {
 
   async #awaitExits(exits: ReadonlyArray<Promise<void>>): Promise<void> {
     const { dispatcher } = this.#parts
-    dispatcher.sweep()
+    dispatcher.sweep(0)
     const exited = Promise.all([...exits, dispatcher.moves.awaitVacated()])
     await Promise.race([exited, Clock.sleep(this.#parts, exitMs, { ref: false })])
   }

@@ -191,7 +191,8 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const metrics = new GatewayMetrics()
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
   const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
-  const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, tuned })
+  const wake = (at?: number): void => sweeper.wake(at)
+  const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, tuned, wake })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const values = new ValueFeed()
   const unsealer = new Unsealer.Unsealer(values, options.sealingKeys)
@@ -209,7 +210,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     metrics,
     ...clock,
     log: (level, message, fields) => log({ level, message, fields }),
-    onBegin: () => sweeper.wake(),
+    wake,
     maxCalls: tuned.calls,
     spool: new Spool({ directory: options.clients?.spoolDirectory, log, now: clock.now }),
     routes,
@@ -271,12 +272,13 @@ const makeCleanup = (
 /** Creates the peer pool and the handshake that identifies this gateway. */
 const makePeers = (
   { log, self, tcp = Tcp.plain }: Options,
-  { clock, known, metrics, onSilent, tuned }: {
+  { clock, known, metrics, onSilent, tuned, wake }: {
     readonly known: ControlState
     readonly metrics: GatewayMetrics
     readonly clock: Clock.Clock
     readonly onSilent: (node: string) => void
     readonly tuned: Tuning
+    readonly wake: () => void
   }
 ) => {
   const hello = (): Hello.Hello => ({
@@ -297,6 +299,7 @@ const makePeers = (
     metrics,
     ...clock,
     ...tuned,
+    wake,
     onInvalid: (reason, node) => warn("data connection to a peer failed", { reason, node }),
     onSilent: (node) => {
       if (silences.due(node, clock.now())) warn("peer stopped responding; rerouting its calls", { node })
@@ -337,6 +340,7 @@ const makeHandlers = (
   return {
     sync: (_, reply) => reply.end(true),
     measure: (_, reply) => reply.end(capacity.measure()),
+    troubles: (_, reply) => reply.end(capacity.listTroubles()),
     samples: (_, reply) => reply.end(dispatcher.local.work.takeSamples(dispatcher.pools.values())),
     totals: (names, reply) => reply.end(metrics.functions.read(names)),
     reserve: (reserved) => capacity.reserve(reserved),
@@ -397,13 +401,13 @@ const explainNotReady = (
 
 const makeSweeper = (parts: Omit<Parts, "cleanup" | "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
   const { connectionLimit, dispatcher, now, peers, setTimer } = parts
-  const sweep = (): boolean => {
+  const sweep = (elapsedMs: number): number => {
     const at = now()
-    dispatcher.sweep()
+    const dueAt = dispatcher.sweep(elapsedMs)
     connectionLimit.sweep(at)
-    return peers.sweep(at) || dispatcher.isBusy
+    return peers.sweep(at) ? at : dueAt
   }
-  return new Sweeper({ everyMs, sweep, setTimer })
+  return new Sweeper({ everyMs, now, sweep, setTimer })
 }
 
 const gauges = (

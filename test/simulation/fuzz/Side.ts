@@ -89,7 +89,8 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics, values: Valu
     locateMs: 1,
     waitMs: 1,
     catchUpMs: 0,
-    bundleMs: 1
+    bundleMs: 1,
+    wake: () => {}
   }
   const hello = () => {
     throw new Error("there are no other nodes")

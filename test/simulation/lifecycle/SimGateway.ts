@@ -72,6 +72,7 @@ export class SimGateway {
       ...placement && {
         measure: (_, { end }) =>
           end({ ...this.#measure(placement.isFull()), ...placement.isShortOfCpu?.() === true && { cpuShortage: 0.9 } }),
+        troubles: (_, { end }) => end(placement.isShortOfCpu?.() === true ? { cpuShortage: 0.9 } : {}),
         reserve: (reserved) => this.#reserved = reserved,
         startupCheck: ({ manifest }, { write }) => {
           this.#start(manifest)

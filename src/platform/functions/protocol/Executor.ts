@@ -108,6 +108,8 @@ export interface Memory {
   measure(): { readonly totalMb: number; readonly freeMb: number }
   /** The latest measurement, less the needs of the starts since then. Reading it costs nothing. */
   readonly freeMb: number
+  /** When that measurement was taken. */
+  readonly measuredAt?: number
   /** The part of the safety margin that may be used for a moment. */
   readonly overdraftMb: number
   /** The memory that another instance is expected to need, in MiB. */

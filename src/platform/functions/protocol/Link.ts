@@ -193,3 +193,5 @@ export interface AdminHead {
 export interface Failure {
   readonly error: string
 }
+
+export type Troubles = Pick<NodeLoad, "cpuShortage" | "separations">

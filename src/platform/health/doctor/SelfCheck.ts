@@ -106,10 +106,10 @@ const checkCalls = Effect.gen(function*() {
 const watchLoad = Effect.map(LocalGateway, (gateway) => {
   let hasSeries = false
   return Effect.gen(function*() {
-    const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "2 seconds"))
-    if (load === null) return
-    yield* CpuCheck.report(load.cpuShortage)
-    const separations = yield* VersionsInUse.filter(load.separations ?? [])
+    const troubles = Option.getOrNull(yield* Effect.timeoutOption(gateway.troubles, "2 seconds"))
+    if (troubles === null) return
+    yield* CpuCheck.report(troubles.cpuShortage)
+    const separations = yield* VersionsInUse.filter(troubles.separations ?? [])
     yield* Problems.replace("groups", GroupCheck.faults(separations).slice(0, maxFailing))
     hasSeries ||= separations.length > 0
     for (const cause of hasSeries ? Group.causes : []) {

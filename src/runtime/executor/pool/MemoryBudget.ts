@@ -66,6 +66,7 @@ export class MemoryBudget implements Executor.Memory {
   listener: Executor.Memory["listener"]
   /** As of the latest measurement. */
   freeMb = Infinity
+  measuredAt = -Infinity
   overdraftMb = 0
   isShared = false
   /** Returns the memory that a start needs if it joins a group. */
@@ -105,7 +106,7 @@ export class MemoryBudget implements Executor.Memory {
 
   measure(): Memory.Reading & { readonly freeMb: number } {
     const reading = this.#read()
-    const now = this.#clock.now()
+    const now = this.measuredAt = this.#clock.now()
     this.freeMb = reading.availableMb - marginOf(reading.totalMb)
     // Instances are evicted once half of the margin is gone.
     this.overdraftMb = Math.floor(0.4 * marginOf(reading.totalMb))

@@ -118,6 +118,11 @@ export abstract class Call implements Lifetime.View {
     return Lifetime.deadlineOf(this.lifetime)
   }
 
+  /** When a sweep next has to look at the call. Once data moves, its client's pace is watched all the time. */
+  get dueAt(): number {
+    return this.replied || this.body?.hasEnded === false ? 0 : this.deadline
+  }
+
   /** True once the response head has arrived. The call can no longer be retried. */
   get replied(): boolean {
     return this.lifetime.phase !== "waiting"

@@ -66,8 +66,7 @@ export class Capacity {
     this.#hostCores ??= Os.cpus().length || cores
     // Reduce the spare capacity if the machine is overloaded, for example by other programs.
     const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
-    const { cpuShortage, members = 0, memory } = local.executor
-    const separations = local.executor.separations?.filter(({ version }) => this.#index.versions.has(version)) ?? []
+    const { members = 0, memory } = local.executor
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     const unstarted = rotations.listUnstarted()
@@ -86,17 +85,24 @@ export class Capacity {
       isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,
       pools,
-      ...cpuShortage !== undefined && { cpuShortage },
+      ...this.listTroubles(),
       ...unstarted.length > 0 && { unstarted },
       ...stopping.length > 0 && { stopping },
-      ...rotated.length > 0 && { rotated },
-      ...separations.length > 0 && { separations }
+      ...rotated.length > 0 && { rotated }
     }
+  }
+
+  listTroubles(): Link.Troubles {
+    const { cpuShortage, separations: all = [] } = this.#dispatcher.local.executor
+    const separations = all.filter(({ version }) => this.#index.versions.has(version))
+    return { ...cpuShortage !== undefined && { cpuShortage }, ...separations.length > 0 && { separations } }
   }
 
   /** Tells the executor whether it needs spare workers. Call this when the catalog changes. */
   expectHandlers(nodes: number): void {
-    const isHandler = ({ options }: Link.Version) => options?.runtime === undefined && options?.static === undefined
+    // A group boots its own process.
+    const isHandler = ({ options }: Link.Version) =>
+      options?.runtime === undefined && options?.static === undefined && options?.group === undefined
     const update = (): void => {
       this.#isWaiting = false
       this.#hasHandlers = this.#index.versions.values().some(isHandler)
@@ -119,7 +125,9 @@ export class Capacity {
     this.#reserved = reserved.filter(([name, count]) => {
       const live = FunctionIndex.resolve(this.#index, name, undefined)
       if (live?.limits.minInstances === undefined || live.options?.static !== undefined) return false
-      this.#dispatcher.pool(live).minimum = Math.min(count, live.limits.minInstances, live.limits.instances)
+      const pool = this.#dispatcher.pool(live)
+      pool.minimum = Math.min(count, live.limits.minInstances, live.limits.instances)
+      pool.wake()
       return true
     })
   }

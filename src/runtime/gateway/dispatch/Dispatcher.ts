@@ -33,8 +33,8 @@ import type { Slot } from "./Slot.ts"
 import { StickyRouting } from "./StickyRouting.ts"
 
 export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
-  /** Runs after each new call has been dispatched. */
-  readonly onBegin?: () => void
+  /** Requests a sweep by the given time, or else at once. */
+  readonly wake: (at?: number) => void
   readonly maxCalls: number
   readonly spool: Spool
 }
@@ -44,7 +44,7 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
 const lateMs = 120
 /** A queued call moves to a peer only if that peer can start it within roughly this time. */
 const shortQueueMs = 40
-/** How often resting pools and open connections are swept. */
+/** The least time between two sweeps of all pools and open connections. */
 const restingSweepMs = 500
 
 export class Dispatcher implements CallLifecycle {
@@ -73,10 +73,8 @@ export class Dispatcher implements CallLifecycle {
   readonly stopped: ReadonlyMap<string, string>
   readonly #lookup: RouteLookup
   readonly #options: Options
-  /** The pools that every sweep visits, so that its cost does not grow with the number of lightly used functions. A pool
-   * joins through one of its calls, or in the next sweep of all pools. */
-  readonly #active = new Set<Pool>()
-  #sweptAt = 0
+  /** The pools that need frequent sweeps. A pool joins through one of its calls, or in the next sweep of all pools. */
+  readonly #busy = new Set<Pool>()
   #sweptAllAt = 0
 
   constructor(options: Options) {
@@ -111,7 +109,6 @@ export class Dispatcher implements CallLifecycle {
     const pool = new InstancePool<Call>(manifest, this.local, peers)
     pool.usedAt = this.now()
     this.pools.set(manifest.version, pool)
-    this.#active.add(pool)
     return pool
   }
 
@@ -121,17 +118,10 @@ export class Dispatcher implements CallLifecycle {
     return this.pools.get(manifest.version)?.parked !== undefined || this.eviction.hasRoom(manifest)
   }
 
-  /** Whether any call or instance has a pending timeout. */
-  get isBusy(): boolean {
-    if (this.calls.size + this.uploads.size > 0) return true
-    for (const pool of this.#active) if (pool.isBusy) return true
-    return false
-  }
-
   /** Reads a request body ahead of its call. */
   beginUpload(upload: UploadOptions): void {
-    this.#options.onBegin?.()
     this.uploads.begin(upload)
+    this.#options.wake()
   }
 
   begin(call: Call): void {
@@ -144,8 +134,6 @@ export class Dispatcher implements CallLifecycle {
     }
     if (call.info.upgrade === true) this.#admitWebSocket(call)
     this.step(call, DispatchState.begin(this.draining))
-    // Runs last so that it adds no latency to the call.
-    this.#options.onBegin?.()
   }
 
   #admitWebSocket(call: Call): void {
@@ -160,7 +148,8 @@ export class Dispatcher implements CallLifecycle {
   }
 
   replied(call: Call, now: number): void {
-    Lifetime.respond(call.lifetime)
+    Lifetime.respond(call.lifetime, now)
+    if (call.upstream?.isWhole !== true) this.#options.wake()
     call.respondedAt = now
     if (call.slot?.isOnProbation === true) this.#judge(call, call.slot, call.status ?? 0)
     call.uploadMs = call.lifetime.clientMs
@@ -236,38 +225,58 @@ export class Dispatcher implements CallLifecycle {
     if (call.slot !== undefined) {
       const checkAt = call.connection === "open" ? this.now() + call.pool.manifest.limits.timeoutMs : call.deadline
       call.slot.scheduleCheck(checkAt)
-      this.#activate(call.pool)
+      this.#watch(call.pool)
     }
     this.settle(call, "aborted")
   }
 
-  sweep(): void {
+  /** Returns when the next sweep is due. See `Sweeper.Options`. */
+  sweep(elapsedMs: number): number {
     const now = this.now()
-    const elapsedMs = now - this.#sweptAt
-    const late = elapsedMs > lateMs
-    this.#sweptAt = now
+    let dueAt = Infinity
     this.calls.forEach((call) => {
       this.#sweepCall(call, now)
-      this.#activate(call.pool)
+      this.#watch(call.pool)
+      if (!call.done) dueAt = Math.min(dueAt, call.dueAt)
     })
     this.uploads.sweep(Math.min(elapsedMs, lateMs))
-    const sweepsAll = now - this.#sweptAllAt >= restingSweepMs
-    if (sweepsAll) {
+
+    const isLate = elapsedMs > lateMs
+    if (now - this.#sweptAllAt >= restingSweepMs) {
       this.#sweptAllAt = now
       this.connections.forEach((call) => this.#sweepCall(call, now))
-      this.moves.copies.sweep(now)
+      this.#sweepRested(now, isLate)
       // Successors need the headroom only until their predecessors have stopped.
       const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
       if (this.eviction.allowsLingering && !isOverlapping) this.eviction.restoreHeadroom()
-    }
-    for (const pool of sweepsAll ? this.pools.values() : this.#active) this.#sweepPool(pool, now, late)
+    } else for (const pool of this.#busy) this.#sweepPool(pool, now, isLate)
+
+    return this.#busy.size + this.uploads.size > 0 || this.draining ? now : dueAt
   }
 
-  /** Includes a pool in every sweep, if it needs that. */
-  #activate(pool: Pool): void {
-    if (this.#active.has(pool) || pool.isResting) return
+  /** Visits the pools that have been used or have something due, so that a function without calls costs nothing. */
+  #sweepRested(now: number, isLate: boolean): void {
+    const due: Array<Pool> = []
+    for (const pool of this.pools.values()) if (pool.restsUntil <= now) due.push(pool)
+
+    for (const pool of due) {
+      this.#sweepPool(pool, now, isLate)
+      pool.rest(now)
+    }
+    this.moves.copies.sweep(due, now)
+  }
+
+  /** Ends a pool's rest, and includes it in every sweep if it needs that. */
+  #watch(pool: Pool): void {
+    pool.wake()
+    if (!this.#busy.has(pool) && pool.isBusy) this.#include(pool)
+  }
+
+  #include(pool: Pool): void {
     // A call may outlive its pool.
-    if (this.pools.get(pool.manifest.version) === pool) this.#active.add(pool)
+    if (this.pools.get(pool.manifest.version) !== pool) return
+    this.#busy.add(pool)
+    this.#options.wake()
   }
 
   #sweepPool(pool: Pool, now: number, late: boolean): void {
@@ -281,8 +290,8 @@ export class Dispatcher implements CallLifecycle {
     const isUnused = pool.isIdle && pool.parked === undefined &&
       (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)
     if (isUnused) this.pools.delete(version)
-    if (isUnused || pool.isResting) this.#active.delete(pool)
-    else this.#active.add(pool)
+    if (!isUnused && pool.isBusy) this.#busy.add(pool)
+    else this.#busy.delete(pool)
   }
 
   #sweepCall(call: Call, now: number): void {
@@ -375,13 +384,22 @@ export class Dispatcher implements CallLifecycle {
   updateStages(): void {
     for (const pool of this.pools.values()) {
       pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
-      if (pool.stage !== "current") this.#active.add(pool)
+      pool.wake()
+      if (pool.stage !== "current") this.#include(pool)
       else pool.shortenHold()
     }
   }
 
   step(call: Call, event: DispatchState.Event): void {
     if (call.done) return
+    this.#route(call, event)
+
+    // Runs last so that it adds no latency to the call.
+    this.#watch(call.pool)
+    if (!call.done) this.#options.wake(call.dueAt)
+  }
+
+  #route(call: Call, event: DispatchState.Event): void {
     const sticky = call.pool.isSticky ? this.sticky.step(call, event) : undefined
     if (sticky === "parked") return
     const { pool } = call
@@ -403,7 +421,7 @@ export class Dispatcher implements CallLifecycle {
         return this.#lookup.wait(call)
       case "Forward": {
         const now = this.now()
-        this.#lookup.refresh(pool, now)
+        this.#lookup.onForward(call, now)
         return this.forwarder.forward(call, action, now)
       }
       case "Refuse":
@@ -453,5 +471,6 @@ export class Dispatcher implements CallLifecycle {
     this.#options.tracing?.ran(call, "ok")
     Lifetime.flush(call.lifetime)
     this.release(call)
+    this.#options.wake()
   }
 }

@@ -75,6 +75,8 @@ export class Eviction {
   #evictedAt = -Infinity
   #reportedAt = -Infinity
   #totalMb: number | undefined
+  /** The time of the latest measurement that left the node its headroom. */
+  #hadHeadroomAt: number | undefined
 
   constructor(options: Options, cluster: Cluster) {
     this.#options = options
@@ -184,8 +186,12 @@ export class Eviction {
 
   /** Stops expired instances until the node has its headroom again. */
   restoreHeadroom(): void {
+    // Finding the limit reads kernel files. Each start measures the memory, and an idle node does every ten seconds.
+    const measuredAt = this.#options.executor.memory?.measuredAt
+    if (measuredAt !== undefined && measuredAt === this.#hadHeadroomAt) return
+
     let { instances, mb } = this.#findExcess(0)
-    if (instances <= 0 && mb <= 0) return
+    if (instances <= 0 && mb <= 0) return void (this.#hadHeadroomAt = measuredAt)
     for (const candidate of this.#listIdle()) {
       if (!candidate.isExpired || (instances <= 0 && mb <= 0)) return
       void this.#evict(candidate)

@@ -22,6 +22,8 @@ const replacedIdleMs = 3000
 const busyMs = 500
 /** Below this utilization, one busy sample cannot make `ScalingPolicy` scale up. */
 const restingUtilization = 0.25
+/** A resting pool is still visited this often, because a group's member can be busy without calls. */
+const maxRestMs = 10_000
 /** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
 const defaultIdleMs = 300_000
 
@@ -82,6 +84,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** When a lookup last searched for warm peers. */
   discoveredAt = -Infinity
   readonly #owner: Owner<Call>
+  #restsUntil = 0
   #costMs = 0
   /** When the newest instance became ready. */
   #readyAt = 0
@@ -183,20 +186,38 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       && this.waiting.length === 0 && this.#floor === 0 && this.connections === 0
   }
 
-  /** Whether a start, a queued call or a health check is pending. */
+  /** Whether the pool may have to scale, or to judge an instance, so that an occasional sweep is not enough. One call at a
+   * time gives it no reason to, unless it has instances to spare. */
   get isBusy(): boolean {
-    return this.starting > 0 || this.queue.size > 0 || this.slots.some(({ isWatched }) => isWatched)
+    const { parked, policy, slots } = this
+    if (this.starting + this.queue.size > 0 || policy.isHot || policy.utilization >= restingUtilization) return true
+
+    const maxCalls = slots.length > Math.max(1, this.minimum) ? 0 : 1
+    for (const slot of slots) if (slot.isWatched || slot.inflight > maxCalls) return true
+    return parked?.isWatched === true || this.balancer.isSaturated
   }
 
-  /** Whether the pool has nothing to scale, check or stop soon, so that an occasional sweep is enough. It may be running
-   * one call. */
-  get isResting(): boolean {
-    const { policy, slots } = this
-    const [slot] = slots
-    return slots.length <= 1 && this.starting + this.queue.size + this.minimum + this.connections === 0 &&
-      !this.isPinned && !policy.isHot && !this.balancer.isSaturated &&
-      (slot === undefined || (slot.inflight <= 1 && !slot.isWatched && policy.utilization < restingUtilization &&
-        !this.isFinished && this.idleMs > replacedIdleMs))
+  /** Until then, a sweep would find nothing to do. */
+  get restsUntil(): number {
+    return this.#restsUntil
+  }
+
+  /** Requests a sweep by the time `at`, or else the next one. */
+  wake(at = 0): void {
+    this.#restsUntil = Math.min(this.#restsUntil, at)
+  }
+
+  /** Lets the pool skip sweeps if it is only waiting for a call or for its idle timeout. Call it after a sweep. */
+  rest(now: number): void {
+    const { policy, slots: [slot], slots } = this
+    const isPlain = slots.length <= 1 && this.minimum + this.connections === 0 && this.parked === undefined &&
+      this.stage === "current" && !this.isPinned && !this.isStopped && !this.isHeld(now)
+    const isCalm = !this.isBusy && policy.utilization < 0.01 && this.queueMs < 1 &&
+      (slot === undefined || (slot.use === "serving" && slot.inflight + slot.connections === 0))
+    if (!isPlain || !isCalm) return
+
+    const timeoutAt = slot?.isLingering === true ? Infinity : (slot?.idleSince ?? this.usedAt) + this.idleMs
+    this.#restsUntil = Math.min(timeoutAt, now + maxRestMs)
   }
 
   local(): DispatchState.Local {
@@ -300,7 +321,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     }
     if (measured > 0) this.#costMs = cost / measured
     this.#isCpuBound = busy > count / 2
-    this.#busy += (busy / Math.max(1, count) - this.#busy) * Math.min(1, (now - this.policy.at) / busyMs)
+    const rise = busy / Math.max(1, count) - this.#busy
+    this.#busy += rise * Math.min(1, ScalingPolicy.weightMs(this.policy, now, rise > 0) / busyMs)
     this.#updateConcurrency()
     if (used === 0) this.queueMs /= 2
     const { isOverloaded } = this.policy
@@ -422,6 +444,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   }
 
   protected onReady(instance: Executor.Instance): void {
+    this.wake()
     this.#readyAt = this.#owner.now()
     this.#updateConcurrency()
     instance.onLoad = () => this.#drainQueue()

@@ -125,8 +125,10 @@ export type Action =
   | Cause
 
 /** Records that the response head has arrived. */
-export const respond = (self: Lifetime): void => {
+export const respond = (self: Lifetime, now: number): void => {
   self.phase = "responding"
+  // A call is rarely stepped while it waits for its function, and that time is not the client's.
+  self.steppedAt = now
 }
 
 /** Records that the call has become a connection. Its drain time starts no earlier than this. */

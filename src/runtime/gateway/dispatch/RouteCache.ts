@@ -8,11 +8,15 @@ import * as Bounded from "../../../os/Bounded.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 export const maxNodes = 64
+/** A lookup costs more than a call, and a few calls lose little on a route that could be better. */
+export const usesPerRefresh = 16
 
 interface Route {
   readonly nodes: Array<Link.NodeRef>
   /** When the entry was last refreshed. */
   at: number
+  /** The calls that it has routed since. */
+  uses: number
   /** Round-robin cursor. */
   turn: number
 }
@@ -34,7 +38,7 @@ export const size = (self: RouteCache): number => self.routes.size
 /** Replaces a version's nodes. An empty list deletes the entry. */
 export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link.NodeRef>, now: number): void => {
   if (nodes.length === 0) self.routes.delete(version)
-  else Bounded.set(self.routes, version, { nodes: nodes.slice(0, maxNodes), at: now, turn: 0 }, self.capacity)
+  else Bounded.set(self.routes, version, { nodes: nodes.slice(0, maxNodes), at: now, uses: 0, turn: 0 }, self.capacity)
 }
 
 export const nodes = (self: RouteCache, version: string): ReadonlyArray<Link.NodeRef> =>
@@ -51,6 +55,12 @@ export const forget = (self: RouteCache, version: string, id: string): void => {
   const at = route.nodes.findIndex((node) => node.id === id)
   if (at !== -1) route.nodes.splice(at, 1)
   if (route.nodes.length === 0) self.routes.delete(version)
+}
+
+/** Records that a call was forwarded. Returns whether the entry has been used enough to be worth a refresh. */
+export const recordUse = (self: RouteCache, version: string): boolean => {
+  const route = self.routes.get(version)
+  return route !== undefined && ++route.uses >= usesPerRefresh
 }
 
 /** Whether an entry is due for a refresh. Returns true at most once per `freshMs`. */

@@ -68,6 +68,12 @@ export class RouteLookup {
     })
   }
 
+  /** Call it for each forwarded call. Canaries come and go, so an upgrade refreshes rarely used routes too. */
+  onForward({ info, pool }: Call, now: number): void {
+    const isInUse = RouteCache.recordUse(this.#options.routes, pool.manifest.version)
+    if (isInUse || info.canaries !== undefined) this.refresh(pool, now)
+  }
+
   /** Refreshes a stale route in the background. */
   refresh(pool: Pool, now: number): void {
     const { version } = pool.manifest

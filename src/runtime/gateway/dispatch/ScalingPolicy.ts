@@ -22,6 +22,7 @@ const maxNewNodes = 8
 /** How long the expected queue time may exceed its target before new calls are rejected. */
 const burstMs = 1000
 const shortQueueMs = 25
+const maxWeightMs = 50
 /** Load reports older than this are ignored. */
 const staleMs = 1000
 /** How many calls may queue beyond those that the instances have room for. */
@@ -128,11 +129,16 @@ export const isQueueShort = ({ costMs, instances, waiting }: Queue): boolean =>
 /** Whether to reject a new call. */
 export const sheds = (self: ScalingPolicy, queue: Queue): boolean => self.isOverloaded && queueRatio(queue) >= 1
 
+/** Returns the time that a sample stands for. A pool that is not busy is rarely sampled, so a sign of load says nothing
+ * about most of the time since the last one. */
+export const weightMs = (self: ScalingPolicy, now: number, isLoaded: boolean): number =>
+  isLoaded ? Math.min(maxWeightMs, now - self.at) : now - self.at
+
 /** Records a sample. Returns the number of instances to start or, if negative, to stop. */
 export const observe = (self: ScalingPolicy, sample: Sample): number => {
   const { instances, isCatchingUp = false, limit, now, starting, utilization, waiting } = sample
-  // Limit the weight of a busy sample after a long gap, because the pool may have been idle for most of that time.
-  const elapsed = utilization > self.utilization ? Math.min(50, now - self.at) : now - self.at
+  const elapsed = weightMs(self, now, utilization > self.utilization)
+  if (self.shortAt === self.at) self.shortAt = now - weightMs(self, now, true)
   self.at = now
   self.utilization += (utilization - self.utilization) * (1 - Math.exp(-elapsed / 60))
   self.demand += (utilization * instances - self.demand) * (1 - Math.exp(-elapsed / 1000))

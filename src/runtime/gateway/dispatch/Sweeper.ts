@@ -1,54 +1,64 @@
-/** Schedules the sweeps that check deadlines and connections: frequently under load, and rarely when idle. */
+/** Schedules the sweeps that check deadlines, instances and connections, with one timer.
+ *
+ * A sweep runs once a second, and sooner only if something is due. So a call that ends promptly sets no timer, which
+ * matters because even a canceled timer wakes the thread. */
 import type * as Clock from "../../../os/Clock.ts"
 
-/** The sweep interval is multiplied by this factor when idle. */
-export const idleFactor = 50
-/** The number of consecutive idle sweeps before the sweeper slows down. Without this delay, every call from a
- * sequential client would reset the timer. */
-export const idleSweeps = 25
+/** The longest time between two sweeps. */
+export const idleMs = 1000
 
-export interface Options {
+export interface Options extends Clock.Clock {
+  /** The shortest time between two sweeps. */
   readonly everyMs: number
-  /** Runs one sweep and returns whether any work is in progress. */
-  readonly sweep: () => boolean
-  readonly setTimer: Clock.Clock["setTimer"]
+  /** Runs one sweep, and returns when the next is due. `elapsedMs` is `everyMs` plus the time by which this one is late. */
+  readonly sweep: (elapsedMs: number) => number
 }
 
 export class Sweeper {
   readonly #options: Options
-  #isSlow = false
-  #idle = 0
-  #cancel: Clock.Cancel | undefined
+  /** The pending sweep. Undefined during a sweep, and while stopped. */
+  #next: { readonly at: number; readonly cancel: Clock.Cancel } | undefined
+  /** The earliest request that was made during the current sweep. */
+  #requestedAt = Infinity
+  #isStopped = false
 
   constructor(options: Options) {
     this.#options = options
   }
 
   start(): void {
-    this.#next(this.#options.everyMs)
+    this.#schedule(0)
   }
 
-  /** Switches back to frequent sweeps when new work arrives. */
-  wake(): void {
-    this.#idle = 0
-    if (!this.#isSlow) return
-    this.#isSlow = false
-    this.#cancel?.()
-    this.#options.sweep()
-    this.start()
+  /** Makes sure that a sweep runs by the time `at`, or else as soon as possible. This is on the hot path. */
+  wake(at = 0): void {
+    const next = this.#next
+    if (next === undefined) this.#requestedAt = Math.min(this.#requestedAt, at)
+    else if (at < next.at && this.#options.now() + this.#options.everyMs < next.at) {
+      next.cancel()
+      this.#schedule(at)
+    }
   }
 
   stop(): void {
-    this.#isSlow = false
-    this.#cancel?.()
+    this.#isStopped = true
+    this.#next?.cancel()
+    this.#next = undefined
   }
 
-  #next(millis: number): void {
-    const { everyMs, setTimer, sweep } = this.#options
-    this.#cancel = setTimer(millis, () => {
-      this.#idle = sweep() ? 0 : this.#idle + 1
-      this.#isSlow = this.#idle >= idleSweeps
-      this.#next(this.#isSlow ? everyMs * idleFactor : everyMs)
-    })
+  #schedule(dueAt: number): void {
+    const { everyMs, now, setTimer } = this.#options
+    const ms = Math.max(everyMs, Math.min(idleMs, Math.ceil(dueAt - now())))
+    const at = now() + ms
+    this.#next = { at, cancel: setTimer(ms, () => this.#sweep(at)) }
+  }
+
+  #sweep(scheduledAt: number): void {
+    const { everyMs, now, sweep } = this.#options
+    this.#next = undefined
+    this.#requestedAt = Infinity
+
+    const dueAt = sweep(everyMs + Math.max(0, now() - scheduledAt))
+    if (!this.#isStopped) this.#schedule(Math.min(dueAt, this.#requestedAt))
   }
 }

@@ -35,6 +35,8 @@ export interface Options extends Clock.Clock {
   readonly idleMs: number
   /** While `pingsIdlePeers` is set, a peer that has been idle this long is pinged before it receives a call. */
   readonly pingAfterIdleMs: number
+  /** Requests a call of `sweep`. */
+  readonly wake: () => void
   /** Reports a connection error, at most once a minute per peer. */
   readonly onInvalid?: (reason: string, node: string) => void
   /** Called when a peer stops responding, so that its calls can be retried. */
@@ -209,6 +211,7 @@ export class PeerPool {
   open(node: Link.NodeRef, head: Uint8Array, opened: Opened): void {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || this.#closed) return opened(undefined)
+    this.#options.wake()
     const idleForMs = this.#options.now() - peer.usedAt
     peer.usedAt += idleForMs
     if (peer.connection?.ready === true && peer.identity !== this.#options.tcp.identity()) this.#retire(peer)

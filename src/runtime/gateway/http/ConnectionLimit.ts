@@ -68,7 +68,8 @@ export class ConnectionLimit {
   #hardLimit = Infinity
   #state: State = "free"
   #pressureAt = 0
-  #countedAt = -Infinity
+  #sweptAt = -Infinity
+  #isCountDue = false
   #nextScanAt = 0
 
   constructor(options: Options) {
@@ -112,11 +113,13 @@ export class ConnectionLimit {
     for (const client of this.#clients) client.close()
   }
 
-  /** Recounts descriptors and closes expired connections, at most once per second. */
+  /** Closes expired connections and recounts descriptors, at most once per second. A few clients fit in the reserve, so
+   * the count then waits for another to arrive. */
   sweep(now: number): void {
-    if (now - this.#countedAt < everyMs) return
-    this.#countedAt = now
-    void this.#count()
+    if (now - this.#sweptAt < everyMs) return
+    this.#sweptAt = now
+    this.#isCountDue = true
+    if (this.clients > reserve(this.#limit) / 4) void this.#count()
     this.closeIdle(this.#options.keepAliveMs ?? keepAliveMs)
     if (this.#state === "free" || now - this.#pressureAt < recoveryMs) return
     this.#state = "free"
@@ -128,6 +131,7 @@ export class ConnectionLimit {
   }
 
   async #count(): Promise<void> {
+    this.#isCountDue = false
     if (this.#limit === Infinity) return
     const all = await this.#files.count()
     if (all !== undefined) this.#softLimit = this.#updateLimit(all - this.clients)
@@ -155,6 +159,7 @@ export class ConnectionLimit {
   /** Tracks a client until it is removed. At the limit, this may close the new client or evict an idle one. */
   add(client: Client): void {
     this.#clients.add(client)
+    if (this.#isCountDue) void this.#count()
     if (this.clients > this.#softLimit) this.#evictIdle()
     if (this.clients <= this.#softLimit) return
     this.#refused()

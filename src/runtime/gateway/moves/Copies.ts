@@ -11,13 +11,14 @@ import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"
 import { rank } from "../dispatch/ScalingPolicy.ts"
 import type { Slot } from "../dispatch/Slot.ts"
+import * as Sweeper from "../dispatch/Sweeper.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
 import type { Options as WarmerOptions } from "./Warmer.ts"
 import * as WarmSet from "./WarmSet.ts"
 
 const reviewMs = 15_000
-/** The time between the reviews of an instance that was the only one at the last. */
-const soleReviewMs = 60_000
+/** The time between the reviews of an instance that was the only one at the last, or that stays in any case. */
+const calmReviewMs = 60_000
 /** An instance counts as the original at this age, or once it has been the only one. It has more in its memory. */
 const youngMs = 120_000
 /** An original gives way after this many reviews, if the others have not. */
@@ -42,8 +43,8 @@ interface Period {
   strikes: number
   /** Whether the last review found no other copy. */
   isSole: boolean
-  samples: number
-  utilization: number
+  sampledAt: number
+  busyMs: number
 }
 
 export class Copies {
@@ -61,24 +62,29 @@ export class Copies {
     return draining || forwarder.canaries !== undefined
   }
 
-  sweep(now: number): void {
-    const { dispatcher: { pools }, peers } = this.#options
-    if (pools.size === 0 || this.#isSuspended || !peers.isOpen) return
+  /** Samples the pools that a sweep has visited, and has each visited again when its review is due. */
+  sweep(pools: ReadonlyArray<Pool>, now: number): void {
+    if (pools.length === 0 || this.#isSuspended || !this.#options.peers.isOpen) return
     let lookups = 0
-    for (const pool of pools.values()) {
+    for (const pool of pools) {
       const slot = pool.parked ?? pool.slots[0]
       if (slot === undefined || pool.isBound || pool.stage !== "current") continue
+
       const period = this.#periods.get(slot) ?? this.#begin(slot, undefined)
-      period.samples++
-      period.utilization += pool.policy.isHot ? 1 : pool.policy.utilization
-      const isUnchanged = period.strikes === 0 && period.calls === slot.calls
-      const isDue = now - period.since >= (period.isSole ? soleReviewMs : reviewMs) && !isUnchanged
-      if (isDue && !pool.isHeld(now) && lookups++ < maxLookups) void this.#review(pool, slot, period)
+      const utilization = pool.policy.isHot ? 1 : pool.policy.utilization
+      period.busyMs += utilization * Math.min(Sweeper.idleMs, now - period.sampledAt)
+      period.sampledAt = now
+      if (period.strikes === 0 && period.calls === slot.calls) continue
+
+      const dueAt = period.since + (period.isSole || pool.locality.isLocal ? calmReviewMs : reviewMs)
+      pool.wake(dueAt)
+      if (now >= dueAt && !pool.isHeld(now) && lookups++ < maxLookups) void this.#review(pool, slot, period)
     }
   }
 
   #begin(slot: Slot, calls: number | undefined): Period {
-    const period: Period = { since: this.#options.now(), calls, strikes: 0, isSole: false, samples: 0, utilization: 0 }
+    const since = this.#options.now()
+    const period: Period = { since, calls, strikes: 0, isSole: false, sampledAt: since, busyMs: 0 }
     this.#periods.set(slot, period)
     return period
   }
@@ -120,7 +126,7 @@ export class Copies {
   #isJustified(pool: Pool, slot: Slot, period: Period, others: ReadonlyArray<Link.NodeRef>): boolean {
     const { now, peers } = this.#options
     const calls = slot.calls - (period.calls ?? 0)
-    const utilization = period.utilization / period.samples
+    const utilization = period.busyMs / (period.sampledAt - period.since)
     const isChanging = pool.slots[0] !== slot || slot.use !== "serving" || pool.isHeld(now())
     const isLoaded = pool.slots.length + pool.starting + pool.queue.size > 1 ||
       utilization >= Math.min(WarmSet.lightLoad, maxUtilization / (others.length + 1)) ||

@@ -1,65 +1,62 @@
-import { assert, describe, it } from "@effect/vitest"
-import { idleFactor, idleSweeps, Sweeper } from "../../../../src/runtime/gateway/dispatch/Sweeper.ts"
+import { describe, expect, it } from "@effect/vitest"
+import { Sweeper } from "../../../../src/runtime/gateway/dispatch/Sweeper.ts"
+import * as SimulatedClock from "../../../tools/SimulatedClock.ts"
 
-/** A sweeper with a manual timer. */
-const machine = () => {
-  const state = { busy: false, sweeps: 0, waits: Array<number>(), due: (): void => {} }
-  const sweeper = new Sweeper({
-    everyMs: 20,
-    sweep: () => {
-      state.sweeps++
-      return state.busy
-    },
-    setTimer: (millis, run) => {
-      state.waits.push(millis)
-      state.due = run
-      return () => {
-        state.due = () => {}
-      }
-    }
-  })
-  /** Runs idle sweeps until the sweeper slows down. */
-  const rest = () => {
-    state.busy = false
-    for (let sweep = 0; sweep < idleSweeps; sweep++) state.due()
-    state.sweeps = state.waits.length = 0
+/** Records the time of each sweep. `onSweep` returns when the next is due. */
+const start = async (onSweep: (sweeper: Sweeper) => number = () => Infinity) => {
+  const clock = await SimulatedClock.make()
+  const began = clock.now()
+  const times: Array<number> = []
+  const sweep = (): number => {
+    times.push(clock.now() - began)
+    return began + onSweep(sweeper)
   }
-  return { state, sweeper, rest }
+  const sweeper: Sweeper = new Sweeper({ ...clock, everyMs: 20, sweep })
+  sweeper.start()
+  return { began, clock, sweeper, times }
 }
 
 describe("Sweeper", () => {
-  it("sweeps frequently under load and slows down when idle", () => {
-    const { rest, state, sweeper } = machine()
-    sweeper.start()
-    for (let sweep = 1; sweep < idleSweeps; sweep++) state.due()
-    sweeper.wake()
-    for (let sweep = 1; sweep < idleSweeps; sweep++) state.due()
-    assert.isTrue(state.waits.every((millis) => millis === 20))
-    rest()
-    state.due()
-    assert.deepStrictEqual(state.waits, [20 * idleFactor])
+  it("sweeps once a second while nothing is due", async () => {
+    const { clock, times } = await start()
+    await clock.advance(3000)
+    expect(times).toEqual([20, 1020, 2020])
   })
 
-  it("sweeps immediately and speeds up when woken", () => {
-    const { rest, state, sweeper } = machine()
-    sweeper.start()
-    sweeper.wake()
-    assert.strictEqual(state.sweeps, 0)
-    rest()
-    sweeper.wake()
-    assert.strictEqual(state.sweeps, 1)
-    sweeper.wake()
-    assert.strictEqual(state.sweeps, 1)
-    assert.deepStrictEqual(state.waits, [20])
+  it("sweeps at a deadline, but no more often than its interval", async () => {
+    const due = [300, 0, 0]
+    const { clock, times } = await start(() => due.shift() ?? Infinity)
+    await clock.advance(1500)
+    expect(times).toEqual([20, 300, 320, 340, 1340])
   })
 
-  it("does not sweep after it is stopped", () => {
-    const { rest, state, sweeper } = machine()
-    sweeper.start()
-    rest()
+  it("brings a sweep forward when woken, and never postpones one", async () => {
+    const { began, clock, sweeper, times } = await start()
+    await clock.advance(100)
+    sweeper.wake(began + 500)
+    sweeper.wake(began + 700)
+    await clock.advance(500)
+    sweeper.wake()
+    await clock.advance(10)
+    sweeper.wake()
+    await clock.advance(100)
+    expect(times).toEqual([20, 500, 620])
+  })
+
+  it("remembers a request that is made during a sweep", async () => {
+    const { clock, times } = await start((sweeper) => {
+      sweeper.wake()
+      return Infinity
+    })
+    await clock.advance(60)
+    expect(times).toEqual([20, 40, 60])
+  })
+
+  it("does not sweep after it is stopped", async () => {
+    const { clock, sweeper, times } = await start()
     sweeper.stop()
-    state.due()
     sweeper.wake()
-    assert.strictEqual(state.sweeps, 0)
+    await clock.advance(3000)
+    expect(times).toEqual([])
   })
 })
