@@ -148,6 +148,7 @@ export class Drain {
     const { dispatcher, peers } = this.#parts
     if (dispatcher.hasLeft) return
     dispatcher.hasLeft = true
+    dispatcher.checkPinned()
     await peers.announceLeave(announceMs)
   }
 
@@ -215,6 +216,7 @@ export class Drain {
 
   async #awaitExits(exits: ReadonlyArray<Promise<void>>): Promise<void> {
     const { dispatcher } = this.#parts
+    dispatcher.checkPinned()
     dispatcher.sweep(0)
     const exited = Promise.all([...exits, dispatcher.moves.awaitVacated()])
     await Promise.race([exited, Clock.sleep(this.#parts, exitMs, { ref: false })])

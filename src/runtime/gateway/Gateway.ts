@@ -358,6 +358,7 @@ const makeHandlers = (
       peers.update(view.members)
       known.members = view.members
       moves.onMembers(view.members)
+      dispatcher.checkPinned()
       if (known.canaries !== undefined) updateCanaries()
     },
     catalog: (change) => {

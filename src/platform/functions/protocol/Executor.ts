@@ -109,7 +109,7 @@ export interface Memory {
   /** The latest measurement, less the needs of the starts since then. Reading it costs nothing. */
   readonly freeMb: number
   /** When that measurement was taken. */
-  readonly measuredAt?: number
+  readonly measuredAt: number
   /** The part of the safety margin that may be used for a moment. */
   readonly overdraftMb: number
   /** The memory that another instance is expected to need, in MiB. */

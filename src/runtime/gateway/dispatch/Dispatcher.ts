@@ -246,10 +246,11 @@ export class Dispatcher implements CallLifecycle {
       this.#sweptAllAt = now
       this.connections.forEach((call) => this.#sweepCall(call, now))
       this.#sweepRested(now, isLate)
-      // Successors need the headroom only until their predecessors have stopped.
-      const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
-      if (this.eviction.allowsLingering && !isOverlapping) this.eviction.restoreHeadroom()
     } else for (const pool of this.#busy) this.#sweepPool(pool, now, isLate)
+
+    // Successors need the headroom only until their predecessors have stopped.
+    const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
+    if (this.eviction.allowsLingering && !isOverlapping) void this.eviction.restoreHeadroom()
 
     return this.#busy.size + this.uploads.size > 0 || this.draining ? now : dueAt
   }
@@ -384,10 +385,15 @@ export class Dispatcher implements CallLifecycle {
   updateStages(): void {
     for (const pool of this.pools.values()) {
       pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
-      pool.wake()
+      this.#watch(pool)
       if (pool.stage !== "current") this.#include(pool)
       else pool.shortenHold()
     }
+  }
+
+  /** Call it when the members change, because a pinned function may then belong on another node. */
+  checkPinned(): void {
+    for (const pool of this.pools.values()) if (pool.isPinned) this.#watch(pool)
   }
 
   step(call: Call, event: DispatchState.Event): void {

@@ -75,8 +75,8 @@ export class Eviction {
   #evictedAt = -Infinity
   #reportedAt = -Infinity
   #totalMb: number | undefined
-  /** The time of the latest measurement that left the node its headroom. */
-  #hadHeadroomAt: number | undefined
+  /** The time of the latest measurement that `restoreHeadroom` has dealt with. */
+  #restoredAt = -Infinity
 
   constructor(options: Options, cluster: Cluster) {
     this.#options = options
@@ -184,20 +184,28 @@ export class Eviction {
     for (const candidate of idle) if (missingMb > 0 && await this.#evict(candidate)) missingMb -= candidate.sizeMb
   }
 
-  /** Stops expired instances until the node has its headroom again. */
-  restoreHeadroom(): void {
-    // Finding the limit reads kernel files. Each start measures the memory, and an idle node does every ten seconds.
-    const measuredAt = this.#options.executor.memory?.measuredAt
-    if (measuredAt !== undefined && measuredAt === this.#hadHeadroomAt) return
+  /** Stops expired instances until the node has its headroom again. It acts once for each measurement of the memory,
+   * which is frequent during a start or a shortage, and otherwise rare. */
+  async restoreHeadroom(): Promise<void> {
+    const { memory } = this.#options.executor
+    if (memory === undefined || memory.measuredAt <= this.#restoredAt) return
 
+    // A measurement shows the freed memory only once the instances have exited.
+    this.#restoredAt = Infinity
+    await Promise.all(this.#listSurplus().map((candidate) => this.#evict(candidate)))
+    this.#restoredAt = memory.measuredAt
+  }
+
+  #listSurplus(): ReadonlyArray<Candidate> {
     let { instances, mb } = this.#findExcess(0)
-    if (instances <= 0 && mb <= 0) return void (this.#hadHeadroomAt = measuredAt)
-    for (const candidate of this.#listIdle()) {
-      if (!candidate.isExpired || (instances <= 0 && mb <= 0)) return
-      void this.#evict(candidate)
+    const surplus: Array<Candidate> = []
+    for (const candidate of instances > 0 || mb > 0 ? this.#listIdle() : []) {
+      if (!candidate.isExpired || (instances <= 0 && mb <= 0)) break
+      surplus.push(candidate)
       instances--
       mb -= candidate.sizeMb
     }
+    return surplus
   }
 
   /** Records that a call had to wait for a start, on this node or another. */

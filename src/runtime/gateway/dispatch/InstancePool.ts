@@ -186,7 +186,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       && this.waiting.length === 0 && this.#floor === 0 && this.connections === 0
   }
 
-  /** Whether the pool may have to scale, or to judge an instance, so that an occasional sweep is not enough. One call at a
+  /** Whether the pool may have to scale, or to judge or hand over an instance, so that an occasional sweep is not enough. One call at a
    * time gives it no reason to, unless it has instances to spare. */
   get isBusy(): boolean {
     const { parked, policy, slots } = this
@@ -194,7 +194,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
     const maxCalls = slots.length > Math.max(1, this.minimum) ? 0 : 1
     for (const slot of slots) if (slot.isWatched || slot.inflight > maxCalls) return true
-    return parked?.isWatched === true || this.balancer.isSaturated
+    return parked?.isWatched === true || (slots.length > 0 && this.isStandby) || this.balancer.isSaturated
   }
 
   /** Until then, a sweep would find nothing to do. */

@@ -1,5 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import type * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
+import * as RouteCache from "../../../../src/runtime/gateway/dispatch/RouteCache.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
@@ -160,7 +161,7 @@ describe("PeerPool", () => {
     await using nodes = await warmOnFirst({ tuning: { freshMs: 0 } })
     assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     nodes.cluster.routes.clear()
-    for (let at = 0; at < 3; at++) {
+    for (let at = 0; at < RouteCache.usesPerRefresh + 3; at++) {
       assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     }
     assert.isAbove(nodes.second.control.count("locate"), 1)
