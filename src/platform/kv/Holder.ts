@@ -113,10 +113,12 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
 const maintain = Effect.fnUntraced(function*({ local, store }: Holder) {
   for (let round = 1;; round++) {
     yield* StoreView.tick(store)
-    // The inspection reports a failure. Without a copy, it only has problems to resolve.
-    if (store.hasCopy) yield* Effect.ignore(local.run("maintain"))
     if (local.pace.isProbeDue(store.now())) yield* Effect.ignore(local.run("probe"))
-    if (store.hasCopy || round % 30 === 0) yield* local.inspect
+
+    // The inspection reports a failure, and shares a wakeup of the disk's thread. Without a copy, it only has problems to
+    // resolve.
+    if (store.hasCopy) yield* Effect.all([Effect.ignore(local.run("maintain")), local.inspect], { concurrency: 2 })
+    else if (round % 30 === 0) yield* local.inspect
   }
 })
 
