@@ -55,7 +55,7 @@ export type Report =
   | { readonly _tag: "Outdated"; readonly member: number }
   /** Like `Stalled`, for the thread pool. */
   | { readonly _tag: "PoolBlocked"; readonly member: number; readonly started: number }
-  /** The member is to blame if the process dies now. */
+  /** The event loop has become stuck, or has recovered. The member is to blame if the process dies now. */
   | { readonly _tag: "Running"; readonly member: number }
   /** The member keeps delaying the others. */
   | { readonly _tag: "Blocking"; readonly member: number }

@@ -65,6 +65,11 @@ export class StallDetector {
     this.#limitMb = limitMb
   }
 
+  /** The member of the latest `Running` verdict. */
+  get suspect(): number {
+    return this.#suspect
+  }
+
   /** Whether occasional samples are enough. Even a light load is caught running now and then. */
   get isQuiet(): boolean {
     return (this.#first?.member ?? GroupControl.noMember) === GroupControl.noMember &&

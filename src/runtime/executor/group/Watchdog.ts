@@ -100,7 +100,8 @@ export class Watchdog {
       const isIdle = turns === previous && this.#isSettled
       if (isIdle) this.#activity.sleep(turns, maxSleepMs)
       sampledAt = performance.now()
-      await sleep(this.#stalls.isQuiet && !isIdle ? quietIntervalMs : StallDetector.intervalMs)
+      const isQuiet = !isIdle && this.#stalls.isQuiet && !this.#ledger.isGrowth(this.#activity.usedMb)
+      await sleep(isQuiet ? quietIntervalMs : StallDetector.intervalMs)
     }
   }
 
@@ -174,6 +175,8 @@ export class Watchdog {
       this.#checkParent()
       const elapsedMs = performance.now() - tickedAt
       tickedAt += elapsedMs
+      // Native code may be filling the memory, which only the node can see.
+      if (starvedMs === undefined) report({ _tag: "Running", member: this.#stalls.suspect })
       starvedMs ??= Starvation.measure()
       // The kernel reports a wait only once it has ended, so this may take back earlier ticks.
       waitedMs += (elapsedMs - starvedMs()) * Math.min(1, StallDetector.intervalMs / elapsedMs)

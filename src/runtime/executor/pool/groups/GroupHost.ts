@@ -199,6 +199,7 @@ export class GroupHost {
       case "Sizes":
         return this.#onSizes(report)
       case "Running":
+        this.worker.host.launcher.monitor?.wake()
         // A stalled process keeps its culprit.
         return void (this.#isOpen && (this.#suspect = report.member))
       case "Stalled":
