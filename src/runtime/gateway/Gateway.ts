@@ -191,8 +191,8 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const metrics = new GatewayMetrics()
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
   const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
-  const wake = (at?: number): void => sweeper.wake(at)
-  const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, tuned, wake })
+  const sweeper: Sweeper = new Sweeper({ ...clock, everyMs: tuned.sweepMs, sweep: (ms) => sweep(parts, ms) })
+  const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, sweeper, tuned })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const values = new ValueFeed()
   const unsealer = new Unsealer.Unsealer(values, options.sealingKeys)
@@ -210,7 +210,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     metrics,
     ...clock,
     log: (level, message, fields) => log({ level, message, fields }),
-    wake,
+    wake: (at) => sweeper.wake(at),
     maxCalls: tuned.calls,
     spool: new Spool({ directory: options.clients?.spoolDirectory, log, now: clock.now }),
     routes,
@@ -252,7 +252,6 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const listeners = new Listeners({ ...options, server: router.server, admit: (each) => connectionLimit.admit(each) })
   options.telemetry?.measure(() => metrics.families(read()))
   const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log, kv }
-  const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
   return { ...parts, known, sweeper, cleanup: makeCleanup(parts), unsealer, masks: options.masks }
 }
 
@@ -272,13 +271,13 @@ const makeCleanup = (
 /** Creates the peer pool and the handshake that identifies this gateway. */
 const makePeers = (
   { log, self, tcp = Tcp.plain }: Options,
-  { clock, known, metrics, onSilent, tuned, wake }: {
+  { clock, known, metrics, onSilent, sweeper, tuned }: {
     readonly known: ControlState
     readonly metrics: GatewayMetrics
     readonly clock: Clock.Clock
     readonly onSilent: (node: string) => void
     readonly tuned: Tuning
-    readonly wake: () => void
+    readonly sweeper: Sweeper
   }
 ) => {
   const hello = (): Hello.Hello => ({
@@ -299,7 +298,7 @@ const makePeers = (
     metrics,
     ...clock,
     ...tuned,
-    wake,
+    wake: () => sweeper.wake(),
     onInvalid: (reason, node) => warn("data connection to a peer failed", { reason, node }),
     onSilent: (node) => {
       if (silences.due(node, clock.now())) warn("peer stopped responding; rerouting its calls", { node })
@@ -400,15 +399,12 @@ const explainNotReady = (
     : `no function process has started yet${cause}`
 }
 
-const makeSweeper = (parts: Omit<Parts, "cleanup" | "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
-  const { connectionLimit, dispatcher, now, peers, setTimer } = parts
-  const sweep = (elapsedMs: number): number => {
-    const at = now()
-    const dueAt = dispatcher.sweep(elapsedMs)
-    connectionLimit.sweep(at)
-    return peers.sweep(at) ? at : dueAt
-  }
-  return new Sweeper({ everyMs, now, sweep, setTimer })
+/** Returns when the next sweep is due. */
+const sweep = ({ connectionLimit, dispatcher, now, peers }: Drain.Parts, elapsedMs: number): number => {
+  const at = now()
+  const dueAt = dispatcher.sweep(elapsedMs)
+  connectionLimit.sweep(at)
+  return peers.sweep(at) ? at : dueAt
 }
 
 const gauges = (

@@ -18,10 +18,11 @@ const start = async (count: number, functions = 1) => {
   await Nodes.call(nodes.second, "/function/f0")
   await nodes.clock.advance(100_000)
 
+  const setTimer = vi.mocked(nodes.clock.setTimer)
   const sweep = vi.spyOn(InstancePool.prototype, "sweep")
   onTestFinished(() => sweep.mockRestore())
   const read = () => ({
-    timers: vi.mocked(nodes.clock.setTimer).mock.calls.length,
+    timers: setTimer.mock.calls.length,
     visits: sweep.mock.calls.length,
     lookups: nodes.nodes.reduce((sum, { control }) => sum + control.count("locate"), 0)
   })
