@@ -260,7 +260,7 @@ const calls: Target = {
           }
           return taken
         } catch (error) {
-          if (Schema.isSchemaError(error)) return "refused"
+          if (Schema.isSchemaError(error) || error instanceof RpcSerialization.MaxBufferSizeExceeded) return "refused"
           throw error
         }
       }
