@@ -17,7 +17,7 @@ interface Signature {
   /** The index of the options, which are the last parameter. */
   readonly at: number
   readonly options: Readonly<Record<string, Understands>>
-  /** What a value other than an object means there. By default, it is ignored. */
+  /** How to treat a non-object options argument. By default, it is ignored. */
   readonly shorthand?: "format" | "invalid"
 }
 
