@@ -23,7 +23,8 @@ export const makeStore = (kv) => {
     })
 
   return Object.assign(new session.Store(), {
-    get: callbackify((id) => kv.get(id, "json")),
+    // A node that is cut off fails the request, instead of accepting a session that has been destroyed elsewhere.
+    get: callbackify((id) => kv.get(id, { type: "json", consistent: true })),
     set: callbackify((id, data) => save(id, data, () => JSON.stringify(data))),
     // express-session also calls this instead of `set` if only the cookie has changed.
     touch: callbackify((id, data) =>

@@ -67,13 +67,15 @@ export const step = Effect.fnUntraced(
 interface Gateway {
   /** Whether the process is about to restart in place, with the same disk. */
   readonly isRestart: () => boolean
+  /** Whether the node was told to leave the cluster, rather than stopped. */
+  readonly isRemoved: () => boolean
   readonly windDown: Effect.Effect<Departure>
   /** Finishes the gateway's calls, and stops its instances. */
   readonly drain: Effect.Effect<void>
   readonly flushLogs: Effect.Effect<void>
 }
 
-const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDown }: Gateway) {
+const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRemoved, isRestart, windDown }: Gateway) {
   const member = yield* Membership
   const jobs = yield* JobStore
   const placer = yield* Placer
@@ -89,7 +91,8 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs, isRestart, windDow
     Effect.suspend(() => departure === moment ? step("announce the departure", member.leave) : Effect.void)
   yield* step("save the member list", SavedMembers.save(member))
   yield* step("finish jobs", jobs.handOver) // before the rest, because running jobs still need this node's instances
-  const handovers = [retire, handOver, placer.handOver, saveVolumes, (yield* Kv).handOver]
+  const saveStore = (yield* Kv).handOver(isRemoved() && !isRestart() ? "removed" : "stopped")
+  const handovers = [retire, handOver, placer.handOver, saveVolumes, saveStore]
   yield* step("hand over", Effect.all(handovers, { concurrency: "unbounded" }))
   yield* step("wind down", Effect.map(Effect.andThen(link.endReads, windDown), (moment) => departure = moment))
   // Other nodes replace these processes only once this one has left.

@@ -116,10 +116,11 @@ export class SimNet {
   }
 
   /** Refuses and resets the connections between two hosts, like a rejecting firewall, until `heal`. Datagrams still pass,
-   * unless the link is also cut.
+   * unless the link is also cut. With `isOneWay`, `b` can still open new connections to `a`.
    * @internal */
-  reject(a: string, b: string): void {
-    this.rejections.add(`${a}>${b}`).add(`${b}>${a}`)
+  reject(a: string, b: string, { isOneWay = false } = {}): void {
+    this.rejections.add(`${a}>${b}`)
+    if (!isOneWay) this.rejections.add(`${b}>${a}`)
     for (const [from, to] of [[a, b], [b, a]] as const) {
       const streams = Array.from(this.hosts.get(from)?.streams ?? [])
       for (const stream of streams) if (stream.peer?.host.ip === to) stream.reset("rejected")

@@ -51,8 +51,9 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "jobs": { fails: "A function has dead jobs, or its jobs are five minutes behind." },
   "key": { fails: "Nodes use different cluster keys, or a rotation is unfinished." },
   "kv": {
-    fails: "The [key-value store](../operations/kv-store.md) rejects writes, has conflicts, or cannot use a disk.",
-    warns: "It lacks a copy, is 90% full, or has set a damaged file aside."
+    fails:
+      "The [key-value store](../operations/kv-store.md) accepts no writes, has conflicts, or has no disk for a copy.",
+    warns: "A copy is out of reach or catching up, the store is 90% full, or a damaged file was set aside."
   },
   "latency": { warns: "A function has [become slow](../operations/function-health.md#checks)." },
   "logs": { warns: "The node cannot write its error log." },

@@ -24,11 +24,18 @@ const describeHolder = ({ latencyMs, node, progress, state, verification }: Stat
     ...latencyMs === undefined ? [] : [`${latencyMs.toFixed(1)} ms per write`]
   ].join(", ")
 
-const describeCopies = ({ completeCopies, delayed = [], holders }: Status): ReadonlyArray<string> => [
-  ...completeCopies === undefined ? [] : [`copies     ${completeCopies} complete`],
-  ...holders.map(describeHolder),
-  ...delayed.map(({ message }) => `delayed    ${message}`)
-]
+const describeCopies = (status: Status): ReadonlyArray<string> => {
+  const { completeCopies, delayed = [], excluded = [], holders, promisedCopies = 0 } = status
+  const lacking = promisedCopies - (completeCopies ?? 0)
+  return [
+    ...completeCopies === undefined
+      ? []
+      : [`copies     ${completeCopies} complete${lacking > 0 ? `, ${lacking} too few` : ""}`],
+    ...holders.map(describeHolder),
+    ...delayed.map(({ message }) => `delayed    ${message}`),
+    ...excluded.map(({ message }) => `excluded   ${message}`)
+  ]
+}
 
 const describeTies = ({ holders, tiebreaker }: Status): ReadonlyArray<string> => {
   if (typeof tiebreaker === "string") return [`tiebreaker ${tiebreaker}; of two holders, only it may write alone`]
@@ -41,8 +48,12 @@ const describe = (embedded: Status, engine?: Engine): string => {
   const isEmbedded = engine?.name !== "postgres"
   const obstacle = (isEmbedded ? embedded.obstacle : null) ?? engine?.obstacle ?? null
   if (isEmbedded && holders.length === 0 && obstacle === null) return "no function has used the key-value store yet"
+
+  const availability = isEmbedded && embedded.pause !== undefined
+    ? `writes are waiting: ${embedded.pause}`
+    : "available"
   return [
-    `status     ${obstacle === null ? "available" : `unavailable: ${obstacle}`}`,
+    `status     ${obstacle === null ? availability : `unavailable: ${obstacle}`}`,
     ...engine === undefined ? [] : KvEngine.describe(engine),
     ...isEmbedded && maxBytes > 0 ? [`size       ${mebibytes(bytes)} of ${mebibytes(maxBytes)}`] : [],
     ...largest.length > 0 ? [`largest    ${largest.map((_) => `${_.name} (${mebibytes(_.bytes)})`).join(", ")}`] : [],

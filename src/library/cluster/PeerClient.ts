@@ -16,9 +16,9 @@ import { ClusterManager } from "./ClusterManager.ts"
 import * as ManagerInternals from "./ManagerInternals.ts"
 import * as PeerAddress from "./PeerAddress.ts"
 import type { MemberView } from "./state/ClusterView.ts"
-import { Unreachable } from "./Unreachable.ts"
+import { hasExited, Unreachable } from "./Unreachable.ts"
 
-export { Unreachable }
+export { hasExited, Unreachable }
 
 /** Describes a failure in a few words, for reports that list many nodes. */
 export const summarize = ({ detail, reason }: Unreachable): string => {
@@ -32,7 +32,7 @@ export type Target =
   & ({ readonly id: string } | { readonly member: MemberView })
   & Pick<Peers.Peer, "lane" | "unshared">
   & {
-    /** Reports `Refused` only if the member does not answer pings either. Set it if an exit lowers a guarantee. */
+    /** Pings a member that refuses the connection, which takes up to half a second. Otherwise, `hasExited` is never true. */
     readonly confirmsExit?: boolean | undefined
   }
 
@@ -86,13 +86,16 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
     if (Result.isSuccess(result)) return result.success
 
     const { detail, reason } = result.failure
-    const isInDoubt = reason === "Refused" && target.confirmsExit === true && found.status !== "dead"
-    if (isInDoubt && answers !== undefined && (yield* answers(found))) {
+    if (reason !== "Refused") {
+      return yield* new Unreachable({ id, reason: "Dial", detail, isDialTimeout: reason === "Timeout" })
+    }
+    if (target.confirmsExit !== true) return yield* new Unreachable({ id, reason, detail })
+
+    if (found.status !== "dead" && answers !== undefined && (yield* answers(found))) {
       const advice = `${detail} refuses connections, although the node answers pings; check its firewall`
       return yield* new Unreachable({ id, reason: "Dial", detail: advice })
     }
-    const isDialTimeout = reason === "Timeout"
-    return yield* new Unreachable({ id, reason: reason === "Refused" ? reason : "Dial", detail, isDialTimeout })
+    return yield* new Unreachable({ id, reason, detail, hasExited: true })
   })
   const call: PeerClient<Rpcs>["call"] = (target, use) => {
     const id = idOf(target)

@@ -174,7 +174,9 @@ const logMisconfiguration = (
 
 export const logClockJump = (byMillis: number): Effect.Effect<void> =>
   Effect.annotateLogs(
-    Effect.logWarning("the system clock jumped; timeouts are unaffected, but check time synchronization (NTP)"),
+    Effect.logWarning(
+      "the system clock jumped; timeouts ignore it, but stored keys may expire early; check time synchronization (NTP)"
+    ),
     { seconds: Math.round(byMillis / 1000) }
   )
 

@@ -31,7 +31,7 @@ const namespace = Paths.conflicts
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
 const toStatus = (status: Status): KvSchemas.Status => {
-  const { bytes, conflicts, delayed = [], holders, layout, maxBytes, obstacle } = status
+  const { bytes, conflicts, delayed = [], excluded = [], holders, layout, maxBytes, obstacle, pause, promised } = status
   return {
     obstacle: obstacle ?? null,
     holders: holders.map(({ latencyMs, node, progress, state, verification }) => ({
@@ -42,6 +42,9 @@ const toStatus = (status: Status): KvSchemas.Status => {
       ...latencyMs !== undefined && { latencyMs }
     })),
     completeCopies: KvStatus.countComplete(status),
+    ...promised !== undefined && { promisedCopies: promised },
+    ...pause !== undefined && { pause },
+    ...excluded.length > 0 && { excluded: excluded.map(({ message, node }) => ({ node, message })) },
     delayed: delayed.map((delay) => ({ node: delay.node, message: KvStatus.describeDelay(delay) })),
     tiebreaker: layout?.active.find(({ copy }) => copy === layout.tiebreaker)?.node ?? null,
     bytes,

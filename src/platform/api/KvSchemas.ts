@@ -51,6 +51,12 @@ export const Status = Schema.Struct({
   })),
   /** Added in 0.9.0, as are the other optional fields. */
   completeCopies: Schema.optionalKey(Schema.Finite),
+  /** Three, or one on each running node. Added in 0.10.0. */
+  promisedCopies: Schema.optionalKey(Schema.Finite),
+  /** Why writes are waiting, if they are. Added in 0.10.0. */
+  pause: Schema.optionalKey(Schema.String),
+  /** While copies are lacking, the running nodes that cannot hold one, and why. Added in 0.10.0. */
+  excluded: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
   /** The running nodes that cannot hold a copy at the moment. */
   delayed: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
   /** The holder that wins a tie, if the tiebreaker is on. */

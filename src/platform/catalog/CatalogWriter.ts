@@ -24,6 +24,7 @@ import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as MasterFailures from "../../library/cluster/election/MasterFailures.ts"
 import * as Reign from "../../library/cluster/election/Reign.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { hasExited } from "../../library/cluster/Unreachable.ts"
 import { type MemberId, MemberIdSchema } from "../../library/swim/Member.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
@@ -174,7 +175,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
       else {
         reasons.push(`${id}: ${detailOf(answer.failure)}`)
         if (Durability.isDiskFailure(answer.failure)) unwritable++
-        if (Durability.hasExited(answer.failure)) exited++
+        if (hasExited(answer.failure)) exited++
       }
     }
   })

@@ -5,6 +5,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import { hasExited } from "../../library/cluster/Unreachable.ts"
 import type { CatalogPeers } from "./CatalogPeers.ts"
 import type { Shortfall } from "./CatalogRpc.ts"
 
@@ -18,10 +19,6 @@ export const needed = (others: number, absent: number): number => Math.min(other
 /** Whether a peer could not store something because of its own disk. */
 export const isDiskFailure = (error: { readonly _tag: string; readonly disk?: boolean } | undefined): boolean =>
   error?._tag === "NoCopy" && error.disk === true
-
-/** Whether a peer's process has ended, if the call had `confirmsExit`. */
-export const hasExited = (error: { readonly _tag: string; readonly reason?: string }): boolean =>
-  error._tag === "Unreachable" && error.reason === "Refused"
 
 export const isAbsent = (error: { readonly _tag: string }): boolean => isDiskFailure(error) || hasExited(error)
 

@@ -28,7 +28,8 @@ const describeEngine = (): ReadonlyArray<Child> => {
   const { engine, error, status } = state
   const isEmbedded = engine?.name !== "postgres"
   const holders = status?.holders.map(({ node, state }) => `${node} (${state})`).join(", ")
-  const problem = (isEmbedded ? status?.obstacle : engine.obstacle) ?? error
+  const pause = status?.pause && `writes are waiting: ${status.pause}`
+  const problem = (isEmbedded ? status?.obstacle ?? pause : engine.obstacle) ?? error
   return [
     !isEmbedded && note(`In PostgreSQL at ${engine.database}`),
     isEmbedded && status && holders &&

@@ -141,13 +141,17 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
     route(kind, (engine, pass) => engine.send({ kind, since }, (term) => request(term, pass)))
   let blobs = 0
 
-  const makeReads = (): Queue<KvLink.Read> =>
-    makeQueue(store, {
+  const makeReads = (rpc: "KvRead" | "KvReadConsistently") => {
+    const options: QueueOptions<KvLink.Read> = {
       sizeOf: (read) => Paths.maxInlineBytes / 4 + (read._tag === "List" ? 1024 * read.limit : 0),
-      run: (reads, since) => send("read", (_, pass) => (peer) => peer.KvRead({ hops: 1, pass, reads }), since)
-    })
-  // Listings are costly, so they do not queue ahead of single keys.
-  const reads = { Get: makeReads(), List: makeReads() }
+      run: (reads, since) => send("read", (_, pass) => (peer) => peer[rpc]({ hops: 1, pass, reads }), since)
+    }
+    // Listings are costly, so they do not queue ahead of single keys.
+    return { Get: makeQueue(store, options), List: makeQueue(store, options) }
+  }
+  // Without a lease, consistent reads wait while the others continue.
+  const anyReads = makeReads("KvRead")
+  const consistentReads = makeReads("KvReadConsistently")
   const writes = makeWrites(store, route, session)
 
   const toResult = <A>(exit: Exit.Exit<A, KvLink.Failure>): A | KvLink.Failure =>
@@ -160,12 +164,11 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
   return (operation, done, caller) => {
     const finish = (exit: Exit.Exit<Outcome, KvLink.Failure>): void => done(toResult(exit))
     if (operation._tag === "Get" || operation._tag === "List") {
+      const reads = operation.isConsistent === true ? consistentReads : anyReads
       return reads[operation._tag].post({ operation, caller, since: store.now() }, (exit) => {
         const result = toResult(exit)
-        if (result._tag !== "Found" || result.blob === undefined || operation._tag === "List") done(result)
-        else {store.fork(
-            Effect.map(Effect.exit(getLarge(send, operation, result, submit(reads.Get, operation))), finish)
-          )}
+        if (result._tag !== "Found" || result.blob === undefined || operation._tag === "List") return done(result)
+        store.fork(Effect.map(Effect.exit(getLarge(send, operation, result, submit(reads.Get, operation))), finish))
       })
     }
     if (

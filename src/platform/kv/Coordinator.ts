@@ -55,9 +55,9 @@ const giveUp = Effect.fnUntraced(function*(store: StoreView.StoreView, node: str
 })
 
 const ask = (store: StoreView.StoreView, responses: Responses, node: string, began: number): Effect.Effect<unknown> =>
-  store.call(node, (peer) => peer.KvReport({}), { timeoutMs: surveyTimeoutMs }).pipe(
+  store.call(node, (peer) => peer.KvReport({}), { timeoutMs: surveyTimeoutMs, confirmsExit: true }).pipe(
     Effect.raceFirst(giveUp(store, node)),
-    // A crash first closes the connection. Only a refused one proves the exit, and spares the wait for a lease.
+    // A crash first closes the connection. Only a new one can reveal the exit, which spares the wait for a lease.
     Effect.retry({ times: 2, while: ({ reason }) => reason === "unreachable" && store.now() < began + redialMs }),
     Effect.map(({ storeTime, wallTime, ...report }) => {
       store.learn(report.known)
@@ -168,7 +168,7 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
       ? Triage.decide(all, nonce)
       : {
         survey: all,
-        plan: Planner.wait("most nodes are unreachable; if a node is gone for good, run `shoal forget NAME`")
+        plan: Planner.wait(`most nodes are unreachable; ${Planner.partitionAdvice}`)
       }
 
     const holders = holdersToAsk(store, survey, memory).filter((node) => !responses.has(node))

@@ -7,16 +7,19 @@ import * as CopyState from "./CopyState.ts"
 import type { Reader } from "./database/Copy.ts"
 import * as DiskPace from "./DiskPace.ts"
 import { deadlineMs, type Timing } from "./engine/Engine.ts"
-import type { Handlers } from "./KvRpc.ts"
-import { KvError, type Report } from "./KvSchemas.ts"
+import type { Handlers, Payload } from "./KvRpc.ts"
+import { KvError, type Report, stale } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
 import { type Parts, Primary } from "./Primary.ts"
 import * as StoreView from "./StoreView.ts"
 import * as Transfer from "./Transfer.ts"
 import { Watch } from "./Watch.ts"
 
+/** A node that was `stopped` may be restarting. One that was `removed` is not coming back. */
+export type Departure = "stopped" | "removed"
+
 export interface Options extends Omit<Parts, "now"> {
-  readonly isLeaving: () => boolean
+  readonly departure: () => Departure | undefined
 }
 
 export interface Service {
@@ -29,6 +32,8 @@ export interface Service {
 interface Holder extends Options {
   readonly watch: Watch
   primary: Primary | undefined
+  /** From the term that was installed last. */
+  fillDelayMs: number
   /** Selects the holder that this node reads from. */
   turn: number
   scans: number
@@ -52,7 +57,7 @@ const assignPrimary = (holder: Holder): void => {
   if (wanted === undefined) return
   const primary = holder.primary = new Primary(wanted, { ...holder, now: watch.now })
   store.fork(
-    Effect.raceFirst(Transfer.run(primary), store.superseded(wanted)).pipe(
+    Effect.raceFirst(Transfer.run(primary, holder.fillDelayMs), store.superseded(wanted)).pipe(
       Effect.catch(({ message: cause, reason }) =>
         Effect.annotateLogs((reason === "stale" ? Effect.logDebug : Effect.logInfo)("a key-value term ended"), {
           cause
@@ -81,26 +86,29 @@ const examine = Effect.fnUntraced(function*(
 })
 
 const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Report> {
-  const { isLeaving, local, maxBytes, store, watch } = holder
+  const { departure, local, maxBytes, store, watch } = holder
   const began = store.now()
   const silent = watch.contacts.silent(began)
   // A partition may just have healed.
   if (local.layout?.active.some(({ copy }) => silent.includes(copy))) yield* watch.pingAll
 
   const health = yield* examine(holder, began)
-  const { bytes = 0, conflicts = 0 } = local.lastInspection ?? {}
+  const { bytes = 0, conflicts = 0, fileBytes } = local.lastInspection ?? {}
   const primary = holder.primary?.layout.id === local.layout?.id ? holder.primary : undefined
   return {
     state: local.state,
     known: store.known,
     bytes,
     maxBytes,
+    fileBytes,
     conflicts,
     room: local.room,
     ...health,
     verification: local.verification,
-    isLeaving: isLeaving(),
+    isLeaving: departure() !== undefined,
+    mayReturn: departure() === "stopped",
     isStalled: primary?.hasEnded === true,
+    isPaused: primary?.isPaused,
     latencies: primary?.latencies.list(),
     fills: primary && [...primary.progress].map(([node, progress]) => ({ node, progress })),
     exited: watch.contacts.exited(),
@@ -137,7 +145,7 @@ const verifyInBackground = Effect.fnUntraced(function*({ local, store }: Holder)
   }
 })
 
-type Routed = "KvRead" | "KvDownload" | "KvWrite" | "KvUpload" | "KvUsage" | "KvOpenScan"
+type Routed = "KvRead" | "KvReadConsistently" | "KvDownload" | "KvWrite" | "KvUpload" | "KvUsage" | "KvOpenScan"
 
 /** The other holder that this node reads from. */
 const chooseHolder = ({ store, turn }: Holder): string | undefined => {
@@ -159,6 +167,26 @@ const serverOf = (holder: Holder, kind: Timing["kind"]): string | undefined => {
   return readTerm(holder, 1) === undefined ? chooseHolder(holder) : self
 }
 
+/** Passes a read on. After a failure, the next one goes to another holder. */
+const toHolder = <A>(holder: Holder, hops: number, request: StoreView.Request<A>, options = patient) => {
+  const { store, turn } = holder
+  const node = chooseHolder(holder)
+  if (hops <= 0 || node === undefined) return refuse(store)
+  return Effect.onError(store.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
+}
+
+/** A holder that is cut off or merging serves other reads without a lease. */
+const readConsistently = (holder: Holder, payload: Payload<"KvReadConsistently">) => {
+  const { local, store, watch } = holder
+  const { hops, pass, reads } = payload
+  const term = readTerm(holder, hops)
+  if (term === undefined) return toHolder(holder, hops, (peer) => peer.KvReadConsistently({ ...payload, hops: 0 }))
+  if (watch.lease !== undefined) return local.run("read", { term, pass, reads, now: watch.now() })
+
+  const message = `the copy on ${store.self} may lack another holder's writes; see \`shoal kv status\``
+  return Effect.fail(stale(message))
+}
+
 /** How this node serves a request, and how it passes one on. */
 interface Ways<Server, A> {
   readonly serve: (server: Server) => Effect.Effect<A, KvError>
@@ -168,12 +196,6 @@ interface Ways<Server, A> {
 /** Serves callers, or passes their requests on. */
 const route = (holder: Holder): Pick<Handlers, Routed> => {
   const { local, store, watch } = holder
-  const toHolder = <A>(hops: number, request: StoreView.Request<A>, options = patient) => {
-    const { turn } = holder
-    const node = chooseHolder(holder)
-    if (hops <= 0 || node === undefined) return refuse(store)
-    return Effect.onError(store.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
-  }
   const toPrimary = <A>(
     { hops, term }: { readonly hops: number; readonly term: string },
     { forward, serve }: Ways<Primary, A>,
@@ -189,7 +211,7 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
     { forward, serve }: Ways<Reader, A>
   ) => {
     const term = readTerm(holder, hops)
-    return term === undefined ? toHolder(hops, forward) : serve({ term, pass, now: watch.now() })
+    return term === undefined ? toHolder(holder, hops, forward) : serve({ term, pass, now: watch.now() })
   }
   const openScan = (reader: Reader, namespace: string) => {
     const scan = `${store.view.bootId}.${++holder.scans}`
@@ -206,6 +228,7 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
         serve: (reader) => local.run("read", { ...reader, reads: payload.reads }),
         forward: (peer) => peer.KvRead({ ...payload, hops: 0 })
       }),
+    KvReadConsistently: (payload) => readConsistently(holder, payload),
     KvUsage: (payload) =>
       read(payload, {
         serve: (reader) => local.run("usage", reader),
@@ -218,7 +241,7 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
       }),
     KvDownload: (payload) =>
       watch.readable === undefined
-        ? toHolder(payload.hops, (peer) => peer.KvDownload({ ...payload, hops: 0 }), bulk)
+        ? toHolder(holder, payload.hops, (peer) => peer.KvDownload({ ...payload, hops: 0 }), bulk)
         : local.run("getPart", payload),
     KvWrite: (payload) =>
       toPrimary(payload, {
@@ -263,7 +286,14 @@ export const make = Effect.fnUntraced(function*(
   const { local, store } = options
   const watch = new Watch(store, local)
   const { contacts } = watch
-  const holder: Holder = { ...options, watch, primary: undefined, turn: store.view.bootId % 6, scans: 0 }
+  const holder: Holder = {
+    ...options,
+    watch,
+    primary: undefined,
+    fillDelayMs: 0,
+    turn: store.view.bootId % 6,
+    scans: 0
+  }
   local.onChange = () => assignPrimary(holder)
   // Indexing a file from 0.8.0 takes seconds. Calls wait for that only if no other holder could serve them.
   const hasOthers = store.known?.active.some(({ node }) => node !== store.self) === true
@@ -299,6 +329,7 @@ export const make = Effect.fnUntraced(function*(
       Effect.suspend(() => {
         contacts.setClock(payload.now - store.now(), store.wallTime() - store.now())
         contacts.admit(payload.layout)
+        holder.fillDelayMs = payload.fillDelayMs ?? 0
         return Effect.andThen(Effect.map(local.run("install", payload), local.update), Effect.asVoid(watch.wake.open))
       }),
     KvComplete: (payload) => Effect.asVoid(Effect.map(local.run("complete", payload), local.update)),

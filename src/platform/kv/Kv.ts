@@ -13,6 +13,7 @@ import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import type { Outcome } from "./Client.ts"
+import type { Departure } from "./Holder.ts"
 import { KvDisk } from "./KvDisk.ts"
 import type { KvNode, Requirements } from "./KvNode.ts"
 import { type Handlers, KvRpc } from "./KvRpc.ts"
@@ -29,7 +30,7 @@ export class Kv extends Context.Service<Kv, {
   /** Has the master review the holders. Returns undefined if the cluster has no store. */
   readonly review: (review?: Review) => Effect.Effect<Status | undefined, KvError>
   /** Marks this node as leaving, and waits until other nodes have its data. */
-  readonly handOver: Effect.Effect<void>
+  readonly handOver: (departure: Departure) => Effect.Effect<void>
   /** Takes over or deletes the copy in another data directory, which the caller must have locked. */
   readonly adopt: (dataDir: string) => Effect.Effect<void>
   readonly handlers: Effect.Effect<Handlers>
@@ -47,14 +48,14 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
     const catalog = yield* Catalog
     const { connect, hasCopy } = yield* KvDisk
     const fork = yield* FiberSet.makeRuntime()
-    let isLeaving = false
+    let departure: Departure | undefined
     let loaded: KvNode | undefined
     // Until its first operation, the gateway has no handler for leases.
     let isLinked = false
     const onLease = (lease: KvLink.Lease | undefined): void => isLinked ? link.notify("kvLease", lease) : undefined
     const node = yield* Lazy.make(
       Effect.map(
-        withNode(({ make }) => make({ maxBytes, onLease, isLeaving: () => isLeaving })),
+        withNode(({ make }) => make({ maxBytes, onLease, departure: () => departure })),
         (made) => loaded = made
       )
     )
@@ -84,10 +85,11 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
       scan: (namespace) => Stream.unwrap(ifExists((found) => Effect.succeed(found.scan(namespace)), Stream.empty)),
       engines: Effect.map(node.get, ({ engines }) => engines),
       review: (review) => ifExists<Status | undefined, KvError>((found) => found.review(review), undefined),
-      handOver: Effect.suspend(() => {
-        isLeaving = true
-        return node.isStarted() ? Effect.flatMap(node.get, (found) => found.handOver) : Effect.void
-      }),
+      handOver: (kind) =>
+        Effect.suspend(() => {
+          departure = kind
+          return node.isStarted() ? Effect.flatMap(node.get, (found) => found.handOver) : Effect.void
+        }),
       adopt: (dataDir) =>
         Effect.suspend(() =>
           hasCopy(dataDir) ? Effect.flatMap(node.get, (found) => found.adopt(dataDir)) : Effect.void

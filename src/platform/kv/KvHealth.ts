@@ -22,6 +22,10 @@ export const copies = Metric.gauge("shoal_kv_copies", {
     "Copies of the embedded key-value store by state, on the master: primary, current, copying, diverged or missing"
 })
 
+export const shortfall = Metric.gauge("shoal_kv_copy_shortfall", {
+  description: "Complete, writable copies that the embedded key-value store lacks, on the master"
+})
+
 export const latency = Metric.gauge("shoal_kv_holder_latency_seconds", {
   description: "Median time for which a key-value write waits for each holder, on the master"
 })
@@ -59,11 +63,13 @@ const publish = Effect.fnUntraced(function*({ record, store }: Engines, reviewed
   yield* Metric.update(maxBytes, status.maxBytes)
   yield* Metric.update(conflicts, status.conflicts)
   yield* publishLatencies(status)
+  yield* Metric.update(shortfall, KvStatus.shortfall(status))
+
+  const states = status.holders.map(({ state }) => state)
+  // A copy that no node can hold is missing too.
+  while (states.length < (status.promised ?? 0)) states.push("missing")
   for (const state of ["primary", "current", "copying", "diverged", "missing"]) {
-    yield* Metric.update(
-      Metric.withAttributes(copies, { state }),
-      status.holders.filter((holder) => holder.state === state).length
-    )
+    yield* Metric.update(Metric.withAttributes(copies, { state }), states.filter((each) => each === state).length)
   }
 })
 
@@ -78,6 +84,8 @@ export interface Watch {
 export const watch = (engines: Engines, client: Client): Watch => {
   const { store } = engines
   let published: Status | undefined
+  /** The ticks for which this node has been the master without finishing a review. */
+  let unreviewed = 0
   const report = (status: Status) => Effect.map(publish(engines, status), () => void (published = status))
   /** By problem. A cache that keeps reaching its limit must not hide other rejections. */
   const rejectedAt = new Map<string, number>()
@@ -110,6 +118,16 @@ export const watch = (engines: Engines, client: Client): Watch => {
       yield* StoreView.tick(store, intervalSeconds)
       for (const [problem, at] of rejectedAt) if (store.now() > at + rejectionMs) yield* Problems.resolve(problem)
       if (!StoreView.isCoordinator(store.view) && published !== KvStatus.unused) yield* report(KvStatus.unused)
+
+      // Silence would look like health, just when the holders are starting.
+      const isUnknown = StoreView.isCoordinator(store.view) && store.known !== undefined &&
+        published?.layout === undefined
+      unreviewed = isUnknown ? unreviewed + 1 : 0
+      if (unreviewed > 0) store.nudge()
+      if (unreviewed !== 2) return
+
+      published = undefined
+      yield* Problems.replace("kv", [KvStatus.unreviewed], { isListed: true })
     }))
   }
 }

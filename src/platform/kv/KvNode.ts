@@ -47,7 +47,7 @@ export interface KvNode {
   readonly adopt: (dataDir: string) => Effect.Effect<void>
 }
 
-export interface Options extends Pick<Holder.Options, "isLeaving" | "maxBytes"> {
+export interface Options extends Pick<Holder.Options, "departure" | "maxBytes"> {
   readonly onLease: (lease: KvLink.Lease | undefined) => void
 }
 

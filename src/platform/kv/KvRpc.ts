@@ -14,10 +14,13 @@ const pass = Schema.String
 const scan = Schema.String
 const paths = Schema.Array(Schema.String)
 const results = Schema.Array(S.Result)
+const reading = { payload: { hops: Schema.Finite, pass, reads: Schema.Array(S.Read) }, success: results, error }
 
 export class KvRpc extends RpcGroup.make(
-  // Any node calls these six. A node that cannot serve one passes it on, once.
-  Rpc.make("KvRead", { payload: { hops: Schema.Finite, pass, reads: Schema.Array(S.Read) }, success: results, error }),
+  // Any node calls these seven. A node that cannot serve one passes it on, once.
+  Rpc.make("KvRead", reading),
+  /** Needs a lease. Since 0.10.0: an older holder would have ignored a flag in `KvRead`. */
+  Rpc.make("KvReadConsistently", reading),
   Rpc.make("KvWrite", { payload: { term, hops: Schema.Finite, submission: S.Submission }, success: results, error }),
   Rpc.make("KvUpload", { payload: { term, hops: Schema.Finite, part: S.Part }, error }),
   Rpc.make("KvDownload", {
@@ -75,7 +78,14 @@ export class KvRpc extends RpcGroup.make(
   Rpc.make("KvCatchUp", { payload: { term, batch: S.Batch }, success: Schema.Boolean, error }),
   /** Starts a term. Without `history`, the copy is incomplete. */
   Rpc.make("KvInstall", {
-    payload: { layout: Layout, sequence: Schema.Finite, history: Schema.optional(History), now: Schema.Finite },
+    payload: {
+      layout: Layout,
+      sequence: Schema.Finite,
+      history: Schema.optional(History),
+      now: Schema.Finite,
+      /** How long the primary waits before it copies the whole store. Since 0.10.0. */
+      fillDelayMs: Schema.optional(Schema.Finite)
+    },
     error
   }),
   Rpc.make("KvDiscard", { payload: { copy: Schema.String, over: Schema.Finite }, error }),

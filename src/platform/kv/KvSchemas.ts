@@ -89,7 +89,8 @@ const write = {
   ...target,
   idempotencyKey: Schema.optional(Schema.String),
   ifVersion: Schema.optional(Schema.NullOr(Schema.String)),
-  orContent: Schema.optional(Schema.String)
+  orContent: Schema.optional(Schema.String),
+  isUnchanged: Schema.optional(Schema.Boolean)
 }
 const content = { value: Schema.Uint8Array, blob: Schema.optional(Blob) }
 
@@ -172,12 +173,16 @@ export const Report = Schema.Struct({
   known: Schema.optional(Layout),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
+  /** The space that its copy takes on disk. Since 0.10.0. */
+  fileBytes: Schema.optional(Schema.Finite),
   /** How many more bytes fit on its disk. */
   room: Schema.Finite,
   conflicts: Schema.Finite,
   /** Why it cannot use its disk. */
   failure: Schema.optional(Schema.String),
   isLeaving: Schema.Boolean,
+  /** Whether it is leaving without having been removed, as in a restart. Since 0.10.0. */
+  mayReturn: Schema.optional(Schema.Boolean),
   /** Whether it is the primary, and has stopped after a failed batch. */
   isStalled: Schema.Boolean,
   /** The copies whose processes it saw exit. */
@@ -190,6 +195,8 @@ export const Report = Schema.Struct({
   /** From 0 to 1, while it serves a file that it has not finished verifying. */
   verification: Schema.optional(Schema.Finite),
   // Only the primary has these.
+  /** Whether writes wait for its verification, or for a fill. Since 0.10.0. */
+  isPaused: Schema.optional(Schema.Boolean),
   latencies: Schema.optional(Schema.Array(Latency)),
   fills: Schema.optional(Schema.Array(Schema.Struct({ node: Schema.String, progress: Schema.Finite })))
 })
@@ -212,6 +219,16 @@ export const Status = Schema.Struct({
   layout: Schema.optional(Layout),
   /** Why the store cannot accept writes, and what to do. */
   obstacle: Schema.optional(Schema.String),
+  /** Why writes are waiting. Unlike an obstacle, this passes by itself. Since 0.10.0, as are the next two fields. */
+  pause: Schema.optional(Schema.String),
+  /** How many complete copies the store should have: three, or one on each running node. */
+  promised: Schema.optional(Schema.Finite),
+  /** While it has too few, the running nodes that are not about to hold one. */
+  excluded: Schema.optional(Schema.Array(Schema.Struct({
+    node: Schema.String,
+    cause: Schema.Literals(["room", "disk", "network"]),
+    message: Schema.String
+  }))),
   holders: Schema.Array(Schema.Struct({
     node: Schema.String,
     state: Schema.Literals(["primary", "current", "copying", "diverged", "missing"]),

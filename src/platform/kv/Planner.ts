@@ -1,6 +1,7 @@
 /** Chooses the key-value store's holders from the nodes' reports. PURE. */
 import * as Order from "effect/Order"
 import * as CopyState from "./CopyState.ts"
+import * as Footprint from "./Footprint.ts"
 import * as Layout from "./Layout.ts"
 import * as Quorum from "./Quorum.ts"
 import type { Peer, Reached, Survey } from "./Quorum.ts"
@@ -11,6 +12,8 @@ export interface Change {
   readonly current: ReadonlyArray<Reached>
   /** The nodes that must all agree to the term. */
   readonly participants: ReadonlyArray<Peer>
+  /** How long the primary waits before it copies the whole store to a new holder. */
+  readonly fillDelayMs: number
 }
 
 export type Plan =
@@ -26,8 +29,13 @@ export type Plan =
     | { readonly _tag: "Wait"; readonly obstacle: string }
   )
 
-/** A new holder needs this much room beyond the data, so that it is not dropped again at once. */
-const headroomBytes = 16 * 1024 * 1024
+/** A fill that is quicker than a restart is not worth avoiding. */
+const restartMs = 4000
+const maxFillDelayMs = 30_000
+
+/** A side of a partition cannot tell whether the others have stopped, and giving up running holders splits the store. */
+export const partitionAdvice =
+  "check the network, and run `shoal forget NAME` only for a node that is shut down for good"
 
 export const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true, awaited: [] })
 
@@ -71,12 +79,10 @@ const findObstacle = (survey: Survey, current: ReadonlyArray<Reached>): string |
 
   // Giving up a node that is running could split the store or lose its writes, so no message suggests that.
   if (awaited.some(isUp)) return advisePatience(awaited)
-  if (Layout.includes(awaited, latest?.tiebreaker)) {
-    return `it is waiting for ${namesOf(awaited)}; the tiebreaker may still be writing behind a network failure, ` +
-      "so restore the network, and forget a node only once it is shut down for good"
-  }
   if (awaited.length > 0) {
-    return `it is waiting for ${namesOf(awaited)}; if a node is gone for good, run \`shoal forget NAME\``
+    const writer = Layout.includes(awaited, latest?.tiebreaker) ? "the tiebreaker" : "another holder"
+    return `it is waiting for ${namesOf(awaited)}; ${writer} may still be writing behind a network failure, ` +
+      `so ${partitionAdvice}`
   }
   if (latest === undefined || current.length > 0 || recovers) return undefined
 
@@ -98,17 +104,30 @@ const chooseStaying = (
   const incumbents = willing.filter((peer) =>
     current.includes(peer) || Layout.includes(latest?.active ?? [], peer.copy)
   )
-  const staying = incumbents.filter(({ node, room }) => room > 0 && !slow.has(node)).slice(0, Layout.copies)
+  const [source] = current
+  const eligible = willing.filter((peer) =>
+    peer.room > (incumbents.includes(peer) ? 0 : Footprint.neededBytes(source, peer))
+  )
 
-  // A slow holder competes with the spare nodes, and keeps its place only if none of them is better.
-  const neededBy = (peer: Peer): number =>
-    incumbents.includes(peer) ? 0 : 2 * Math.max(0, (current[0]?.bytes ?? 0) - peer.bytes) + headroomBytes
-  const spares = willing.filter((peer) => !staying.includes(peer) && peer.room > neededBy(peer))
+  // A holder that returns takes its seat back from one that is further behind. Sizes are only estimates, so an incumbent
+  // has a head start, and two copies never keep trading a seat.
+  const headStart = Footprint.missingBytes(source) / 10
+  const costOf = (peer: Peer): number =>
+    current.includes(peer)
+      ? -Infinity
+      : Footprint.missingBytes(source, peer) - (incumbents.includes(peer) ? headStart : 0)
+  const challengers = eligible.filter((peer) => !incumbents.includes(peer) && !slow.has(peer.node))
+  const keepsSeat = (peer: Peer): boolean =>
+    !slow.has(peer.node) && challengers.every((other) => costOf(other) >= costOf(peer))
+  const staying = incumbents.filter((peer) => eligible.includes(peer) && keepsSeat(peer)).slice(0, Layout.copies)
+
+  // The other incumbents compete with the spare nodes, and keep their places only if none of those is better.
+  const spares = eligible.filter((peer) => !staying.includes(peer))
   const fewestOnItsMachine = ascending(({ host }) => staying.filter((each) => each.host === host).length)
   const fastFirst = ascending(({ node }) => slow.has(node))
   const incumbentFirst = ascending((peer) => !incumbents.includes(peer))
   const withCopyFirst = ascending(({ state }) => state === undefined)
-  const bestFirst = Order.combineAll([fewestOnItsMachine, fastFirst, incumbentFirst, withCopyFirst])
+  const bestFirst = Order.combineAll([fewestOnItsMachine, fastFirst, ascending(costOf), incumbentFirst, withCopyFirst])
   while (staying.length < Layout.copies && spares.length > 0) {
     staying.push(...spares.sort(bestFirst).splice(0, 1))
   }
@@ -122,6 +141,8 @@ interface Holders extends Pick<Plan, "awaited"> {
   readonly staying: ReadonlyArray<Peer>
   /** Whether they can do without the others, because their copies are complete. */
   readonly isCovered: boolean
+  /** The longest of their fills that could be put off, because two complete copies stay. */
+  readonly optionalFillMs: number
   /** The holders of the next term, with the primary first. */
   readonly active: ReadonlyArray<Peer>
   /** The copies with writes that the current ones lack, and those among them that the primary can reach. */
@@ -157,9 +178,17 @@ const chooseHolders = (survey: Survey, current: ReadonlyArray<Reached>): Holders
   const hasVerified = staying.some((peer) => Layout.includes(current, peer.copy) && isVerified(peer))
   const isCovered = hasVerified && complete === staying.length && awaited.length === 0
   const isUseful = ({ node, room }: Peer): boolean => room > 0 && (complete < 2 || !survey.slow.has(node))
-  const departing = isCovered ? [] : current.filter((peer, index) => index === 0 || isUseful(peer))
+
+  // A holder that may be restarting does not wait for a long fill. It leaves two complete copies, as it would among three
+  // nodes, and will need far less than its successor.
+  const incomplete = staying.filter(({ copy }) => !Layout.includes(current, copy))
+  const optionalFillMs = complete < 2 ? 0 : Math.max(0, ...incomplete.map((peer) => Footprint.fillMs(current[0], peer)))
+  const isReleased = ({ mayReturn }: Peer): boolean => mayReturn === true && hasVerified && optionalFillMs > restartMs
+
+  const isNeeded = (peer: Peer, index: number): boolean => !isReleased(peer) && (index === 0 || isUseful(peer))
+  const departing = isCovered ? [] : current.filter(isNeeded)
   const active = usable.filter((peer) => staying.includes(peer) || Layout.includes(departing, peer.copy))
-  return { staying, awaited, isCovered, active, diverged, mergeable: diverged.filter(isConnected) }
+  return { staying, awaited, isCovered, optionalFillMs, active, diverged, mergeable: diverged.filter(isConnected) }
 }
 
 const findLackOfRoom = ({ active, diverged, mergeable }: Holders): string | undefined => {
@@ -200,6 +229,17 @@ const nextLayout = (
   }
 }
 
+/** Gives a holder that has just gone the time to restart. Waiting for as long as the fill would take at most doubles the
+ * time with two complete copies. The new holder syncs every write meanwhile. */
+const chooseFillDelay = (survey: Survey, { active, optionalFillMs }: Holders): number => {
+  const mayReturn = (seat: Layout.Seat): boolean => {
+    const peer = survey.peers.find(({ node }) => node === seat.node)
+    return peer === undefined ? !Quorum.isForgotten(survey, seat) : peer.mayReturn === true
+  }
+  const isAwaited = survey.latest?.active.some((seat) => !Layout.includes(active, seat.copy) && mayReturn(seat))
+  return isAwaited === true && optionalFillMs > restartMs ? Math.min(optionalFillMs, maxFillDelayMs) : 0
+}
+
 /** Whether the latest term still accepts writes. A fence, a failed batch or a reopened file ends it. */
 const isRunning = ({ latest, peers }: Survey): boolean =>
   latest !== undefined && peers.every(({ copy, isStalled, state }) => {
@@ -228,5 +268,6 @@ export const plan = (survey: Survey, nonce: string): Plan => {
 
   const involved = [...[layout, ...Quorum.layouts(survey)].flatMap(Layout.holders), ...layout.diverged, ...current]
   const participants = peers.filter(({ copy }) => Layout.includes(involved, copy))
-  return { _tag: "Change", wantsMore, awaited, layout, current, participants }
+  const fillDelayMs = chooseFillDelay(survey, holders)
+  return { _tag: "Change", wantsMore, awaited, layout, current, participants, fillDelayMs }
 }

@@ -61,6 +61,8 @@ export class Primary {
   /** The waiting submissions whose callers have given up. */
   readonly #abandoned = new WeakSet<Submission>()
   #isVouchedFor = false
+  /** Whether an incomplete copy had rows to lose, and no complete one could vouch, when they were last asked. */
+  #hasRowsAtRisk = false
   /** A complete copy that must accept an unverified primary's batches before an incomplete one gets them. */
   #voucher: Seat | undefined
   readonly #gathering: Gathering
@@ -72,7 +74,7 @@ export class Primary {
     this.#gathering = new Gathering(parts.store.now)
     this.#batcher = Batcher.make({
       // A failure has ended the term, which the batch then reports.
-      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#findVoucher()), this.#gathering.await)),
+      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#prepareToWrite()), this.#gathering.await)),
       run: (submissions) => {
         if (!this.#mayWrite) return Effect.fail(stale("its copies are being verified or filled; see `shoal kv status`"))
 
@@ -151,22 +153,41 @@ export class Primary {
     return this.#isVouchedFor || this.parts.local.verification === undefined
   }
 
+  /** Whether writes wait for a fill, or for the verification. */
+  get isPaused(): boolean {
+    return !this.#mayWrite && this.#hasRowsAtRisk
+  }
+
   /** Only a complete copy checks a batch. Without one, a write could rest on a row that this unverified file has lost,
    * like a counter that starts again from zero, and would replace the good row in an incomplete copy. Writes therefore
-   * wait for that copy's fill, or for the verification. If no other copy has rows to lose, a count must do. */
+   * wait for that copy's fill, or for the verification. */
   #findVoucher(): Effect.Effect<void, KvError> {
-    if (this.#mayWrite) return Effect.void
-    const { local, store } = this.parts
+    const { store } = this.parts
     const askOthers = <A>(request: Request<A>) =>
       Effect.forEach(this.layout.active.slice(1), ({ node }) => store.call(node, request))
 
     return this.during(Effect.gen({ self: this }, function*() {
+      const wasPaused = this.isPaused
       const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
-      if (!complete.includes(true)) {
+      if (complete.includes(true)) {
+        if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
+        this.#isVouchedFor = true
+      } else {
         const others = yield* askOthers((peer) => peer.KvRange({ after: lastPath }))
-        if (others.some(({ totals }) => totals.rows > 0)) return
-        yield* local.countRows("countOnce")
-      } else if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
+        this.#hasRowsAtRisk = others.some(({ totals }) => totals.rows > 0)
+      }
+      if (this.isPaused !== wasPaused) store.nudge()
+    }))
+  }
+
+  /** If no other copy has rows to lose, a count must do instead of a voucher. It stops reads, so it waits for a write. */
+  #prepareToWrite(): Effect.Effect<void, KvError> {
+    if (this.#mayWrite) return Effect.void
+    return this.during(Effect.gen({ self: this }, function*() {
+      yield* this.#findVoucher()
+      if (this.#mayWrite || this.isPaused) return
+
+      yield* this.parts.local.countRows("countOnce")
       this.#isVouchedFor = true
     }))
   }
@@ -235,10 +256,10 @@ export class Primary {
     })
   }
 
-  /** Removes expired rows and old tombstones. */
+  /** Removes expired rows and old tombstones. Until it may write, it keeps `isPaused` up to date. */
   readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.flatMap(
     Effect.suspend(() =>
-      this.#mayWrite ? Effect.map(this.#write([]), (_) => _.batch.removed.length) : Effect.succeed(0)
+      this.#mayWrite ? Effect.map(this.#write([]), (_) => _.batch.removed.length) : Effect.as(this.#findVoucher(), 0)
     ),
     (removed) => removed >= 500 ? Effect.sleep(10) : tick(this.parts.store)
   ))

@@ -17,7 +17,6 @@ import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { monotonicMillis } from "../../library/membership/Alarm.ts"
 import type { Peers } from "../../library/peers/Peers.ts"
 import * as Bounded from "../../os/Bounded.ts"
-import { hasExited } from "../catalog/Durability.ts"
 import { type Handlers, KvRpc } from "./KvRpc.ts"
 import { KvError, type Review, type Status } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
@@ -99,10 +98,15 @@ export const isCoordinator = (view: ClusterView): boolean =>
   view.role === "master" ||
   (view.reign !== undefined && view.reign.id !== view.self && coordinatorOf(view, view.reign.id) === view.self)
 
+const describe = (error: unknown): string => {
+  if (!isUnreachable(error)) return String(error)
+  return error.reason === "Unsupported" ? "its release is too old for this request" : PeerClient.summarize(error)
+}
+
 const toError = (node: string, error: unknown): KvError =>
   isKvError(error) ? error : new KvError({
-    reason: isUnreachable(error) && hasExited(error) ? "exited" : "unreachable",
-    message: `cannot reach ${node}: ${isUnreachable(error) ? PeerClient.summarize(error) : String(error)}`
+    reason: PeerClient.hasExited(error) ? "exited" : "unreachable",
+    message: `cannot reach ${node}: ${describe(error)}`
   })
 
 const review = (store: StoreView, cluster: ClusterManager["Service"], given: Review, after: number | undefined) =>

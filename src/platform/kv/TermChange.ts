@@ -39,7 +39,7 @@ const equalize = Effect.fnUntraced(function*(store: StoreView, term: string, cur
 
 export const run = Effect.fnUntraced(function*(
   store: StoreView,
-  { current, layout: proposed, participants }: Planner.Change,
+  { current, fillDelayMs, layout: proposed, participants }: Planner.Change,
   { offset, unfenced }: Options
 ): Effect.fn.Return<Layout.Layout, KvError> {
   const voters = store.known === undefined ? [] : Layout.holders(store.known)
@@ -80,11 +80,12 @@ export const run = Effect.fnUntraced(function*(
 
   // 3. Install the layout.
   const layout = { ...proposed, active: [primary, ...complete, ...incomplete] }
+  const now = (): number => store.now() + offset
   const install = (seats: ReadonlyArray<Layout.Seat>, history?: CopyState.History) =>
     Effect.forEach(
       seats,
       ({ node }) =>
-        store.call(node, (peer) => peer.KvInstall({ layout, sequence, history, now: store.now() + offset }), limit),
+        store.call(node, (peer) => peer.KvInstall({ layout, sequence, history, fillDelayMs, now: now() }), limit),
       all
     )
   // The primary starts at once, so the others must be ready.

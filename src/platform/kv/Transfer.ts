@@ -119,7 +119,7 @@ const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat, isKnown: 
   store.nudge()
 })
 
-const fillAll = Effect.fnUntraced(function*(primary: Primary) {
+const fillAll = Effect.fnUntraced(function*(primary: Primary, delayMs: number) {
   const { layout: { active: [, ...others] }, parts: { local, store } } = primary
   const incomplete = yield* Effect.filter(
     others,
@@ -135,6 +135,11 @@ const fillAll = Effect.fnUntraced(function*(primary: Primary) {
 
   // Without a second complete copy, a fill from a damaged file would overwrite the last good rows.
   if (remaining.length > 0 && remaining.length === others.length) yield* local.verify
+  else if (remaining.length > 0 && delayMs > 0) {
+    const waiting = Effect.logInfo("waiting for a holder to return before copying the key-value store")
+    yield* Effect.annotateLogs(waiting, { seconds: Math.ceil(delayMs / 1000) })
+    yield* Effect.sleep(delayMs)
+  }
   for (const seat of remaining) yield* fill(primary, seat, false)
 })
 
@@ -208,8 +213,8 @@ const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
 })
 
 /** Runs until the term ends. A merge ends it, so that the merged copy can become active in the next. */
-export const run = (primary: Primary): Effect.Effect<void, KvError> => {
+export const run = (primary: Primary, fillDelayMs: number): Effect.Effect<void, KvError> => {
   const [diverged] = primary.layout.diverged
   if (diverged !== undefined) return Effect.map(primary.exclusively(merge(primary, diverged)), () => primary.end())
-  return primary.during(Effect.all([fillAll(primary), primary.sweep], { concurrency: 2, discard: true }))
+  return primary.during(Effect.all([fillAll(primary, fillDelayMs), primary.sweep], { concurrency: 2, discard: true }))
 }

@@ -103,8 +103,12 @@ export class MemoryStore {
   #takeFault(head: Operations.Head): StoreFault | undefined {
     const { fault } = this
     if (fault === undefined) return undefined
-    const { applied, code, only = applied || code === "full" ? "writes" : undefined, times = Infinity } = fault
+    const { applied, code, cutOff, only = applied || code === "full" ? "writes" : undefined, times = Infinity } = fault
     if (times < 1 || only === (Operations.isRead(head) ? "writes" : "reads")) return undefined
+
+    const isLocal = (head._tag === "Get" || head._tag === "List") && head.isConsistent !== true
+    const needsNoRoom = "isUnchanged" in head && head.isUnchanged === true
+    if ((cutOff === true && isLocal) || (code === "full" && needsNoRoom)) return undefined
     return this.fault = { ...fault, times: times - 1 }
   }
 

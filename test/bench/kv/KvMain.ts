@@ -10,6 +10,7 @@ import * as Cost from "./Cost.ts"
 import * as Faults from "./Faults.ts"
 import * as Overload from "./Overload.ts"
 import * as Recovery from "./Recovery.ts"
+import * as Restart from "./Restart.ts"
 import * as Size from "./Size.ts"
 import * as Store from "./Store.ts"
 import * as Transfer from "./Transfer.ts"
@@ -49,6 +50,7 @@ const parts = new Map([
   ["cost", () => Cost.run(parse(Cost.defaults))],
   ["size", () => Size.run(parse(Size.defaults))],
   ["recovery", () => Recovery.run(parse(Recovery.defaults))],
+  ["restart", () => Restart.run(parse(Restart.defaults))],
   ["overload", () => Overload.run(parse(Overload.defaults))],
   ["transfer", () => Transfer.run(parse(Transfer.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],

@@ -99,6 +99,12 @@ describe("PeerClient", () => {
     assert.deepStrictEqual([error.id, error.reason, PeerClient.summarize(error)], [id, reason, summary])
   })
 
+  it("reports an exit only to a caller that has it confirmed", () => {
+    const hasExited = (confirmsExit: boolean) =>
+      PeerClient.hasExited(run(({ call }) => Effect.flip(call({ id: "exited", confirmsExit }, (_) => _.Ping()))))
+    assert.deepStrictEqual([false, true].map(hasExited), [false, true])
+  })
+
   it("reports a connection that closes during a call", () => {
     const error = run(({ call }, net) => {
       net.world.after(100, () => net.kill("10.0.0.1"))

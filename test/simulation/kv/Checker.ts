@@ -6,6 +6,8 @@ import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts
 export interface Call {
   /** Whether pauses had left its node without any other holder. */
   isCutOff?: boolean
+  /** Whether it must be current even on a node that is cut off. */
+  readonly isStrict?: boolean | undefined
   readonly kind: "get" | "put" | "delete" | "increment"
   readonly key: string
   readonly startedAt: number
@@ -35,12 +37,12 @@ const isAcknowledged = (call: Call) => call.endedAt < Infinity
 const show = (call: Call) =>
   `${call.kind} ${call.key} = ${call.value} (${call.startedAt.toFixed(1)} to ${call.endedAt.toFixed(1)})`
 
+const isConnected = (read: Call, write: Call) =>
+  read.isCutOff !== true && (read.side === undefined || write.side === undefined || write.side === read.side)
+
 /** The writes that a read must see. A cut-off node need not see the other side's. */
 const before = (read: Call, writes: ReadonlyArray<Call>) =>
-  writes.filter((write) =>
-    write.endedAt < read.startedAt && read.isCutOff !== true &&
-    (read.side === undefined || write.side === undefined || write.side === read.side)
-  )
+  writes.filter((write) => write.endedAt < read.startedAt && (read.isStrict === true || isConnected(read, write)))
 
 const canRead = (read: Call, writes: ReadonlyArray<Call>): boolean => {
   const seen = before(read, writes)
@@ -100,7 +102,9 @@ export function* check(
     yield* checkAtomicity(calls, writes)
     for (const read of calls) {
       if (read.kind === "get" && isAcknowledged(read) && !canRead(read, writes)) {
-        yield `[fresh] ${show(read)} after ${before(read, writes).slice(-2).map(show).join(", ")}`
+        yield `[${read.isStrict ? "strict" : "fresh"}] ${show(read)} after ${
+          before(read, writes).slice(-2).map(show).join(", ")
+        }`
       }
     }
   }

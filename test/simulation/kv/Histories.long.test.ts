@@ -1,10 +1,12 @@
-/** Plays each step on three nodes. `npm run sim -- kv` combines them, on clusters of all sizes. */
+/** Plays each step on three nodes, or the fewest that it needs. `npm run sim -- kv` combines them, on clusters of all sizes. */
 import { describe, expect, it } from "@effect/vitest"
 import * as Histories from "./Histories.ts"
+import type { Step } from "./Step.ts"
 import { steps } from "./Steps.ts"
 
 describe("the key-value store", () => {
-  it.each(Object.keys(steps))("keeps its guarantees through the step %s", (name) => {
-    expect(Histories.run({ seed: 1, size: 3, only: [name] })).toEqual([])
+  it.each(Object.keys(steps))("keeps its guarantees through the step %s", async (name) => {
+    const { minSize = 1 }: Step = steps[name as keyof typeof steps]
+    expect(await Histories.run({ seed: 1, size: Math.max(3, minSize), only: [name] })).toEqual([])
   })
 })

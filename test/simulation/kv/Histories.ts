@@ -3,6 +3,7 @@ import * as Paths from "../../../src/platform/kv/Paths.ts"
 import * as Checker from "./Checker.ts"
 import { KvCluster } from "./KvCluster.ts"
 import { limitsOf } from "./MemoryFile.ts"
+import * as Microtasks from "./Microtasks.ts"
 import type { Step } from "./Step.ts"
 import { steps } from "./Steps.ts"
 import { Workload } from "./Workload.ts"
@@ -29,7 +30,6 @@ const readConflicts = (cluster: KvCluster) => {
 function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<string, string>): Generator<string> {
   const size = cluster.running.length
   const holders = cluster.settle()
-  const wasRecovered = cluster.log.some((line) => line.includes("continues without its latest copy"))
   const load = new Workload(cluster, prefix)
   const wait = (maxMs: number) => {
     cluster.world.runFor(maxMs * cluster.world.random() * cluster.pick([0, 0.05, 1, 1]))
@@ -49,8 +49,9 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
   for (const [key, value] of settled) if (final.get(key) !== value) yield `[durable] ${key} is ${final.get(key)}`
   const mayDiverge = step.mayDiverge?.(size) === true
   // No history covers a key that was taken from an incomplete copy, so only its tombstone shows that it was deleted.
-  const mayReturn = wasRecovered && mayDiverge && cluster.deletedAt.length > limitsOf(cluster.world).tombstones
+  const hasLostTombstones = mayDiverge && cluster.deletedAt.length > limitsOf(cluster.world).tombstones
   for (const [key, value] of final) {
+    const mayReturn = hasLostTombstones && cluster.recovered.has(key)
     if (!key.startsWith(prefix) && !settled.has(key) && !mayReturn) yield `[deleted] ${key} is back`
     settled.set(key, value)
   }
@@ -61,13 +62,13 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
     mayDiverge,
     discarded: readConflicts(cluster)
   })
+  if (!mayDiverge) yield* load.wrongLifetimes
   if (step.isSeamless?.(size)) yield* load.failures.map((failure) => `[available] ${failure}`)
   if (load.fewestCopies < (step.copies?.(size) ?? 0)) yield `[copies] a write was on ${load.fewestCopies} disks`
   yield* cluster.log.filter((line) => /task failed|operation failed/.test(line)).map((line) => `[defect] ${line}`)
 }
 
-/** Returns the violations of the first step that has any. */
-export const run = (
+const simulate = (
   { only, seed, size = sizes[seed % sizes.length] ?? 3, verbose }: Options
 ): ReadonlyArray<string> => {
   const cluster = new KvCluster(seed)
@@ -94,3 +95,6 @@ export const run = (
   const byProperty = Map.groupBy(violations, (violation) => violation.split(" ", 1)[0])
   return [...byProperty.values()].map(([first]) => `seed ${seed} (${size} nodes; ${played.join(", ")}): ${first}`)
 }
+
+/** Returns the violations of the first step that has any. */
+export const run = (options: Options): Promise<ReadonlyArray<string>> => Microtasks.enter(() => simulate(options))

@@ -11,6 +11,8 @@ import { addressesOf, type SimMachine } from "../lifecycle/SimMachine.ts"
 
 export const namespace = "test"
 
+export const selectState = "SELECT json FROM records WHERE name = 'state'"
+
 /** A large value is its label and padding. */
 export const encode = (text: string, size = 0) => new TextEncoder().encode(text.padEnd(size))
 export const decode = (value: Uint8Array) => new TextDecoder().decode(value).trimEnd()
@@ -23,6 +25,8 @@ export class KvCluster extends Fleet {
   /** The machines that are stopping, and so receive no new calls. */
   readonly draining = new Set<number>()
   readonly deletedAt: Array<number> = []
+  /** The keys that a recovery has taken from an incomplete copy. */
+  readonly recovered = new Set<string>()
 
   below(count: number): number {
     return Math.floor(this.world.random() * count)
@@ -109,6 +113,15 @@ export class KvCluster extends Fleet {
     const fiber = this.machine(machine).embed(Kv.use((kv) => kv.review(review)))
     const exit = fiber && this.world.join(fiber)
     return exit !== undefined && Exit.isSuccess(exit) ? exit.value : undefined
+  }
+
+  /** Runs `shoal kv recover`, which does nothing while the store is available. */
+  recover(machine: number): void {
+    const isComplete = (each: number) =>
+      String(this.machine(each).storage.kv.database?.prepare(selectState).get()?.["json"]).includes(`"history"`)
+    const isLossy = this.review(machine)?.obstacle !== undefined && !this.withCopy.some(isComplete)
+    this.request(machine, "/system/kv/recover", {})
+    if (isLossy) { for (const key of this.contents(this.pick(this.settle())).keys()) this.recovered.add(key) }
   }
 
   /** The machines that have a file. */

@@ -26,6 +26,8 @@ export class MemoryFile implements Executor.CopyFile {
   readonly path = "store.db"
   database: DatabaseSync | undefined
   free = 2 ** 34
+  /** The size of the disk, apart from the space that a copy keeps in reserve. */
+  capacity = Infinity
   /** Makes every command fail. */
   failure: string | undefined
   speed: Partial<typeof healthy> = healthy
@@ -41,7 +43,12 @@ export class MemoryFile implements Executor.CopyFile {
   readonly open = () => DiskWork.meter(this.database ??= new DatabaseSync(":memory:"), this.#work)
   readonly close = () => {}
   readonly damaged = () => this.#damaged
-  readonly room = () => this.free
+  readonly room = () => this.capacity === Infinity ? this.free : Math.min(this.free, this.capacity - this.size)
+
+  get size(): number {
+    const sql = "SELECT page_count * page_size AS bytes FROM pragma_page_count, pragma_page_size"
+    return Number(this.database?.prepare(sql).get()?.["bytes"] ?? 0)
+  }
 
   readonly remove = () => {
     this.database?.close()

@@ -1,4 +1,5 @@
 /** Known bugs of the key-value store, each with the step and the cluster size that expose it. */
+import * as Path from "node:path"
 import type { Mutant } from "../mutants/Mutant.ts"
 import type { steps } from "./Steps.ts"
 
@@ -17,7 +18,7 @@ const mutant = (
   size,
   violates,
   edits: edits.map(([module, original, replacement]) => ({
-    file: `src/platform/kv/${module}.ts`,
+    file: Path.posix.join("src/platform/kv", `${module}.ts`),
     original,
     replacement
   }))
@@ -30,8 +31,8 @@ export const all: ReadonlyArray<Mutant> = [
   // Merging
   mutant("one-cursor", "two-sides", 2, "durable", [
     "CopyState",
-    "Version.covers(version, { writer: layout.id, sequence })",
-    "Version.latest(version) >= sequence"
+    "Version.covers(history.version, { writer: layout.id, sequence })",
+    "Version.latest(history.version) >= sequence"
   ]),
   mutant("no-version-vectors", "two-sides", 2, "deleted", [
     "database/Comparison",
@@ -80,7 +81,7 @@ export const all: ReadonlyArray<Mutant> = [
     "this.#requireActive(term)\n    if (!this.#append(batch))",
     "if (!this.#append({ ...batch, previous: this.#state.sequence }))"
   ]),
-  mutant("no-handover", "replacement", 1, "handover", ["Kv", "isLeaving = true", "return Effect.void"]),
+  mutant("no-handover", "replacement", 1, "handover", ["Kv", "departure = kind", "return Effect.void"]),
   // Large, busy and slow stores
   mutant("log-unused", "short-absence", 3, "recovery", ["Backlog", "if (!hasChangeLog)", "if (true)"]),
   mutant("own-log-only", "short-absence", 2, "recovery", ["Backlog", "paths, fork.theirs", "new Set(), fork.theirs"]),
@@ -103,9 +104,17 @@ export const all: ReadonlyArray<Mutant> = [
     "scrubbed === undefined ||",
     "true ||"
   ]),
-  mutant("leaves-unverified-copy", "late-damage", 2, "converges", ["Planner", "hasVerified &&", "complete > 0 &&"]),
+  mutant("leaves-unverified-copy", "late-damage", 2, "converges", [
+    "Planner",
+    "isCovered = hasVerified &&",
+    "isCovered = complete > 0 &&"
+  ]),
   mutant("reads-unverified-copy", "damaged-return", 3, "fresh", ["Watch", "verification !== undefined &&", "false &&"]),
-  mutant("writes-uncounted", "lone-damage", 2, "atomic", ["Primary", `yield* local.countRows("countOnce")`, ""]),
+  mutant("writes-uncounted", "lone-damage", 2, "atomic", [
+    "Primary",
+    `yield* this.parts.local.countRows("countOnce")`,
+    ""
+  ]),
   // Some damage escapes a count.
   mutant("overwrites-returning-copy", "damaged-source", 3, "durable", ["Primary", "totals.rows > 0", "false"], [
     "database/Copy",
@@ -117,10 +126,37 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows(room)", ""]),
   mutant("retry-behind-itself", "busy-disk", 1, "overload", ["engine/Embedded", "own.serverOf(kind)", "undefined"]),
   mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "since, progressAt)", "since)"]),
-  mutant("slow-holder-kept", "slow-disk", 4, "pause", ["Planner", "room > 0 && !slow.has(node)", "room > 0"]),
+  mutant("slow-holder-kept", "slow-disk", 4, "pause", [
+    "Planner",
+    "!slow.has(peer.node) && challengers",
+    "challengers"
+  ]),
   mutant("no-backoff", "sick-disk", 3, "pause", ["DiskPace", "this.isResting = true", ""]),
   mutant("probe-ignored", "sick-disk", 3, "pause", ["DiskPace", " && tookMs < probeMs", ""]),
+  mutant("spare-keeps-seat", "spare-node", 4, "recovery", ["Planner", "costOf(other) >= costOf(peer)", "true"]),
+  mutant("needs-twice-the-room", "uneven-disks", 3, "converges", ["Footprint", "Math.min(atMost, measured)", "atMost"]),
   // Calls
+  mutant("update-unconfirmed", "minority", 3, "strict", [
+    "../functions/kv/Updater",
+    "await this.#store.write",
+    "if (state !== stored) await this.#store.write"
+  ]),
+  mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
+  mutant("refusal-taken-for-exit", "refused", 3, "fresh", ["Coordinator", ", confirmsExit: true", ""], [
+    "StoreView",
+    "PeerClient.hasExited(error)",
+    `isUnreachable(error) && error.reason === "Refused"`
+  ]),
+  mutant("renewal-ignored", "crash", 3, "lifetime", [
+    "database/Draft",
+    "metadata: live.metadata, expiresAt }",
+    "metadata: live.metadata, expiresAt: live.expiresAt }"
+  ]),
+  mutant("expired-keys-renewed", "power-failure", 3, "lifetime", [
+    "database/Draft",
+    "old !== undefined && Rows.isLive(old, now)",
+    "old !== undefined && old.size !== null"
+  ]),
   mutant("two-copies", "replacement", 3, "copies", [
     "Primary",
     "slice(1).filter",

@@ -1,5 +1,7 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
 import { addressesOf } from "../lifecycle/SimMachine.ts"
+import { selectState } from "./KvCluster.ts"
+import { placements } from "./Placements.ts"
 import {
   always,
   deleteSome,
@@ -118,7 +120,7 @@ export const steps = {
   minority: {
     minSize: 3,
     run: (scene) => {
-      const { cluster, holders, settled } = scene
+      const { cluster, holders, load, settled } = scene
       const [alone = 0, other = 0] = cluster.shuffle(holders)
       const side = [alone, ...othersThan(cluster, ...holders).filter(() => cluster.below(2) === 0)]
       cluster.split(side)
@@ -127,6 +129,8 @@ export const steps = {
         expect(cluster.get(cluster.pick(side), key) === value, "[available] a minority could not read")
       }
       deleteSome(scene, other)
+      load.probe(alone)
+      cluster.world.runFor(500)
     }
   },
   partitions: {
@@ -145,6 +149,23 @@ export const steps = {
     run: ({ cluster, holders, wait }) => {
       cluster.net.partition(...cluster.shuffle(holders).slice(0, 2).map(addressesOf))
       cluster.world.runFor(8000)
+      wait(6000)
+    }
+  },
+  /** A firewall refuses connections to a running holder, and perhaps its own too. Gossip still passes. */
+  refused: {
+    minSize: 3,
+    run: ({ cluster, holders, load, wait }) => {
+      const victim = cluster.pick(holders)
+      const isOneWay = cluster.below(2) === 0
+      for (const from of othersThan(cluster, victim).flatMap(addressesOf)) {
+        for (const to of addressesOf(victim)) cluster.net.reject(from, to, { isOneWay })
+      }
+      for (let left = 12; left > 0; left--) {
+        load.burst()
+        load.probe(victim)
+        cluster.world.runFor(250)
+      }
       wait(6000)
     }
   },
@@ -200,7 +221,7 @@ export const steps = {
     run: ({ cluster, holders, wait }) => {
       const [master = 0] = cluster.withRole("master")
       const { kv } = cluster.machine(cluster.pick(holders)).storage
-      const state = () => kv.database?.prepare("SELECT json FROM records WHERE name = 'state'").get()?.["json"]
+      const state = () => kv.database?.prepare(selectState).get()?.["json"]
       const before = state()
       // Touching the file ends the term.
       kv.snapshot()()
@@ -339,5 +360,6 @@ export const steps = {
       cluster.start([...third, ...spares])
     }
   },
-  ...strains
+  ...strains,
+  ...placements
 } satisfies Record<string, Step>

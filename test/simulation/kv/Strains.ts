@@ -16,7 +16,7 @@ const runAll = (cluster: KvCluster, machine: number, operations: ReadonlyArray<K
   return results
 }
 
-const grow = (cluster: KvCluster, machine: number): void => {
+export const grow = (cluster: KvCluster, machine: number): void => {
   if (cluster.get(machine, "key 0", namespace) !== null) return
   const value = encode("")
   runAll(
@@ -27,7 +27,11 @@ const grow = (cluster: KvCluster, machine: number): void => {
   cluster.world.runFor(2000)
 }
 
-const slowDown = (cluster: KvCluster, machines: ReadonlyArray<number>, speed: Partial<typeof healthy>): Disposable => {
+export const slowDown = (
+  cluster: KvCluster,
+  machines: ReadonlyArray<number>,
+  speed: Partial<typeof healthy>
+): Disposable => {
   const disks = machines.map((machine) => cluster.machine(machine).storage.kv)
   for (const disk of disks) Object.assign(disk, { speed: { ...healthy, ...speed }, isLarge: true })
   return { [Symbol.dispose]: () => disks.forEach((disk) => Object.assign(disk, { speed: healthy, isLarge: false })) }
@@ -49,7 +53,7 @@ const rowsCompared = (cluster: KvCluster): number =>
   }).reduce((sum, rows) => sum + rows, 0)
 
 /** The master avoids these machines for an hour. */
-const onceSlow = new WeakSet<object>()
+export const onceSlow = new WeakSet<object>()
 
 export const strains = {
   /** Each node is ready long before it has verified its file. */
@@ -134,7 +138,7 @@ export const strains = {
       expect(result._tag === "Failure", "[atomic] a write rested on a lost row")
       cluster.start(others)
       cluster.world.runFor(5000)
-      cluster.request(last, "/system/kv/recover", {})
+      cluster.recover(last)
       for (const machine of cluster.settle()) expectLostRow(cluster, machine, "durable")
     }
   },
@@ -158,7 +162,7 @@ export const strains = {
       cluster.world.runFor(5000)
       cluster.put(last, "key 77", "new", { namespace, ifVersion: null })
       cluster.world.runFor(20_000)
-      cluster.request(last, "/system/kv/recover", {})
+      cluster.recover(last)
       for (const machine of cluster.settle()) expectLostRow(cluster, machine, "durable")
     }
   },

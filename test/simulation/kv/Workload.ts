@@ -1,16 +1,26 @@
 /** Calls random nodes in the background, and records the history for the `Checker`. */
+import * as Binding from "../../../src/platform/functions/kv/Binding.ts"
+import type { Run } from "../../../src/platform/functions/kv/Client.ts"
+import type { KvError } from "../../../src/platform/functions/kv/KvError.ts"
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import * as Paths from "../../../src/platform/kv/Paths.ts"
 import type { Call } from "./Checker.ts"
 import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
+import * as Lifetimes from "./Lifetimes.ts"
+import * as Microtasks from "./Microtasks.ts"
 
 const kinds = { Get: "get", Put: "put", Delete: "delete", Increment: "increment" } as const
 
 type Operation = Exclude<KvLink.Operation, KvLink.List | KvLink.Touch>
 
+type Ending = Pick<Call, "endedAt" | "isCutOff" | "side">
+
 export class Workload {
   readonly history: Array<Call> = []
   readonly failures: Array<string> = []
+  /** They count only if the faults did not allow two sides to write. */
+  readonly wrongLifetimes: Array<string> = []
   /** The fewest disks that had a new key when its write was acknowledged. */
   fewestCopies = Infinity
   readonly #cluster: KvCluster
@@ -46,6 +56,8 @@ export class Workload {
   /** Reads the busy keys through one node. */
   probe(machine: number): void {
     for (const name of ["counter", "register"]) this.#send({ _tag: "Get", ...this.#target(name) }, undefined, machine)
+    this.#send({ _tag: "Get", ...this.#target("register"), isConsistent: true }, undefined, machine)
+    this.#update("get", machine)
   }
 
   #target(name: string) {
@@ -63,11 +75,27 @@ export class Workload {
     const label = `v${++this.#count}`
     const value = encode(label, cluster.below(60) === 0 ? cluster.pick([70_000, 530_000]) : 0)
     const readBack = ({ key }: Call) => this.#send({ _tag: "Get", namespace, key })
-    const put = (name: string) => ({ _tag: "Put", ...this.#target(name), value }) as const
+    const put = (name: string) =>
+      ({ _tag: "Put", ...this.#target(name), value, metadata: JSON.stringify(label) }) as const
     cluster.pick([
       () => this.#send({ _tag: "Increment", ...this.#target("counter"), by: 1 }, readBack),
       () => this.#send({ _tag: "Increment", ...this.#target("retried"), by: 1, idempotencyKey: label }, readBack),
       () => this.#send(put("register"), readBack),
+      cluster.pick([
+        () => this.#send({ _tag: "Get", ...this.#target(cluster.pick(["counter", "register"])), isConsistent: true }),
+        () => this.#update("get"),
+        () => this.#update("increment")
+      ]),
+      cluster.pick([
+        () => this.#list(this.#target(`v${Math.floor(this.#count / 10)}`).key),
+        () =>
+          Lifetimes.follow(
+            cluster,
+            this.#target(label).key,
+            (operation, done) => this.#start((machine, end) => cluster.post(machine, operation, end), done),
+            (violation) => this.wrongLifetimes.push(violation)
+          )
+      ]),
       () =>
         this.#send(
           { _tag: "Get", ...this.#target("swap") },
@@ -88,6 +116,39 @@ export class Workload {
     this.fewestCopies = Math.min(this.fewestCopies, copies.length)
   }
 
+  /** Starts a call on a node that takes calls, and runs `done` if its outcome is known. Returns a function that repeats
+   * it, or undefined if no node took it. */
+  #start(
+    post: (machine: number, end: (result: Outcome) => void) => boolean,
+    done: (result: Outcome, ending: Ending) => void,
+    through?: number
+  ): (() => void) | undefined {
+    const cluster = this.#cluster
+    let hasEnded = false
+    const attempt = (): boolean => {
+      const open = cluster.running.filter((each) => !cluster.paused.has(each) && !cluster.draining.has(each))
+      if (open.length === 0 || hasEnded || this.#pending < 0) return false
+      const machine = through ?? cluster.pick(open)
+      const side = cluster.sides.get(machine)
+      const startedAt = cluster.world.now
+      return post(machine, (result) => {
+        if (hasEnded || this.#pending < 0) return
+        if (result._tag === "Failure" && result.reason === "unavailable") {
+          return void this.failures.push(`a call through n${machine} at ${startedAt}: ${result.message}`)
+        }
+
+        hasEnded = true
+        this.#pending--
+        const endedAt = cluster.world.now
+        const isCutOff = cluster.resumedAt.has(machine) && cluster.isAloneAwake(machine)
+        done(result, { endedAt, isCutOff, side: side === cluster.sides.get(machine) ? side : `${side} ${endedAt}` })
+      })
+    }
+    if (!attempt()) return undefined
+    this.#pending++
+    return attempt
+  }
+
   #send(operation: Operation, then?: (call: Call) => void, through?: number): void {
     const cluster = this.#cluster
     const call: Call = {
@@ -96,34 +157,67 @@ export class Workload {
       startedAt: cluster.world.now,
       endedAt: Infinity,
       value: operation._tag === "Put" ? decode(operation.value) : null,
-      ifVersion: operation._tag === "Put" ? operation.ifVersion : undefined
+      ifVersion: operation._tag === "Put" ? operation.ifVersion : undefined,
+      isStrict: operation._tag === "Get" && operation.isConsistent
     }
-    const attempt = (): boolean => {
-      const open = cluster.running.filter((each) => !cluster.paused.has(each) && !cluster.draining.has(each))
-      if (open.length === 0 || this.#pending < 0) return false
-      const machine = through ?? cluster.pick(open)
-      const side = cluster.sides.get(machine)
-      return cluster.post(machine, operation, (result) => {
-        if (call.endedAt < Infinity || this.#pending < 0) return
-        if (result._tag === "Failure" && result.reason === "unavailable") {
-          return void this.failures.push(`${call.kind} through n${machine} at ${call.startedAt}: ${result.message}`)
-        }
-        this.#pending--
-        call.endedAt = cluster.world.now
-        call.side = side === cluster.sides.get(machine) ? side : `${side} ${call.endedAt}`
-        call.isCutOff = cluster.resumedAt.has(machine) && cluster.isAloneAwake(machine)
-        if (result._tag === "Failure") return void (call.rejection = result.reason)
-        if (result._tag === "Found") call.value = decode(result.value)
-        if (result._tag === "Written" && result.count !== undefined) call.value = String(result.count)
-        if ("version" in result) call.version = result.version
-        // A call must start strictly after the one that it follows.
-        cluster.world.after(0.001, () => then?.(call))
-      })
-    }
-    if (!attempt()) return
-    this.#pending++
+    const repeat = this.#start((machine, end) => cluster.post(machine, operation, end), (result, ending) => {
+      Object.assign(call, ending)
+      if (result._tag === "Failure") return void (call.rejection = result.reason)
+      if (result._tag === "Found") call.value = decode(result.value)
+      if (result._tag === "Written" && result.count !== undefined) call.value = String(result.count)
+      if ("version" in result) call.version = result.version
+      // A call must start strictly after the one that it follows.
+      cluster.world.after(0.001, () => then?.(call))
+    }, through)
+    if (repeat === undefined) return
+
     this.history.push(call)
-    if (!("idempotencyKey" in operation)) return
-    for (const delayMs of [300, 6000]) cluster.world.after(delayMs, () => call.endedAt === Infinity && attempt())
+    if ("idempotencyKey" in operation) { for (const delayMs of [300, 6000]) cluster.world.after(delayMs, repeat) }
+  }
+
+  /** Runs a binding's `update`. One that changes nothing counts as a read that must be current. */
+  #update(kind: "get" | "increment", through?: number): void {
+    const cluster = this.#cluster
+    const { world } = cluster
+    const { key } = this.#target(kind === "get" ? "register" : "tally")
+    const call: Call = { kind, key, startedAt: world.now, endedAt: Infinity, value: null, isStrict: true }
+    const change = (text: string | null) => kind === "get" ? text : String(Number(text) + 1)
+
+    const post = (machine: number, end: (result: Outcome) => void): boolean => {
+      const run: Run = (head, value) =>
+        new Promise((resolve) => {
+          const operation = head._tag === "Put" ? { ...head, value } : { ...head, maxBytes: undefined }
+          cluster.post(machine, operation, (result) => world.after(0.001, () => Microtasks.run(() => resolve(result))))
+        })
+      Binding.make(namespace, run).update(key, change).then(
+        (text) => end(text === null ? { _tag: "Missing" } : { _tag: "Found", value: encode(text), version: "" }),
+        ({ code, message }: KvError) => end({ _tag: "Failure", reason: code as KvLink.Failure["reason"], message })
+      )
+      return true
+    }
+    const done = (result: Outcome, ending: Ending): void => {
+      // It has lost too many races, and changed nothing.
+      if (result._tag === "Failure") return void (call.rejection = result.reason)
+      Object.assign(call, ending, { value: result._tag === "Found" ? decode(result.value) : null })
+    }
+    if (this.#start(post, done, through) !== undefined) this.history.push(call)
+  }
+
+  /** A page counts as a read of each key that it covers. A key's metadata repeats its value. */
+  #list(prefix: string): void {
+    const cluster = this.#cluster
+    const startedAt = cluster.world.now
+    const isStrict = cluster.below(2) === 0
+    const listing = { _tag: "List", namespace, prefix, limit: 20, isConsistent: isStrict } as const
+    this.#start((machine, end) => cluster.post(machine, listing, end), (page, ending) => {
+      if (page._tag !== "Page") return
+      const found = new Map(page.keys.map(({ key, metadata = "null" }) => [key, JSON.parse(metadata)]))
+      const known = this.history.map(({ key }) => key).filter((key) =>
+        key.startsWith(prefix) && key <= (page.next ?? key)
+      )
+      for (const key of new Set([...known, ...found.keys()])) {
+        this.history.push({ kind: "get", key, startedAt, isStrict, value: found.get(key) ?? null, ...ending })
+      }
+    })
   }
 }

@@ -21,12 +21,10 @@ if (!values.verbose) Error.stackTraceLimit = 0
 const options = { size: Number(values.size) || undefined, only: values.only?.split(","), verbose: values.verbose }
 let failed = 0
 for (let count = 1; count <= Number(values.seeds); count++) {
-  const violations = Histories.run({ ...options, seed: Number(values.from) + count - 1 })
+  const violations = await Histories.run({ ...options, seed: Number(values.from) + count - 1 })
   if (violations.length > 0) failed++
   for (const line of violations) console.log(line)
   if (count % 100 === 0) console.log(`${count} seeds`)
-  // Finished clusters are collected only between turns of the event loop.
-  await new Promise(setImmediate)
 }
 console.log(`${failed} violations in ${values.seeds} seeds, ${(process.cpuUsage().user / 1e6).toFixed(1)} s of CPU`)
 if (failed > 0) console.log("replay: add --seeds 1 --from SEED --verbose")

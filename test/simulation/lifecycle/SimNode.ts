@@ -201,6 +201,7 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   yield* Effect.raceAllFirst([Deferred.await(options.shutdown), member.conflict, failed])
   const leave = NodeShutdown.makeLeave({
     isRestart: () => false,
+    isRemoved: () => false,
     windDown: Effect.succeed("before-drain"),
     drain: Effect.sleep(lingerMs),
     flushLogs

@@ -36,6 +36,9 @@ export type Operation<A> = Effect.Effect<A, NamespaceError, Platform>
 export interface Options {
   /** Is added to every key, so that several schemas can share a binding. */
   readonly prefix?: string | undefined
+  /** Makes `get`, `getEntry` and `keys` fail as `unavailable` rather than miss an acknowledged write. By default, a node
+   * that is cut off from the others reads its own copy. */
+  readonly consistent?: boolean | undefined
 }
 
 /** When a key expires. */
@@ -124,7 +127,7 @@ const makeAttempt = (binding: string) => <A>(run: (kv: Binding, signal: AbortSig
 export const make = <A>(
   binding: string,
   schema: Schema.Codec<A, unknown>,
-  { prefix = "" }: Options = {}
+  { consistent, prefix = "" }: Options = {}
 ): KvNamespace<A> => {
   const attempt = makeAttempt(binding)
   const codec = Schema.fromJsonString(Schema.toCodecJson(schema))
@@ -137,7 +140,10 @@ export const make = <A>(
 
   const getEntry: KvNamespace<A>["getEntry"] = (key) =>
     attempt(async (kv) => {
-      const { expiration, value, version } = await kv.getWithMetadata(prefix + key)
+      const { expiration, value, version } = await kv.getWithMetadata(
+        prefix + key,
+        consistent ? { consistent } : undefined
+      )
       if (value === null || version === null) return Option.none()
       const expiresAt = expiration === undefined || expiration === never
         ? undefined
@@ -173,7 +179,7 @@ export const make = <A>(
     keys: (start = "") =>
       Stream.paginate("", (after) =>
         Effect.map(
-          attempt((kv) => kv.list({ prefix: prefix + start, cursor: after })),
+          attempt((kv) => kv.list({ prefix: prefix + start, cursor: after, consistent })),
           ({ cursor, keys }) =>
             [keys.map(({ name }) => name.slice(prefix.length)), Option.fromUndefinedOr(cursor)] as const
         ))
@@ -185,7 +191,7 @@ export const make = <A>(
  * @example
  * const Logins = KvNamespace.counters("DATA", { prefix: "logins/" })
  * const inLastMinute = Logins.increment("ada", 1, { timeToLive: "1 minute" }) */
-export const counters = (binding: string, { prefix = "" }: Options = {}): Counters => ({
-  ...make(binding, Schema.Int, { prefix }),
+export const counters = (binding: string, { consistent, prefix = "" }: Options = {}): Counters => ({
+  ...make(binding, Schema.Int, { consistent, prefix }),
   increment: (key, by, options) => makeAttempt(binding)((kv) => kv.increment(prefix + key, by, toOptions(options)))
 })

@@ -132,8 +132,12 @@ const makeUpdater = (send: Send, now: () => number): Updates =>
     },
     write: async (key, content, ifVersion, before) => {
       const orContent = before && Operations.fingerprint(before.value, before.metadata)
-      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent }
-      const { version } = written(await send(fields, content?.value))
+      const isUnchanged = content === before
+      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent, isUnchanged }
+      const result = await send(fields, content?.value)
+      if (isUnchanged && result._tag === "Missing") return
+
+      const { version } = written(result)
       if (content?.stored) content.stored.version = version
     }
   })
@@ -213,16 +217,17 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     written(await send(toWrite("Put", key, options), isStream(value) ? await collect(value) : toBytes(value))).version
 
   const read = async (key: unknown, format: Format, present: Present): Promise<unknown> => {
-    const type = (typeof format === "object" ? format?.type : format) ?? "text"
+    const options = typeof format === "object" ? format : { type: format }
+    const type = options?.type ?? "text"
     if (!Object.hasOwn(decoders, type)) Operations.invalid(`the type must be "text", "json", "arrayBuffer" or "stream"`)
     if (Array.isArray(key)) {
       if (type !== "text" && type !== "json") Operations.invalid(`the type of a bulk read must be "text" or "json"`)
       if (key.length === 0 || key.length > maxBulkKeys) Operations.invalid(`a bulk read takes 1 to ${maxBulkKeys} keys`)
       return new Map(
-        await Promise.all(key.map(async (each) => [toKey(each), await read(each, type, present)] as const))
+        await Promise.all(key.map(async (each) => [toKey(each), await read(each, options, present)] as const))
       )
     }
-    const result = await send({ _tag: "Get", key: toKey(key) })
+    const result = await send({ _tag: "Get", key: toKey(key), isConsistent: Boolean(options?.consistent) })
     if (result._tag === "Missing") return null
     return result._tag === "Found" ? present(result, decoders[type]) : reject(result)
   }
@@ -239,7 +244,9 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
       touch(send, updater, toWrite("Touch", key, options)),
     update: makeUpdate(updater, now),
     delete: async (key: unknown, options?: Namespace.DeleteOptions): Promise<void> => {
-      const result = await send(toWrite("Delete", key, options))
+      // A key that must be missing needs no tombstone. Only a write leaves a receipt for an idempotency key.
+      const isUnchanged = options?.ifVersion === null && options.idempotencyKey === undefined
+      const result = await send({ ...toWrite("Delete", key, options), isUnchanged })
       if (result._tag !== "Missing") written(result)
     },
     increment: async (key: unknown, by: unknown = 1, options?: Namespace.IncrementOptions): Promise<number> => {

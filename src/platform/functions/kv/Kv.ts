@@ -19,6 +19,7 @@ export type {
   Namespace,
   Page,
   PutOptions,
+  ReadOptions,
   TouchOptions,
   UpdateOptions,
   Value,

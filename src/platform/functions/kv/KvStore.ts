@@ -21,14 +21,18 @@ const updaters = new WeakMap<Kv.Namespace, Updater<Buffer | null>>()
 
 /** Stores on one binding share an updater, because a program may build its layer for each call. */
 const updaterOf = (binding: Kv.Namespace): Updater<Buffer | null> => {
-  const kv = Binding.identify(binding, ["getWithMetadata", "put"])
+  const kv = Binding.identify(binding, ["getWithMetadata", "put", "delete"])
   const updater = updaters.get(kv) ?? new Updater<Buffer | null>({
     now: () => Date.now(),
     read: async (key) => {
       const { value, version } = await kv.getWithMetadata(key, "arrayBuffer")
       return [value && Buffer.from(value), version]
     },
-    write: (key, bytes, ifVersion) => kv.put(key, bytes ?? "", { ifVersion })
+    write: async (key, bytes, ifVersion, before) => {
+      // This only confirms that the key is missing. An existing one stays unchanged only if every call has failed.
+      if (bytes === null) await kv.delete(key, { ifVersion: null })
+      else if (bytes !== before) await kv.put(key, bytes, { ifVersion })
+    }
   })
   updaters.set(kv, updater)
   return updater

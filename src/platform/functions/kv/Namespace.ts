@@ -11,8 +11,17 @@ export interface Values {
   stream: ReadableStream<Uint8Array>
 }
 
+/** The options of every read. */
+export interface ReadOptions {
+  /** Rejects with the code `unavailable` rather than miss an acknowledged write. By default, a node that is cut off from
+   * the others reads its own copy. */
+  readonly consistent?: boolean | undefined
+}
+
 /** Selects the format of a read. `cacheTtl` is ignored, because there is no cache. */
-export type Format<Type> = Type | { readonly type?: Type | undefined; readonly cacheTtl?: number | undefined }
+export type Format<Type> =
+  | Type
+  | ReadOptions & { readonly type?: Type | undefined; readonly cacheTtl?: number | undefined }
 
 /** A value and its attributes. They are all null if the key does not exist. */
 export interface Entry<A, Metadata = unknown> {
@@ -65,7 +74,7 @@ export interface PutOptions extends DeleteOptions, UpdateOptions {
 export interface IncrementOptions extends WriteOptions, Lifetime {}
 
 /** The options of `list`. */
-export interface ListOptions {
+export interface ListOptions extends ReadOptions {
   readonly prefix?: string | null | undefined
   /** Default and maximum: 1,000. */
   readonly limit?: number | undefined
@@ -124,6 +133,7 @@ export interface Binding extends Namespace {
   /** Atomically replaces a key's text, and returns the result. Null stands for a missing key, so returning it deletes
    * the key. The metadata stays, and so does the lifetime unless `options` has one.
    *
-   * `change` must be synchronous, and runs again if another instance has written the key. To abort, throw. */
+   * `change` must be synchronous, and runs again if another instance has written the key. To abort, throw. An update
+   * needs the store to accept writes, even if it changes nothing. */
   update<A extends string | null>(key: string, change: (text: string | null) => A, options?: UpdateOptions): Promise<A>
 }

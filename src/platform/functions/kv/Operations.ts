@@ -69,14 +69,19 @@ export const checkJson = (value: string | undefined): string | undefined => {
   }
 }
 
+/** Leaves out a flag that is not set, so that the usual operation stays short. */
+const flag = (value: unknown): true | undefined => value === true || undefined
+
 /** Copies the known fields of an operation whose value has `size` bytes. */
 export const parse = (fields: Fields, namespace: string, size: number): Head => {
   const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
   checkSize("the value", size, _tag === "Put" ? KvLink.maxValueBytes : 0)
+  const isConsistent = flag(fields["isConsistent"])
   if (_tag === "List") {
     return {
       _tag,
       namespace,
+      isConsistent,
       prefix: text("the prefix", prefix, KvLink.maxKeyBytes),
       after: optionalText("the cursor", after, 2 * KvLink.maxKeyBytes),
       limit: integer(limit, 1, KvLink.maxPageSize, `limit must be an integer from 1 to ${KvLink.maxPageSize}`)
@@ -85,19 +90,23 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   const key = text("the key", fields["key"], KvLink.maxKeyBytes)
   if (key === "" || key === "." || key === "..") invalid(`the key must not be empty, "." or ".."`)
   if (_tag === "Get") {
-    return { _tag, namespace, key, maxBytes: integer(maxBytes, 0, KvLink.maxValueBytes, "maxBytes is out of range") }
+    const reserved = integer(maxBytes, 0, KvLink.maxValueBytes, "maxBytes is out of range")
+    return { _tag, namespace, key, isConsistent, maxBytes: reserved }
   }
+
   const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
   const ifVersion = version === null ? null : optionalText("ifVersion", version, maxVersionBytes)
   const orContent = optionalText("orContent", fields["orContent"], maxVersionBytes)
-  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion, ...orContent && { orContent } }
+  const isUnchanged = flag(fields["isUnchanged"])
+  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion, orContent, isUnchanged }
+
   const ttlMs = time(fields["ttlMs"], 1, "expirationTtl must be a number of seconds, at least 0.001")
   const expiresAt = time(fields["expiresAt"], 1000, "expiration must be in seconds since the Unix epoch")
   if (_tag === "Put") {
     const metadata = checkJson(optionalText("the metadata", fields["metadata"], KvLink.maxMetadataBytes))
     const put = { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata } as const
     const keepsLifetime = fields["keepsLifetime"] === true
-    return keepsLifetime || orContent !== undefined ? { ...put, keepsLifetime, orContent } : put
+    return keepsLifetime || orContent !== undefined ? { ...put, keepsLifetime, orContent, isUnchanged } : put
   }
   if (_tag === "Touch") {
     if ((ttlMs ?? expiresAt) === undefined) invalid("a renewal needs expirationTtl or expiration")
@@ -130,11 +139,12 @@ export const lifetime = ({ expiration, expirationTtl }: Lifetime, now: () => num
 
 const toCursor = (after: string): string => Buffer.from(after).toString("base64url")
 
-export const list = ({ cursor, limit, prefix }: ListOptions): Fields => {
+export const list = ({ consistent, cursor, limit, prefix }: ListOptions): Fields => {
   const after = cursor ? Buffer.from(text("the cursor", cursor, Infinity), "base64url").toString() : undefined
   if (after !== undefined && toCursor(after) !== cursor) invalid("the cursor must come from the previous page")
   return {
     _tag: "List",
+    isConsistent: Boolean(consistent),
     prefix: prefix ?? "",
     after,
     limit: limit === 0 ? KvLink.maxPageSize : Number(limit ?? KvLink.maxPageSize)

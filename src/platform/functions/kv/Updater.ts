@@ -8,12 +8,12 @@ import { KvError } from "./KvError.ts"
 
 export interface Store<State> {
   readonly read: (key: string) => Promise<readonly [state: State, version: string | null]>
+  /** Also gets a state that has not changed. The read may have been stale, so the primary must still confirm the version. */
   readonly write: (key: string, state: State, ifVersion: string | null, before: State) => Promise<unknown>
   /** In milliseconds. */
   readonly now: () => number
 }
 
-/** Returning the same state skips the write. */
 type Change<State, A> = (state: State) => readonly [state: State, result: A]
 
 interface Waiting<State> {
@@ -47,7 +47,7 @@ export class Updater<State> {
         const [next, result] = change(state)
         return [next, () => resolve(result)]
       } catch (error) {
-        // The error may depend on earlier changes in the batch, so it too must wait for their write.
+        // The error may depend on a stale read, or on earlier changes in the batch, so it too must wait for the write.
         return [state, () => reject(error)]
       }
     }
@@ -86,7 +86,7 @@ export class Updater<State> {
         return settle
       })
 
-      if (state !== stored) await this.#store.write(key, state, version, stored)
+      await this.#store.write(key, state, version, stored)
       for (const settle of outcomes) settle()
       return []
     } catch (error) {

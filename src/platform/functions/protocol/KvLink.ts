@@ -35,14 +35,24 @@ interface Conditional {
   readonly orContent?: string | undefined
 }
 
-export interface Get extends Target {
+interface Confirmable {
+  /** The key already has this content, so the primary only has to confirm the condition. Before 0.10.0, it writes anyway. */
+  readonly isUnchanged?: boolean | undefined
+}
+
+interface Consistency {
+  /** Fails unless the copy has every acknowledged write. Otherwise, a holder that is cut off reads its own. */
+  readonly isConsistent?: boolean | undefined
+}
+
+export interface Get extends Target, Consistency {
   readonly _tag: "Get"
   /** The memory that the caller has reserved. The store must answer `Oversized` instead of loading a larger value. */
   readonly maxBytes?: number | undefined
 }
 
 /** Lists keys in the order of their UTF-8 bytes. */
-export interface List {
+export interface List extends Consistency {
   readonly _tag: "List"
   readonly namespace: string
   readonly prefix: string
@@ -51,7 +61,7 @@ export interface List {
   readonly limit: number
 }
 
-export interface Put extends Target, Lifetime, Repeatable, Conditional {
+export interface Put extends Target, Lifetime, Repeatable, Conditional, Confirmable {
   readonly _tag: "Put"
   readonly value: Uint8Array
   /** JSON text. */
@@ -66,7 +76,7 @@ export interface Touch extends Target, Lifetime, Repeatable, Conditional {
   readonly _tag: "Touch"
 }
 
-export interface Delete extends Target, Repeatable, Conditional {
+export interface Delete extends Target, Repeatable, Conditional, Confirmable {
   readonly _tag: "Delete"
 }
 

@@ -8,7 +8,7 @@ import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
 import * as Batcher from "../../../library/actor/Batcher.ts"
-import { Unreachable } from "../../../library/cluster/Unreachable.ts"
+import { hasExited, Unreachable } from "../../../library/cluster/Unreachable.ts"
 import * as Alarm from "../../../library/membership/Alarm.ts"
 import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
@@ -74,9 +74,9 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
           duration: requestTimeout,
           orElse: () => new Unreachable({ id, reason: "Timeout", detail: "the request timed out" })
         }),
-        Effect.tapError(({ reason }) =>
+        Effect.tapError((error) =>
           Effect.sync(() => {
-            roster.failed(node, reason === "Refused" ? "gone" : "silent", clock.currentTimeMillisUnsafe())
+            roster.failed(node, hasExited(error) ? "gone" : "silent", clock.currentTimeMillisUnsafe())
             onDamage()
           })
         )

@@ -186,6 +186,10 @@ export class Copy {
     return this.#table.totals
   }
 
+  fileBytes(): number {
+    return this.#table.fileBytes
+  }
+
   isIndexed(): boolean {
     return this.#table.hasLiveIndex && this.#log !== undefined
   }

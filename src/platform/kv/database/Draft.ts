@@ -170,6 +170,13 @@ export class Draft {
       const found = live === undefined ? "does not exist" : write.ifVersion === null ? "already exists" : "has changed"
       return failure("condition-failed", `the key ${found}`)
     }
+    // The batch may then be empty, but the holders must still accept it, which proves that the term has not ended.
+    if (write.isUnchanged === true) {
+      return live
+        ? { _tag: "Written", version: Rows.versionOf(live) }
+        : { _tag: "Missing" }
+    }
+
     if (write._tag === "Delete") return this.#replace(write, old, this.#stamp(path, undefined))
     const expiresAt = write.ttlMs === undefined ? write.expiresAt : now + write.ttlMs
     if (write._tag === "Put") {

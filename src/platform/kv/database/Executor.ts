@@ -39,6 +39,7 @@ export interface CopyFile {
 export interface Inspection {
   readonly state: CopyState.CopyState | undefined
   readonly bytes: number
+  readonly fileBytes: number
   readonly conflicts: number
   /** False if its disk had no room for the log or the index of live rows. */
   readonly isIndexed?: boolean | undefined
@@ -130,6 +131,7 @@ export const make = (
     inspect: () => ({
       state: find()?.state().copy === "" ? undefined : copy?.state(),
       bytes: copy?.totals().bytes ?? 0,
+      fileBytes: copy?.fileBytes() ?? 0,
       conflicts: copy?.conflicts() ?? 0,
       isIndexed: copy?.isIndexed(),
       verification: copy?.verification(),

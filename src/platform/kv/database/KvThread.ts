@@ -66,7 +66,7 @@ export const layer = (dataDir: string): Layer.Layer<KvDisk> =>
     yield* Effect.addFinalizer(() => thread?.close ?? Effect.void)
     const send = (command: Command, done: (reply: Reply) => void): void => {
       if (thread === undefined && command[0] === "inspect" && !file.exists()) {
-        const value: Inspection = { state: undefined, bytes: 0, conflicts: 0, damaged: file.damaged() }
+        const value: Inspection = { state: undefined, bytes: 0, fileBytes: 0, conflicts: 0, damaged: file.damaged() }
         return done({ value, room: file.room() })
       }
       if (thread?.isRunning() !== true) thread = start(dataDir)

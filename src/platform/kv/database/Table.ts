@@ -465,6 +465,12 @@ export class Table {
     this.#prepare("DELETE FROM parts WHERE blob = ?").run(blob)
   }
 
+  /** The space that another copy would need, at most. Free pages do not count. */
+  get fileBytes(): number {
+    const pages = this.#number("PRAGMA page_count") - this.#number("PRAGMA freelist_count")
+    return pages * this.#number("PRAGMA page_size")
+  }
+
   /** Gives some free pages back to the file system. */
   shrink(): void {
     if (this.#number("PRAGMA freelist_count") > 2048) this.#database.exec("PRAGMA incremental_vacuum(1024)")

@@ -9,7 +9,7 @@ import type { Handlers } from "../KvRpc.ts"
 import type { Blob, Item, ScanPage, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 
-export type Calls<E> = Pick<Handlers<E>, "KvRead" | "KvWrite" | "KvUpload" | "KvDownload">
+export type Calls<E> = Pick<Handlers<E>, "KvRead" | "KvReadConsistently" | "KvWrite" | "KvUpload" | "KvDownload">
 export type Request<A> = <E>(calls: Calls<E>) => Effect.Effect<A, E>
 
 /** The gate refused the request, which changed nothing. */

@@ -94,6 +94,7 @@ export const make = (options: Options): Postgres => {
     limit(`PostgreSQL at ${label} is not responding`)(Effect.scoped(Effect.flatMap(connections.reserve, run)))
   const calls: Calls<Connections.DatabaseError | typeof closed> = {
     KvRead: (payload) => use((query) => Reads.read(query, payload)),
+    KvReadConsistently: (payload) => calls.KvRead(payload),
     KvDownload: ({ blob, index }) => use((query) => Reads.part(query, blob, index)),
     KvUpload: ({ part }) => use((query) => Writes.upload(query, part)),
     KvWrite: ({ submission }) =>

@@ -7,8 +7,8 @@ type Request = Pick<Http.IncomingMessage, "headers" | "method" | "url">
 
 const lifetimes = ["expirationTtl", "expiration"]
 const routes: ReadonlyMap<string, readonly [tag: string, ...parameters: ReadonlyArray<string>]> = new Map([
-  ["GET /BINDING", ["List", "prefix", "limit", "cursor"]],
-  ["GET /BINDING/KEY", ["Get"]],
+  ["GET /BINDING", ["List", "prefix", "limit", "cursor", "consistent"]],
+  ["GET /BINDING/KEY", ["Get", "consistent"]],
   ["PUT /BINDING/KEY", ["Put", ...lifetimes, "keepTtl"]],
   ["PATCH /BINDING/KEY", ["Touch", ...lifetimes]],
   ["POST /BINDING/KEY", ["Increment", "increment", ...lifetimes]],
@@ -54,19 +54,24 @@ export const parse = (request: Request): Fields => {
   }
   const number = (name: string): number | undefined =>
     query.has(name) ? Number(query.get(name)?.trim() || invalid(`${name} must be a number`)) : undefined
-  if (key === undefined) {
-    return { ...list({ prefix: query.get("prefix"), cursor: query.get("cursor"), limit: number("limit") }), namespace }
+  const toggle = (name: string): boolean => {
+    const text = query.get(name) ?? "false"
+    return text === "true" || (text !== "false" && invalid(`${name} must be true or false`))
   }
-  if (_tag === "Get") return { _tag, namespace, key: decode(key) }
+
+  const consistent = toggle("consistent")
+  if (key === undefined) {
+    const options = { consistent, prefix: query.get("prefix"), cursor: query.get("cursor"), limit: number("limit") }
+    return { ...list(options), namespace }
+  }
+  if (_tag === "Get") return { _tag, namespace, key: decode(key), isConsistent: consistent }
   if (_tag === "Increment" && !query.has("increment")) invalid("POST needs ?increment=N; to store a value, use PUT")
-  const keepTtl = query.get("keepTtl") ?? "false"
-  if (keepTtl !== "true" && keepTtl !== "false") invalid("keepTtl must be true or false")
   return {
     _tag,
     namespace,
     key: decode(key),
     by: number("increment"),
-    keepsLifetime: keepTtl === "true",
+    keepsLifetime: toggle("keepTtl"),
     ifVersion: conditionOf(request),
     idempotencyKey: headerOf(request, "idempotency-key"),
     metadata: metadataOf(request),

@@ -113,7 +113,7 @@ export class SimCluster {
           if (target === undefined) return resume(Effect.fail(new Unreachable({ id, reason: "Dial", detail: "" })))
           deliver(node.id, id, () => {
             if (target.process.state === "ended" || target.embedded === undefined) {
-              return resume(Effect.fail(new Unreachable({ id, reason: "Refused", detail: "" })))
+              return resume(Effect.fail(new Unreachable({ id, reason: "Refused", detail: "", hasExited: true })))
             }
             this.#fork(target, use(target.embedded.handlers)).addObserver((exit) =>
               deliver(id, node.id, () =>

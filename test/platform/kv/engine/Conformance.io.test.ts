@@ -49,6 +49,24 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect([await usage("keys"), await usage("keys-2")]).toMatchObject([{ keys: 15 }, { keys: 1 }])
   })
 
+  it("reads consistently, and confirms an unchanged key without writing it", async () => {
+    const { get, put, remove } = node.in("confirmed")
+    const target = { namespace: "confirmed", isConsistent: true }
+    for (const value of ["small", random(70_000)]) {
+      await put("key", value)
+      const found = await get("key")
+      const ifVersion = found._tag === "Found" ? found.version : ""
+      expect(await put("key", value, { ifVersion, isUnchanged: true })).toEqual({ _tag: "Written", version: ifVersion })
+      expect(await put("key", value, { ifVersion: "0.0", isUnchanged: true })).toMatchObject(failed)
+      expect(await node.run(node.kv.run({ _tag: "Get", key: "key", ...target }))).toMatchObject({ version: ifVersion })
+    }
+
+    expect(await remove("key", { ifVersion: null, isUnchanged: true })).toMatchObject(failed)
+    expect(await remove("other", { ifVersion: null, isUnchanged: true })).toEqual(missing)
+    const page = await node.run(node.kv.run({ _tag: "List", prefix: "", limit: 9, ...target }))
+    expect(page).toEqual({ _tag: "Page", keys: [{ key: "key" }] })
+  })
+
   it("lets one of several conditional writes win, and never repeats a version", async () => {
     const { get, put, remove } = node.in("conditions")
     const results = await Promise.all(["a", "b", "c"].map((value) => put("key", value, { ifVersion: null })))
