@@ -76,7 +76,7 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("tie-unbroken", "tie", 2, "tie", ["Quorum", " && winsTies", ""]),
   mutant("absent-holder-votes", "tie", 3, "tie", ["Layout", "layout.tiebreaker === undefined ?", "true ?"]),
   mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
-  mutant("no-fencing", "freeze", 3, "atomic", unchecked, [
+  mutant("no-fencing", "deposed-primary", 3, "atomic", unchecked, [
     "database/Copy",
     "this.#requireActive(term)\n    if (!this.#append(batch))",
     "if (!this.#append({ ...batch, previous: this.#state.sequence }))"

@@ -27,7 +27,7 @@ export const placements = {
       const victim = cluster.pick(holders)
       const spares = othersThan(cluster, ...holders)
       grow(cluster, victim)
-      using _ = slowDown(cluster, spares, { rowMs: 12 })
+      using _ = slowDown(cluster, spares, { rowMs: 2.5 })
       const before = rowsFilled(cluster, spares)
       cluster.crash([victim])
       cluster.until("seat a spare [converges]", () => spares.some((each) => cluster.withCopy.includes(each)))

@@ -82,6 +82,20 @@ export const steps = {
       load.probe(victim)
     }
   },
+  /** The primary freezes while it drafts a batch, and sends it after it has been replaced. */
+  "deposed-primary": {
+    minSize: 3,
+    copies: lessOne,
+    run: ({ cluster, holders: [primary = 0], load, wait }) => {
+      cluster.world.runFor(200)
+      load.increment(primary)
+      cluster.world.runFor(cluster.world.random())
+      cluster.setPaused(primary, true)
+      cluster.world.runFor(12_000)
+      cluster.setPaused(primary, false)
+      wait(200)
+    }
+  },
   /** The last holder saw the others exit. Once it has restarted, it must wait for them. */
   "two-crashes": {
     minSize: 3,

@@ -60,6 +60,10 @@ export class Workload {
     this.#update("get", machine)
   }
 
+  increment(machine: number): void {
+    this.#send({ _tag: "Increment", ...this.#target("counter"), by: 1 }, undefined, machine)
+  }
+
   #target(name: string) {
     return { namespace, key: `${this.#prefix} ${name}` }
   }

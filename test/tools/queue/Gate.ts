@@ -1,21 +1,18 @@
 /** The gate's files from the two projects that are too slow to run whole, and the tasks that every change needs. */
 
-/** The rest, such as the seed sweeps of the control plane and of leader election, cost more than these together. */
+/** The rest, such as the seed sweeps of the control plane, the map and the store, cost more than these together. */
 export const long: ReadonlyArray<string> = [
   "simulation/fuzz/Fuzz",
   "library/cluster/handover/HandoverDriver",
   "library/cluster/handover/HandoverState",
-  "simulation/replicated/Contract",
   "node/MasterFailover",
   "platform/catalog/CatalogFaults",
   "platform/jobs/store/EmbeddedStore",
   "platform/kv/Kv",
-  "simulation/kv/Histories",
   "platform/rollout/RolloutController",
   "platform/upgrade/Releases",
   "simulation/fleet/Survivors",
   "simulation/Scenarios",
-  "simulation/warm/Moves",
   "simulation/warm/Policy",
   "simulation/warm/Rotation",
   "testing/simulator/Invariants",

@@ -157,7 +157,7 @@ const regular = [
   ),
   project("slow", { ...gate, ...compute }),
   project("long", { ...full, ...compute }),
-  sim("lifecycle:short", "lifecycle --seeds=3", { ...gateOnly, ...lifecycle }),
+  sim("lifecycle:short", "lifecycle --seeds=2", { ...gateOnly, ...lifecycle }),
   sim("lifecycle", "lifecycle", { ...full, ...lifecycle }),
   sim("mutants", "mutants", { ...full, ...compute }),
 
@@ -215,7 +215,7 @@ const compatibility = [
   compat("upgrade-0.6.0", "upgrade", extended),
   compat("upgrade-0.7.0", "upgrade", full),
   // Unlike the check of 0.9.0, this one has the cluster upgrade itself.
-  compat("upgrade-0.8.0", "upgrade", gate),
+  compat("upgrade-0.8.0", "upgrade", full),
   compat("upgrade-0.9.0", "upgrade", gate)
 ]
 
