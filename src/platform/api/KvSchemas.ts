@@ -51,7 +51,7 @@ export const Status = Schema.Struct({
   })),
   /** Added in 0.9.0, as are the other optional fields. */
   completeCopies: Schema.optionalKey(Schema.Finite),
-  /** Three, or one on each running node. Added in 0.10.0. */
+  /** Three, or one for each node that is running or is a holder. Added in 0.10.0. */
   promisedCopies: Schema.optionalKey(Schema.Finite),
   /** Why writes are waiting, if they are. Added in 0.10.0. */
   pause: Schema.optionalKey(Schema.String),

@@ -90,21 +90,35 @@ export class Contacts {
     return response?._tag === "Answered" && response.isVerified
   }
 
-  /** Whether no later term can have started. */
+  /** Whether no later term can have started, unless the holders that exited have restarted out of reach. */
   hasLease(others: ReadonlyArray<Layout.Seat>, term: number, now: number): boolean {
+    return this.#hasMajority(others, term, now, ({ hasExited }) => hasExited)
+  }
+
+  /** Until when no later term can have started, unless another response arrives. It looks at most `leaseMs` ahead.
+   *
+   * A holder that exited counts again once it falls silent, because it may have restarted behind a partition. It then waits
+   * for `leaseMs` after its start, which covers the last refusal. */
+  leaseEnd(others: ReadonlyArray<Layout.Seat>, term: number, now: number): number {
+    const isGone = ({ hasExited, response }: Contact): boolean => hasExited && response._tag === "Gone"
+    const expiries = others.flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
+      .flatMap(({ answeredAt, askedAt }) => [answeredAt + leaseMs, askedAt + leaseMs])
+    const ends = [now, ...expiries].filter((at) => at >= now && !this.#hasMajority(others, term, at, isGone))
+    return Math.min(now + leaseMs, ...ends)
+  }
+
+  #hasMajority(
+    others: ReadonlyArray<Layout.Seat>,
+    term: number,
+    now: number,
+    isGone: (contact: Contact) => boolean
+  ): boolean {
     const counted = others.map(({ copy }) => this.#contacts.get(copy))
-      .filter((contact) => contact?.hasExited !== true || now >= contact.askedAt + leaseMs)
+      .filter((contact) => contact === undefined || !isGone(contact) || now >= contact.askedAt + leaseMs)
     const leases = counted.filter((contact) =>
       contact && contact.promised <= term && now < contact.answeredAt + leaseMs
     )
     return 2 * (leases.length + 1) > counted.length + 1
-  }
-
-  /** When `hasLease` becomes false, unless another response arrives. It looks at most `leaseMs` ahead. */
-  leaseEnd(others: ReadonlyArray<Layout.Seat>, term: number, now: number): number {
-    const expiries = others.flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
-      .flatMap(({ answeredAt, askedAt }) => [answeredAt + leaseMs, askedAt + leaseMs])
-    return Math.min(now + leaseMs, ...[now, ...expiries].filter((at) => at >= now && !this.hasLease(others, term, at)))
   }
 
   /** Whether gossip agrees that the holders which could know of a later term cannot be asked. */

@@ -89,8 +89,7 @@ const write = {
   ...target,
   idempotencyKey: Schema.optional(Schema.String),
   ifVersion: Schema.optional(Schema.NullOr(Schema.String)),
-  orContent: Schema.optional(Schema.String),
-  isUnchanged: Schema.optional(Schema.Boolean)
+  orContent: Schema.optional(Schema.String)
 }
 const content = { value: Schema.Uint8Array, blob: Schema.optional(Blob) }
 
@@ -125,7 +124,7 @@ export const Write = Schema.Union([
   }),
   Schema.TaggedStruct("Delete", write),
   Schema.TaggedStruct("Increment", { ...write, ...lifetime, by: Schema.Finite }),
-  Schema.TaggedStruct("Touch", { ...write, ...lifetime })
+  Schema.TaggedStruct("Touch", { ...write, ...lifetime, confirms: Schema.optional(Schema.NullOr(Schema.String)) })
 ])
 export type Write = typeof Write.Type
 
@@ -221,7 +220,7 @@ export const Status = Schema.Struct({
   obstacle: Schema.optional(Schema.String),
   /** Why writes are waiting. Unlike an obstacle, this passes by itself. Since 0.10.0, as are the next two fields. */
   pause: Schema.optional(Schema.String),
-  /** How many complete copies the store should have: three, or one on each running node. */
+  /** How many complete copies the store should have: three, or one for each node that runs or has a seat. */
   promised: Schema.optional(Schema.Finite),
   /** While it has too few, the running nodes that are not about to hold one. */
   excluded: Schema.optional(Schema.Array(Schema.Struct({

@@ -44,7 +44,7 @@ const explain = (node: string, reports: Reports, primary: Report | undefined): E
   return { node, cause: "room", message: `${node} needs ${1 + Math.floor(lackingBytes / MiB)} MiB more free space` }
 }
 
-/** Compares the copies with the promise of one on each running node, up to three. The plan cannot be the measure, because
+/** Compares the copies with the promise of one on each node, up to three. A holder that has failed still counts. The plan cannot be the measure, because
  * it leaves out whatever it could not achieve. */
 const compare = (
   { running }: Survey,
@@ -53,7 +53,8 @@ const compare = (
   primary: Report | undefined
 ): Pick<Status, "excluded" | "promised"> => {
   const staying = [...running].filter((node) => !reports.some((each) => each.node === node && each.isLeaving))
-  const promised = Math.min(Layout.copies, staying.length)
+  const seated = holders.filter(({ isLeaving }) => !isLeaving).map(({ node }) => node)
+  const promised = Math.min(Layout.copies, new Set([...staying, ...seated]).size)
 
   const present = holders.filter(({ state }) => state !== "missing")
   const others = staying.filter((node) => ![...present, ...delayed].some((each) => each.node === node))

@@ -73,13 +73,15 @@ export class Watch {
       : undefined
   }
 
-  /** For how long this copy may serve reads without further news. A holder that is cut off or merging has to decide for
-   * each read. */
+  /** For how long this copy is known to be current, without further news. A holder that is cut off or merging has no lease,
+   * and decides for each read. */
   get lease(): Omit<KvLink.Lease, "pass"> | undefined {
     const layout = this.readable
-    if (layout === undefined || this.#store.known?.diverged.length !== 0 || !this.#hasLease(layout)) return undefined
-    const until = this.contacts.leaseEnd(this.#others(Layout.voters(layout)), layout.term, this.#store.now())
-    return { term: layout.id, until, offset: this.contacts.offset ?? 0 }
+    if (layout === undefined || this.#store.known?.diverged.length !== 0 || this.#local.isFenced) return undefined
+
+    const now = this.#store.now()
+    const until = this.contacts.leaseEnd(this.#others(Layout.voters(layout)), layout.term, now)
+    return until > now ? { term: layout.id, until, offset: this.contacts.offset ?? 0 } : undefined
   }
 
   #ping({ copy, node }: Layout.Seat): Effect.Effect<void> {

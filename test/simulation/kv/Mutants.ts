@@ -142,6 +142,7 @@ export const all: ReadonlyArray<Mutant> = [
     "if (state !== stored) await this.#store.write"
   ]),
   mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
+  mutant("exit-trusted-forever", "hidden-restart", 3, "strict", ["Contacts", ` && response._tag === "Gone"\n`, "\n"]),
   mutant("refusal-taken-for-exit", "refused", 3, "fresh", ["Coordinator", ", confirmsExit: true", ""], [
     "StoreView",
     "PeerClient.hasExited(error)",

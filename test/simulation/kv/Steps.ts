@@ -114,6 +114,24 @@ export const steps = {
       cluster.start([first, second])
     }
   },
+  /** Two holders crash, and restart where the survivor cannot reach them. */
+  "hidden-restart": {
+    minSize: 3,
+    mayDiverge: always,
+    run: ({ cluster, holders }) => {
+      if (cluster.running.length > 3) return
+      const [survivor = 0, ...others] = cluster.shuffle(holders)
+      cluster.crash(others)
+      cluster.settle()
+      cluster.split([survivor])
+      cluster.start(others)
+      cluster.world.runFor(5000)
+      if (write(cluster, cluster.pick(others))._tag !== "Written") return
+
+      const result = cluster.call(survivor, { _tag: "Get", namespace: "probes", key: "probe", isConsistent: true })
+      expect(result._tag === "Failure", "[strict] a consistent read ignored the side that wrote")
+    }
+  },
   /** The holders crash one after the other, and the first of them return first. */
   "stale-return": {
     minSize: 2,

@@ -121,6 +121,14 @@ const reject = (result: Operations.Result): never => {
 
 const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
 
+/** Has the primary confirm a version without writing. One before 0.10.0 only finds that the renewal's condition fails, which
+ * still proves that this node is not cut off. */
+const confirm = async (send: Send, key: string, version: string | null): Promise<void> => {
+  const result = await send({ _tag: "Touch", key, confirms: version, ifVersion: "never", ttlMs: 1 })
+  if (result._tag === "Missing") throw new KvError("condition-failed", "the key has changed")
+  if (result._tag !== "Failure" || result.reason !== "condition-failed") written(result)
+}
+
 /** A write depends only on the content that was read, so a concurrent renewal neither fails it nor is undone by it. */
 const makeUpdater = (send: Send, now: () => number): Updates =>
   new Updater<Content | undefined>({
@@ -131,13 +139,11 @@ const makeUpdater = (send: Send, now: () => number): Updates =>
       return result._tag === "Found" ? [{ ...result, keepsLifetime: true, stored: {} }, result.version] : reject(result)
     },
     write: async (key, content, ifVersion, before) => {
-      const orContent = before && Operations.fingerprint(before.value, before.metadata)
-      const isUnchanged = content === before
-      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent, isUnchanged }
-      const result = await send(fields, content?.value)
-      if (isUnchanged && result._tag === "Missing") return
+      if (content === before) return confirm(send, key, ifVersion)
 
-      const { version } = written(result)
+      const orContent = before && Operations.fingerprint(before.value, before.metadata)
+      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent }
+      const { version } = written(await send(fields, content?.value))
       if (content?.stored) content.stored.version = version
     }
   })
@@ -244,9 +250,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
       touch(send, updater, toWrite("Touch", key, options)),
     update: makeUpdate(updater, now),
     delete: async (key: unknown, options?: Namespace.DeleteOptions): Promise<void> => {
-      // A key that must be missing needs no tombstone. Only a write leaves a receipt for an idempotency key.
-      const isUnchanged = options?.ifVersion === null && options.idempotencyKey === undefined
-      const result = await send({ ...toWrite("Delete", key, options), isUnchanged })
+      const result = await send(toWrite("Delete", key, options))
       if (result._tag !== "Missing") written(result)
     },
     increment: async (key: unknown, by: unknown = 1, options?: Namespace.IncrementOptions): Promise<number> => {

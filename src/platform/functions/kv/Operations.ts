@@ -69,14 +69,15 @@ export const checkJson = (value: string | undefined): string | undefined => {
   }
 }
 
-/** Leaves out a flag that is not set, so that the usual operation stays short. */
-const flag = (value: unknown): true | undefined => value === true || undefined
+const versionOf = (name: string, value: unknown): string | null | undefined =>
+  value === null ? null : optionalText(name, value, maxVersionBytes)
 
 /** Copies the known fields of an operation whose value has `size` bytes. */
 export const parse = (fields: Fields, namespace: string, size: number): Head => {
   const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
   checkSize("the value", size, _tag === "Put" ? KvLink.maxValueBytes : 0)
-  const isConsistent = flag(fields["isConsistent"])
+  // The usual read leaves the field out of its JSON.
+  const isConsistent = fields["isConsistent"] === true || undefined
   if (_tag === "List") {
     return {
       _tag,
@@ -95,10 +96,9 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   }
 
   const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
-  const ifVersion = version === null ? null : optionalText("ifVersion", version, maxVersionBytes)
+  const ifVersion = versionOf("ifVersion", version)
   const orContent = optionalText("orContent", fields["orContent"], maxVersionBytes)
-  const isUnchanged = flag(fields["isUnchanged"])
-  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion, orContent, isUnchanged }
+  if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion, ...orContent && { orContent } }
 
   const ttlMs = time(fields["ttlMs"], 1, "expirationTtl must be a number of seconds, at least 0.001")
   const expiresAt = time(fields["expiresAt"], 1000, "expiration must be in seconds since the Unix epoch")
@@ -106,12 +106,13 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
     const metadata = checkJson(optionalText("the metadata", fields["metadata"], KvLink.maxMetadataBytes))
     const put = { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, metadata } as const
     const keepsLifetime = fields["keepsLifetime"] === true
-    return keepsLifetime || orContent !== undefined ? { ...put, keepsLifetime, orContent, isUnchanged } : put
+    return keepsLifetime || orContent !== undefined ? { ...put, keepsLifetime, orContent } : put
   }
   if (_tag === "Touch") {
     if ((ttlMs ?? expiresAt) === undefined) invalid("a renewal needs expirationTtl or expiration")
     if (fields["metadata"] !== undefined) invalid("a renewal takes no metadata")
-    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt }
+    const confirms = versionOf("confirms", fields["confirms"])
+    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, confirms }
   }
   if (_tag !== "Increment") return invalid("the operation is unknown")
   if (ifVersion !== undefined || fields["metadata"] !== undefined) {

@@ -35,11 +35,6 @@ interface Conditional {
   readonly orContent?: string | undefined
 }
 
-interface Confirmable {
-  /** The key already has this content, so the primary only has to confirm the condition. Before 0.10.0, it writes anyway. */
-  readonly isUnchanged?: boolean | undefined
-}
-
 interface Consistency {
   /** Fails unless the copy has every acknowledged write. Otherwise, a holder that is cut off reads its own. */
   readonly isConsistent?: boolean | undefined
@@ -61,7 +56,7 @@ export interface List extends Consistency {
   readonly limit: number
 }
 
-export interface Put extends Target, Lifetime, Repeatable, Conditional, Confirmable {
+export interface Put extends Target, Lifetime, Repeatable, Conditional {
   readonly _tag: "Put"
   readonly value: Uint8Array
   /** JSON text. */
@@ -74,9 +69,12 @@ export interface Put extends Target, Lifetime, Repeatable, Conditional, Confirma
  * belong to one version. Since feature level 7. */
 export interface Touch extends Target, Lifetime, Repeatable, Conditional {
   readonly _tag: "Touch"
+  /** Changes nothing, and answers `Written` only if the key has this version, or `Missing`. A node before 0.10.0 ignores the
+   * field, so it must come with a condition that fails. */
+  readonly confirms?: string | null | undefined
 }
 
-export interface Delete extends Target, Repeatable, Conditional, Confirmable {
+export interface Delete extends Target, Repeatable, Conditional {
   readonly _tag: "Delete"
 }
 

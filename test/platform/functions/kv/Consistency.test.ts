@@ -36,9 +36,8 @@ const strict: Record<string, (kv: Binding) => Promise<unknown>> = {
 }
 
 describe.each(Object.entries(strict))("%s", (_, use) => {
-  it("changes nothing, and works in a full store", async () => {
-    const { kv, store, version } = await open()
-    store.fault = { code: "full" }
+  it("changes nothing", async () => {
+    const { kv, version } = await open()
     await use(kv)
     expect(await kv.getWithMetadata("a")).toMatchObject({ version, metadata: "m", expiration: 1e9 + 60 })
   })
@@ -55,6 +54,17 @@ it("still serves ordinary reads there, but does not let an update decide from on
   store.fault = { cutOff: true }
   expect([await kv.get("a"), await run(kv, KvNamespace.counters("DATA").get("a"))]).toEqual(["1", Option.some(1)])
   await expect(kv.update("a", () => expect.fail("taken"))).rejects.toMatchObject({ code: "unavailable" })
+})
+
+it("confirms an update in a full store", async () => {
+  const { kv, store } = await open()
+  store.fault = { code: "full" }
+  expect(await kv.update("a", (text) => text)).toBe("1")
+})
+
+it("runs an unchanged update again if the key has changed since the read", async () => {
+  const { kv } = await open()
+  expect(await kv.update("a", (text) => (text === "1" && void kv.put("a", "2"), text))).toBe("2")
 })
 
 it.each(["/DATA/a", "/DATA"])("takes the option in GET %s", (path) => {
