@@ -24,4 +24,4 @@ export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable"
 }) {}
 
 /** The only evidence on which a caller may lower a guarantee, such as the number of copies or the wait for a lease. */
-export const hasExited = (error: unknown): boolean => error instanceof Unreachable && error.hasExited === true
+export const hasExited = (error: unknown): boolean => Schema.is(Unreachable)(error) && error.hasExited === true

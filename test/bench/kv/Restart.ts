@@ -13,6 +13,8 @@ export const defaults = { keys: 1_000_000, rate: 100, rounds: 3, sizes: "3,4,5",
 
 const holders = [0, 1, 2]
 const victim = 2
+/** The admin API takes only so many requests at once. */
+const maxWaiting = 8
 
 const pathOf = (key: string | number): string => `/system/kv/value?namespace=bench&key=${key}`
 
@@ -26,7 +28,13 @@ const traffic = (): number => Number(/lo:\s*(\d+)/.exec(Fs.readFileSync("/proc/n
 /** Returns a function that stops the writes, and throws if any has failed. */
 const write = (rate: number): () => Promise<void> => {
   const replies: Array<Promise<Fleet.Reply>> = []
-  const timer = setInterval(() => replies.push(Fleet.admin(0, pathOf(replies.length), "1", "PUT")), 1000 / rate)
+  let waiting = 0
+  const send = (): void => {
+    if (waiting === maxWaiting) return
+    waiting++
+    replies.push(Fleet.admin(0, pathOf(replies.length), "1", "PUT").finally(() => waiting--))
+  }
+  const timer = setInterval(send, 1000 / rate)
   return async () => {
     clearInterval(timer)
     const failed = (await Promise.all(replies)).filter(({ status }) => status !== 200)

@@ -32,7 +32,7 @@ const strict: Record<string, (kv: Binding) => Promise<unknown>> = {
   "KvNamespace.get": (kv) => run(kv, Current.get("a")),
   "KvNamespace.keys": (kv) => run(kv, Stream.runCollect(Current.keys())),
   "KvStore.modify of a missing key": (kv) =>
-    Effect.runPromise(Effect.mapError(KvStore.make(kv).modify("b", (text) => text), ({ cause }) => cause))
+    Effect.runPromise(KvStore.make(kv).modify("b", (text) => text)).catch(({ cause }) => Promise.reject(cause))
 }
 
 describe.each(Object.entries(strict))("%s", (_, use) => {
