@@ -124,7 +124,7 @@ export const Write = Schema.Union([
   }),
   Schema.TaggedStruct("Delete", write),
   Schema.TaggedStruct("Increment", { ...write, ...lifetime, by: Schema.Finite }),
-  Schema.TaggedStruct("Touch", { ...write, ...lifetime, confirms: Schema.optional(Schema.NullOr(Schema.String)) })
+  Schema.TaggedStruct("Touch", { ...write, ...lifetime })
 ])
 export type Write = typeof Write.Type
 

@@ -107,7 +107,7 @@ export class MemoryStore {
     if (times < 1 || only === (Operations.isRead(head) ? "writes" : "reads")) return undefined
 
     const isLocal = (head._tag === "Get" || head._tag === "List") && head.isConsistent !== true
-    const needsNoRoom = head._tag === "Touch" && head.confirms !== undefined
+    const needsNoRoom = head._tag === "Touch" && head.ifVersion === Operations.noVersion
     if ((cutOff === true && isLocal) || (code === "full" && needsNoRoom)) return undefined
     return this.fault = { ...fault, times: times - 1 }
   }

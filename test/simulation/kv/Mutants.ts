@@ -141,6 +141,11 @@ export const all: ReadonlyArray<Mutant> = [
     "await this.#store.write",
     "if (state !== stored) await this.#store.write"
   ]),
+  mutant("update-not-read-again", "minority", 3, "strict", [
+    "../functions/kv/Binding",
+    "fingerprintOf(current) !== fingerprintOf(before)",
+    "false"
+  ]),
   mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
   mutant("exit-trusted-forever", "hidden-restart", 3, "strict", ["Contacts", ` && response._tag === "Gone"\n`, "\n"]),
   mutant("refusal-taken-for-exit", "refused", 3, "fresh", ["Coordinator", ", confirmsExit: true", ""], [

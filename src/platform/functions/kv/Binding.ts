@@ -121,28 +121,36 @@ const reject = (result: Operations.Result): never => {
 
 const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
 
-/** Has the primary confirm a version without writing. One before 0.10.0 only finds that the renewal's condition fails, which
- * still proves that this node is not cut off. */
-const confirm = async (send: Send, key: string, version: string | null): Promise<void> => {
-  const result = await send({ _tag: "Touch", key, confirms: version, ifVersion: "never", ttlMs: 1 })
-  if (result._tag === "Missing") throw new KvError("condition-failed", "the key has changed")
-  if (result._tag !== "Failure" || result.reason !== "condition-failed") written(result)
+const readContent = async (send: Send, key: string): Promise<readonly [Content | undefined, string | null]> => {
+  const result = await send({ _tag: "Get", key })
+  if (result._tag === "Missing") return [undefined, null]
+  return result._tag === "Found" ? [{ ...result, keepsLifetime: true, stored: {} }, result.version] : reject(result)
+}
+
+const fingerprintOf = (content: Content | undefined): string | undefined =>
+  content && Operations.fingerprint(content.value, content.metadata)
+
+/** Checks that a read was not stale, without giving the key a new version.
+ *
+ * The primary rejects a write only after all holders have accepted its batch, even an empty one. This node then knows the
+ * current holders, so its next read has every write that was acknowledged before. */
+const confirm = async (send: Send, key: string, before: Content | undefined): Promise<void> => {
+  const result = await send({ _tag: "Touch", key, ifVersion: Operations.noVersion, ttlMs: 1 })
+  if (result._tag !== "Failure" || result.reason !== "condition-failed") reject(result)
+
+  const [current] = await readContent(send, key)
+  if (fingerprintOf(current) !== fingerprintOf(before)) throw new KvError("condition-failed", "the key has changed")
 }
 
 /** A write depends only on the content that was read, so a concurrent renewal neither fails it nor is undone by it. */
 const makeUpdater = (send: Send, now: () => number): Updates =>
   new Updater<Content | undefined>({
     now,
-    read: async (key) => {
-      const result = await send({ _tag: "Get", key })
-      if (result._tag === "Missing") return [undefined, null]
-      return result._tag === "Found" ? [{ ...result, keepsLifetime: true, stored: {} }, result.version] : reject(result)
-    },
+    read: (key) => readContent(send, key),
     write: async (key, content, ifVersion, before) => {
-      if (content === before) return confirm(send, key, ifVersion)
+      if (content === before) return confirm(send, key, before)
 
-      const orContent = before && Operations.fingerprint(before.value, before.metadata)
-      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent }
+      const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent: fingerprintOf(before) }
       const { version } = written(await send(fields, content?.value))
       if (content?.stored) content.stored.version = version
     }

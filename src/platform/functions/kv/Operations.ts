@@ -21,6 +21,8 @@ export const smallBytes = 64 * 1024
 /** Rejects a time in milliseconds that was passed as seconds. */
 const maxMs = 1e14
 const maxVersionBytes = 256
+/** No key has this version, because a real one contains a dot. */
+export const noVersion = "none"
 
 export const invalid = (message: string): never => {
   throw new KvError("invalid", message)
@@ -69,9 +71,6 @@ export const checkJson = (value: string | undefined): string | undefined => {
   }
 }
 
-const versionOf = (name: string, value: unknown): string | null | undefined =>
-  value === null ? null : optionalText(name, value, maxVersionBytes)
-
 /** Copies the known fields of an operation whose value has `size` bytes. */
 export const parse = (fields: Fields, namespace: string, size: number): Head => {
   const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
@@ -96,7 +95,7 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   }
 
   const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
-  const ifVersion = versionOf("ifVersion", version)
+  const ifVersion = version === null ? null : optionalText("ifVersion", version, maxVersionBytes)
   const orContent = optionalText("orContent", fields["orContent"], maxVersionBytes)
   if (_tag === "Delete") return { _tag, namespace, key, idempotencyKey, ifVersion, ...orContent && { orContent } }
 
@@ -111,8 +110,7 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   if (_tag === "Touch") {
     if ((ttlMs ?? expiresAt) === undefined) invalid("a renewal needs expirationTtl or expiration")
     if (fields["metadata"] !== undefined) invalid("a renewal takes no metadata")
-    const confirms = versionOf("confirms", fields["confirms"])
-    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt, confirms }
+    return { _tag, namespace, key, idempotencyKey, ifVersion, ttlMs, expiresAt }
   }
   if (_tag !== "Increment") return invalid("the operation is unknown")
   if (ifVersion !== undefined || fields["metadata"] !== undefined) {

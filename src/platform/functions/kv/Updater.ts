@@ -8,7 +8,7 @@ import { KvError } from "./KvError.ts"
 
 export interface Store<State> {
   readonly read: (key: string) => Promise<readonly [state: State, version: string | null]>
-  /** Also gets a state that has not changed. The read may have been stale, so the primary must still confirm the version. */
+  /** Also gets a state that has not changed. The read may have been stale, so the primary must still confirm it. */
   readonly write: (key: string, state: State, ifVersion: string | null, before: State) => Promise<unknown>
   /** In milliseconds. */
   readonly now: () => number

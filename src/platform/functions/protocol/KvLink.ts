@@ -69,9 +69,6 @@ export interface Put extends Target, Lifetime, Repeatable, Conditional {
  * belong to one version. Since feature level 7. */
 export interface Touch extends Target, Lifetime, Repeatable, Conditional {
   readonly _tag: "Touch"
-  /** Changes nothing, and answers `Written` only if the key has this version, or `Missing`. A node before 0.10.0 ignores the
-   * field, so it must come with a condition that fails. */
-  readonly confirms?: string | null | undefined
 }
 
 export interface Delete extends Target, Repeatable, Conditional {

@@ -54,12 +54,6 @@ const meetsCondition = ({ ifVersion, orContent }: Write, live: Row | undefined):
   return orContent !== undefined && live?.blob === null && orContent === fingerprint(live.value, live.metadata)
 }
 
-/** The batch may be empty, but the holders must still accept it, which proves that the term has not ended. */
-const confirm = (version: string | null, live: Row | undefined): Result => {
-  const found = live === undefined ? null : Rows.versionOf(live)
-  return found === version ? { _tag: "Written", version: found ?? "" } : { _tag: "Missing" }
-}
-
 /** The rows that a submission may read. */
 export const pathsOf = ({ session, writes }: Submission): ReadonlyArray<string> => [
   ...writes.map(({ key, namespace }) => Paths.of(namespace, key)),
@@ -172,7 +166,6 @@ export class Draft {
     const path = Paths.of(write.namespace, write.key)
     const old = this.#get(path)
     const live = old !== undefined && Rows.isLive(old, now) ? old : undefined
-    if (write._tag === "Touch" && write.confirms !== undefined) return confirm(write.confirms, live)
     if (!meetsCondition(write, live)) {
       const found = live === undefined ? "does not exist" : write.ifVersion === null ? "already exists" : "has changed"
       return failure("condition-failed", `the key ${found}`)

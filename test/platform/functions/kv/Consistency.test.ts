@@ -67,6 +67,13 @@ it("runs an unchanged update again if the key has changed since the read", async
   expect(await kv.update("a", (text) => (text === "1" && void kv.put("a", "2"), text))).toBe("2")
 })
 
+it("does not run it again after a renewal", async () => {
+  const { kv } = await open()
+  let runs = 0
+  await kv.update("a", (text) => (runs++, void kv.touch("a", { expirationTtl: 90 }), text))
+  expect(runs).toBe(1)
+})
+
 it.each(["/DATA/a", "/DATA"])("takes the option in GET %s", (path) => {
   const parse = (query: string) => KvRequest.parse({ method: "GET", url: path + query, headers: {} })["isConsistent"]
   expect(["", "?consistent=false", "?consistent=true"].map(parse)).toEqual([false, false, true])

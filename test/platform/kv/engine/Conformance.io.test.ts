@@ -49,21 +49,15 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect([await usage("keys"), await usage("keys-2")]).toMatchObject([{ keys: 15 }, { keys: 1 }])
   })
 
-  it("reads consistently, and confirms a version without writing", async () => {
-    const { get, put } = node.in("confirmed")
+  it("reads consistently", async () => {
+    const { put } = node.in("confirmed")
     const target = { namespace: "confirmed", isConsistent: true }
-    const confirm = (key: string, confirms: string | null) =>
-      node.run(node.kv.run({ _tag: "Touch", namespace: "confirmed", key, confirms, ifVersion: "never", ttlMs: 1 }))
     for (const value of ["small", random(70_000)]) {
-      await put("key", value)
-      const found = await get("key")
-      const version = found._tag === "Found" ? found.version : ""
-      expect(await confirm("key", version)).toEqual({ _tag: "Written", version })
-      expect([await confirm("key", "0.0"), await confirm("key", null)]).toEqual([missing, missing])
-      expect(await node.run(node.kv.run({ _tag: "Get", key: "key", ...target }))).toMatchObject({ version })
+      const written = await put("key", value)
+      expect(await node.run(node.kv.run({ _tag: "Get", key: "key", ...target })))
+        .toMatchObject({ ...written, _tag: "Found" })
     }
 
-    expect(await confirm("other", null)).toMatchObject({ _tag: "Written" })
     const page = await node.run(node.kv.run({ _tag: "List", prefix: "", limit: 9, ...target }))
     expect(page).toEqual({ _tag: "Page", keys: [{ key: "key" }] })
   })
