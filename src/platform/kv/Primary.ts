@@ -37,6 +37,7 @@ export interface Parts {
 /** Well within the time for which a copy keeps an unused blob. */
 const uploadMs = 30_000
 const maxTracked = 4096
+const maxSweepRestMs = 30_000
 /** Sorts after every namespace. */
 const lastPath = "~"
 
@@ -257,10 +258,16 @@ export class Primary {
   }
 
   /** Removes expired rows and old tombstones. Until it may write, it keeps `isPaused` up to date. */
-  readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.flatMap(
-    Effect.suspend(() =>
-      this.#mayWrite ? Effect.map(this.#write([]), (_) => _.batch.removed.length) : Effect.as(this.#findVoucher(), 0)
-    ),
-    (removed) => removed >= 500 ? Effect.sleep(10) : tick(this.parts.store)
-  ))
+  readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.gen({ self: this }, function*() {
+    const { store } = this.parts
+    if (!this.#mayWrite) return yield* Effect.andThen(this.#findVoucher(), tick(store))
+
+    const began = store.now()
+    const { length: removed } = (yield* this.#write([])).batch.removed
+    if (removed >= 500) return yield* Effect.sleep(10)
+
+    // On a slow disk, a sweep before every batch would double the wait of each write.
+    const restMs = removed === 0 ? 0 : Math.min(maxSweepRestMs, 3 * (store.now() - began))
+    yield* tick(store, Math.max(1, Math.ceil(restMs / 1000)))
+  }))
 }
