@@ -21,6 +21,12 @@ export interface Options {
 
 const decode = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8")
 
+/** Compiles the accounting of a call, which would otherwise take a fifth of the first one. */
+const warm = (): void => {
+  const meter = new LoadMeter()
+  new CallBatcher((started) => meter.report(started, true)).add(() => meter.resume())
+}
+
 export class NodeConnection {
   readonly #options: Options
   // If the node dies, `allowHalfOpen` postpones socket cleanup, which leaves more CPU time for the failover.
@@ -34,6 +40,7 @@ export class NodeConnection {
     this.#options = options
     this.#batcher = new CallBatcher((started, queued) => this.#afterBatch(started, queued), options.turnMs)
     TickShape.retain()
+    warm()
   }
 
   /** Accepts a single connection on a Unix socket. */
