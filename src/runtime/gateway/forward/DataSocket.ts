@@ -8,6 +8,7 @@ import type * as Net from "node:net"
 import * as Hello from "../../../library/peers/Hello.ts"
 import * as BufferPool from "../../../os/BufferPool.ts"
 import type * as Clock from "../../../os/Clock.ts"
+import * as SocketBatch from "../../../os/SocketBatch.ts"
 import { readInto } from "../../../os/SocketRead.ts"
 import { writeChunks } from "../../../os/SocketWrite.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
@@ -130,6 +131,8 @@ export class DataSocket {
     if (this.#from !== undefined) {
       this.#options.onHeard?.()
       this.#sample()
+      // One read may bring the responses for many clients.
+      if (this.#options.role === "client" && this.mux.inflight > 1) SocketBatch.open()
       return this.mux.receive(chunk)
     }
     const bytes = Buffer.concat(this.#held === undefined ? [chunk] : [this.#held, chunk])
