@@ -77,6 +77,8 @@ export type Report =
 
 /** The most members that a report lists. */
 export const maxListed = 256
+/** Sizes are estimates, so a member may exceed its memory limit by this much. */
+export const slackMb = 16
 
 /** Compares the low 32 bits of two stream IDs. */
 export const isStarted = (stream: number, started: number): boolean => ((stream - started) | 0) <= 0

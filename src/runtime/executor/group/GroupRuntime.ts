@@ -52,7 +52,7 @@ const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
 export const start = async ({ nice, path }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
   const fence = new Fence()
   const marker = new Marker(path)
-  const probe = new Probe.Probe()
+  const probe: Probe.Probe = new Probe.Probe(() => server.members.values())
   const guard = new ChangeGuard({
     replaceProcess: retire,
     warn: (text) => LogCapture.currentCall.exit(() => console.warn(text))

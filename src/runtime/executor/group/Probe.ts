@@ -8,7 +8,7 @@ import * as GroupControl from "../channel/GroupControl.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import { Activity } from "./Activity.ts"
 import * as Member from "./Member.ts"
-import type { Allocations } from "./MemoryLedger.ts"
+import type { Allocations, Limits } from "./MemoryLedger.ts"
 import type { Sample } from "./StallDetector.ts"
 
 export const key = "shoal.group.probe"
@@ -24,10 +24,12 @@ export interface Census {
   /** The estimated size of all members' code. */
   readonly codeMb: number
   readonly allocations: Allocations
+  readonly limits: Limits
 }
 
 export class Probe {
   readonly activity = new Activity()
+  readonly #listMembers: () => Iterable<Member.Member>
   #isRunning = false
   #codeMb = 0
   readonly #allocations = new Map<number, { heapMb: number; buffersMb: number }>()
@@ -40,6 +42,10 @@ export class Probe {
     before: () => this.enter(Member.current()),
     after: () => this.enter(undefined)
   })
+
+  constructor(listMembers: () => Iterable<Member.Member>) {
+    this.#listMembers = listMembers
+  }
 
   /** Call it before a member's code runs. This is on the hot path. */
   noteRunning(): void {
@@ -77,7 +83,8 @@ export class Probe {
     const used = this.#charge()
     const allocations = [...this.#allocations].map(([member, amounts]) => ({ member, ...amounts }))
     this.#allocations.clear()
-    return { ...used, codeMb: this.#codeMb, allocations }
+    const limits = [...this.#listMembers()].map(({ id, start }) => [id, start.memoryMb] as const)
+    return { ...used, codeMb: this.#codeMb, allocations, limits }
   }
 
   /** Makes the next audit due, and lets it say that it follows a member's unload. */

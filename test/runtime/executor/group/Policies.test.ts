@@ -85,7 +85,7 @@ describe("LoadTimeout", () => {
 })
 
 describe("MemoryLedger", () => {
-  const empty = { heapMb: 10, buffersMb: 0, codeMb: 0, sampled: new Map<number, number>(), allocations: [] }
+  const empty = { heapMb: 10, buffersMb: 0, codeMb: 0, sampled: new Map<number, number>(), allocations: [], limits: [] }
   const when = { now: 0, tookMs: 100 }
 
   it("audits for lasting growth, but not for garbage, and not too often", () => {
@@ -101,6 +101,20 @@ describe("MemoryLedger", () => {
       [false, true, false]
     )
     assert.isTrue(isDue(() => 401, 0))
+  })
+
+  it("audits as soon as a growing member may be over its limit, however long audits take", () => {
+    const ledger = new MemoryLedger(1000)
+    const audit = (mb: number) =>
+      ledger.audit({ ...empty, heapMb: 10 + mb, sampled: new Map([[1, mb]]), limits: [[1, 128]] }, when)
+    audit(0)
+    audit(140)
+    assert.isFalse(ledger.record({ usedMb: 155 }, 0))
+    assert.isTrue(ledger.isGrowth(165))
+    assert.isTrue(ledger.record({ usedMb: 165 }, 0))
+
+    audit(140)
+    assert.isFalse(ledger.record({ usedMb: 165 }, 0), "the member has stopped growing")
   })
 
   it("divides the growth of buffers by allocation, and takes it back when they are freed", () => {

@@ -1,5 +1,6 @@
 /** Decides how large a group's process may grow, and which members leave it when it is busy or full. PURE. */
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"
+import { slackMb } from "../../channel/GroupControl.ts"
 
 /** The memory of a group's process without members, and of a member that has never been loaded. */
 export const hostMb = 56
@@ -14,8 +15,6 @@ export const calmShare = 0.3
 export const fullShare = 0.75
 /** A process is replaced once its unloaded members still hold this much. */
 export const maxStrandedMb = 64
-/** Sizes are estimates, so a member may exceed its limit by this much. */
-const slackMb = 16
 
 /** Returns the limit that V8 and the kernel enforce, and the lower one at which members start to leave. */
 export const limitsOf = (nodeMb: number): { readonly hardMb: number; readonly softMb: number } => {
