@@ -7,6 +7,7 @@
 import "node:child_process" // preloaded under the default flags
 import * as Module from "node:module"
 import * as V8 from "node:v8"
+import * as TickShape from "./TickShape.ts"
 
 /** V8 runs a few major collections within this long of a process becoming idle. */
 const settleMs = 60_000
@@ -29,5 +30,6 @@ export const keep = (): void => {
   // If the objects for many calls survive one garbage collection, V8 allocates those of all later calls in the old
   // generation. From there they keep young objects alive, which makes every minor collection ten times slower.
   V8.setFlagsFromString("--no-allocation-site-pretenuring")
+  TickShape.retain()
   setTimeout(Module.flushCompileCache, 2000).unref()
 }

@@ -98,6 +98,7 @@ export const benchmarks: Dispatcher.Entries = {
     nodeFlags: useInstalled
   },
   peers: { summary: "The gossip protocol, against memberlist and foca", file: "bench/peers/PeersMain.ts" },
+  rpc: { summary: "PeerRpc, against Effect RPC alone", file: "bench/peers/RpcMain.ts", nodeFlags: useInstalled },
   serf: { summary: "Events and queries, against Serf", file: "bench/peers/SerfMain.ts", needs: ["serf"] },
   basics: {
     summary: "All of the following, in turn",

@@ -67,7 +67,7 @@ const scenario = (seed: number) => {
   const client = world.fork(
     Effect.gen(function*() {
       const clients = yield* Peers.clientsOf(Directory)
-      const client = yield* clients(peer)
+      const client = yield* clients.connect(peer)
       const answers = yield* Effect.forEach(
         [1, 2, 3],
         (counter) => client.Register({ version: "v1", counter }).pipe(Effect.tap(() => note(`answered ${counter}`))),
@@ -113,7 +113,7 @@ describe("RPC over a simulated stream", () => {
         const peers = yield* Peers.Peers
         const connection = yield* peers.connect(peer)
         const clients = yield* Peers.clientsOf(Directory)
-        const client = yield* clients(peer)
+        const client = yield* clients.connect(peer)
         yield* at("connected")
         const hanging = yield* Effect.forkChild(Effect.flip(client.Hang()))
         yield* connection.closed

@@ -224,17 +224,9 @@ export const layer = (
 
 const roundTripOf = ({ membership }: Shell): number => LookupTimes.roundTripMs(membership.roundTrips ?? [0])
 
-/** Caches parsed addresses by node metadata. */
-const peers = new WeakMap<NodeMeta.NodeMeta, Peers.Peer>()
-
 const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
   const node = shell.state.topology.nodes.get(run.id)
-  if (node === undefined || node.bootId !== run.bootId || node.meta === undefined) return undefined
-  const known = peers.get(node.meta)
-  if (known !== undefined) return known
-  const peer = PeerAddress.peerOf(node)
-  if (peer !== undefined) peers.set(node.meta, peer)
-  return peer
+  return node?.bootId === run.bootId ? PeerAddress.peerOf(node) : undefined
 }
 
 const makeConsumer = (

@@ -1,7 +1,7 @@
 /** Turns the outgoing messages of `ClusterState` into RPCs, and posts the responses to the actor's mailbox. The state
  * machine is responsible for retries. */
 import * as Cause from "effect/Cause"
-import type * as Duration from "effect/Duration"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import type * as RpcClientError from "effect/rpc/RpcClientError"
@@ -9,7 +9,6 @@ import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as ClientCache from "../peers/ClientCache.ts"
 import * as Peers from "../peers/Peers.ts"
 import type { Run } from "../swim/Member.ts"
 import type { NotMaster } from "./ClusterError.ts"
@@ -39,7 +38,7 @@ export interface Directory {
 
 export type Use<A, E> = (
   client: Client,
-  connection: ClientCache.Connection
+  connection: Peers.Connection
 ) => Effect.Effect<A, E | RpcClientError.RpcClientError>
 
 export interface PeerCalls {
@@ -55,7 +54,7 @@ export interface PeerCalls {
     use: Use<A, E>
   ) => Effect.Effect<A, E | Unreachable>
   readonly execute: (output: Message) => Effect.Effect<void>
-  readonly clientOf: (peer: Peers.Peer) => ReturnType<Effect.Success<ReturnType<typeof makeClients>>>
+  readonly clientOf: (peer: Peers.Peer) => Effect.Effect<Client, Peers.PeerUnavailable, Scope.Scope>
   /** Waits for the connection to close, and returns whether the peer's process has exited. */
   readonly ended: (peer: Peers.Peer) => Effect.Effect<boolean, Peers.PeerUnavailable, Scope.Scope>
   /** Calls `hear` for each `Pong` from the peer until the scope closes. */
@@ -102,24 +101,19 @@ export const pollBriefly = Effect.fnUntraced(function*(condition: Effect.Effect<
 
 export const make = Effect.fnUntraced(function*(directory: Directory) {
   const peers = yield* Peers.Peers
-  const clientOf = yield* makeClients(directory)
-  const held = yield* ClientCache.make(peers.connect, clientOf)
+  const clients = yield* makeClients(directory)
   const reach: PeerCalls["reach"] = <A, E>(to: Run, use: Use<A, E>) =>
     Effect.suspend(() => {
       const peer = directory.peerOf(to)
       if (peer === undefined) return unreachable(to, "NoAddress", "no known address")
-      const found = held.find(peer)
-      const begin = ({ client, connection }: ClientCache.CachedClient<Client>) => use(client, connection)
-      return Effect.catchCause(
-        found === undefined ? Effect.flatMap(held.take(peer), begin) : begin(found),
-        (cause) => mapFailure(to, cause)
-      )
+      return Effect.catchCause(clients.call(peer, use), (cause) => mapFailure(to, cause))
     })
   const call: PeerCalls["call"] = (to, within, use) =>
-    Effect.timeoutOrElse(reach(to, use), {
-      duration: within,
-      orElse: () => unreachable(to, "Timeout", "the request timed out")
-    })
+    peers.deadlines.raceAfter(
+      reach(to, use),
+      Duration.toMillis(within),
+      () => unreachable(to, "Timeout", "the request timed out")
+    )
   const execute = (output: Message): Effect.Effect<void> => {
     switch (output._tag) {
       case "SendHandover":
@@ -172,7 +166,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
       listeners.add(hear)
       return Effect.addFinalizer(() => Effect.sync(() => listeners.delete(hear)))
     })
-  const calls: PeerCalls = { call, reach, execute, clientOf, ended, listen }
+  const calls: PeerCalls = { call, reach, execute, clientOf: clients.connect, ended, listen }
   return calls
 })
 
@@ -226,7 +220,7 @@ export const greeting = (self: Run): Reign => ({
 })
 
 /** Connections that have been warmed up. */
-const warmedUp = new WeakSet<ClientCache.Connection>()
+const warmedUp = new WeakSet<Peers.Connection>()
 
 /** Keeps a connection open. If the connection is new, this also warms it up with a harmless call to each RPC that a
  * failover uses. The first call to an RPC is much slower than later calls. */

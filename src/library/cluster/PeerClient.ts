@@ -1,11 +1,10 @@
 /** Calls an RPC on another node: finds the member, connects, applies a timeout and classifies the failure.
  *
- * The cluster actor's own messages use `PeerCalls` instead, which caches connections for the lookup path. */
+ * The cluster actor's own messages use `PeerCalls` instead, because they precede the view. */
 import * as Cause from "effect/Cause"
-import type * as Duration from "effect/Duration"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as Result from "effect/Result"
 import type * as Rpc from "effect/rpc/Rpc"
 import { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
@@ -50,6 +49,7 @@ export interface PeerClient<Rpcs extends Rpc.Any> {
 }
 
 const isTransport = Schema.is(RpcClientError)
+const isUnavailable = Schema.is(Peers.PeerUnavailable)
 const isTyped = <E>(error: E): error is Exclude<E, RpcClientError> => !isTransport(error)
 
 const classify = <E>(id: string, cause: Cause.Cause<E>): Exclude<E, RpcClientError> | Unreachable => {
@@ -71,41 +71,54 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   const cluster = yield* ClusterManager
   const answers = (yield* ManagerInternals.find(cluster))?.actor.membership.answers
   const clients = yield* Peers.clientsOf(group)
-  const connect: PeerClient<Rpcs>["connect"] = Effect.fnUntraced(function*(target) {
-    const id = idOf(target)
-    const found = "member" in target
-      ? target.member
-      : (yield* cluster.view).members.find((each) => each.id === id && include(each))
-    const peer = found && PeerAddress.peerOf(found)
-    if (found === undefined || peer === undefined) {
-      const detail = "the node is not a cluster member, or has no RPC address"
-      return yield* new Unreachable({ id, reason: "NoAddress", detail })
-    }
+  const { deadlines } = yield* Peers.Peers
 
-    const result = yield* Effect.result(clients({ ...peer, lane: target.lane, unshared: target.unshared }))
-    if (Result.isSuccess(result)) return result.success
+  const explainDial = Effect.fnUntraced(
+    function*(target: Target, member: MemberView, { detail, id, reason }: Peers.PeerUnavailable) {
+      if (reason !== "Refused") {
+        return yield* new Unreachable({ id, reason: "Dial", detail, isDialTimeout: reason === "Timeout" })
+      }
+      if (target.confirmsExit !== true) return yield* new Unreachable({ id, reason, detail })
 
-    const { detail, reason } = result.failure
-    if (reason !== "Refused") {
-      return yield* new Unreachable({ id, reason: "Dial", detail, isDialTimeout: reason === "Timeout" })
+      if (member.status !== "dead" && answers !== undefined && (yield* answers(member))) {
+        const advice = `${detail} refuses connections, although the node answers pings; check its firewall`
+        return yield* new Unreachable({ id, reason: "Dial", detail: advice })
+      }
+      return yield* new Unreachable({ id, reason, detail, hasExited: true })
     }
-    if (target.confirmsExit !== true) return yield* new Unreachable({ id, reason, detail })
+  )
 
-    if (found.status !== "dead" && answers !== undefined && (yield* answers(found))) {
-      const advice = `${detail} refuses connections, although the node answers pings; check its firewall`
-      return yield* new Unreachable({ id, reason: "Dial", detail: advice })
-    }
-    return yield* new Unreachable({ id, reason, detail, hasExited: true })
-  })
-  const call: PeerClient<Rpcs>["call"] = (target, use) => {
+  const reach = <A, E, R>(target: Target, dial: (peer: Peers.Peer) => Effect.Effect<A, E | Peers.PeerUnavailable, R>) =>
+    Effect.flatMap(cluster.view, ({ members }): Effect.Effect<A, E | Unreachable, R> => {
+      const id = idOf(target)
+      const member = "member" in target ? target.member : members.find((each) => each.id === id && include(each))
+      const peer = member && PeerAddress.peerOf(member)
+      if (member === undefined || peer === undefined) {
+        const detail = "the node is not a cluster member, or has no RPC address"
+        return Effect.fail(new Unreachable({ id, reason: "NoAddress", detail }))
+      }
+
+      return Effect.catch(
+        dial({ ...peer, lane: target.lane, unshared: target.unshared }),
+        (error): Effect.Effect<never, E | Unreachable> =>
+          isUnavailable(error) ? explainDial(target, member, error) : Effect.fail(error)
+      )
+    })
+
+  const call = <A, E>(
+    target: Target & { readonly within?: Duration.Input },
+    use: (client: Peers.Client<Rpcs>) => Effect.Effect<A, E>
+  ): Effect.Effect<A, Exclude<E, RpcClientError> | Unreachable> => {
     const id = idOf(target)
     const { within } = target
-    const request = Effect.scoped(Effect.flatMap(connect(target), use))
-    const orElse = () => new Unreachable({ id, reason: "Timeout", detail: "the request timed out" })
+    const request = reach<A, E, never>(target, (peer) => clients.call(peer, (client) => use(client)))
+    const timeOut = () => Effect.fail(new Unreachable({ id, reason: "Timeout", detail: "the request timed out" }))
     return Effect.catchCause(
-      within === undefined ? request : Effect.timeoutOrElse(request, { duration: within, orElse }),
+      within === undefined ? request : deadlines.raceAfter(request, Duration.toMillis(within), timeOut),
       (cause) => Effect.fail(classify(id, cause))
     )
   }
+  const connect: PeerClient<Rpcs>["connect"] = (target) =>
+    reach<Peers.Client<Rpcs>, never, Scope.Scope>(target, clients.connect)
   return { call, connect } satisfies PeerClient<Rpcs>
 })

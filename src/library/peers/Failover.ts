@@ -1,7 +1,6 @@
 /** Tries an RPC on each candidate server in turn, moving on only when it is safe to retry. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import * as Result from "effect/Result"
 import { RpcClientError } from "effect/rpc/RpcClientError"
 import * as Schema from "effect/Schema"
@@ -37,7 +36,13 @@ export type Method = (
   options?: MethodOptions
 ) => Effect.Effect<unknown, CallError, Scope.Scope> | Stream.Stream<unknown, CallError>
 
-export type Attempt = (server: Server) => Effect.Effect<Method, Peers.PeerUnavailable, Scope.Scope>
+/** Reaches the procedure on one server. See `Peers.Clients`. */
+export interface Attempt {
+  readonly connect: (server: Server) => Effect.Effect<Method, Peers.PeerUnavailable, Scope.Scope>
+  readonly call: (server: Server, use: (method: Method) => Unary) => Unary
+}
+
+type Unary = Effect.Effect<unknown, CallError>
 
 interface Call {
   readonly target: Target
@@ -134,7 +139,7 @@ class Attempts {
     return Effect.void
   }
 
-  readonly exhausted: Effect.Effect<never, Failure> = Effect.suspend(() => {
+  get exhausted(): Effect.Effect<never, Failure> {
     const { announced, target: { service } } = this.call
     if (this.failure !== undefined) return Effect.fail(this.failure)
     const reason = this.tried.length === 0 ? "unserved" : "unreachable"
@@ -142,26 +147,22 @@ class Attempts {
       announced,
       (names) => Effect.fail(new NoPeer({ service, reason, announced: names, tried: this.tried }))
     )
-  })
+  }
 }
 
 /** Adds failover to a unary procedure. */
-export const makeUnary = (call: Call): Method => (payload, options) =>
-  Effect.gen(function*() {
-    const attempts = new Attempts(call, yield* call.candidates)
-    for (let server = attempts.next(); server !== undefined; server = attempts.next()) {
-      const exit = yield* Effect.flatMap(call.attempt(server), (method) =>
-        method(payload, options) as Effect.Effect<unknown, CallError, Scope.Scope>).pipe(
-          Effect.scoped,
-          Effect.exit
-        )
-      if (Exit.isSuccess(exit)) {
-        return exit.value
-      }
-      yield* attempts.failed(server, exit.cause)
-    }
-    return yield* attempts.exhausted
-  })
+export const makeUnary = (call: Call): Method => (payload, options) => {
+  const from = (attempts: Attempts): Unary => {
+    const server = attempts.next()
+    if (server === undefined) return attempts.exhausted
+
+    return Effect.catchCause(
+      call.attempt.call(server, (method) => method(payload, options) as Unary),
+      (cause) => Effect.flatMap(attempts.failed(server, cause), () => from(attempts))
+    )
+  }
+  return Effect.flatMap(call.candidates, (servers) => from(new Attempts(call, servers)))
+}
 
 const defaultBuffer = 16
 
@@ -194,7 +195,7 @@ export const makeStreaming = (call: Call): Method => (payload, options) => {
     let begun = false
     return Stream.unwrap(
       Effect.map(
-        call.attempt(server),
+        call.attempt.connect(server),
         (method) => method(payload, { ...options, asQueue: false }) as Stream.Stream<unknown, CallError>
       )
     ).pipe(

@@ -202,17 +202,18 @@ const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   { where = () => true }: ClientOptions
 ) {
   const network = yield* PeerNetwork
-  const clientOf = yield* Effect.provideService(Peers.clientsOf(group), Peers.Peers, network.connections)
+  const clients = yield* Effect.provideService(Peers.clientsOf(group), Peers.Peers, network.connections)
   const schema = SchemaDigest.digest(group)
   const servers = Effect.map(network.servers(service), (all) => all.filter(({ peer }) => where(peer)))
   const announced = Effect.map(network.peers, (peers) => [...new Set(peers.flatMap(({ serves }) => serves))].sort())
+  const peerOf = ({ peer: { bootId, id }, rpc }: Server): Peers.Peer => ({ id, bootId, rpc, service })
   const procedures = Array.from(group.requests.values(), (rpc: Rpc.Any) => {
     const { _tag: procedure, annotations, successSchema } = rpc as Rpc.AnyWithProps
-    const attempt: Failover.Attempt = ({ peer, rpc }) =>
-      Effect.map(
-        clientOf({ id: peer.id, bootId: peer.bootId, rpc, service }),
-        (found) => (found as Record<string, Failover.Method>)[procedure] ?? neverMade
-      )
+    const methodOf = (client: unknown) => (client as Record<string, Failover.Method>)[procedure] ?? neverMade
+    const attempt: Failover.Attempt = {
+      connect: (server) => Effect.map(clients.connect(peerOf(server)), methodOf),
+      call: (server, use) => clients.call(peerOf(server), (client) => use(methodOf(client)))
+    }
     const target = { service, procedure, schema, isIdempotent: Context.get(annotations, Idempotent) }
     return {
       target,

@@ -11,7 +11,6 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as RcMap from "effect/RcMap"
 import * as Result from "effect/Result"
 import type * as Rpc from "effect/rpc/Rpc"
 import * as RpcClient from "effect/rpc/RpcClient"
@@ -25,10 +24,12 @@ import * as Scope from "effect/Scope"
 import * as Socket from "effect/socket/Socket"
 import * as Tracer from "effect/Tracer"
 import * as Background from "../actor/Background.ts"
+import * as Deadlines from "../actor/Deadlines.ts"
 import { isRefusal } from "../membership/Refusal.ts"
 import { formatAddress, HandshakeFailed, Transport } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Bytes from "../wire/Bytes.ts"
+import * as ConnectionPool from "./ConnectionPool.ts"
 import * as FrameLimit from "./FrameLimit.ts"
 import * as FrameParser from "./FrameParser.ts"
 import * as Hello from "./Hello.ts"
@@ -68,8 +69,6 @@ export interface Connection {
   readonly nextRequestId: () => RpcMessage.RequestId
   /** Callbacks to run for each `Pong` from the peer. */
   readonly listeners: Set<() => void>
-  /** Checks the peer's liveness until the scope closes. */
-  readonly use: Effect.Effect<void, never, Scope.Scope>
 }
 
 /** The identity that this node sends in every handshake. */
@@ -82,8 +81,17 @@ export interface Self {
 }
 
 export class Peers extends Context.Service<Peers, {
-  /** Acquires a shared connection to `peer`. It closes 60 seconds after the last user releases it. */
+  /** Acquires a shared connection to `peer`. It closes about a minute after the last user releases it. */
   readonly connect: (peer: Peer) => Effect.Effect<Connection, PeerUnavailable, Scope.Scope>
+  /** Like `connect`, but holds the connection only while `use` runs.
+   * @internal */
+  readonly withConnection: <A, E, R>(
+    peer: Peer,
+    use: (connection: Connection) => Effect.Effect<A, E, R>
+  ) => Effect.Effect<A, E | PeerUnavailable, R>
+  /** The timeouts of all calls to peers.
+   * @internal */
+  readonly deadlines: Deadlines.Deadlines
   /** Probes the peer's port without sending a hello. Returns true if the connection is refused, which means the
    * process has exited. */
   readonly isGone: (peer: Peer) => Effect.Effect<boolean>
@@ -121,13 +129,13 @@ export const serializations: Effect.Effect<ReadonlyArray<Serialization>> = Effec
 )
 
 /** All connections share one liveness timer, so an idle node wakes only once per interval. */
-const livenessInterval = "5 seconds"
+const livenessIntervalMs = 5000
 /** How long a caller waits for the transport's handshake, and then again for the peer's hello. */
 const callerWaitMs = 1000
 /** How long the attempt itself waits for each handshake. It outlasts its callers, because an overloaded peer would
  * otherwise spend all its time on handshakes that are abandoned and then repeated. */
 const handshakeTimeoutMs = 10_000
-const idleTimeToLive = "60 seconds"
+const idleMs = 60_000
 /** The maximum number of pooled connections. Further attempts fail with `Closed`. */
 const capacity = 4096
 
@@ -190,21 +198,24 @@ const classifyError = (error: Socket.SocketError, { rpc }: Peer): readonly [Peer
   return [kind, formatAddress(rpc)]
 }
 
-type LivenessCheck = Effect.Effect<void>
+type Entry = ConnectionPool.Entry<Connection, PeerUnavailable>
+
+type LivenessCheck = () => Effect.Effect<void>
 
 /** Registers a liveness check for the lifetime of the scope. The check closes `reading` if the peer stops
  * responding. */
-const monitorLiveness = (checks: Set<LivenessCheck>, { pongs, reading, writer }: {
+const monitorLiveness = (checks: Set<LivenessCheck>, { entry, pongs, reading, writer }: {
+  readonly entry: Entry
   readonly pongs: Pongs
   readonly reading: Scope.Closeable
   readonly writer: Socket.Writer
 }): Effect.Effect<void, never, Scope.Scope> => {
-  const check = Effect.suspend(() => {
+  const check: LivenessCheck = () => {
     const { ping } = pongs
-    const status = pongs.check()
+    const status = pongs.check(entry.idleSweeps === 0)
     if (status === "lost") return Scope.close(reading, Exit.void)
     return status !== "silent" || ping === undefined ? Effect.void : Effect.ignore(writer.write(ping))
-  })
+  }
   return Effect.asVoid(Effect.acquireRelease(
     Effect.sync(() => checks.add(check)),
     () => Effect.sync(() => checks.delete(check))
@@ -224,19 +235,10 @@ const protocolOn = (socket: Socket.Socket, { chosen, onEnd, pongs }: {
     Effect.provide(FrameLimit.watched(chosen.layer, { broken: onEnd, pongs }))
   )
 
-/** A connection that is being opened. `securing` means that the peer's machine has accepted it. */
-interface Attempt {
-  stage: "connecting" | "securing" | "greeting"
-  callers: number
-}
-
-const makeAttempt = (): Attempt => ({ stage: "connecting", callers: 0 })
-
-const open = Effect.fnUntraced(function*(self: Self, key: string, { attempt, checks }: {
-  readonly attempt: Attempt
+const open = Effect.fnUntraced(function*(self: Self, peer: Peer, { entry, checks }: {
+  readonly entry: Entry
   readonly checks: Set<LivenessCheck>
 }): Effect.fn.Return<Connection, PeerUnavailable, Transport | Scope.Scope> {
-  const peer = fromKey(key)
   const transport = yield* Transport
   const scope = yield* Effect.scope
   const unavailable = (reason: PeerUnavailable["reason"], detail: string) =>
@@ -254,12 +256,12 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, { attempt, che
     return isOpen
   }
   const pongs = new Pongs()
-  const handshake = { timeoutMs: handshakeTimeoutMs, onStart: () => void (attempt.stage = "securing") }
+  const handshake = { timeoutMs: handshakeTimeoutMs, onStart: () => void (entry.stage = "securing") }
   const socket = yield* transport.dial(peer.rpc, { handshake, onEnd, takes: (bytes) => pongs.takes(bytes) })
   const reading = yield* Scope.fork(scope)
   const reader = yield* Effect.mapError(Scope.provide(socket.reader, reading), fromSocket)
   const writer = yield* socket.writer
-  attempt.stage = "greeting"
+  entry.stage = "greeting"
   yield* Effect.mapError(writer.write(Hello.toBytes(own)), fromSocket)
   const answer = yield* readHello(reader.pull).pipe(
     Effect.catchTags({
@@ -287,7 +289,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, { attempt, che
     writer: Effect.succeed(writer)
   })
   const protocol = yield* protocolOn(established, { chosen, onEnd, pongs })
-  yield* monitorLiveness(checks, { pongs, reading, writer })
+  yield* monitorLiveness(checks, { entry, pongs, reading, writer })
   let requests = 0
   return {
     peer,
@@ -297,8 +299,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, { attempt, che
     isClosed: () => gone,
     scope,
     nextRequestId: () => RpcMessage.RequestId(++requests),
-    listeners: pongs.listeners,
-    use: Effect.asVoid(Effect.acquireRelease(Effect.sync(() => pongs.use()), Effect.sync))
+    listeners: pongs.listeners
   }
 })
 
@@ -307,13 +308,8 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, { attempt, che
 const toKey = (peer: Peer, identity: string): string =>
   JSON.stringify([peer.id, peer.bootId, peer.rpc.host, peer.rpc.port, identity, peer.service, peer.lane])
 
-const fromKey = (key: string): Peer => {
-  const [id, bootId, host, port, , service] = JSON.parse(key) as [string, number, string, number, string, string | null]
-  return { id, bootId, rpc: { host, port }, service: service ?? undefined }
-}
-
 /** Fails once a caller has waited long enough for a handshake. Until then, the transport's own timeout applies. */
-const giveUp = Effect.fnUntraced(function*({ id, rpc }: Peer, attempt: Attempt) {
+const giveUp = Effect.fnUntraced(function*({ id, rpc }: Peer, attempt: ConnectionPool.Attempt) {
   do yield* Effect.sleep(callerWaitMs)
   while (attempt.stage === "connecting")
   const isGreeting = attempt.stage === "greeting"
@@ -321,80 +317,57 @@ const giveUp = Effect.fnUntraced(function*({ id, rpc }: Peer, attempt: Attempt) 
   return yield* new PeerUnavailable({ id, reason: "Timeout", detail: isGreeting ? "no hello" : formatAddress(rpc) })
 })
 
-export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
-  Layer.effect(
-    Peers,
-    Effect.gen(function*() {
-      const transport = yield* Transport
-      const { dial, identity = () => "" } = transport
-      const checks = new Set<LivenessCheck>()
-      const scope = yield* Effect.scope
-      const checkAll = Effect.suspend(() =>
-        Effect.forEach([...checks], (check) => Effect.forkIn(check, scope), { discard: true })
-      )
-      yield* Background.fork(
-        "connection checks",
-        Effect.forever(Effect.andThen(Effect.sleep(livenessInterval), checkAll))
-      )
-      const attempts = new Map<string, Attempt>()
-      const evict = (key: string): Effect.Effect<void> =>
-        Effect.suspend(() => {
-          attempts.delete(key)
-          return RcMap.invalidate(connections, key)
-        })
-      const connections: RcMap.RcMap<string, Connection, PeerUnavailable> = yield* RcMap.make({
-        lookup: (key: string) => {
-          const attempt = attempts.get(key) ?? makeAttempt()
-          attempts.set(key, attempt)
-          const isCurrent = () => attempts.get(key) === attempt
-          return open(self, key, { attempt, checks }).pipe(
-            // Eviction may interrupt this fiber, so it runs in another.
-            Effect.onError(() =>
-              isCurrent() ? Effect.forkIn(evict(key), scope, { startImmediately: true }) : Effect.void
-            ),
-            Effect.tap((connection) => {
-              if (isCurrent()) attempts.delete(key)
-              return Effect.forkIn(Effect.andThen(connection.closed, evict(key)), connection.scope)
-            })
-          )
-        },
-        idleTimeToLive
-      })
-      const get = Effect.fnUntraced(function*(peer: Peer, key: string) {
-        const isKnown = yield* RcMap.has(connections, key)
-        if (isKnown && !attempts.has(key)) return yield* RcMap.get(connections, key)
-        if (!isKnown && [...(yield* RcMap.keys(connections))].length >= capacity) {
-          return yield* new PeerUnavailable({ id: peer.id, reason: "Closed", detail: "too many connections" })
-        }
-        const attempt = attempts.get(key) ?? makeAttempt()
-        attempts.set(key, attempt)
-        // The first packet may have been lost, so an abandoned attempt that has had no response is not worth joining.
-        const leave = () =>
-          --attempt.callers === 0 && attempt.stage === "connecting" && attempts.get(key) === attempt
-            ? evict(key)
-            : Effect.void
-        return yield* Effect.acquireUseRelease(
-          Effect.sync(() => attempt.callers++),
-          () => Effect.raceFirst(RcMap.get(connections, key), giveUp(peer, attempt)),
-          leave
-        )
-      })
-      const acquire = Effect.fnUntraced(function*(peer: Peer) {
-        const key = toKey(peer, identity())
-        if (peer.unshared === true) {
-          return yield* Effect.provideService(open(self, key, { attempt: makeAttempt(), checks }), Transport, transport)
-        }
-        const connection = yield* get(peer, key)
-        return connection.isClosed() ? yield* Effect.andThen(evict(key), get(peer, key)) : connection
-      })
-      const connect = (peer: Peer) => Effect.tap(acquire(peer), ({ use }) => use)
-      const isGone = (peer: Peer) =>
-        Effect.scoped(Effect.flatMap(dial(peer.rpc), ({ reader }) => reader)).pipe(
-          Effect.match({ onFailure: isRefusal, onSuccess: () => false })
-        )
-      return Peers.of({ connect, isGone })
+const awaitOpen = (peer: Peer, entry: Entry): Effect.Effect<Connection, PeerUnavailable> => {
+  if (entry.connection !== undefined) return Effect.succeed(entry.connection)
+  const opened = Deferred.await(entry.opened)
+  // An unshared attempt ends with its caller, who therefore waits for all of it.
+  return peer.unshared === true ? opened : Effect.raceFirst(opened, giveUp(peer, entry))
+}
+
+const make = Effect.fnUntraced(function*(self: Self) {
+  const transport = yield* Transport
+  const { dial, identity = () => "" } = transport
+  const scope = yield* Effect.scope
+  const deadlines = yield* Deadlines.make
+  const pool = new ConnectionPool.ConnectionPool<Connection, PeerUnavailable>(scope)
+  const checks = new Set<LivenessCheck>()
+
+  const checkAll = Effect.suspend(() => {
+    const tasks = [...[...checks].map((check) => check()), ...pool.sweep(idleMs / livenessIntervalMs)]
+    return Effect.forEach(tasks, (task) => Effect.forkIn(task, scope), { discard: true })
+  })
+  yield* Background.fork("connection checks", Effect.forever(Effect.delay(checkAll, livenessIntervalMs)))
+
+  const borrow = (peer: Peer): Effect.Effect<Entry, PeerUnavailable> =>
+    Effect.suspend(() => {
+      const key = peer.unshared === true ? undefined : toKey(peer, identity())
+      const shared = key === undefined ? undefined : pool.borrow(key)
+      if (shared !== undefined) return Effect.succeed(shared)
+
+      if (key !== undefined && pool.size >= capacity) {
+        return Effect.fail(new PeerUnavailable({ id: peer.id, reason: "Closed", detail: "too many connections" }))
+      }
+      return pool.add(key, (entry) => Effect.provideService(open(self, peer, { entry, checks }), Transport, transport))
     })
-  )
+
+  return Peers.of({
+    deadlines,
+    connect: (peer) =>
+      Effect.acquireUseRelease(
+        borrow(peer),
+        (entry) => awaitOpen(peer, entry),
+        (entry, exit) => Exit.isSuccess(exit) ? Effect.addFinalizer(() => pool.release(entry)) : pool.release(entry)
+      ),
+    withConnection: (peer, use) =>
+      Effect.acquireUseRelease(borrow(peer), (entry) => Effect.flatMapEager(awaitOpen(peer, entry), use), pool.release),
+    isGone: (peer) =>
+      Effect.scoped(Effect.flatMap(dial(peer.rpc), ({ reader }) => reader)).pipe(
+        Effect.match({ onFailure: isRefusal, onSuccess: () => false })
+      )
+  })
+})
+
+export const layer = (self: Self): Layer.Layer<Peers, never, Transport> => Layer.effect(Peers, make(self))
 
 /** RPC tracing adds overhead to every call, so it is enabled only if a tracer is installed. */
 export const traced: Effect.Effect<boolean> = Effect.map(Tracer.Tracer, (tracer) => tracer !== Tracer.nativeTracer)
@@ -433,21 +406,30 @@ const middlewareOf = <Rpcs extends Rpc.Any>(group: RpcGroup.RpcGroup<Rpcs>, cont
     Array.from((rpc as Rpc.AnyWithProps).middlewares, ({ key }) => context.mapUnsafe.get(`${key}/Client`))
   )
 
-/** Returns a function that lazily creates one client per connection. `met` is called with the peer's hello the first
- * time that each connection is used. */
+/** The clients of one RPC group. */
+export interface Clients<Rpcs extends Rpc.Any> {
+  /** Returns a client that stays connected until the scope closes. */
+  readonly connect: (peer: Peer) => Effect.Effect<Client<Rpcs>, PeerUnavailable, Scope.Scope>
+  /** Runs `use` with a client that stays connected until it ends. */
+  readonly call: <A, E, R>(
+    peer: Peer,
+    use: (client: Client<Rpcs>, connection: Connection) => Effect.Effect<A, E, R>
+  ) => Effect.Effect<A, E | PeerUnavailable, R>
+}
+
+/** Lazily creates one client per connection. `met` is called with the peer's hello the first time that each connection
+ * is used. */
 export const clientsOf = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   group: RpcGroup.RpcGroup<Rpcs>,
   met: (hello: Hello.Hello) => Effect.Effect<void> = () => Effect.void
-) {
+): Effect.fn.Return<Clients<Rpcs>, never, Peers | Rpc.MiddlewareClient<Rpcs>> {
   const peers = yield* Peers
   const context = yield* Effect.context<Rpc.MiddlewareClient<NoInfer<Rpcs>>>()
   const disableTracing = !(yield* traced)
   const around = [disableTracing, ...middlewareOf(group, context)]
   const clients = new WeakMap<Connection, Client<Rpcs>>()
-  return Effect.fnUntraced(function*(peer: Peer): Effect.fn.Return<Client<Rpcs>, PeerUnavailable, Scope.Scope> {
-    const connection = yield* peers.connect(peer)
-    const known = clients.get(connection)
-    if (known !== undefined) return known
+
+  const create = Effect.fnUntraced(function*(connection: Connection): Effect.fn.Return<Client<Rpcs>> {
     const others = cachedClients(connection, group)
     const same = others.find((other) => other.around.every((part, i) => part === around[i]))
     const client = same?.client as Client<Rpcs> | undefined ?? (yield* RpcClient.make(group, {
@@ -463,4 +445,17 @@ export const clientsOf = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
     yield* met(connection.hello)
     return client
   })
+  const clientOf = (connection: Connection): Effect.Effect<Client<Rpcs>> => {
+    const known = clients.get(connection)
+    return known === undefined ? create(connection) : Effect.succeed(known)
+  }
+
+  return {
+    connect: (peer) => Effect.flatMap(peers.connect(peer), clientOf),
+    call: (peer, use) =>
+      peers.withConnection(
+        peer,
+        (connection) => Effect.flatMap(clientOf(connection), (client) => use(client, connection))
+      )
+  }
 })

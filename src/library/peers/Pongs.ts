@@ -15,8 +15,6 @@ export class Pongs {
   private unread = 0
   private hasActivity = true
   private wasPinged = false
-  private users = 0
-  private wasUsed = false
   private parser: FrameParser.Parser | undefined
   private pong: Uint8Array | undefined
   /** An encoded `Ping` message. */
@@ -39,18 +37,10 @@ export class Pongs {
     this.unread -= bytes
   }
 
-  /** Records that a caller has acquired the connection. Returns a function that releases it. */
-  use(): () => void {
-    this.users++
-    this.wasUsed = true
-    return () => void this.users--
-  }
-
   /** Reports whether the peer has sent anything since the last check. The caller should ping a "silent" peer. If the
-   * peer is still silent at the next check, the result is "lost". A connection that only waits in the pool is "idle". */
-  check(): "heard" | "idle" | "silent" | "lost" {
-    const seen = this.hasActivity ? "heard" : this.wasPinged ? "lost" : this.wasUsed ? "silent" : "idle"
-    this.wasUsed = this.users > 0
+   * peer is still silent at the next check, the result is "lost". A connection that has only waited in the pool is "idle". */
+  check(wasUsed: boolean): "heard" | "idle" | "silent" | "lost" {
+    const seen = this.hasActivity ? "heard" : this.wasPinged ? "lost" : wasUsed ? "silent" : "idle"
     this.hasActivity = false
     this.wasPinged = seen === "silent"
     return seen

@@ -53,20 +53,17 @@ describe("Pongs", () => {
   it("pings a silent peer once, then reports it as lost", () => {
     const pongs = new Pongs()
     const bytes = new Uint8Array(1)
-    pongs.use()
-    assert.strictEqual(pongs.check(), "heard") // the handshake counts as activity
-    assert.strictEqual(pongs.check(), "silent")
+    assert.strictEqual(pongs.check(true), "heard") // the handshake counts as activity
+    assert.strictEqual(pongs.check(true), "silent")
     pongs.takes(bytes)
-    assert.strictEqual(pongs.check(), "heard")
-    assert.strictEqual(pongs.check(), "silent")
-    assert.strictEqual(pongs.check(), "lost")
+    assert.strictEqual(pongs.check(true), "heard")
+    assert.strictEqual(pongs.check(true), "silent")
+    assert.strictEqual(pongs.check(true), "lost")
   })
 
   it("does not ping a connection that nobody has used since the last check", () => {
     const pongs = new Pongs()
-    pongs.use()()
-    assert.deepStrictEqual([pongs.check(), pongs.check(), pongs.check()], ["heard", "idle", "idle"])
-    pongs.use()()
-    assert.deepStrictEqual([pongs.check(), pongs.check()], ["silent", "lost"])
+    assert.deepStrictEqual([pongs.check(true), pongs.check(false), pongs.check(false)], ["heard", "idle", "idle"])
+    assert.deepStrictEqual([pongs.check(true), pongs.check(false)], ["silent", "lost"])
   })
 })

@@ -46,7 +46,7 @@ const start = () => {
       Layer.succeed(Catalog, catalog),
       Layer.succeed(CatalogNode, cluster.partsOf("a")),
       Layer.succeed(ClusterManager, cluster.manager("a")),
-      Layer.mock(Peers)({})
+      Layer.mock(Peers)({ deadlines: { raceAfter: (effect) => effect } })
     ])
   )
   const context = cluster.get(Layer.buildWithScope(layer, Scope.makeUnsafe()))

@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Layer, Random, Stream } from "effect"
 import { TestClock } from "effect/testing"
+import * as Deadlines from "../../../../src/library/actor/Deadlines.ts"
 import { ClusterManager } from "../../../../src/library/cluster/ClusterManager.ts"
 import * as Store from "../../../../src/library/cluster/Store.ts"
 import * as Peers from "../../../../src/library/peers/Peers.ts"
@@ -16,7 +17,10 @@ const secondsUntilCopied = Effect.fnUntraced(function*(size: number, lines: Read
   let isTried = false
   const { run } = yield* Effect.provide(LogReplicator.make, [
     Layer.mock(ClusterManager, { view: Effect.succeed({ self: "n0", members }), views: Stream.never } as never),
-    Layer.mock(Peers.Peers, { connect: () => Effect.andThen(Effect.sync(() => isTried = true), Effect.never) }),
+    Layer.mock(Peers.Peers, {
+      deadlines: yield* Deadlines.make,
+      withConnection: () => Effect.andThen(Effect.sync(() => isTried = true), Effect.never)
+    }),
     Layer.succeed(LogStore.LogStore, store),
     Store.layerMemory
   ])
