@@ -39,6 +39,12 @@ export interface Reader {
   readonly now: number
 }
 
+export interface Drafted {
+  readonly batch: Batch
+  /** By submission. A submission that the gate has refused has none. */
+  readonly results: ReadonlyArray<ReadonlyArray<Result> | undefined>
+}
+
 export interface Limits {
   readonly tombstones: number
   /** The rows in one step of a comparison or a sweep. */
@@ -88,6 +94,8 @@ export class Copy {
   readonly #scans: Scans
   readonly #log: ChangeLog | undefined
   #cachedGate: Gate.Gate | undefined
+  /** The latest result of `draft`, so that it need not travel back to this thread. */
+  #drafted: Batch | undefined
   #state: CopyState
   /** Whether every row has been verified since the file was opened. */
   #isVerified = false
@@ -288,19 +296,26 @@ export class Copy {
   /** Returns the next batch and its results, without applying it. `sweeps` also removes obsolete rows. */
   draft(
     input: Conditions & { readonly submissions: ReadonlyArray<Submission>; readonly sweeps: boolean }
-  ): { readonly batch: Batch; readonly results: ReadonlyArray<ReadonlyArray<Result> | undefined> } {
+  ): Drafted {
     this.#requireActive(input.term)
     const table = this.#table
     const draft = new Draft(table, this.#state.sequence, this.#gate, input)
     const results = input.submissions.map((submission) => draft.submit(submission))
     const { step } = this.#limits
     const tombstones = Math.min(step, Math.max(0, table.totals.tombstones - this.#limits.tombstones))
-    return {
-      results,
-      batch: draft.finish(
-        input.sweeps ? table.obsolete(Gate.clock(this.#gate, input.now), { expired: step, tombstones }) : []
-      )
-    }
+    const obsolete = input.sweeps
+      ? table.obsolete(Gate.clock(this.#gate, input.now), { expired: step, tombstones })
+      : []
+    this.#drafted = draft.finish(obsolete)
+    return { results, batch: this.#drafted }
+  }
+
+  /** Applies the latest draft, which must end at `sequence`. */
+  applyDraft({ sequence, term }: { readonly sequence: number; readonly term: string }): void {
+    const batch = this.#drafted
+    if (batch?.sequence !== sequence) throw new Stale()
+    this.#drafted = undefined
+    this.apply({ batch, term })
   }
 
   apply({ batch, term }: Payload<"KvApply">): void {

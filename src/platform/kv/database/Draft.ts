@@ -36,6 +36,9 @@ interface Attempt {
 }
 
 const receiptMs = 3_600_000
+/** A session's receipt is rewritten in every batch, but renewed only this often. Each renewal moves it in an index, which
+ * adds a page to the sync. */
+const renewalMs = 60_000
 /** The most that the receipt of one write takes, apart from the name of its namespace. */
 const receiptBytes = 256
 
@@ -47,6 +50,12 @@ const receiptOf = (write: Write): string | undefined => {
   if (idempotencyKey === undefined) return undefined
   const kind = write._tag === "Increment" ? write.by : write._tag
   return hash("sha256", JSON.stringify([namespace, key, kind, idempotencyKey]), "base64url")
+}
+
+const expiryOf = (receipt: Row | undefined, now: number): number => {
+  const current = receipt?.expiresAt ?? 0
+  const renewed = now + receiptMs
+  return Math.abs(renewed - current) < renewalMs ? current : renewed
 }
 
 const meetsCondition = ({ ifVersion, orContent }: Write, live: Row | undefined): boolean => {
@@ -154,7 +163,7 @@ export class Draft {
     const results = run()
     if (this.#writes > before) {
       const value = encoder.encode(JSON.stringify({ number, results } satisfies Receipt))
-      const row = this.#stamp(path, { value, metadata: owner, expiresAt: this.#conditions.now + receiptMs })
+      const row = this.#stamp(path, { value, metadata: owner, expiresAt: expiryOf(stored, this.#conditions.now) })
       this.#rows.set(path, row)
       if (owner !== undefined) this.#growth.count(row, 1)
     }

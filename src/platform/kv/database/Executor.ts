@@ -69,6 +69,10 @@ export type Reply =
     readonly message: string
   })
 
+const readOnly: ReadonlySet<keyof Commands> = new Set(["read", "readLeased", "draft"])
+/** The commands that move the copy's mark. */
+const advancing: ReadonlySet<keyof Commands> = new Set(["apply", "applyDraft", "install"])
+
 const isSchemaDamaged = (file: CopyFile): boolean => {
   try {
     return !hasSchema(file.open())
@@ -202,9 +206,9 @@ export const make = (
 
   return (command) => {
     try {
-      const isReadOnly = command[0] === "read" || command[0] === "readLeased" || command[0] === "draft"
+      const isReadOnly = readOnly.has(command[0])
       const value = file.guard(() => runChecked(command), close, isReadOnly)
-      if (copy && (command[0] === "apply" || command[0] === "install")) file.writeMark(markOf(copy.state()))
+      if (copy && advancing.has(command[0])) file.writeMark(markOf(copy.state()))
       return { value, room: isReadOnly ? undefined : file.room() }
     } catch (cause) {
       if (cause instanceof Mismatch) return { reason: "mismatch", message: "its copies disagree", room: undefined }

@@ -7,7 +7,8 @@ export const header = "path, writer, sequence, expiresAt, size, blob, digest, ch
 export const columns = `${header}, value`
 
 /** Names the values of `header` or `columns`. */
-export const toRow = (values: ReadonlyArray<unknown>): object => {
+export const toRow = (found: unknown): object => {
+  const values: ReadonlyArray<unknown> = Array.isArray(found) ? found : Object.values(Object(found))
   const [path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value] = values
   return value === undefined
     ? { path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata }

@@ -32,11 +32,20 @@ const move = (from: string, to: string): void => {
   sync(Path.dirname(to))
 }
 
-/** Reveals whether a database was replaced, and whether it was written to. */
-const observe = (path: string): { readonly inodes: string; readonly times: string } => {
-  const files = [path, `${path}-wal`].map((each) => Fs.statSync(each, { throwIfNoEntry: false }))
-  return { inodes: files.map((stats) => stats?.ino).join(), times: files.map((stats) => stats?.mtimeMs).join() }
+/** Reveals whether a database or its write-ahead log was replaced, and whether it was written to. */
+interface Observation {
+  readonly inodes: ReadonlyArray<number | undefined>
+  readonly times: ReadonlyArray<number | undefined>
 }
+
+const observe = (path: string): Observation => {
+  const file = Fs.statSync(path, { throwIfNoEntry: false })
+  const log = Fs.statSync(`${path}-wal`, { throwIfNoEntry: false })
+  return { inodes: [file?.ino, log?.ino], times: [file?.mtimeMs, log?.mtimeMs] }
+}
+
+const isSame = (a: Observation, b: Observation): boolean =>
+  a.inodes.every((inode, at) => inode === b.inodes[at] && a.times[at] === b.times[at])
 
 export const make = (dataDir: string): CopyFile => {
   const path = pathIn(dataDir)
@@ -44,7 +53,7 @@ export const make = (dataDir: string): CopyFile => {
   const markPath = Path.resolve(dataDir, "kv-position")
   let markFile: number | undefined
   let database: DatabaseSync | undefined
-  let observed: ReturnType<typeof observe> | undefined
+  let observed: Observation | undefined
   const remove = (): void => ["", "-wal"].forEach((suffix) => Fs.rmSync(path + suffix, { force: true }))
   const makeDirectory = (): void => {
     Fs.mkdirSync(directory, { recursive: true, mode: 0o700 })
@@ -78,8 +87,7 @@ export const make = (dataDir: string): CopyFile => {
       database = markFile = observed = undefined
     },
     guard: (run, onChange, isReadOnly) => {
-      const { inodes, times } = observe(path)
-      if (observed !== undefined && (inodes !== observed.inodes || times !== observed.times)) onChange()
+      if (observed !== undefined && !isSame(observed, observe(path))) onChange()
       try {
         return run()
       } finally {
@@ -100,7 +108,7 @@ export const make = (dataDir: string): CopyFile => {
       move(other, path)
     },
     room: () => {
-      const { bavail, bsize } = Fs.statfsSync(Fs.existsSync(directory) ? directory : dataDir)
+      const { bavail, bsize } = Fs.statfsSync(database !== undefined || Fs.existsSync(directory) ? directory : dataDir)
       return bavail * bsize - reservedBytes
     }
   }

@@ -21,13 +21,16 @@ const scrubRowBytes = 512
 
 const upsert = `INSERT INTO rows (${columns}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce(?, x''))
   ON CONFLICT DO UPDATE SET ${columns.split(", ").slice(1).map((name) => `${name} = excluded.${name}`).join()}`
+/** SQLite rewrites the index entries of every column that a statement sets, even to the same value. */
+const update = `UPDATE rows SET writer = ?, sequence = ?, digest = ?, checksum = ?, metadata = ?,
+  value = coalesce(?, x'') WHERE path = ?`
 const upsertRecord = `INSERT INTO records VALUES (?, ?, ?)
   ON CONFLICT DO UPDATE SET checksum = excluded.checksum, json = excluded.json`
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
 const selectAround = (column: string, where = "WHERE"): ReadonlyArray<string> => [
-  `SELECT ${header} FROM rows ${where} ${column} < ? ORDER BY ${column} DESC LIMIT 2`,
-  `SELECT ${header} FROM rows ${where} ${column} >= ? ORDER BY ${column} LIMIT 2`
+  `SELECT ${header} FROM rows ${where} ${column} < :value ORDER BY ${column} DESC LIMIT 2`,
+  `SELECT ${header} FROM rows ${where} ${column} >= :value ORDER BY ${column} LIMIT 2`
 ]
 /** SQLite takes this condition from the index, so a damaged row that looks deleted is still read and verified. */
 const whereLive = "INDEXED BY live WHERE size IS NOT NULL AND"
@@ -126,12 +129,12 @@ export class Table {
     return this.#add("changes") ? new ChangeLog.ChangeLog(this.#database, maxBytes) : undefined
   }
 
-  #prepare(sql: string): StatementSync {
+  #prepare(sql: string, returnsArrays = false): StatementSync {
     const known = this.#statements.get(sql)
     if (known !== undefined) return known
     const statement = this.#database.prepare(sql)
     // The objects that Node.js builds are slow to create and to read. Node.js 23 has no alternative.
-    if (sql === selectRow || sql === selectHeader) statement.setReturnArrays?.(true)
+    if (returnsArrays) statement.setReturnArrays?.(true)
     this.#statements.set(sql, statement)
     return statement
   }
@@ -145,12 +148,17 @@ export class Table {
   }
 
   #find<A extends Rows.Header>(sql: string, path: string): A | undefined {
-    const found: unknown = this.#prepare(sql).get(path)
+    const found: unknown = this.#prepare(sql, true).get(path)
     if (found === undefined) return undefined
 
-    const row = toRow(Array.isArray(found) ? found : Object.values(Object(found))) as A
+    const row = toRow(found) as A
     if (row.path !== path) throw new Rows.Damage("an index leads to the wrong row")
     return Rows.verify(row)
+  }
+
+  /** Reads and verifies the rows of a query that selects `header`. */
+  #headers(sql: string, parameters: Record<string, SQLInputValue>): Array<Rows.Header> {
+    return this.#prepare(sql, true).all(parameters).map((found) => Rows.verify(toRow(found) as Rows.Header))
   }
 
   /** Returns once the changes are synced. */
@@ -227,20 +235,22 @@ export class Table {
 
   /** A search that a damaged index entry has misled ends beside that entry. */
   #verifyGap(value: string, index: keyof typeof neighbors = "path"): void {
-    const [before = [], after = []] = neighbors[index].map((sql) => this.#all<Rows.Header>(sql, value))
-    verifyOrder([...before.reverse(), ...after].map(Rows.verify), index)
+    const [before = [], after = []] = neighbors[index].map((sql) => this.#headers(sql, { value }))
+    verifyOrder([...before.reverse(), ...after], index)
   }
 
   /** Returns the blobs of the rows that were replaced. A fill need not verify its misses, because it ends by comparing
    * the totals. */
   change({ removed, rows }: Changes, isFill = false): ReadonlyArray<string> {
     const released: Array<string> = []
-    const release = (path: string): void => {
+    const release = (path: string): Rows.Header | undefined => {
       const old = this.#find(selectHeader, path)
       if (isFill) this.#prepare("DELETE FROM deferred WHERE path = ?").run(path)
-      if (old === undefined) return isFill ? undefined : this.#verifyGap(path)
-      this.#count(old, -1)
-      if (old.blob !== null) released.push(old.blob)
+      if (old !== undefined) {
+        this.#count(old, -1)
+        if (old.blob !== null) released.push(old.blob)
+      } else if (!isFill) this.#verifyGap(path)
+      return old
     }
     for (const path of removed) {
       release(path)
@@ -248,8 +258,10 @@ export class Table {
     }
     for (const row of rows) {
       const { blob, checksum, digest, expiresAt, metadata, path, sequence, size, value, writer } = row
-      release(path)
-      this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
+      const old = release(path)
+      const keepsIndexes = old?.size === size && old.expiresAt === expiresAt && old.blob === blob
+      if (keepsIndexes) this.#prepare(update).run(writer, sequence, digest, checksum, metadata, value, path)
+      else this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
       this.#count(row, 1)
     }
     return released
@@ -286,8 +298,7 @@ export class Table {
   list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
     const where = this.hasLiveIndex ? whereLive : "WHERE"
     const sql = `SELECT ${header} FROM rows ${where} ${range} ORDER BY path LIMIT :limit`
-    const found: ReadonlyArray<unknown> = this.#prepare(sql).all({ prefix, after, limit })
-    const rows = (found as ReadonlyArray<Rows.Header>).map(Rows.verify)
+    const rows = this.#headers(sql, { prefix, after, limit })
     verifyOrder(rows, "path")
     for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) {
       this.#verifyGap(path, this.hasLiveIndex ? "live" : "path")

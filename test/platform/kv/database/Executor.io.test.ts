@@ -379,3 +379,42 @@ it("honors a lease only in time, in its term, with its pass and until the copy i
   copy.run("prepare", { layout, copy: "a", over: 1, unfenced: [] })
   expect(() => read(0)).toThrow("stale")
 })
+
+describe("A primary's batch", () => {
+  const start = () => {
+    const copy = open()
+    copy.begin()
+    const term = "1-a"
+    const draft = (number: number, now: number) => {
+      const submissions = [{ session: "s", pass: "", number, attempt: number, writes: [put("key")] }]
+      return copy.run("draft", { term, now, maxBytes: 1e9, fullNode: undefined, blobs: [], submissions, sweeps: false })
+        .batch
+    }
+    return { ...copy, draft, commit: (sequence: number) => copy.run("applyDraft", { term, sequence }) }
+  }
+
+  it("is applied from the latest draft only, and moves the copy's mark", () => {
+    const { commit, draft, file, run } = start()
+    const replaced = draft(1, 1000)
+    const latest = draft(2, 2000)
+    expect(() => commit(replaced.sequence)).toThrow("stale")
+
+    commit(latest.sequence)
+    expect(run("lastBatch").rows).toEqual(latest.rows)
+    expect(file.readMark()).toContain(String(latest.sequence))
+    expect(() => commit(latest.sequence)).toThrow("stale")
+  })
+
+  it("renews its session's receipt once a minute, and keeps the indexes right", () => {
+    const { commit, draft, run } = start()
+    const expiries = [0, 59_000, 60_000, 61_000].map((now, index) => {
+      const { rows, sequence } = draft(index + 1, now)
+      commit(sequence)
+      return rows.at(-1)?.expiresAt
+    })
+    expect(expiries).toEqual([3_600_000, 3_600_000, 3_660_000, 3_660_000])
+
+    run("close")
+    expect(run("inspect").damaged).toEqual([])
+  })
+})
