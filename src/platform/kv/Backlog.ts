@@ -29,11 +29,11 @@ export const find = Effect.fnUntraced(function*(
   const { hasChangeLog = false } = yield* store.call(node, (peer) => peer.KvPing({ copy: "" }))
   if (!hasChangeLog) return undefined
 
-  const fork = yield* local.run("findFork", yield* store.call(node, (peer) => peer.KvLandmarks({})))
+  const fork = yield* local.disk.findFork(yield* store.call(node, (peer) => peer.KvLandmarks({})))
   if (fork === undefined) return undefined
 
   const paths = new Set<string>()
-  yield* collect(paths, fork.ours, (span) => local.run("readLog", span))
+  yield* collect(paths, fork.ours, (span) => local.disk.readLog(span))
   yield* collect(paths, fork.theirs, (span) => store.call(node, (peer) => peer.KvReadLog(span), { isBulk: true }))
   return paths.size > maxPaths ? undefined : [...paths]
 })
@@ -50,7 +50,7 @@ export const isExhaustive = Effect.fnUntraced(function*(
   let done = 0
   do {
     const some = paths.slice(done, done += step)
-    ours = yield* local.run("checksumWithout", { paths: some, from: ours })
+    ours = yield* local.disk.checksumWithout({ paths: some, from: ours })
     theirs = yield* store.call(node, (peer) => peer.KvChecksumWithout({ paths: some, from: theirs }), { isBulk: true })
   } while (done < paths.length)
   return ours === theirs

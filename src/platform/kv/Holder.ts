@@ -121,11 +121,11 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
 const maintain = Effect.fnUntraced(function*({ local, store }: Holder) {
   for (let round = 1;; round++) {
     yield* StoreView.tick(store)
-    if (local.pace.isProbeDue(store.now())) yield* Effect.ignore(local.run("probe"))
+    if (local.pace.isProbeDue(store.now())) yield* Effect.ignore(local.disk.probe())
 
     // The inspection reports a failure, and shares a wakeup of the disk's thread. Without a copy, it only has problems to
     // resolve.
-    if (store.hasCopy) yield* Effect.all([Effect.ignore(local.run("maintain")), local.inspect], { concurrency: 2 })
+    if (store.hasCopy) yield* Effect.all([Effect.ignore(local.disk.maintain()), local.inspect], { concurrency: 2 })
     else if (round % 30 === 0) yield* local.inspect
   }
 })
@@ -181,7 +181,7 @@ const readConsistently = (holder: Holder, payload: Payload<"KvReadConsistently">
   const { hops, pass, reads } = payload
   const term = readTerm(holder, hops)
   if (term === undefined) return toHolder(holder, hops, (peer) => peer.KvReadConsistently({ ...payload, hops: 0 }))
-  if (watch.lease !== undefined) return local.run("read", { term, pass, reads, now: watch.now() })
+  if (watch.lease !== undefined) return local.disk.read({ term, pass, reads, now: watch.now() })
 
   const message = `the copy on ${store.self} may lack another holder's writes; see \`shoal kv status\``
   return Effect.fail(stale(message))
@@ -218,20 +218,20 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
     if (store.known?.diverged.length !== 0) return refuse(store)
     // A backup or a move may end up as the only copy.
     return local.finishVerification.pipe(
-      Effect.andThen(local.run("openScan", { ...reader, namespace, scan })),
+      Effect.andThen(local.disk.openScan({ ...reader, namespace, scan })),
       Effect.as({ node: store.self, scan })
     )
   }
   return {
     KvRead: (payload) =>
       read(payload, {
-        serve: (reader) => local.run("read", { ...reader, reads: payload.reads }),
+        serve: (reader) => local.disk.read({ ...reader, reads: payload.reads }),
         forward: (peer) => peer.KvRead({ ...payload, hops: 0 })
       }),
     KvReadConsistently: (payload) => readConsistently(holder, payload),
     KvUsage: (payload) =>
       read(payload, {
-        serve: (reader) => local.run("usage", reader),
+        serve: (reader) => local.disk.usage(reader),
         forward: (peer) => peer.KvUsage({ ...payload, hops: 0 })
       }),
     KvOpenScan: (payload) =>
@@ -242,7 +242,7 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
     KvDownload: (payload) =>
       watch.readable === undefined
         ? toHolder(holder, payload.hops, (peer) => peer.KvDownload({ ...payload, hops: 0 }), bulk)
-        : local.run("getPart", payload),
+        : local.disk.getPart(payload),
     KvWrite: (payload) =>
       toPrimary(payload, {
         serve: (primary) => primary.submit(payload.submission),
@@ -259,25 +259,25 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
 /** The requests that concern only the file. */
 const passThrough = (local: Options["local"]) =>
   ({
-    KvScan: (payload) => local.run("scan", payload),
-    KvCloseScan: (payload) => local.run("closeScan", payload),
-    KvLastBatch: () => local.run("lastBatch"),
-    KvCatchUp: (payload) => local.run("catchUp", payload),
-    KvPutPart: (payload) => local.run("putPart", payload),
-    KvGetPart: (payload) => local.run("getPart", payload),
-    KvRange: (payload) => local.run("range", payload),
-    KvCompare: (payload) => local.run("compare", payload),
-    KvFill: (payload) => local.run("fill", payload),
-    KvSettle: (payload) => local.run("settle", payload),
-    KvMissing: () => local.run("missing"),
-    KvState: () => local.run("state"),
+    KvScan: (payload) => local.disk.scan(payload),
+    KvCloseScan: (payload) => local.disk.closeScan(payload),
+    KvLastBatch: () => local.disk.lastBatch(),
+    KvCatchUp: (payload) => local.disk.catchUp(payload),
+    KvPutPart: (payload) => local.disk.putPart(payload),
+    KvGetPart: (payload) => local.disk.getPart(payload),
+    KvRange: (payload) => local.disk.range(payload),
+    KvCompare: (payload) => local.disk.compare(payload),
+    KvFill: (payload) => local.disk.fill(payload),
+    KvSettle: (payload) => local.disk.settle(payload),
+    KvMissing: () => local.disk.missing(),
+    KvState: () => local.disk.state(),
     KvVerify: () => local.verify,
-    KvLandmarks: () => local.run("landmarks"),
-    KvReadLog: (payload) => local.run("readLog", payload),
-    KvLookUp: (payload) => local.run("lookUp", payload),
-    KvPatch: (payload) => local.run("patch", payload),
-    KvDeferredChecksum: () => local.run("deferredChecksum"),
-    KvChecksumWithout: (payload) => local.run("checksumWithout", payload)
+    KvLandmarks: () => local.disk.landmarks(),
+    KvReadLog: (payload) => local.disk.readLog(payload),
+    KvLookUp: (payload) => local.disk.lookUp(payload),
+    KvPatch: (payload) => local.disk.patch(payload),
+    KvDeferredChecksum: () => local.disk.deferredChecksum(),
+    KvChecksumWithout: (payload) => local.disk.checksumWithout(payload)
   }) satisfies Partial<Handlers>
 
 export const make = Effect.fnUntraced(function*(
@@ -322,7 +322,7 @@ export const make = Effect.fnUntraced(function*(
     KvReport: () => report(holder),
     KvPrepare: (payload) =>
       Effect.tap(
-        Effect.map(local.run("prepare", payload), local.update),
+        Effect.map(local.disk.prepare(payload), local.update),
         () => Effect.sleep(Math.max(0, contacts.leasedUntil(payload.unfenced) - store.now()))
       ),
     KvInstall: (payload) =>
@@ -330,14 +330,14 @@ export const make = Effect.fnUntraced(function*(
         contacts.setClock(payload.now - store.now(), store.wallTime() - store.now())
         contacts.admit(payload.layout)
         holder.fillDelayMs = payload.fillDelayMs ?? 0
-        return Effect.andThen(Effect.map(local.run("install", payload), local.update), Effect.asVoid(watch.wake.open))
+        return Effect.andThen(Effect.map(local.disk.install(payload), local.update), Effect.asVoid(watch.wake.open))
       }),
-    KvComplete: (payload) => Effect.asVoid(Effect.map(local.run("complete", payload), local.update)),
-    KvDiscard: (payload) => Effect.map(local.run("discard", payload), () => local.update(undefined)),
-    KvApply: (payload) => Effect.map(local.run("apply", payload), () => local.room),
+    KvComplete: (payload) => Effect.asVoid(Effect.map(local.disk.complete(payload), local.update)),
+    KvDiscard: (payload) => Effect.map(local.disk.discard(payload), () => local.update(undefined)),
+    KvApply: (payload) => Effect.map(local.disk.apply(payload), () => local.room),
     KvSalvage: (payload) =>
       Effect.flatMap(
-        local.run("salvage", payload),
+        local.disk.salvage(payload),
         (counts) =>
           counts === undefined
             ? Effect.void

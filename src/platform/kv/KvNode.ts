@@ -171,7 +171,7 @@ export const make = Effect.fnUntraced(function*(
     review: store.review,
     handOver: handOver(store),
     adopt: (dataDir) =>
-      Effect.flatMap(local.run("adopt", dataDir), (forget) => Effect.andThen(local.inspect, store.review({ forget })))
+      Effect.flatMap(local.disk.adopt(dataDir), (forget) => Effect.andThen(local.inspect, store.review({ forget })))
         .pipe(
           Effect.asVoid,
           Effect.catch(({ message: cause }) =>

@@ -16,12 +16,20 @@ const paths = Schema.Array(Schema.String)
 const results = Schema.Array(S.Result)
 const reading = { payload: { hops: Schema.Finite, pass, reads: Schema.Array(S.Read) }, success: results, error }
 
+/** An RPC client validates and copies a payload in `make`, and again when it encodes it. This skips the first pass. */
+const validatedOnce = <const Fields extends Schema.Struct.Fields>(fields: Fields): Schema.Struct<Fields> =>
+  Object.defineProperty(Schema.Struct(fields), "make", { value: (payload: unknown) => payload })
+
 export class KvRpc extends RpcGroup.make(
   // Any node calls these seven. A node that cannot serve one passes it on, once.
   Rpc.make("KvRead", reading),
   /** Needs a lease. Since 0.10.0: an older holder would have ignored a flag in `KvRead`. */
   Rpc.make("KvReadConsistently", reading),
-  Rpc.make("KvWrite", { payload: { term, hops: Schema.Finite, submission: S.Submission }, success: results, error }),
+  Rpc.make("KvWrite", {
+    payload: validatedOnce({ term, hops: Schema.Finite, submission: S.Submission }),
+    success: results,
+    error
+  }),
   Rpc.make("KvUpload", { payload: { term, hops: Schema.Finite, part: S.Part }, error }),
   Rpc.make("KvDownload", {
     payload: { hops: Schema.Finite, blob: Schema.String, index: Schema.Finite },
@@ -92,7 +100,7 @@ export class KvRpc extends RpcGroup.make(
   Rpc.make("KvSalvage", { payload: { copy: Schema.String }, error }),
   // The primary calls these.
   /** Returns the room on the disk. */
-  Rpc.make("KvApply", { payload: { term, batch: S.Batch }, success: Schema.Finite, error }),
+  Rpc.make("KvApply", { payload: validatedOnce({ term, batch: S.Batch }), success: Schema.Finite, error }),
   Rpc.make("KvPutPart", { payload: { term, part: S.Part }, error }),
   Rpc.make("KvGetPart", {
     payload: { blob: Schema.String, index: Schema.Finite },

@@ -18,7 +18,17 @@ const maxCountMs = 30_000
 /** The commands that may read the whole file. */
 const unbounded: ReadonlySet<keyof Commands> = new Set(["inspect", "verify", "countOnce", "salvage", "adopt"])
 
+/** The commands of the database thread, as methods. */
+export type Disk = {
+  readonly [Name in keyof Commands]: (
+    ...input: Parameters<Commands[Name]>
+  ) => Effect.Effect<ReturnType<Commands[Name]>, KvError>
+}
+
 export class LocalCopy {
+  readonly disk: Disk = new Proxy({} as Disk, {
+    get: (_, name: keyof Commands) => (input: unknown) => this.#run([name, input])
+  })
   /** Its sequence number may lag. */
   state: CopyState | undefined
   /** Undefined until the file has been opened. */
@@ -35,11 +45,11 @@ export class LocalCopy {
   /** Whether the next command must first reopen the file, which counts its rows. */
   #isReopening = false
   readonly #store: StoreView
-  readonly #disk: KvDisk["Service"]
+  readonly #thread: KvDisk["Service"]
 
-  constructor(store: StoreView, disk: KvDisk["Service"]) {
+  constructor(store: StoreView, thread: KvDisk["Service"]) {
     this.#store = store
-    this.#disk = disk
+    this.#thread = thread
   }
 
   get failure(): string | undefined {
@@ -70,41 +80,36 @@ export class LocalCopy {
     return this.pace.stalledMs(this.#store.now())
   }
 
-  #send(command: Command): Effect.Effect<Reply> {
+  #run(command: Command): Effect.Effect<unknown, KvError> {
     const [name] = command
     return Effect.callback((resume) => {
       this.pace.begin(this.#store.now())
-      this.#disk.post(command, (reply) => {
+      this.#thread.post(command, (reply) => {
         const isUnbounded = unbounded.has(name) || this.#isReopening
         this.#isReopening = name === "close" || ("reason" in reply && reply.reason === "mismatch")
         this.pace.end(this.#store.now(), name === "probe" ? name : isUnbounded ? "unbounded" : "bounded")
-        resume(Effect.succeed(reply))
+        resume(Effect.suspend(() => this.#read(reply)))
       })
     })
   }
 
-  run<Name extends keyof Commands>(
-    name: Name,
-    ...[input]: Parameters<Commands[Name]>
-  ): Effect.Effect<ReturnType<Commands[Name]>, KvError> {
-    return Effect.flatMap(this.#send([name, input]), (reply) => {
-      this.room = reply.room ?? this.room
-      if ("value" in reply) return Effect.succeed(reply.value as ReturnType<Commands[Name]>)
-      if (reply.reason === "stale") return Effect.fail(stale(reply.message || undefined))
-      if (reply.reason === "mismatch" || reply.reason === "closed") {
-        return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
-      }
-      const message = `${this.#store.self} ${reply.message}`
-      this.#failure = { message, isDiskFault: reply.reason === "disk", until: this.#store.now() + failureMs }
-      this.#store.nudge()
-      return Effect.fail(new KvError({ reason: "disk", message }))
-    })
+  #read(reply: Reply): Effect.Effect<unknown, KvError> {
+    this.room = reply.room ?? this.room
+    if ("value" in reply) return Effect.succeed(reply.value)
+    if (reply.reason === "stale") return Effect.fail(stale(reply.message || undefined))
+    if (reply.reason === "mismatch" || reply.reason === "closed") {
+      return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
+    }
+    const message = `${this.#store.self} ${reply.message}`
+    this.#failure = { message, isDiskFault: reply.reason === "disk", until: this.#store.now() + failureMs }
+    this.#store.nudge()
+    return Effect.fail(new KvError({ reason: "disk", message }))
   }
 
   /** Verifies the rest of the file, in steps that let other commands through. */
   readonly finishVerification: Effect.Effect<void, KvError> = Effect.gen({ self: this }, function*() {
     while (this.verification !== undefined) {
-      this.verification = yield* this.run("scrub")
+      this.verification = yield* this.disk.scrub()
       yield* Effect.sleep(1)
     }
   })
@@ -112,7 +117,7 @@ export class LocalCopy {
   countRows(command: "verify" | "countOnce"): Effect.Effect<CopyState, KvError> {
     return Effect.acquireUseRelease(
       Effect.sync(() => this.#counts++),
-      () => this.run(command),
+      () => this.disk[command](),
       () => Effect.sync(() => this.#counts--)
     )
   }
@@ -135,7 +140,7 @@ export class LocalCopy {
 
   /** Returns undefined if the disk has failed. */
   readonly inspect: Effect.Effect<Inspection | undefined> = Effect.gen({ self: this }, function*() {
-    const found = yield* Effect.orElseSucceed(this.run("inspect"), () => undefined)
+    const found = yield* Effect.orElseSucceed(this.disk.inspect(), () => undefined)
     this.lastInspection = found ?? this.lastInspection
     if (found !== undefined) {
       this.verification = found.verification

@@ -1,6 +1,8 @@
 /** Lets a node send its next submission before the last has been answered, so that a write does not wait for another's
- * round trip. Each submission in flight has a session of its own for its receipt, and names its predecessor, so that
- * retries cannot change their order. Invariants: M5. */
+ * round trip. Between distant nodes, a busy write would otherwise take four round trips instead of three.
+ *
+ * Each submission in flight has a session of its own for its receipt, and names its predecessor, so that retries cannot
+ * change their order. Invariants: M5. */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type { Submission } from "./KvSchemas.ts"

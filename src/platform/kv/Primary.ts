@@ -1,12 +1,17 @@
 /** Orders the writes of one term. One batch is in flight at a time, and the first failure ends the term, so the active
- * copies never differ by more than one unacknowledged batch. Invariants: K1. */
+ * copies never differ by more than one unacknowledged batch. Invariants: K1.
+ *
+ * `#write` is the normal case. A batch takes the submissions of all nodes, because a batch for each would cost two fifths
+ * more CPU time at full load. */
+import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as Batcher from "../../library/actor/Batcher.ts"
 import * as Bounded from "../../os/Bounded.ts"
-import { isComplete } from "./CopyState.ts"
+import type { Drafted } from "./database/Copy.ts"
 import { Gathering } from "./Gathering.ts"
 import {
   type Batch,
@@ -22,7 +27,8 @@ import { Latencies } from "./Latencies.ts"
 import type { Layout, Seat } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
-import { type Request, type StoreView, tick } from "./StoreView.ts"
+import { type StoreView, tick } from "./StoreView.ts"
+import { Voucher } from "./Voucher.ts"
 
 export interface Parts {
   readonly store: StoreView
@@ -34,12 +40,12 @@ export interface Parts {
   readonly isRecorded: () => boolean
 }
 
+type Answer = Exit.Exit<ReadonlyArray<Result>, KvError>
+
 /** Well within the time for which a copy keeps an unused blob. */
 const uploadMs = 30_000
 const maxTracked = 4096
 const maxSweepRestMs = 30_000
-/** Sorts after every namespace. */
-const lastPath = "~"
 
 /** Includes the row's other fields and its receipt. */
 export const sizeOf = (write: Write): number => 4096 + (write._tag === "Put" ? write.value.length : 0)
@@ -61,41 +67,102 @@ export class Primary {
   readonly #uploads = new Map<string, { readonly count: number; readonly at: number }>()
   /** The waiting submissions whose callers have given up. */
   readonly #abandoned = new WeakSet<Submission>()
-  #isVouchedFor = false
-  /** Whether an incomplete copy had rows to lose, and no complete one could vouch, when they were last asked. */
-  #hasRowsAtRisk = false
-  /** A complete copy that must accept an unverified primary's batches before an incomplete one gets them. */
-  #voucher: Seat | undefined
+  readonly #voucher: Voucher
   readonly #gathering: Gathering
-  readonly #batcher: Batcher.Batcher<Submission, Exit.Exit<ReadonlyArray<Result>, KvError>, KvError>
+  readonly #batcher: Batcher.Batcher<Submission, Answer, KvError>
 
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
     this.parts = parts
+    this.#voucher = new Voucher(layout.active.slice(1), parts.store, parts.local)
     this.#gathering = new Gathering(parts.store.now)
-    this.#batcher = Batcher.make({
-      // A failure has ended the term, which the batch then reports.
-      gather: Effect.suspend(() => Effect.andThen(Effect.ignore(this.#prepareToWrite()), this.#gathering.await)),
-      run: (submissions) => {
-        if (!this.#mayWrite) return Effect.fail(stale("its copies are being verified or filled; see `shoal kv status`"))
 
-        const wanted = this.#select(submissions)
-        return Effect.map(this.#write(wanted), ({ results }) => {
-          // Distant nodes could not return in time, and send their submissions without waiting anyway.
-          this.#gathering.answer(layout.active.every(({ node }) => parts.store.isNear(node)) ? wanted.length : 0)
-          return submissions.map((submission) => {
-            const at = wanted.indexOf(submission)
-            if (results[at] === undefined) {
-              return Exit.fail(at < 0 ? stale() : closed())
-            }
-            Bounded.set(this.#answered, submission.session, submission.number, maxTracked)
-            return Exit.succeed(results[at])
-          })
-        })
-      },
+    // A failure has ended the term, which the batch then reports.
+    const vouchAndGather = Effect.andThen(Effect.ignore(this.during(this.#voucher.findOrCount)), this.#gathering.await)
+    this.#batcher = Batcher.make({
+      gather: Effect.suspend(() => this.#voucher.mayWrite ? this.#gathering.await : vouchAndGather),
+      run: (submissions) => this.#answer(submissions),
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
       overflow: () => stale("too many writes are waiting"),
       fork: parts.store.fork
+    })
+  }
+
+  /** Queues a node's writes for the next batch. */
+  submit(submission: Submission): Effect.Effect<ReadonlyArray<Result>, KvError> {
+    const { attempt, session } = submission
+    if (this.layout.diverged.length > 0) return Effect.fail(stale("its copies are being merged"))
+    if (!this.parts.isRecorded()) return Effect.fail(stale("the catalog has not recorded it yet"))
+    if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
+    Bounded.set(this.#attempts, session, attempt, maxTracked)
+    return Effect.callback((resume) => {
+      this.#batcher.post(submission, (exit) => resume(Effect.flatten(exit)))
+      this.#gathering.add()
+      return Effect.sync(() => void this.#abandoned.add(submission))
+    })
+  }
+
+  /** Writes one batch: drafts it, has the other holders sync it, and then syncs it here. This copy comes last, so that a
+   * primary that is cut off changes nothing. Without submissions, the batch sweeps. */
+  #write(submissions: ReadonlyArray<Submission>): Effect.Effect<Drafted, KvError> {
+    return this.exclusively(Effect.gen({ self: this }, function*() {
+      const { fullNode, layout: { id: term }, parts: { local, maxBytes, now, store } } = this
+      const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
+      const sweeps = submissions.length === 0
+
+      const drafted = yield* local.disk.draft({ term, now: now(), maxBytes, fullNode, blobs, submissions, sweeps })
+      const { batch } = drafted
+      // Any other empty batch is sent: it proves that the term has not ended, or finds that a full disk has room again.
+      if (sweeps && batch.removed.length === 0 && fullNode === undefined) return drafted
+
+      yield* this.#replicate(batch)
+      yield* this.#timed(store.self, batch, local.disk.applyDraft({ term, sequence: batch.sequence }))
+      return drafted
+    }))
+  }
+
+  #replicate(batch: Batch): Effect.Effect<void, KvError> {
+    const send = ({ node }: Seat) => {
+      const applied = this.parts.store.call(node, (peer) => peer.KvApply({ term: this.layout.id, batch }))
+      return Effect.map(this.#timed(node, batch, applied), (room) => this.#rooms.set(node, room))
+    }
+
+    const first = this.#voucher.seat
+    const rest = this.layout.active.slice(1).filter((seat) => seat !== first)
+    const sendRest = Effect.forEach(rest, send, { concurrency: "unbounded", discard: true })
+    return first === undefined ? sendRest : Effect.andThen(send(first), sendRest)
+  }
+
+  /** Call it just before `apply` runs. */
+  #timed<A>(node: string, batch: Batch, apply: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
+    // An empty batch is not synced.
+    if (batch.sequence === batch.previous) return apply
+
+    const { now } = this.parts.store
+    const began = now()
+    return Effect.map(apply, (result) => {
+      this.latencies.record(node, { began, now: now() })
+      return result
+    })
+  }
+
+  #answer(submissions: ReadonlyArray<Submission>): Effect.Effect<ReadonlyArray<Answer>, KvError> {
+    if (!this.#voucher.mayWrite) {
+      return Effect.fail(stale("its copies are being verified or filled; see `shoal kv status`"))
+    }
+
+    const wanted = this.#select(submissions)
+    return Effect.map(this.#write(wanted), ({ results }) => {
+      // Distant nodes could not return in time, and send their submissions without waiting anyway.
+      const isNear = this.layout.active.every(({ node }) => this.parts.store.isNear(node))
+      this.#gathering.answer(isNear ? wanted.length : 0)
+
+      return submissions.map((submission) => {
+        const at = wanted.indexOf(submission)
+        if (results[at] === undefined) return Exit.fail(at < 0 ? stale() : closed())
+        Bounded.set(this.#answered, submission.session, submission.number, maxTracked)
+        return Exit.succeed(results[at])
+      })
     })
   }
 
@@ -114,83 +181,26 @@ export class Primary {
 
   /** Runs an effect until the term ends. If the effect does not succeed, that ends the term. */
   during<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
-    return Effect.raceFirst(Deferred.await(this.#ended), effect).pipe(
-      Effect.tapError((error) => Effect.sync(() => this.end(error))),
-      Effect.onError(() => Effect.sync(() => this.end()))
+    return Effect.onError(
+      Effect.raceFirst(Deferred.await(this.#ended), effect),
+      (cause) => Effect.sync(() => this.end(Option.getOrUndefined(Cause.findErrorOption(cause))))
     )
   }
 
   /** Runs an effect while no batch is in flight. After a mismatch, both copies reopen their files, which checks them. */
   exclusively<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
-    const reopen = ({ reason }: KvError) => reason === "mismatch" ? this.parts.local.run("close") : Effect.void
+    const reopen = ({ reason }: KvError) => reason === "mismatch" ? this.parts.local.disk.close() : Effect.void
     return this.#lock.withPermit(this.during(Effect.tapError(effect, reopen)))
   }
 
-  /** Applies a batch here last, so that a primary that is cut off changes nothing. Even an empty batch proves that the
-   * term has not ended. */
+  /** Writes a merge's batch to all holders, in the order of `#write`. */
   commit(batch: Batch): Effect.Effect<void, KvError> {
-    const payload = { term: this.layout.id, batch }
-    const { local, store } = this.parts
-    const timed = <A>(node: string, apply: Effect.Effect<A, KvError>) =>
-      Effect.suspend(() => {
-        const began = store.now()
-        // An empty batch is not synced.
-        if (batch.sequence === batch.previous) return apply
-        return Effect.tap(apply, () => Effect.sync(() => this.latencies.record(node, { began, now: store.now() })))
-      })
-    const send = ({ node }: { readonly node: string }) =>
-      Effect.map(timed(node, store.call(node, (peer) => peer.KvApply(payload))), (room) => this.#rooms.set(node, room))
-
-    const first = local.verification === undefined ? undefined : this.#voucher
-    const rest = this.layout.active.slice(1).filter((seat) => seat !== first)
-    const sendRest = Effect.forEach(rest, send, { concurrency: "unbounded", discard: true })
-    return Effect.andThen(
-      first === undefined ? sendRest : Effect.andThen(send(first), sendRest),
-      timed(store.self, local.run("apply", payload))
-    )
-  }
-
-  get #mayWrite(): boolean {
-    return this.#isVouchedFor || this.parts.local.verification === undefined
+    return Effect.andThen(this.#replicate(batch), this.parts.local.disk.apply({ term: this.layout.id, batch }))
   }
 
   /** Whether writes wait for a fill, or for the verification. */
   get isPaused(): boolean {
-    return !this.#mayWrite && this.#hasRowsAtRisk
-  }
-
-  /** Only a complete copy checks a batch. Without one, a write could rest on a row that this unverified file has lost,
-   * like a counter that starts again from zero, and would replace the good row in an incomplete copy. Writes therefore
-   * wait for that copy's fill, or for the verification. */
-  #findVoucher(): Effect.Effect<void, KvError> {
-    const { store } = this.parts
-    const askOthers = <A>(request: Request<A>) =>
-      Effect.forEach(this.layout.active.slice(1), ({ node }) => store.call(node, request))
-
-    return this.during(Effect.gen({ self: this }, function*() {
-      const wasPaused = this.isPaused
-      const complete = (yield* askOthers((peer) => peer.KvState({}))).map(isComplete)
-      if (complete.includes(true)) {
-        if (complete.includes(false)) this.#voucher = this.layout.active[1 + complete.indexOf(true)]
-        this.#isVouchedFor = true
-      } else {
-        const others = yield* askOthers((peer) => peer.KvRange({ after: lastPath }))
-        this.#hasRowsAtRisk = others.some(({ totals }) => totals.rows > 0)
-      }
-      if (this.isPaused !== wasPaused) store.nudge()
-    }))
-  }
-
-  /** If no other copy has rows to lose, a count must do instead of a voucher. It stops reads, so it waits for a write. */
-  #prepareToWrite(): Effect.Effect<void, KvError> {
-    if (this.#mayWrite) return Effect.void
-    return this.during(Effect.gen({ self: this }, function*() {
-      yield* this.#findVoucher()
-      if (this.#mayWrite || this.isPaused) return
-
-      yield* this.parts.local.countRows("countOnce")
-      this.#isVouchedFor = true
-    }))
+    return this.#voucher.isPaused
   }
 
   /** Leaves out the submissions that were abandoned, and those that would overtake their predecessor. The gate could
@@ -206,42 +216,12 @@ export class Primary {
     return selected
   }
 
-  /** Without submissions, it sweeps. */
-  #write(submissions: ReadonlyArray<Submission>) {
-    return this.exclusively(Effect.suspend(() => {
-      const { local, maxBytes, now } = this.parts
-      const { fullNode } = this
-      const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
-      const sweeps = submissions.length === 0
-      return Effect.tap(
-        local.run("draft", { term: this.layout.id, now: now(), maxBytes, fullNode, blobs, submissions, sweeps }),
-        ({ batch }) =>
-          sweeps && batch.removed.length === 0 && fullNode === undefined
-            ? Effect.void
-            : this.commit(batch)
-      )
-    }))
-  }
-
   #uploaded(write: Write): ReadonlyArray<string> {
     if (write._tag !== "Put" || write.blob === undefined) return []
     const { at = 0, count } = this.#uploads.get(write.blob.id) ?? {}
     return count === Paths.partsOf(write.blob.size).length && this.parts.store.now() < at + uploadMs
       ? [write.blob.id]
       : []
-  }
-
-  submit(submission: Submission): Effect.Effect<ReadonlyArray<Result>, KvError> {
-    const { attempt, session } = submission
-    if (this.layout.diverged.length > 0) return Effect.fail(stale("its copies are being merged"))
-    if (!this.parts.isRecorded()) return Effect.fail(stale("the catalog has not recorded it yet"))
-    if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
-    Bounded.set(this.#attempts, session, attempt, maxTracked)
-    return Effect.callback((resume) => {
-      this.#batcher.post(submission, (exit) => resume(Effect.flatten(exit)))
-      this.#gathering.add()
-      return Effect.sync(() => void this.#abandoned.add(submission))
-    })
   }
 
   /** Stores a part on every holder. Parts count only if they arrive in order. */
@@ -260,7 +240,7 @@ export class Primary {
   /** Removes expired rows and old tombstones. Until it may write, it keeps `isPaused` up to date. */
   readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.gen({ self: this }, function*() {
     const { store } = this.parts
-    if (!this.#mayWrite) return yield* Effect.andThen(this.#findVoucher(), tick(store))
+    if (!this.#voucher.mayWrite) return yield* Effect.andThen(this.#voucher.find, tick(store))
 
     const began = store.now()
     const { length: removed } = (yield* this.#write([])).batch.removed

@@ -10,12 +10,13 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../library/actor/Background.ts"
+import type { Deadlines } from "../../library/actor/Deadlines.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { monotonicMillis } from "../../library/membership/Alarm.ts"
-import type { Peers } from "../../library/peers/Peers.ts"
+import { Peers } from "../../library/peers/Peers.ts"
 import * as Bounded from "../../os/Bounded.ts"
 import { type Handlers, KvRpc } from "./KvRpc.ts"
 import { KvError, type Review, type Status } from "./KvSchemas.ts"
@@ -45,6 +46,7 @@ export interface StoreView {
   readonly now: () => number
   readonly wallTime: () => number
   readonly fork: (effect: Effect.Effect<unknown>) => unknown
+  readonly deadlines: Deadlines
   readonly learn: (layout: Layout.Layout | undefined) => void
   /** Waits until this node has heard of a later layout. */
   readonly superseded: (layout: Layout.Layout | undefined) => Effect.Effect<void>
@@ -156,6 +158,7 @@ export const make = Effect.fnUntraced(function*(
   const cluster = yield* ClusterManager
   const clock = yield* Clock.Clock
   const client = yield* PeerClient.make(KvRpc)
+  const { deadlines } = yield* Peers
   const view = yield* cluster.view
   const { isNear, timed } = trackDistances(() => store.now())
   const wake = Latch.makeUnsafe()
@@ -172,6 +175,7 @@ export const make = Effect.fnUntraced(function*(
     now: () => monotonicMillis(clock),
     wallTime: () => clock.currentTimeMillisUnsafe(),
     fork: yield* FiberSet.makeRuntime<never, unknown>(),
+    deadlines,
     learn: (layout) => {
       if (!Layout.isLater(layout, store.known)) return
       const waiting = changed
@@ -191,7 +195,7 @@ export const make = Effect.fnUntraced(function*(
       }
       const lane = isBulk === true ? "kv-bulk" : "kv"
       return id === store.self
-        ? Effect.timeoutOrElse(Effect.flatMap(own, request), { duration: within, orElse: () => onError("timed out") })
+        ? deadlines.raceAfter(Effect.flatMap(own, request), within, () => Effect.fail(onError("timed out")))
         : Effect.mapError(
           timed(id, client.call({ id, lane, within, confirmsExit }, request<KvError | RpcClientError>)),
           onError

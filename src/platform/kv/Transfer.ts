@@ -51,7 +51,7 @@ const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, 
   let isChecked = hasSecondCopy
   const needsCheck = (): boolean => !isChecked && bytes > maxBytes
   const step = Effect.gen(function*() {
-    const changes = yield* local.run("lookUp", { term, paths: paths.slice(done, done + Backlog.step) })
+    const changes = yield* local.disk.lookUp({ term, paths: paths.slice(done, done + Backlog.step) })
     for (const row of changes.rows) bytes += Rows.bytesOf({ ...row, size: row.value.length })
     if (needsCheck()) return
 
@@ -67,7 +67,7 @@ const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, 
   }
 
   const [{ checksum }, deferred] = yield* primary.exclusively(
-    Effect.all([local.run("totals"), store.call(node, (peer) => peer.KvDeferredChecksum({}))])
+    Effect.all([local.disk.totals(), store.call(node, (peer) => peer.KvDeferredChecksum({}))])
   )
   return deferred === checksum
 })
@@ -81,14 +81,14 @@ const fillRows = Effect.fnUntraced(function*(primary: Primary, node: string, isK
 
   const step = Effect.gen(function*() {
     const { range, totals } = yield* store.call(node, (peer) => peer.KvRange({ after: after ?? "" }))
-    const own = yield* local.run("totals")
+    const own = yield* local.disk.totals()
     if (totals.checksum === own.checksum && totals.rows === own.rows && totals.bytes === own.bytes) return true
     if (after === undefined) {
       yield* store.call(node, (peer) => peer.KvSettle({ term, checksum: own.checksum }))
       return false
     }
 
-    const { count, ...difference } = yield* local.run("compare", { term, range })
+    const { count, ...difference } = yield* local.disk.compare({ term, range })
     if (difference.rows.length > 0 || difference.ids !== "") {
       yield* store.call(node, (peer) => peer.KvFill({ term, difference }))
     }
@@ -114,7 +114,7 @@ const fill = Effect.fnUntraced(function*(primary: Primary, seat: Seat, isKnown: 
     blobs = yield* store.call(seat.node, (peer) => peer.KvMissing({}))
     for (const blob of blobs) yield* copyBlob(primary, blob, store.self, [seat])
   } while (blobs.length > 0)
-  const { history = CopyState.noHistory } = yield* local.run("state")
+  const { history = CopyState.noHistory } = yield* local.disk.state()
   yield* store.call(seat.node, (peer) => peer.KvComplete({ term, history }))
   store.nudge()
 })
@@ -162,9 +162,9 @@ const mergeRows = Effect.fnUntraced(function*(primary: Primary, node: string, ot
   const { layout: { id: term }, parts: { local, now, store } } = primary
   let after: string | undefined = ""
   const step = Effect.gen(function*() {
-    const { range } = yield* local.run("range", { after: after ?? "" })
+    const { range } = yield* local.disk.range({ after: after ?? "" })
     const difference = yield* store.call(node, (peer) => peer.KvCompare({ term, range }), bulk)
-    const { batch, isWhole } = yield* local.run("draftMerge", { term, theirs: difference, other, now: now() })
+    const { batch, isWhole } = yield* local.disk.draftMerge({ term, theirs: difference, other, now: now() })
     yield* commitFrom(primary, node, difference.rows, batch)
     if (isWhole) after = difference.last
     return after === undefined
@@ -178,7 +178,7 @@ const mergeBacklog = Effect.fnUntraced(
     for (let done = 0; done < paths.length;) {
       const payload = { term, paths: paths.slice(done, done + Backlog.step) }
       const theirs = yield* store.call(node, (peer) => peer.KvLookUp(payload), bulk)
-      const { batch, isWhole } = yield* local.run("draftMerge", { term, theirs, other, now: now() })
+      const { batch, isWhole } = yield* local.disk.draftMerge({ term, theirs, other, now: now() })
       yield* commitFrom(primary, node, theirs.rows, batch)
       if (isWhole) done += countOf(theirs)
     }
@@ -196,7 +196,7 @@ const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
   const isKnown = paths !== undefined && (yield* Backlog.isExhaustive(primary, node, paths))
   if (!isKnown) yield* verify(primary, node)
 
-  const ours = yield* local.run("state")
+  const ours = yield* local.disk.state()
   const theirs = yield* store.call(node, (peer) => peer.KvState({}))
   const other = CopyState.historyOf(theirs)
   const last = yield* store.call(node, (peer) => peer.KvLastBatch({}), bulk)
@@ -205,11 +205,11 @@ const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
     const rows = last.rows.filter((row) =>
       row.writer === writer && row.sequence > last.previous && !Paths.isInternal(row.path)
     )
-    yield* commitFrom(primary, node, rows, yield* local.run("draftDiscard", { term, rows }))
+    yield* commitFrom(primary, node, rows, yield* local.disk.draftDiscard({ term, rows }))
   } else {
     yield* isKnown ? mergeBacklog(primary, node, other, paths) : mergeRows(primary, node, other)
   }
-  yield* primary.commit(yield* local.run("draftConclusion", other))
+  yield* primary.commit(yield* local.disk.draftConclusion(other))
 })
 
 /** Runs until the term ends. A merge ends it, so that the merged copy can become active in the next. */

@@ -111,12 +111,12 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("reads-unverified-copy", "damaged-return", 3, "fresh", ["Watch", "verification !== undefined &&", "false &&"]),
   mutant("writes-uncounted", "lone-damage", 2, "atomic", [
-    "Primary",
-    `yield* this.parts.local.countRows("countOnce")`,
+    "Voucher",
+    `yield* this.#local.countRows("countOnce")`,
     ""
   ]),
   // Some damage escapes a count.
-  mutant("overwrites-returning-copy", "damaged-source", 3, "durable", ["Primary", "totals.rows > 0", "false"], [
+  mutant("overwrites-returning-copy", "damaged-source", 3, "durable", ["Voucher", "totals.rows > 0", "false"], [
     "database/Copy",
     "!this.#isVerified && !this.#isCounted",
     "false"

@@ -5,7 +5,7 @@ import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import * as DiskPace from "../DiskPace.ts"
 import type * as Holder from "../Holder.ts"
 import type { Handlers } from "../KvRpc.ts"
-import { KvError } from "../KvSchemas.ts"
+import { KvError, stale } from "../KvSchemas.ts"
 import type { Layout } from "../Layout.ts"
 import * as Planner from "../Planner.ts"
 import * as StoreView from "../StoreView.ts"
@@ -23,6 +23,22 @@ const maxVerificationMs = 300_000
 /** This node's handlers. */
 interface Own extends Pick<Holder.Service, "serverOf"> {
   readonly handlers: Handlers
+}
+
+/** A request, over all its attempts. */
+interface Call<A> extends Timing {
+  readonly store: StoreView.StoreView
+  readonly own: Own
+  readonly request: (term: string) => StoreView.Request<A>
+  readonly began: number
+}
+
+/** Where an attempt goes. Only a retry has more than the layout. */
+interface Way {
+  readonly layout: Layout | undefined
+  readonly relay?: string | undefined
+  /** Whether the call has already left one stalled disk. */
+  readonly hasDetoured?: boolean
 }
 
 interface Attempt {
@@ -56,17 +72,16 @@ const awaitSilence = Effect.fnUntraced(function*(
   }
 })
 
-/** Fails once an attempt is no longer worth waiting for. Most attempts end during the first sleep. */
+/** Fails once an attempt is no longer worth waiting for. Call it after half of `slowMs`. */
 const abandon = (store: StoreView.StoreView, attempt: Attempt): Effect.Effect<never, KvError> =>
-  Effect.flatMap(Effect.sleep(slowMs / 2), () =>
-    Effect.raceAllFirst([
-      Effect.delay(awaitSilence(store, attempt), (attempt.timeoutMs - slowMs) / 2),
-      Effect.raceAll([
-        Effect.forever(Effect.andThen(Effect.sync(store.nudge), Effect.sleep(slowMs))),
-        store.superseded(attempt.layout),
-        Effect.sleep(Math.max(0, attempt.deadline - store.now() - slowMs / 2))
-      ]).pipe(Effect.delay(slowMs / 2), Effect.flatMap(silence))
-    ]))
+  Effect.raceFirst(
+    Effect.delay(awaitSilence(store, attempt), (attempt.timeoutMs - slowMs) / 2),
+    Effect.raceAll([
+      Effect.forever(Effect.andThen(Effect.sync(store.nudge), Effect.sleep(slowMs))),
+      store.superseded(attempt.layout),
+      Effect.sleep(Math.max(0, attempt.deadline - store.now() - slowMs / 2))
+    ]).pipe(Effect.delay(slowMs / 2), Effect.flatMap(silence))
+  )
 
 /** Another node may reach a holder that this one cannot, or has not heard of. */
 const relayOf = ({ self, view }: StoreView.StoreView, { absent }: Layout, turn: number): string | undefined => {
@@ -74,53 +89,76 @@ const relayOf = ({ self, view }: StoreView.StoreView, { absent }: Layout, turn: 
   return relays[turn % relays.length]?.id
 }
 
-const makeSend = (store: StoreView.StoreView, own: Own) =>
-  Effect.fnUntraced(
-    function*<A>(
-      { kind, since }: Timing,
-      request: (term: string) => StoreView.Request<A>
-    ): Effect.fn.Return<A, Refusal> {
+/** The master's obstacle, once it has lasted so long that calls should no longer wait for it. */
+const lastingObstacle = ({ now, obstacle, reviewedAt }: StoreView.StoreView): string | undefined =>
+  obstacle !== undefined && now() > obstacle.since + obstacleMs && now() < reviewedAt + obstacleMs
+    ? obstacle.message
+    : undefined
+
+const giveUp = (store: StoreView.StoreView, cause: string): Effect.Effect<never, Refusal> => {
+  store.nudge()
+  return Effect.fail(unavailable(store.obstacle?.message ?? cause))
+}
+
+/** Makes one attempt. This node's handlers serve the request, or pass it on to a holder. */
+const sendOnce = <A>(call: Call<A>, { hasDetoured = false, layout, relay }: Way): Effect.Effect<A, KvError> => {
+  const { began, kind, own, request, since, store } = call
+  if (layout === undefined) return Effect.fail(stale("the master has not named its holders"))
+
+  const attempt: Attempt = {
+    layout,
+    server: relay === undefined ? own.serverOf(kind) : undefined,
+    timeoutMs: kind === "write" ? writeTimeoutMs : Math.max(slowMs, (store.now() - began) / 2),
+    // The read itself may be what stalls a disk, so it must not go on to stall all of them.
+    mayDetour: kind === "read" && layout.active.length > 1 && !hasDetoured,
+    deadline: since + deadlineMs
+  }
+  const sent = relay === undefined ? request(layout.id)(own.handlers) : store.call(relay, request(layout.id))
+  return store.deadlines.raceAfter(sent, slowMs / 2, () => abandon(store, attempt))
+}
+
+/** Repeats a failed call until its deadline, with each new layout that this node hears of. */
+const retry = Effect.fnUntraced(function*<A>(call: Call<A>, first: Way, error: KvError): Effect.fn.Return<A, Refusal> {
+  const { kind, since, store } = call
+  let way = first
+  let failure = error
+  /** The attempts in this term that have reached no holder. Every second one goes through a relay. */
+  let unreached = 0
+
+  for (let retries = 0; failure.reason !== "closed"; retries++) {
+    if (store.now() >= since + deadlineMs) return yield* giveUp(store, failure.message)
+    store.nudge()
+    yield* Effect.timeoutOption(store.superseded(way.layout), Math.min(maxBackoffMs, 5 * 2 ** retries))
+
+    // Some holder may serve a read despite an obstacle, so a read first tries them all.
+    const obstacle = kind === "write" || retries >= 4 ? lastingObstacle(store) : undefined
+    if (obstacle !== undefined) return yield* giveUp(store, obstacle)
+
+    const layout = store.known
+    if (layout !== way.layout) unreached = 0
+    else if (way.relay !== undefined || failure.reason === "unreachable") unreached++
+    const relay = layout !== undefined && unreached % 2 === 1 ? relayOf(store, layout, unreached >> 1) : undefined
+    way = { layout, relay, hasDetoured: way.hasDetoured === true || failure.reason === "disk" }
+
+    const result = yield* Effect.result(sendOnce(call, way))
+    if (Result.isSuccess(result)) return result.success
+    failure = result.failure
+  }
+  return yield* Effect.fail(closed)
+})
+
+const makeSend =
+  (store: StoreView.StoreView, own: Own) =>
+  <A>({ kind, since }: Timing, request: Call<A>["request"]): Effect.Effect<A, Refusal> =>
+    Effect.suspend(() => {
       store.isUsed = true
-      const began = store.now()
-      let cause = "the master has not named its holders"
-      let tried: Layout | undefined
-      let unreached = 0
-      let hasDetoured = false
+      const obstacle = kind === "write" ? lastingObstacle(store) : undefined
+      if (obstacle !== undefined) return giveUp(store, obstacle)
 
-      for (let failures = 0;; failures++) {
-        const layout = store.known
-        const isBlocked = store.obstacle !== undefined && store.now() > store.obstacle.since + obstacleMs &&
-          store.now() < store.reviewedAt + obstacleMs
-        if (isBlocked && (kind === "write" || failures > 4)) break
-        if (layout !== undefined) {
-          if (layout !== tried) unreached = 0
-          tried = layout
-          const relay = unreached % 2 === 1 ? relayOf(store, layout, unreached >> 1) : undefined
-          const attempt: Attempt = {
-            layout,
-            server: relay === undefined ? own.serverOf(kind) : undefined,
-            timeoutMs: kind === "write" ? writeTimeoutMs : Math.max(slowMs, (store.now() - began) / 2),
-            // The read itself may be what stalls a disk, so it must not go on to stall all of them.
-            mayDetour: kind === "read" && layout.active.length > 1 && !hasDetoured,
-            deadline: since + deadlineMs
-          }
-          const sent = relay === undefined ? request(layout.id)(own.handlers) : store.call(relay, request(layout.id))
-
-          const result = yield* Effect.result(Effect.raceFirst(sent, abandon(store, attempt)))
-          if (Result.isSuccess(result)) return result.success
-          if (result.failure.reason === "closed") return yield* Effect.fail(closed)
-          cause = result.failure.message
-          hasDetoured ||= result.failure.reason === "disk"
-          if (relay !== undefined || result.failure.reason === "unreachable") unreached++
-        }
-        if (store.now() >= since + deadlineMs) break
-        store.nudge()
-        yield* Effect.timeoutOption(store.superseded(layout), Math.min(maxBackoffMs, 5 * 2 ** failures))
-      }
-      store.nudge()
-      return yield* Effect.fail(unavailable(store.obstacle?.message ?? cause))
-    }
-  )
+      const call = { store, own, kind, since, request, began: store.now() }
+      const way = { layout: store.known }
+      return Effect.catch(sendOnce(call, way), (error) => retry(call, way, error))
+    })
 
 const toSnapshot = (
   store: StoreView.StoreView,

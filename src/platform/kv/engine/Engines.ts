@@ -51,25 +51,34 @@ export const describeMismatch = ({ database, engine }: Record): string =>
 
 export const makeRoute = (engines: Engines): Route => {
   const closedAt = new Map<Timing["kind"], { readonly at: number; readonly generation: number }>()
-  return Effect.fnUntraced(
-    function*<A, R>(kind: Timing["kind"], use: (engine: Engine, pass: string) => Effect.Effect<A, Refusal, R>) {
-      let record = yield* engines.record
-      while (true) {
-        const { engine, generation, pass } = record
-        const result = yield* Effect.result(use(yield* get(engines, record, engine), pass))
-        if (Result.isSuccess(result)) return closedAt.delete(kind), result.success
-        if (result.failure._tag === "Failure") return yield* Effect.fail(result.failure)
-        record = yield* engines.latest
-        if (record.pass !== pass) continue
-        const now = engines.store.now()
-        if (closedAt.get(kind)?.generation !== generation) closedAt.set(kind, { at: now, generation })
-        if (now > (closedAt.get(kind)?.at ?? now) + patienceMs) break
-        yield* Effect.sleep(pollMs)
-      }
-      const moving = "it is being moved to another engine; nothing changed, so try again later"
-      return yield* Effect.fail(unavailable(record.move === undefined ? describeMismatch(record) : moving))
-    }
-  )
+
+  /** Returns the record to try next, after a gate has refused the pass in `tried`. */
+  const awaitMove = Effect.fnUntraced(function*(kind: Timing["kind"], tried: Record) {
+    const record = yield* engines.latest
+    if (record.pass !== tried.pass) return record
+
+    const now = engines.store.now()
+    const { generation } = tried
+    if (closedAt.get(kind)?.generation !== generation) closedAt.set(kind, { at: now, generation })
+    if (now <= (closedAt.get(kind)?.at ?? now) + patienceMs) return yield* Effect.as(Effect.sleep(pollMs), record)
+
+    const moving = "it is being moved to another engine; nothing changed, so try again later"
+    return yield* Effect.fail(unavailable(record.move === undefined ? describeMismatch(record) : moving))
+  })
+
+  return <A, R>(kind: Timing["kind"], use: (engine: Engine, pass: string) => Effect.Effect<A, Refusal, R>) => {
+    const send = (record: Record): Effect.Effect<A, KvLink.Failure, R> =>
+      Effect.matchEffect(Effect.flatMap(get(engines, record, record.engine), (engine) => use(engine, record.pass)), {
+        onSuccess: (result) => {
+          // The next move gets the full waiting time again.
+          closedAt.delete(kind)
+          return Effect.succeed(result)
+        },
+        onFailure: (refusal) =>
+          refusal._tag === "Failure" ? Effect.fail(refusal) : Effect.flatMap(awaitMove(kind, record), send)
+      })
+    return Effect.flatMap(engines.record, send)
+  }
 }
 
 export const make = Effect.fnUntraced(function*(
