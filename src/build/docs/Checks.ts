@@ -70,6 +70,10 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "names": { fails: "A second node has claimed a name.", warns: "That happened within the last hour." },
   "Node.js": {},
   "packet size": { fails: "The network drops full-size packets." },
+  "previews": {
+    warns:
+      "Another check finds a problem that concerns only a [preview](../functions/projects.md#previews). It is never sent as an alert."
+  },
   "processes": { fails: "A background process is in a crash loop.", warns: "It has exited three times in 15 minutes." },
   "public": {
     fails: "A domain does not answer on a machine's [public listener](../operations/monitoring.md#domains).",

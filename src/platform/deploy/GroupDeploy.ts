@@ -102,7 +102,10 @@ export const warnings = Effect.fnUntraced(
       if (group === undefined) return []
       const before = existing.get(group) ?? GroupTrust.none
       const added = GroupTrust.membersOf(own)
-      const names = tokens.filter((token) => GroupTrust.gains(token, before, added)).map(({ name }) => name).sort()
+      const names = tokens.filter((token) =>
+        !GroupTrust.isTrustedIn(token, group) && GroupTrust.gains(token, before, added)
+      )
+        .map(({ name }) => name).sort()
       if (names.length === 0) return []
       // A token that is limited to functions cannot learn the names of other tokens from `shoal doctor` either.
       const who = grant?.functions !== undefined

@@ -7,6 +7,7 @@ import type { FunctionRecord } from "../catalog/CatalogState.ts"
 import type { Options } from "../functions/options/Options.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type { Listed } from "./TokenSchemas.ts"
 
 /** A group's members, and the secrets and namespaces that they use. */
@@ -51,6 +52,10 @@ const ownsOneOf = (grant: Grant.Grant, { functions }: Members): boolean =>
 /** Selects the tokens that can deploy, but not everything. */
 export const limitedAmong = (tokens: ReadonlyArray<Listed>): ReadonlyArray<Listed> =>
   tokens.filter((token) => token.status === "active" && Grant.hasScope(token, "deploy") && Grant.isLimited(token))
+
+/** A token that may deploy a project's production is trusted with its previews, so their groups need no warning. */
+export const isTrustedIn = ({ previewsOnly, project }: Grant.Grant, group: string): boolean =>
+  project !== undefined && previewsOnly !== true && ProjectNames.previewOf(group)?.name === project
 
 /** Whether code that the token deployed to a member could reach functions or secrets that the token may not. */
 export const isExceeded = (grant: Grant.Grant, members: Members): boolean =>

@@ -31,6 +31,7 @@ export type CheckName =
   | "names"
   | "Node.js"
   | "packet size"
+  | "previews"
   | "processes"
   | "public"
   | "reboot"

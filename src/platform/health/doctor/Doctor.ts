@@ -20,6 +20,7 @@ import * as GroupCheck from "./GroupCheck.ts"
 import * as JobCheck from "./JobCheck.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as PeerProbe from "./PeerProbe.ts"
+import * as PreviewProblems from "./PreviewProblems.ts"
 import { Exposure, maxTargets, Settings } from "./ProbeRpc.ts"
 import * as RetryCheck from "./RetryCheck.ts"
 import { SelfCheck } from "./SelfCheck.ts"
@@ -84,7 +85,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
     return {
       node: self,
       nodes: nodes.filter(({ settings }) => settings !== undefined).map(({ id }) => id).sort(),
-      findings: Findings.of([
+      findings: Findings.of(PreviewProblems.demote([
         ...CoreChecks.of({ ...facts, keys: Option.getOrUndefined(held) }),
         ...yield* ClusterCheck.examine(roster, nodes),
         ...GroupCheck.separations(yield* VersionsInUse.filter(separated)),
@@ -94,7 +95,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
         ...WorkCheck.examine(ledger, { now, unixNow }, find),
         ...yield* RetryCheck.examine(ofCalls),
         ...nodes.flatMap(({ id, problems }) => Check.reportedBy(id, problems))
-      ])
+      ], yield* PreviewProblems.find))
     } satisfies Schemas.Checkup
   })
   const context = yield* Effect.context<Effect.Services<typeof checkup>>()

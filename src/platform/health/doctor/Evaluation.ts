@@ -20,6 +20,7 @@ import * as CoreChecks from "./CoreChecks.ts"
 import * as Findings from "./Findings.ts"
 import { Inbox } from "./Inbox.ts"
 import * as JobCheck from "./JobCheck.ts"
+import * as PreviewProblems from "./PreviewProblems.ts"
 import * as RetryCheck from "./RetryCheck.ts"
 import * as VersionsInUse from "./VersionsInUse.ts"
 import { type Evaluator, staleMs } from "./Watch.ts"
@@ -122,7 +123,8 @@ export const make = Effect.gen(function*() {
       ...ofWork
     ].filter(Check.isProblem)
     const ofNodes = nodes.flatMap(({ id, problems, warnings = [] }) => Check.reportedBy(id, [...problems, ...warnings]))
-    const problems = [...ofCluster, ...ofNodes]
+    const findPreview = yield* PreviewProblems.find
+    const problems = [...ofCluster, ...ofNodes].filter((problem) => findPreview(problem) === undefined)
     ledger.setFindings(toFindings([...ofNodes.filter(Check.isAboutFunction), ...ofJobs, ...ofWork]))
     const unheard = new Set(
       [...roster.machines, ...roster.members.flatMap(({ id, status }) => status === "left" ? [] : id)]

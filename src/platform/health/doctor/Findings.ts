@@ -7,7 +7,7 @@ import * as Check from "./Check.ts"
 
 /** The most problems that one finding describes, and the most findings for a check's failures or warnings. */
 const maxListed = 3
-const maxFindings: Readonly<Record<string, number>> = { calls: 10, latency: 10, responses: 10, tasks: 10 }
+const maxFindings: Readonly<Record<string, number>> = { calls: 10, latency: 10, previews: 10, responses: 10, tasks: 10 }
 const defaultMaxFindings = 64
 
 /** These checks of the cluster give one finding for all their subjects, with the first one's remedy. */

@@ -64,7 +64,8 @@ export const tokens = (
 ): Check.Results => {
   const limited = GroupTrust.limitedAmong(listed).map((token) => ProjectGrant.expand(token, records))
   const exceeded = [...limited.length === 0 ? [] : GroupTrust.byGroup(records)].flatMap(([group, members]) =>
-    limited.filter((token) => GroupTrust.isExceeded(token, members)).map(({ name }) => `${name} (group ${group})`)
+    limited.filter((token) => !GroupTrust.isTrustedIn(token, group) && GroupTrust.isExceeded(token, members))
+      .map(({ name }) => `${name} (group ${group})`)
   )
   return exceeded.length === 0 ? [] : [{
     check,
