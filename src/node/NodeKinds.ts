@@ -6,6 +6,7 @@ import * as AccountRecord from "../platform/certificates/AccountRecord.ts"
 import * as CertificateRecord from "../platform/certificates/CertificateRecord.ts"
 import * as OrderRecord from "../platform/certificates/OrderRecord.ts"
 import * as DomainRecord from "../platform/domains/DomainRecord.ts"
+import * as QueueRecord from "../platform/jobs/QueueRecord.ts"
 import * as ScheduleRecord from "../platform/jobs/schedule/ScheduleRecord.ts"
 import * as KvEngine from "../platform/kv/engine/EngineRecord.ts"
 import * as KvLayout from "../platform/kv/Layout.ts"
@@ -46,6 +47,7 @@ export const all: ReadonlyArray<Kind.Known> = [
   OrderRecord.kind,
   ProjectRecord.kind,
   ProjectRecord.pageKind,
+  QueueRecord.kind,
   RemovedKeys.kind,
   RolloutRecord.kind,
   ScheduleRecord.kind,

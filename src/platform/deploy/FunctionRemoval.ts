@@ -1,11 +1,17 @@
 /** Removes the replicated state that a function's name owns, except for its data. Each node then frees its own state; see
  * `catalog/Cleanup`. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { pluralize } from "../../os/Phrase.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as QueueRecord from "../jobs/QueueRecord.ts"
 import * as Job from "../jobs/store/Job.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
@@ -30,7 +36,19 @@ export const remove = Effect.fnUntraced(function*(name: string) {
 export const ensureRemoved = (name: string) =>
   Effect.catchIf(remove(name), (error) => error._tag === "NotFound" && !error.unavailable, () => Effect.void)
 
-/** Cancels a function's unfinished and dead jobs, and returns their number. */
+/** Keeps the idempotency keys of a removed function from swallowing the jobs of a new one. */
+const forgetKeys = Effect.fnUntraced(function*(queue: string) {
+  const isSupported = yield* Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v8, "this"))
+  if (!isSupported || !Schema.is(Manifest.FunctionName)(queue)) return
+  if ((yield* (yield* JobStore).list({ queue, limit: 1 })).length === 0) return
+
+  const catalog = yield* Catalog
+  const clearedAt = yield* Clock.currentTimeMillis
+  yield* catalog.update(QueueRecord.kind, queue, () => Result.succeed({ clearedAt }))
+  yield* catalog.follow(queue)
+})
+
+/** Cancels a removed function's unfinished and dead jobs, and returns their number. */
 export const cancelJobs = Effect.fnUntraced(function*(queue: string) {
   const store = yield* JobStore
   let cancelled = 0
@@ -44,6 +62,7 @@ export const cancelJobs = Effect.fnUntraced(function*(queue: string) {
     if (last === undefined) break
     after = { createdAt: last.createdAt, id: last.id }
   }
+  yield* forgetKeys(queue)
   return cancelled
 })
 

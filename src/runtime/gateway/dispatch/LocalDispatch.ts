@@ -54,6 +54,8 @@ export class LocalDispatch implements Owner<Call> {
   readonly secrets: SecretInjector
   readonly routes: Owner<Call>["routes"]
   readonly stopped: ReadonlyMap<string, string>
+  /** When each function's queue was last cleared. */
+  readonly clearedQueues: ReadonlyMap<string, number>
   readonly exiting = new Map<Slot, string>()
   readonly volumes: VolumeGate
   readonly eviction: Eviction
@@ -91,6 +93,7 @@ export class LocalDispatch implements Owner<Call> {
     this.executor.onWork = (version, report) => this.work.onReport(version, report)
     this.routes = options.values.view("domain")
     this.stopped = options.values.view("stopped")
+    this.clearedQueues = options.values.view("queue")
     this.volumes = new VolumeGate(options, lifecycle)
     options.values.subscribe<Volume.Location>("volume", (name, location) => this.volumes.update(name, location))
     this.executor.groupListener = GroupLog.make(options.log)

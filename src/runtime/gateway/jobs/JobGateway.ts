@@ -8,6 +8,6 @@ export interface JobGateway {
 }
 
 export const make = (options: Options): JobGateway => ({
-  intake: new JobIntake(options.link),
+  intake: new JobIntake(options.link, options.dispatcher.local.clearedQueues),
   delivery: new JobDelivery(options)
 })

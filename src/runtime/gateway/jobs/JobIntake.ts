@@ -58,6 +58,7 @@ const warn = ({ copies, degraded }: JobLink.Shortfall) => ({
 
 export class JobIntake {
   readonly #link: ControlLink
+  readonly #clearedQueues: ReadonlyMap<string, number>
   /** Ordered by deadline. */
   readonly #pending = new Set<Pending>()
   readonly #idPrefix = Crypto.randomBytes(6).toString("hex")
@@ -65,8 +66,9 @@ export class JobIntake {
   #sequence = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(link: ControlLink) {
+  constructor(link: ControlLink, clearedQueues: ReadonlyMap<string, number>) {
     this.#link = link
+    this.#clearedQueues = clearedQueues
   }
 
   accept(submission: Submission): void {
@@ -120,7 +122,7 @@ export class JobIntake {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined
       ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}`
-      : JobRules.idOf(manifest, key)
+      : JobRules.idOf(manifest, key, this.#clearedQueues.get(manifest.name))
   }
 
   #offer(pending: Pending, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {

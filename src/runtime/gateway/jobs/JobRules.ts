@@ -50,9 +50,9 @@ export const headersOf = (received: HeaderBlock.HeaderBlock, body: Uint8Array): 
   ["content-length", String(body.length)]
 ]
 
-/** Returns the ID of the job that has an idempotency key. */
-export const idOf = ({ name }: Version, key: string): string =>
-  `key-${Crypto.hash("sha256", `${name}\n${key}`).slice(0, 32)}`
+/** Returns the ID of the job that has an idempotency key. `clearedAt` is from its `QueueRecord`. */
+export const idOf = ({ name }: Version, key: string, clearedAt?: number): string =>
+  `key-${Crypto.hash("sha256", `${name}${clearedAt === undefined ? "" : ` ${clearedAt}`}\n${key}`).slice(0, 32)}`
 
 export const toOutcome = (
   manifest: Version,
