@@ -35,11 +35,18 @@ export const conflict =
 export const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefined, request: Domains.Request) {
   if (grant === undefined || request.domains.length === 0) return
   yield* (yield* Catalog).refresh
-  const owners = new Map((yield* Domains.list).map((each) => [each.domain, each.function]))
+  const all = yield* Domains.list
+  const owners = new Map(all.map((each) => [each.domain, each.function]))
+  const sharedHosts = new Set(
+    all.filter((each) => !Grant.covers(grant, "functions", each.function)).map(({ host }) => host)
+  )
   for (const domain of request.domains) {
     const owner = owners.get(domain)
     const isOwn = owner !== undefined && grant.functions?.includes(owner) === true
     if (isOwn || owner === request.function) continue
+    // A host covers its paths, unless one could take traffic from a function outside the token's reach.
+    const { host } = DomainPattern.split(domain)
+    if (Grant.covers(grant, "domains", host) && !sharedHosts.has(host)) continue
     // This check comes first, so that the error does not reveal whether an unlisted domain is in use.
     yield* Permissions.require(grant, "domains", [domain])
     if (owner !== undefined && !Grant.covers(grant, "functions", owner)) {
