@@ -31,7 +31,7 @@ import type * as StartupCheck from "../functions/StartupCheck.ts"
 import { Listeners } from "../health/doctor/ProbeRpc.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
 import type { Placer } from "../placement/Placer.ts"
-import * as ProjectHistory from "../projects/ProjectHistory.ts"
+import * as ProjectPages from "../projects/ProjectPages.ts"
 import * as Rollback from "../rollout/Rollback.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
 import type * as Volumes from "../volumes/Volumes.ts"
@@ -145,7 +145,9 @@ const remove = Effect.fnUntraced(
     const missing = result._tag === "Failure" ? result.failure : undefined
     if (missing !== undefined && (missing._tag !== "NotFound" || missing.unavailable)) return yield* missing
 
-    const hadHistory = yield* ProjectHistory.erase(name)
+    const hadHistory = (yield* ProjectPages.find(name)).length > 0
+    const onlyCancels = missing !== undefined && cancelJobs
+    if (!onlyCancels) yield* ProjectPages.erase(name)
     const cancelledJobs = cancelJobs ? yield* FunctionRemoval.cancelJobs(name) : 0
     if (missing !== undefined && !hadHistory && cancelledJobs === 0) return yield* missing
 
@@ -202,7 +204,7 @@ export const make = (options: Options): Handlers<Services> => {
     "functions.sendBundle": ({ params: { digest }, payload }) =>
       Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
     "functions.erase": ({ params }) =>
-      Effect.tap(RolloutRoutes.erase(params), ({ name, version }) => ProjectHistory.erase(name, version)),
+      Effect.tap(RolloutRoutes.erase(params), ({ name, version }) => ProjectPages.erase(name, version)),
     "functions.rollback": Effect.fnUntraced(function*({ grant, params: { name }, payload, starter: local }) {
       const starter = local && placer.spread(local, { goesLive: true })
       const check = (target: Manifest.Manifest) =>

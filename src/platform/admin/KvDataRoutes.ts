@@ -19,7 +19,7 @@ import * as Grant from "../functions/protocol/Grant.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
 import { Kv } from "../kv/Kv.ts"
-import * as Paths from "../kv/Paths.ts"
+import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
 import * as KvSizes from "./KvSizes.ts"
 
 const maxImportBytes = 4 * 1024 * 1024
@@ -83,7 +83,7 @@ const findUsers = Effect.gen(function*() {
 export const namespaces = Effect.fnUntraced(function*({ grant }: RouteRequest<"kvData.namespaces">) {
   const stored = new Map((yield* Effect.mapError((yield* Kv).namespaces, toError)).map((_) => [_.namespace, _]))
   const users = yield* findUsers
-  const limits = yield* Effect.mapError(KvSizes.limits(yield* Kv), toError)
+  const limits = yield* Effect.mapError(NamespaceLimits.list(yield* Kv), toError)
   const names = [...new Set([...stored.keys(), ...users.keys(), ...limits.keys()])].sort()
   return {
     namespaces: names.filter((name) => Grant.covers(grant, "namespaces", name)).map((name) => ({
@@ -97,13 +97,10 @@ export const namespaces = Effect.fnUntraced(function*({ grant }: RouteRequest<"k
 })
 
 export const setLimit = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"kvData.setLimit">) {
-  const target = { namespace: Paths.limits, key: yield* namespaceOf(query) }
+  const namespace = yield* namespaceOf(query)
   yield* FeatureCheck.ensure(FeatureLevel.v7, "a namespace limit")
-  if (payload.maxBytes === null) return yield* Effect.as(run({ _tag: "Delete", ...target }), payload)
-
-  const metadata = String(payload.maxBytes)
-  const result = yield* (yield* Kv).run({ _tag: "Put", ...target, value: new Uint8Array(), metadata })
-  return result._tag === "Failure" ? yield* toError(result) : payload
+  yield* Effect.mapError(NamespaceLimits.set(yield* Kv, namespace, payload.maxBytes ?? undefined), toError)
+  return payload
 })
 
 export const removeNamespace = ({ query }: RouteRequest<"kvData.removeNamespace">) =>
@@ -120,7 +117,7 @@ export const removePage = Effect.fnUntraced(function*(namespace: string, after: 
   const { keys, next = null } = yield* list({ namespace, prefix: "", after, limit: KvLink.maxPageSize })
   if (after === undefined) yield* Effect.annotateLogs(Effect.logInfo("deleting a key-value namespace"), { namespace })
   yield* Effect.forEach(keys, ({ key }) => run({ _tag: "Delete", namespace, key }), { concurrency, discard: true })
-  if (next === null) yield* run({ _tag: "Delete", namespace: Paths.limits, key: namespace })
+  if (next === null) yield* Effect.mapError(NamespaceLimits.set(yield* Kv, namespace, undefined), toError)
   return { deleted: keys.length, next }
 })
 

@@ -3,12 +3,16 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as AdminError from "../api/AdminError.ts"
+import * as ProgressStream from "../api/ProgressStream.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Kv } from "../kv/Kv.ts"
-import * as ProjectHistory from "../projects/ProjectHistory.ts"
+import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
+import { Placer } from "../placement/Placer.ts"
+import * as Shutdown from "../placement/Shutdown.ts"
+import * as ProjectPages from "../projects/ProjectPages.ts"
 import type * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as Projects from "../projects/Projects.ts"
 import * as ProjectSwitch from "../projects/ProjectSwitch.ts"
@@ -21,9 +25,16 @@ const removeNamespace = Effect.fnUntraced(function*(namespace: string) {
   while (next !== null) next = (yield* KvDataRoutes.removePage(namespace, next)).next
 })
 
+/** An empty namespace may still have a limit. */
+const listNamespaces = Kv.use((kv) => Effect.all([kv.namespaces, NamespaceLimits.list(kv)])).pipe(
+  Effect.map(([stored, limits]) => [...new Set([...stored.map(({ namespace }) => namespace), ...limits.keys()])]),
+  Effect.mapError(({ message }) => AdminError.unavailable(message))
+)
+
 const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRecord, cancelsJobs: boolean) {
   const { owner } = found
-  const functions: ReadonlyArray<string> = (yield* Projects.membersOf(owner)).map(({ name }) => name)
+  const members = yield* Projects.membersOf(owner)
+  const functions: ReadonlyArray<string> = members.map(({ name }) => name)
   const identity = { project: owner.name, ...owner.preview !== undefined && { preview: owner.preview } }
   const nothing: ProjectSchemas.Removed = {
     ...identity,
@@ -46,6 +57,16 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   const deployed = new Set<string>((yield* Projects.liveVersions).map(({ name }) => name))
   const isOwn = (name: string): boolean =>
     ProjectNames.isSame(ProjectNames.previewOf(name), owner) && !deployed.has(name)
+  if (owner.preview !== undefined) {
+    // An instance may write while it stops, which would bring deleted data back.
+    yield* ProgressStream.step("waiting for the instances to stop")
+    if (!(yield* Shutdown.wait(yield* Placer, members, isOwn))) {
+      return yield* AdminError.unavailable(
+        "the preview's instances are still stopping, so its data was kept; try again"
+      )
+    }
+  }
+
   const queues = (yield* (yield* JobStore).counts("cluster")).map(({ queue }) => queue)
     .filter((queue) => isOwn(queue) || (cancelsJobs && functions.includes(queue)))
   const cancelledJobs = (yield* Effect.forEach(queues, FunctionRemoval.cancelJobs)).reduce(
@@ -56,9 +77,9 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
 
   const stored = owner.preview === undefined
     ? []
-    : yield* Effect.mapError((yield* Kv).namespaces, ({ message }) => AdminError.unavailable(message))
+    : yield* listNamespaces
   const namespaces: Array<string> = []
-  for (const { namespace } of stored.filter((each) => isOwn(each.namespace))) {
+  for (const namespace of stored.filter(isOwn)) {
     yield* removeNamespace(namespace).pipe(
       Effect.map(() => namespaces.push(namespace)),
       Effect.catchIf(
@@ -71,8 +92,8 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   const volumes = (yield* VolumePeers.all).map(([name]) => name).filter(isOwn)
   for (const name of volumes) yield* VolumeRoutes.remove({ params: { name } })
 
-  const emptied = yield* Projects.replace(record, { ...record, revisions: [] })
-  yield* ProjectHistory.sweep(emptied)
+  const emptied = yield* Projects.replace(record, { ...record, revisions: [], head: [] })
+  yield* ProjectPages.sweep(emptied)
   yield* Projects.replace(emptied, Projects.removed(owner))
   yield* Effect.annotateLogs(Effect.logInfo("a project or a preview was removed"), identity)
   return { ...nothing, removed: true, namespaces, volumes, cancelledJobs, warnings }

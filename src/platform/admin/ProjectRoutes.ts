@@ -19,21 +19,39 @@ import * as ProjectRemoval from "./ProjectRemoval.ts"
 
 type Options = Pick<FunctionRoutes.Options, "deployer" | "nodeVersion">
 
+const maxCommitLength = 80
+
 const authorize = Effect.fnUntraced(function*(
   { grant, params: { name } }: Pick<RouteRequest<"projects.plan">, "grant" | "params">,
-  { lifetimeMs, preview }: Pick<ProjectSchemas.Deploy, "lifetimeMs" | "preview">
+  { kvBytes, lifetimeMs, preview }: Pick<ProjectSchemas.Deploy, "kvBytes" | "lifetimeMs" | "preview">
 ) {
   if (!ProjectNames.pattern.test(name)) {
     return yield* AdminError.badRequest(`a project's name must be ${ProjectNames.rule}`)
   }
-  if (lifetimeMs !== undefined && preview === undefined) {
-    return yield* AdminError.badRequest("only a preview can have a lifetime")
+  if ((kvBytes ?? lifetimeMs) !== undefined && preview === undefined) {
+    return yield* AdminError.badRequest("only a preview can have a lifetime or a size limit")
   }
 
   const owner: ProjectNames.Owner = { name, ...preview !== undefined && { preview } }
   yield* Permissions.requireProject(grant, owner)
   return owner
 })
+
+const toRevision = ({ at, cause, commit, number, state }: ProjectRecord.Step): ProjectSchemas.Revision => ({
+  number,
+  state,
+  at: iso(at),
+  ...commit !== undefined && { commit },
+  ...cause === "manual" && { isManual: true }
+})
+
+const listRevisions = (record: ProjectRecord.ProjectRecord): Pick<ProjectSchemas.Listed, "revisions" | "undone"> => {
+  const lineage = ProjectRecord.lineage(record)
+  return {
+    revisions: lineage.concat(ProjectRecord.unfinished(record) ?? []).map(toRevision),
+    undone: ProjectRecord.origins(record).filter((step) => !lineage.includes(step)).map(toRevision)
+  }
+}
 
 export const list = Effect.fnUntraced(function*({ grant }: RouteRequest<"projects.list">) {
   yield* (yield* Catalog).refresh
@@ -49,14 +67,14 @@ export const list = Effect.fnUntraced(function*({ grant }: RouteRequest<"project
     .map(([, record]): ProjectSchemas.Listed => ({
       ...Projects.summarize(record),
       functions: byKey.get(ProjectNames.keyOf(record.owner))?.map(({ name }) => name) ?? [],
-      revisions: record.revisions.map(({ at, number, state }) => ({ number, state, at: iso(at) }))
+      ...listRevisions(record)
     }))
 })
 
-export const plan = (request: RouteRequest<"projects.plan">, { deployer }: Options) =>
-  Effect.flatMap(
-    authorize(request, request.payload),
-    (owner) => ProjectDeploy.plan(owner, { ...request.payload, grant: request.grant, deployer })
+export const plan = (request: RouteRequest<"projects.plan">, { deployer, nodeVersion }: Options) =>
+  authorize(request, request.payload).pipe(
+    Effect.flatMap((owner) => ProjectDeploy.plan(owner, { ...request.payload, grant: request.grant, deployer })),
+    Effect.map((outcome) => ({ ...outcome, ...nodeVersion !== undefined && { nodeVersion } }))
   )
 
 export const sendBundle = Effect.fnUntraced(
@@ -68,15 +86,17 @@ export const sendBundle = Effect.fnUntraced(
 
 export const deploy = (request: RouteRequest<"projects.deploy">, { deployer, nodeVersion }: Options) =>
   authorize(request, request.payload).pipe(
-    Effect.flatMap((owner) =>
-      ProjectDeploy.deploy(owner, { ...request.payload, grant: request.grant, deployer }, request.starter)
-    ),
+    Effect.flatMap((owner) => {
+      const { grant, payload, query, starter } = request
+      const commit = query.get("commit")?.replace(/\p{Cc}/gu, " ").slice(0, maxCommitLength).toWellFormed()
+      return ProjectDeploy.deploy(owner, { ...payload, grant, deployer, commit }, starter)
+    }),
     Effect.catchTag("NotStarted", (error) => FunctionRoutes.rejectFailedStart(error, Manifest.live, nodeVersion))
   )
 
 export const rollback = (request: RouteRequest<"projects.rollback">) =>
   authorize(request, {}).pipe(
-    Effect.flatMap((owner) => ProjectRollback.rollback(owner, { ...request, revision: request.payload.revision })),
+    Effect.flatMap((owner) => ProjectRollback.rollback(owner, { ...request, ...request.payload })),
     Effect.catchTag("NotStarted", (error) => FunctionRoutes.rejectFailedStart(error, Manifest.live))
   )
 

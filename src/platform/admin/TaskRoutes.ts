@@ -4,7 +4,6 @@
  * the request. */
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
-import * as Schedule from "effect/Schedule"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Member from "../../library/swim/Member.ts"
@@ -20,12 +19,10 @@ import * as KvDeploy from "../deploy/KvDeploy.ts"
 import { execute } from "../deploy/TaskDeploy.ts"
 import * as Maintenance from "../placement/Maintenance.ts"
 import type { Placer } from "../placement/Placer.ts"
+import * as Shutdown from "../placement/Shutdown.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 
 type Service = Placer["Service"]
-
-/** Covers the default time for connections to close and for processes to exit. */
-const stopMarginMs = 45_000
 
 /** Lists the copies of a function's background processes, if any of its versions has them. */
 export const list = Effect.fnUntraced(function*({ peers, tasks }: Service, { name, versions }: FunctionRecord) {
@@ -107,25 +104,14 @@ const write = Effect.fnUntraced(function*({ runner }: Service, { params, payload
 })
 
 const toggle = Effect.fnUntraced(function*(placer: Service, given: string, message: string | null) {
-  const { limits, name, options } = yield* findLive(given, "stopping a function", FeatureLevel.v3)
+  const live = yield* findLive(given, "stopping a function", FeatureLevel.v3)
+  const { name } = live
   yield* StoppedFunctions.set(name, message)
   const silent = yield* (yield* Catalog).follow(name)
   if (silent.length > 0) return yield* unavailable(`${silent.join(", ")} did not confirm the change to ${name}`)
   if (message === null) return { name, stopped: false }
-  const isRunning = Effect.gen(function*() {
-    const copies = [placer.tasks.status(name), ...(yield* placer.peers.others(name)).map(({ status }) => status)]
-    return copies.some((status) => (status?.copies.length ?? 0) > 0) ||
-      (yield* placer.survey).some(({ pools, stopping = [] }) =>
-        stopping.includes(name) || pools.some((pool) => pool.name === name)
-      )
-  })
-  yield* Effect.repeat(isRunning, { while: (running) => running, schedule: Schedule.spaced("200 millis") }).pipe(
-    Effect.timeoutOrElse({
-      duration: limits.timeoutMs + (options?.graceMs ?? 0) + (options?.connections?.drainMs ?? 0) + stopMarginMs,
-      orElse: () => Effect.fail(unavailable(`${name} takes no new calls, but has not finished its work yet`))
-    })
-  )
-  return { name, stopped: true }
+  if (yield* Shutdown.wait(placer, [live], (each) => each === name)) return { name, stopped: true }
+  return yield* unavailable(`${name} takes no new calls, but has not finished its work yet`)
 })
 
 export const make = (placer: Service): Handlers<Catalog | ClusterManager> => ({

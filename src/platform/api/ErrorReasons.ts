@@ -8,6 +8,12 @@ export const reasons = {
   "bad-key": [400, ["admin"], false, "The value is not a valid cluster key."],
   "bad-request": [400, ["admin"], false, "The request is invalid, and the message identifies the field."],
   busy: [409, ["cluster"], true, "Another handover is in progress."],
+  "data-left-behind": [
+    409,
+    ["admin"],
+    false,
+    "A renamed function would start empty. See `shoal deploy --start-empty`."
+  ],
   "deploy-in-progress": [
     409,
     ["admin"],
@@ -56,6 +62,7 @@ export const reasons = {
   "engine-conflict": [409, ["admin"], false, "The key-value store's engine cannot be changed as requested."],
   "rollout-running": [409, ["catalog"], false, "The function already has a rollout in progress."],
   "secret-in-use": [409, ["admin"], false, "A live, aliased or canary version uses the secret."],
+  "revision-incomplete": [409, ["admin"], false, "Part of the revision is gone. See `shoal rollback --except`."],
   "start-failed": [422, ["executor"], false, "The version failed its startup check, so nothing was changed."],
   "token-exists": [409, ["admin"], false, "An active access token already has this name."],
   "too-large": [413, ["admin"], false, "The payload, tags or volume exceed the size limit."],

@@ -1,6 +1,7 @@
 /** The formats that the admin API uses for projects. */
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
+import { pluralize } from "../../os/Phrase.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { ProjectName } from "../functions/options/Options.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
@@ -11,7 +12,7 @@ export const maxLifetimeMs = 365 * 86_400_000
 /** One function of a project. `bundle` is the SHA-256 of its code, which is uploaded separately. */
 export const Declared = Schema.Struct({
   ...Struct.pick(Manifest.Manifest.fields, ["name", "bundle", "size"]),
-  ...Struct.pick(Schemas.Deploy.fields, ["env", "limits", "options", "domains"])
+  ...Struct.pick(Schemas.Deploy.fields, ["env", "limits", "options", "domains", "skipSnapshot"])
 })
 export type Declared = typeof Declared.Type
 
@@ -26,7 +27,11 @@ export const Deploy = Schema.Struct({
   /** Whether to remove the project's other functions. A preview always does. */
   prune: Schema.optionalKey(Schema.Boolean),
   /** Whether to replace functions that belong to another project. */
-  takeOver: Schema.optionalKey(Schema.Boolean)
+  takeOver: Schema.optionalKey(Schema.Boolean),
+  /** Whether a domain may pass to a new function and leave data behind. Default: only in a preview. */
+  startEmpty: Schema.optionalKey(Schema.Boolean),
+  /** The bytes that a preview's own namespaces may hold together. Default: no limit. */
+  kvBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0)))
 })
 export type Deploy = typeof Deploy.Type
 
@@ -42,6 +47,24 @@ export const Change = Schema.Struct({
 })
 export type Change = typeof Change.Type
 
+/** Data that stays stored, but that the project no longer uses. */
+export const LeftData = Schema.Struct({
+  /** The function that used it. */
+  function: Schema.String,
+  kind: Schema.Literals(["namespace", "volume", "jobs"]),
+  name: Schema.String,
+  /** The number of keys or pending jobs, if their store responded. */
+  count: Schema.optionalKey(Schema.Int)
+})
+export type LeftData = typeof LeftData.Type
+
+export const describeData = ({ count, kind, name }: LeftData): string => {
+  if (kind === "volume") return `the volume of ${name}`
+  const noun = kind === "jobs" ? "pending job" : "key"
+  const amount = count === undefined ? `any ${noun}s` : pluralize(count, noun)
+  return kind === "jobs" ? `${amount} of ${name}` : `${amount} in the namespace ${name}`
+}
+
 /** A plan, or what a request has done. */
 export const Outcome = Schema.Struct({
   project: Schema.String,
@@ -49,12 +72,24 @@ export const Outcome = Schema.Struct({
   /** The latest complete deploy. Previews have no revisions. */
   revision: Schema.optionalKey(Schema.Int),
   expiresAt: Schema.optionalKey(Schema.String),
+  /** The Git commit of the revision that a rollback returns to. */
+  commit: Schema.optionalKey(Schema.String),
+  /** The revision that undoes a rollback. */
+  formerRevision: Schema.optionalKey(Schema.Int),
+  nodeVersion: Schema.optionalKey(Schema.String),
   functions: Schema.Array(Change),
+  leftBehind: Schema.optionalKey(Schema.Array(LeftData)),
   warnings: Schema.Array(Schema.String)
 })
 export type Outcome = typeof Outcome.Type
 
-export const Rollback = Schema.Struct({ revision: Schema.optionalKey(Schema.Int) })
+export const Rollback = Schema.Struct({
+  revision: Schema.optionalKey(Schema.Int),
+  /** The functions and domains to leave as they are. */
+  except: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(ProjectNames.maxFunctions))),
+  dryRun: Schema.optionalKey(Schema.Boolean)
+})
+export type Rollback = typeof Rollback.Type
 
 export const Remove = Schema.Struct({
   preview: Schema.optionalKey(ProjectName),
@@ -74,6 +109,17 @@ export const Removed = Schema.Struct({
 })
 export type Removed = typeof Removed.Type
 
+export const Revision = Schema.Struct({
+  number: Schema.Int,
+  at: Schema.String,
+  state: Schema.String,
+  /** The Git commit's hash and subject. */
+  commit: Schema.optionalKey(Schema.String),
+  /** Whether the revision holds changes to single functions. */
+  isManual: Schema.optionalKey(Schema.Boolean)
+})
+export type Revision = typeof Revision.Type
+
 export const Listed = Schema.Struct({
   project: Schema.String,
   preview: Schema.optionalKey(Schema.String),
@@ -81,6 +127,8 @@ export const Listed = Schema.Struct({
   expiresAt: Schema.optionalKey(Schema.String),
   functions: Schema.Array(Schema.String),
   /** Oldest first. A state other than `complete` means that the change is running, or was interrupted. */
-  revisions: Schema.Array(Schema.Struct({ number: Schema.Int, at: Schema.String, state: Schema.String }))
+  revisions: Schema.Array(Revision),
+  /** The revisions that were rolled back, and that can be restored. */
+  undone: Schema.optionalKey(Schema.Array(Revision))
 })
 export type Listed = typeof Listed.Type

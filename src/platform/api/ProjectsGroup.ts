@@ -8,6 +8,8 @@ import * as ProjectSchemas from "./ProjectSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 
 const access = ["deploy", "projectInPath"] as const
+/** Labels the revision. Unlike a field of the body, a parameter does not make an older node reject the request. */
+const commit = Schema.optionalKey(Schema.String)
 const change = {
   params: name,
   payload: ProjectSchemas.Deploy,
@@ -27,10 +29,10 @@ export class ProjectsGroup extends HttpApiGroup.make("projects").add(
     success: Schemas.Received,
     error
   }).annotateMerge(summary("Upload the code of a new or changed function, optionally with gzip", { access })),
-  HttpApiEndpoint.post("deploy", "/system/projects/:name/deploy", change)
+  HttpApiEndpoint.post("deploy", "/system/projects/:name/deploy", { ...change, query: { commit } })
     .annotateMerge(summary("Start every changed function, and then make them live", { access, idempotent: true })),
   HttpApiEndpoint.post("rollback", "/system/projects/:name/rollback", { ...change, payload: ProjectSchemas.Rollback })
-    .annotateMerge(summary("Return a project to an earlier revision", { access, optionalBody: true })),
+    .annotateMerge(summary("Return a project to another revision", { access, optionalBody: true })),
   HttpApiEndpoint.delete("remove", "/system/projects/:name", {
     params: name,
     payload: ProjectSchemas.Remove,

@@ -14,6 +14,7 @@ import * as Kv from "./Kv.ts"
 import * as Log from "./Log.ts"
 import * as Nodes from "./Nodes.ts"
 import * as Polling from "./Polling.ts"
+import * as Projects from "./Projects.ts"
 import { changed, type Cluster, onChanged, state } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
@@ -150,7 +151,7 @@ const view = (): ReadonlyArray<Child> => {
       "main",
       { key: "main", class: trouble === undefined ? undefined : "stale" },
       Checkup.view(),
-      h("div", { key: "lists" }, Functions.view(cluster), Jobs.view(), Kv.view()),
+      h("div", { key: "lists" }, Functions.view(cluster), Projects.view(), Jobs.view(), Kv.view()),
       Nodes.view(cluster)
     ),
     Toasts.view(),

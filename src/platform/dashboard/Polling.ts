@@ -4,6 +4,7 @@ import * as Client from "./Client.ts"
 import * as Details from "./Details.ts"
 import * as JobPolling from "./JobPolling.ts"
 import * as KvPolling from "./KvPolling.ts"
+import * as Projects from "./Projects.ts"
 import { changed, type Cluster, state } from "./State.ts"
 
 const interval = 2000
@@ -79,6 +80,7 @@ export const refresh = async (): Promise<void> => {
     failures = 0
     void JobPolling.refresh()
     void KvPolling.refresh()
+    void Projects.refresh()
     void Checkup.refresh(cluster)
     await describe()
   } catch (error) {

@@ -20,9 +20,7 @@ export const withHistory = Effect.fnUntraced(
   function*(grant: Grant.Grant | undefined, record: ProjectRecord.ProjectRecord) {
     if (grant?.project === undefined) return grant
     const catalog = yield* Catalog
-    const versions = (yield* ProjectHistory.read(record, record.revisions)).flatMap(({ before }) =>
-      typeof before === "string" ? [] : [before]
-    )
+    const versions = yield* ProjectHistory.versions(record)
     return ProjectGrant.add(
       grant,
       yield* Effect.filter(versions, ({ name }) => Effect.map(catalog.describe(name), Option.isNone))

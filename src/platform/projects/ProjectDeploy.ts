@@ -9,8 +9,10 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
-import * as ProjectDrift from "./ProjectDrift.ts"
+import * as Description from "./Description.ts"
+import * as PreviewLimit from "./PreviewLimit.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
+import * as ProjectPages from "./ProjectPages.ts"
 import * as ProjectPlan from "./ProjectPlan.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
@@ -22,11 +24,9 @@ type Record = ProjectRecord.ProjectRecord
 const renewInterval = "2 minutes"
 
 export const plan = Effect.fnUntraced(function*(owner: ProjectNames.Owner, request: ProjectPlan.Request) {
-  yield* Projects.ensureSupported
-  yield* (yield* Catalog).refresh
-  const record = yield* Projects.read(owner)
-  const { changes, warnings } = yield* ProjectPlan.make(record, request)
-  return { ...Projects.summarize(record), functions: changes, warnings } satisfies ProjectSchemas.Outcome
+  const record = yield* Projects.peek(owner)
+  const { changes, leftBehind, warnings } = yield* ProjectPlan.make(record, request)
+  return { ...Projects.summarize(record), functions: changes, leftBehind, warnings } satisfies ProjectSchemas.Outcome
 })
 
 const stage = Effect.fnUntraced(
@@ -49,15 +49,29 @@ const stage = Effect.fnUntraced(
 )
 
 /** A preview is recorded before it owns anything, so that it expires even if its deploy fails. */
-const begin = (
-  { isRemoved: _, lifetime, ...record }: Record,
-  { lifetimeMs }: ProjectPlan.Request,
-  now: number
-): Record => {
-  if (record.owner.preview === undefined) return ProjectRecord.beginDeploy(record, now)
+const renewPreview = ({ lifetime, ...record }: Record, { lifetimeMs }: ProjectPlan.Request, now: number): Record => {
   const ms = lifetimeMs === undefined ? lifetime?.ms ?? null : lifetimeMs
   return ms === null ? record : { ...record, lifetime: { ms, endsAt: now + ms } }
 }
+
+/** The step opens first, so that a rollback after an interruption does not undo the deploy before this one. */
+const open = Effect.fnUntraced(function*(found: Record, request: ProjectPlan.Request, plan: ProjectPlan.Plan) {
+  const { isRemoved: _, ...record } = found
+  const at = yield* Clock.currentTimeMillis
+  if (record.owner.preview !== undefined) {
+    const renewed = yield* Projects.replace(found, renewPreview(record, request, at))
+    return yield* Projects.replace(
+      renewed,
+      yield* PreviewLimit.apply(renewed, Description.versionsIn(plan.head), request.kvBytes)
+    )
+  }
+
+  // If the single deploys since the last revision are all that this commit changes, they are its revision.
+  const opening: ProjectRecord.Opening = { at, cause: "deploy", ...request.commit && { commit: request.commit } }
+  const current = yield* ProjectHistory.catchUp(record, plan.log.length === 0 ? opening : { at, cause: "manual" })
+  const isSame = plan.updates.length + plan.removals.length === 0 && ProjectRecord.unfinished(current) === undefined
+  return yield* Projects.replace(found, isSame ? current : ProjectRecord.begin(current, opening))
+})
 
 export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
   owner: ProjectNames.Owner,
@@ -66,14 +80,9 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
 ) {
   const catalog = yield* Catalog
   const found = yield* Projects.lock(owner)
-  const { changes, removals, undo, updates, warnings } = yield* ProjectPlan.make(found, request)
-  const isSame = updates.length + removals.length === 0
-  if (isSame && owner.preview === undefined && ProjectRecord.unfinished(found) === undefined) {
-    return { ...Projects.summarize(found), functions: changes, warnings }
-  }
-
-  // The revision opens first, so that a rollback after an interruption does not undo the deploy before this one.
-  const opened = yield* Projects.replace(found, begin(found, request, yield* Clock.currentTimeMillis))
+  const planned = yield* ProjectPlan.make(found, request)
+  const { changes, head, leftBehind, log, removals, updates, warnings } = planned
+  const opened = yield* open(found, request, planned)
   // Publishing reports any code that is lost.
   const renew = Effect.forEach(updates, ({ manifest }) => Effect.ignore(catalog.bundlePath(manifest.bundle)))
   yield* Background.fork("project code renewal", Effect.forever(Effect.delay(renew, renewInterval)))
@@ -90,18 +99,24 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
     })
   )
 
-  const logged = yield* ProjectHistory.append(opened, undo)
+  const logged = yield* Projects.replace(opened, yield* ProjectHistory.append(opened, log))
   const notes = [...warnings, ...yield* ProjectSwitch.publish(moves)]
   // No gateway may still run a version that calls a function which is about to go.
   notes.push(...yield* ProjectSwitch.confirm(moves.map(({ manifest }) => manifest.name)))
   yield* ProjectSwitch.remove(owner, removals)
   notes.push(...yield* ProjectSwitch.confirm(removals), ...yield* FunctionRemoval.warnOfJobs(removals))
 
-  const done = yield* Projects.replace(logged, ProjectRecord.endDeploy(logged, yield* ProjectDrift.lastMoveAt(owner)))
-  yield* ProjectHistory.sweep(done)
+  const deployed = Description.withVersions(head, moves.map(({ manifest }) => manifest))
+  const done = yield* Projects.replace(logged, yield* ProjectHistory.finish(logged, deployed))
+  yield* ProjectPages.sweep(done)
   yield* Effect.annotateLogs(Effect.logInfo("a project was deployed"), {
     project: ProjectNames.keyOf(owner),
-    changes: undo.length
+    changes: log.length
   })
-  return { ...Projects.summarize(done), functions: changes, warnings: notes } satisfies ProjectSchemas.Outcome
+  return {
+    ...Projects.summarize(done),
+    functions: changes,
+    leftBehind,
+    warnings: notes
+  } satisfies ProjectSchemas.Outcome
 }, Effect.scoped)

@@ -11,19 +11,20 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Changes from "../catalog/Changes.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
-import * as Domains from "../domains/Domains.ts"
 import type * as Manifest from "../functions/Manifest.ts"
-import * as Options from "../functions/options/Options.ts"
 import type * as Grant from "../functions/protocol/Grant.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
-import * as Maintenance from "../placement/Maintenance.ts"
+import * as Description from "./Description.ts"
 import * as ProjectAccess from "./ProjectAccess.ts"
+import * as ProjectData from "./ProjectData.ts"
+import * as ProjectHistory from "./ProjectHistory.ts"
 import type * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
 
 export interface Request extends ProjectSchemas.Deploy {
   readonly grant: Grant.Grant | undefined
   readonly deployer: DeploySteps.DeploySteps
+  readonly commit?: string | undefined
 }
 
 /** A function to deploy. */
@@ -36,7 +37,10 @@ export interface Plan {
   readonly changes: ReadonlyArray<ProjectSchemas.Change>
   readonly updates: ReadonlyArray<Update>
   readonly removals: ReadonlyArray<string>
-  readonly undo: ReadonlyArray<ProjectRecord.Undo>
+  readonly log: ReadonlyArray<ProjectRecord.Undo>
+  /** The project after the deploy, without the domains that were added by hand. */
+  readonly head: Description.Description
+  readonly leftBehind: ReadonlyArray<ProjectSchemas.LeftData>
   readonly warnings: ReadonlyArray<string>
 }
 
@@ -68,35 +72,6 @@ const checkName = Effect.fnUntraced(function*(owner: ProjectNames.Owner, name: s
   return yield* AdminError.of("function-taken", `${name} ${whose}: rename yours, or deploy with --take-over`)
 })
 
-/** Names the parts in which two versions differ, without their values. */
-const compare = (before: Manifest.Manifest, after: Manifest.Manifest): ReadonlyArray<string> => {
-  const partsOf = ({ bundle, env, limits, options }: Manifest.Manifest): ReadonlyMap<string, string> =>
-    new Map(
-      Object.entries({ code: bundle, env, limits, ...options }).map((
-        [key, value]
-      ) => [key, JSON.stringify(Options.canonical(value))])
-    )
-  const old = partsOf(before)
-  const next = partsOf(after)
-  return [...new Set([...old.keys(), ...next.keys()])].filter((key) => old.get(key) !== next.get(key))
-}
-
-/** Describes the step from one live version to another. */
-export const toChange = (
-  name: string,
-  { after, before }: Readonly<Record<"after" | "before", Manifest.Manifest | undefined>>,
-  others: ReadonlyArray<string> = []
-): ProjectSchemas.Change => {
-  const versions = { version: after?.version ?? null, former: before?.version ?? null }
-  if (after === undefined) return { name, status: "removed", ...versions }
-  if (before === undefined) return { name, status: "new", ...versions }
-
-  const differences = [...before.version === after.version ? [] : compare(before, after), ...others]
-  return differences.length === 0
-    ? { name, status: "unchanged", ...versions }
-    : { name, status: "changed", ...versions, differences }
-}
-
 /** Says which function an error is about. */
 export const blame = (name: string) => (failure: AdminError.Failure): AdminError.AdminError => {
   const { component, detail, more, reason, retryable, status } = AdminError.from(failure)
@@ -110,69 +85,79 @@ export const blame = (name: string) => (failure: AdminError.Failure): AdminError
   })
 }
 
-const toUndo = Effect.fnUntraced(function*(name: Manifest.FunctionName, domains: ProjectRecord.Undo["domains"]) {
-  const stopped = Option.getOrUndefined(yield* (yield* Catalog).value(Maintenance.kind, name))?.message ?? null
-  const before = (yield* Projects.findLive(name)) ?? "absent"
-  const undo: ProjectRecord.Undo = { name, before, domains, ...stopped !== null && { stopped } }
-  return undo
+/** Validates one function, and compares it with its live version. */
+const planOne = Effect.fnUntraced(function*(
+  { bundle, size, ...settings }: ProjectSchemas.Declared & DeploySteps.Settings,
+  deployer: DeploySteps.DeploySteps,
+  live: Description.Description
+) {
+  const { domains = [], name } = settings
+  const catalog = yield* Catalog
+  const validated = yield* deployer.validate(settings)
+  const manifest = yield* catalog.identify(validated.deployment, { bundle, size })
+
+  const others = [
+    ...domains.some((domain) => live.domains.get(domain) !== name) ? ["domains"] : [],
+    ...Option.toArray(yield* catalog.describe(name)).flatMap((found) => Changes.findRival(found) ?? [])
+  ]
+  const change = Description.toChange(name, { before: live.functions.get(name)?.manifest, after: manifest }, others)
+  return { manifest, validated, change: { ...change, ...domains.length > 0 && { domains } } }
 })
+
+const about = (names: ReadonlyArray<string>, text: string): ReadonlyArray<string> =>
+  names.length === 0 ? [] : [`${text}: ${abridge(names, 10)}`]
 
 export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, request: Request) {
   const { owner } = record
-  const catalog = yield* Catalog
   const functions = yield* Effect.forEach(
     request.functions,
     (each) => Effect.map(DomainDeploy.parseAll(each.domains ?? []), (domains) => ({ ...each, domains }))
   )
-  const names = functions.map(({ name }) => name)
+  const names: ReadonlyArray<string> = functions.map(({ name }) => name)
   const duplicate = findDuplicate(names) ?? findDuplicate(functions.flatMap(({ domains }) => domains))
   if (duplicate !== undefined) {
     return yield* AdminError.badRequest(`two functions claim ${duplicate}: give it to only one`)
   }
 
   const grant = yield* ProjectAccess.claim(request.grant, record, functions)
-  const gone = (yield* Projects.membersOf(owner)).filter(({ name }) => !names.includes(name))
-  const removals = request.prune === true || owner.preview !== undefined ? gone.map(({ name }) => name) : []
+  for (const name of names) yield* checkName(owner, name, request.takeOver === true)
+  const before = yield* Projects.observe(owner, names)
+  const gone = [...before.functions].filter(([name]) => !names.includes(name))
+  const prunes = request.prune === true || owner.preview !== undefined
+  const removals = prunes ? gone.map(([name]) => name) : []
+  const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
+  if (!(request.startEmpty ?? owner.preview !== undefined)) yield* ProjectData.checkRenames(before, functions)
+
   const donors = [...names, ...removals]
-  const owners = new Map((yield* Domains.list).map((each) => [each.domain, each.function]))
-  const withOwner = (domain: string) => ({ domain, owner: owners.get(domain) ?? null })
+  const planned = yield* Effect.forEach(
+    functions,
+    (each) => Effect.mapError(planOne({ ...each, grant, owner, donors }, request.deployer, before), blame(each.name))
+  )
+  const updates = planned.filter(({ change }) => change.status !== "unchanged")
+  const after = Description.make(
+    [
+      ...Description.withVersions(before, updates.map(({ manifest }) => manifest)).functions,
+      ...removals.map((name) => [name, undefined] as const)
+    ],
+    [...before.domains, ...declared]
+  )
+  const recorded = yield* ProjectHistory.head(record)
+  const head = Description.filterDomains(after, (domain) => declared.has(domain) || recorded.domains.has(domain))
 
-  const changes: Array<ProjectSchemas.Change> = []
-  const updates: Array<Update> = []
-  const undo: Array<ProjectRecord.Undo> = []
-  const adopted: Array<string> = []
-  for (const { bundle, size, ...settings } of functions) {
-    const { domains, name } = settings
-    yield* checkName(owner, name, request.takeOver === true)
-    const validated = yield* Effect.mapError(
-      request.deployer.validate({ ...settings, grant, owner, donors }),
-      blame(name)
+  const changes: ReadonlyArray<ProjectSchemas.Change> = [
+    ...planned.map(({ change }) => change),
+    ...gone.map(([name, { version }]) =>
+      ({ name, status: prunes ? "removed" : "gone", version: prunes ? null : version, former: version }) as const
     )
-    const manifest = yield* Effect.mapError(catalog.identify(validated.deployment, { bundle, size }), blame(name))
-
-    const before = yield* Projects.findLive(name)
-    const added = domains.filter((domain) => owners.get(domain) !== name)
-    const rivals = Option.toArray(yield* catalog.describe(name)).flatMap((found) => Changes.findRival(found) ?? [])
-    const change = toChange(name, { before, after: manifest }, [...added.length > 0 ? ["domains"] : [], ...rivals])
-    changes.push({ ...change, ...domains.length > 0 && { domains } })
-    if (change.status === "unchanged") continue
-
-    if (change.differences?.includes("project") === true) adopted.push(name)
-    updates.push({ manifest, validated })
-    if (change.version !== change.former || added.length > 0) undo.push(yield* toUndo(name, added.map(withOwner)))
-  }
-
-  for (const { name, version } of gone) {
-    const isRemoved = removals.length > 0
-    changes.push({ name, status: isRemoved ? "removed" : "gone", version: isRemoved ? null : version, former: version })
-    if (isRemoved) {
-      undo.push(yield* toUndo(name, [...owners.keys()].map(withOwner).filter((each) => each.owner === name)))
-    }
-  }
-
-  const warnings = adopted.length === 0
-    ? []
-    : [`existing functions become part of ${ProjectNames.describe(owner)}: ${abridge(adopted, 10)}`]
-  const plan: Plan = { changes, updates, removals, undo, warnings }
+  ]
+  const adopted = changes.filter(({ differences }) => differences?.includes("project") === true).map(({ name }) => name)
+  const undeclared = [...head.domains].filter(([domain, name]) => !declared.has(domain) && names.includes(name))
+  const warnings = [
+    ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),
+    ...about(undeclared.map(([domain]) => domain), "no longer declared, but served until `shoal domains remove`"),
+    ...about([...before.domains.keys()].filter((each) => !after.domains.has(each)), "no longer served after the prune")
+  ]
+  const leftBehind = yield* ProjectData.leftBehind(before, Description.versionsIn(after))
+  const plan: Plan = { changes, updates, removals, log: Description.logOf(before, after), head, leftBehind, warnings }
   return plan
 })

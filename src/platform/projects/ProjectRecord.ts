@@ -1,6 +1,7 @@
-/** Stores a project's revisions, or a preview's lifetime, as catalog values. Requires feature level 7. PURE.
+/** Stores a project's history, or a preview's lifetime, as catalog values. Requires feature level 7. PURE.
  *
- * The record does not list the functions. Each version names its owner, so that both change in one write. */
+ * The history is the description of the current revision, and a list of the steps that led to it, each with its undo
+ * log. A rollback is one more step, so it can be undone. Each version names its owner, so that both change in one write. */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -11,6 +12,8 @@ export const Undo = Schema.Struct({
   name: Manifest.FunctionName,
   /** The version that was live. The whole manifest is kept, because a removal deletes every version. */
   before: Schema.Union([Manifest.Manifest, Schema.Literals(["absent", "erased"])]),
+  /** The ID of an erased version, which may be deployed again. */
+  version: Schema.optionalKey(Schema.String),
   /** The earlier owner of each domain that the change adds, moves or removes. */
   domains: Schema.Array(Schema.Struct({ domain: Schema.String, owner: Schema.NullOr(Schema.String) })),
   /** The maintenance message, if the function was stopped. */
@@ -18,71 +21,123 @@ export const Undo = Schema.Struct({
 })
 export type Undo = typeof Undo.Type
 
-/** A part of a revision's undo log that fits in one value. It is deleted by emptying it. */
+/** A part of a log that fits in one value. It is deleted by emptying it. */
 const Page = Schema.Struct({ project: Schema.String, id: Schema.Int, entries: Schema.Array(Undo) })
 export type Page = typeof Page.Type
 
-const Revision = Schema.Struct({
+/** 0.9.0 writes none of the optional fields, and drops them from a record that it changes. */
+const Step = Schema.Struct({
+  /** The revision that the step leads to. */
   number: Schema.Int,
-  /** Once it is complete, this is no earlier than any of its switches. */
   at: Schema.Finite,
-  /** Only the latest revision can be incomplete. */
+  /** Only the latest step can be incomplete. */
   state: Schema.Literals(["deploying", "complete", "rolling-back"]),
-  pages: Schema.Array(Schema.Int)
+  pages: Schema.Array(Schema.Int),
+  /** A `manual` step holds the changes to single functions since the step before. `rollback` requires feature level 8. */
+  cause: Schema.optionalKey(Schema.Literals(["deploy", "manual", "rollback"])),
+  commit: Schema.optionalKey(Schema.String)
 })
-export type Revision = typeof Revision.Type
+export type Step = typeof Step.Type
 
 const ProjectRecord = Schema.Struct({
   owner: Owner,
   /** Oldest first. */
-  revisions: Schema.Array(Revision),
-  /** The revision that undoing all of `revisions` leads to. 0 is the time before the first deploy. */
+  revisions: Schema.Array(Step),
+  /** The pages that describe the current revision, as the log that would undo its removal. */
+  head: Schema.optionalKey(Schema.Array(Schema.Int)),
+  /** The revision that undoing every step leads to. 0 is the time before the first deploy. */
   base: Schema.Int,
   /** The highest number that a revision has had. */
   highest: Schema.Int,
   lifetime: Schema.optionalKey(Schema.Struct({ ms: Schema.Finite, endsAt: Schema.Finite })),
+  /** The limit that the latest deploy gave each of a preview's namespaces. */
+  namespaceBytes: Schema.optionalKey(Schema.Int),
   isRemoved: Schema.optionalKey(Schema.Literal(true))
 })
 export type ProjectRecord = typeof ProjectRecord.Type
 
-export const keptRevisions = 10
+const keptDeploys = 10
+const maxSteps = 50
 
 export const empty = (owner: ProjectRecord["owner"]): ProjectRecord => ({ owner, revisions: [], base: 0, highest: 0 })
 
-export const unfinished = ({ revisions }: ProjectRecord): Revision | undefined =>
+const finished = ({ revisions }: ProjectRecord): ReadonlyArray<Step> =>
+  revisions.filter(({ state }) => state === "complete")
+
+export const unfinished = ({ revisions }: ProjectRecord): Step | undefined =>
   revisions.find(({ state }) => state !== "complete")
 
-export const current = ({ base, revisions }: ProjectRecord): number =>
-  revisions.findLast(({ state }) => state === "complete")?.number ?? base
+export const current = (record: ProjectRecord): number => finished(record).at(-1)?.number ?? record.base
 
-/** Replaces the unfinished revision, if there is one, with these. */
-export const withLatest = (record: ProjectRecord, ...latest: ReadonlyArray<Revision>): ProjectRecord => ({
-  ...record,
-  revisions: [...record.revisions.filter(({ state }) => state === "complete"), ...latest]
-})
+/** Lists the revisions that a rollback can reach, in ascending order. */
+export const reachable = (record: ProjectRecord): ReadonlyArray<number> =>
+  [...new Set([record.base, ...finished(record).map(({ number }) => number)])].sort((a, b) => a - b)
 
-/** A deploy continues the log of an interrupted change, so that no rollback returns to a half-applied state. */
-export const beginDeploy = (record: ProjectRecord, at: number): ProjectRecord =>
-  withLatest(record, { number: record.highest + 1, at, state: "deploying", pages: unfinished(record)?.pages ?? [] })
+/** Lists the steps that made a new revision. */
+export const origins = (record: ProjectRecord): ReadonlyArray<Step> =>
+  finished(record).filter(({ cause }) => cause !== "rollback")
 
-/** A deploy that has changed nothing uses up no history. */
-export const endDeploy = (record: ProjectRecord, lastMoveAt: number): ProjectRecord => {
-  const latest = unfinished(record)
-  if (latest === undefined || latest.pages.length === 0) return withLatest(record)
+/** Returns the revision that a step replaced. */
+export const parentOf = ({ base, revisions }: ProjectRecord, step: Step): number =>
+  revisions[revisions.indexOf(step) - 1]?.number ?? base
 
-  const { revisions } = withLatest(record, { ...latest, at: Math.max(latest.at, lastMoveAt), state: "complete" })
-  const base = revisions.at(-keptRevisions - 1)?.number ?? record.base
-  return { ...record, revisions: revisions.slice(-keptRevisions), base, highest: latest.number }
+/** Lists the steps that a revision builds on, oldest first. It skips those that were rolled back. */
+export const lineage = (record: ProjectRecord, revision = current(record)): ReadonlyArray<Step> => {
+  const step = origins(record).find(({ number }) => number === revision)
+  if (step === undefined) return []
+  const parent = parentOf(record, step)
+  return [...parent < revision ? lineage(record, parent) : [], step]
 }
 
-/** Combines the revisions after `target` into one, so that repeating an interrupted rollback has the same target. */
-export const beginRollback = (record: ProjectRecord, target: number): ProjectRecord => {
-  const undone = record.revisions.filter(({ number }) => number > target)
+/** Lists the steps since the project was last at a revision. */
+export const stepsAfter = (record: ProjectRecord, revision: number): ReadonlyArray<Step> =>
+  record.revisions.slice(finished(record).findLastIndex(({ number }) => number === revision) + 1)
+
+/** Replaces the unfinished step, if there is one, with these. */
+export const withLatest = (record: ProjectRecord, ...latest: ReadonlyArray<Step>): ProjectRecord => ({
+  ...record,
+  revisions: [...finished(record), ...latest]
+})
+
+export type Opening = Pick<Step, "at" | "cause" | "commit"> & { readonly number?: number }
+
+/** A step continues the log of an interrupted one, so that no rollback returns to a half-applied state. */
+export const begin = (record: ProjectRecord, opening: Opening): ProjectRecord =>
+  withLatest(record, {
+    number: record.highest + 1,
+    ...opening,
+    state: opening.cause === "rollback" ? "rolling-back" : "deploying",
+    pages: unfinished(record)?.pages ?? []
+  })
+
+/** Begins a rollback in the form of 0.9.0, which combines the later steps into one and forgets it at the end. */
+export const beginTruncation = (record: ProjectRecord, target: number): ProjectRecord => {
+  const undone = stepsAfter(record, target)
   const latest = undone.at(-1)
   if (latest === undefined) return record
 
-  const combined: Revision = { ...latest, state: "rolling-back", pages: undone.flatMap(({ pages }) => pages) }
+  const pages = undone.flatMap((step) => step.pages)
+  const combined: Step = { number: latest.number, at: latest.at, state: "rolling-back", pages }
   return { ...record, revisions: [...record.revisions.slice(0, -undone.length), combined] }
+}
+
+const trim = (record: ProjectRecord): ProjectRecord => {
+  const { base, revisions } = record
+  const oldest = lineage(record).filter(({ cause }) => cause !== "manual").at(-keptDeploys)
+  const start = Math.max(oldest === undefined ? 0 : revisions.indexOf(oldest), revisions.length - maxSteps)
+  return { ...record, revisions: revisions.slice(start), base: revisions[start - 1]?.number ?? base }
+}
+
+/** Completes the unfinished step. A deploy that has changed nothing uses up no history. */
+export const end = (record: ProjectRecord, at: number): ProjectRecord => {
+  const latest = unfinished(record)
+  const isKept = latest?.state === "deploying" ? latest.pages.length > 0 : latest?.cause === "rollback"
+  if (latest === undefined || !isKept) return withLatest(record)
+
+  const highest = Math.max(record.highest, latest.number)
+  const ended = { ...withLatest(record, { ...latest, at, state: "complete" }), highest }
+  // Another step follows a manual one at once, and may be a rollback to the oldest revision.
+  return latest.cause === "manual" && ended.revisions.length <= maxSteps + 1 ? ended : trim(ended)
 }
 
 export const kind = Kind.make({ name: "project", schema: ProjectRecord, isOver: ({ isRemoved }) => isRemoved === true })

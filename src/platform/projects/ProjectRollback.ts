@@ -1,10 +1,12 @@
-/** Returns a project to an earlier revision by applying its undo log. It runs no release command, and deletes no data. */
+/** Returns a project to another revision. It runs no release command, and deletes no data. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
-import * as AdminError from "../api/AdminError.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Permissions from "../api/Permissions.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as KvDeploy from "../deploy/KvDeploy.ts"
@@ -16,45 +18,22 @@ import type * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
 import { Placer } from "../placement/Placer.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
+import * as Description from "./Description.ts"
 import * as ProjectAccess from "./ProjectAccess.ts"
-import * as ProjectDrift from "./ProjectDrift.ts"
+import * as ProjectData from "./ProjectData.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
 import * as ProjectPlan from "./ProjectPlan.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
 import * as ProjectSwitch from "./ProjectSwitch.ts"
+import * as RollbackPlan from "./RollbackPlan.ts"
 
-export interface Request {
-  /** Default: the one before the latest. */
-  readonly revision: number | undefined
+type Record = ProjectRecord.ProjectRecord
+
+export interface Request extends ProjectSchemas.Rollback {
   readonly grant: Grant.Grant | undefined
   readonly starter: StartupCheck.Starter | undefined
 }
-
-const targetOf = (
-  record: ProjectRecord.ProjectRecord,
-  wanted: number | undefined
-): Effect.Effect<number, AdminError.AdminError> => {
-  const { base, owner: { name }, revisions } = record
-  const reject = (problem: string) => Effect.fail(AdminError.of("no-version", `the project ${name} ${problem}`))
-  if (record.isRemoved) return reject("has no history; `shoal projects` lists the projects")
-
-  const known = [base, ...ProjectRecord.withLatest(record).revisions.map(({ number }) => number)]
-  if (wanted !== undefined) {
-    return known.includes(wanted)
-      ? Effect.succeed(wanted)
-      : reject(`has no revision ${wanted}: choose one of ${known.join(", ")}`)
-  }
-  if (revisions.length === 0) return reject("has no earlier revision: deploy an earlier commit instead")
-
-  const target = revisions.at(-2)?.number ?? base
-  return target === 0 && ProjectRecord.unfinished(record) === undefined
-    ? reject("is at its first revision: to undo that too, and remove the functions that it added, pass --to 0")
-    : Effect.succeed(target)
-}
-
-const earliest = <A>(items: ReadonlyArray<A>, keyOf: (item: A) => string): ReadonlyArray<A> =>
-  [...Map.groupBy(items, keyOf).values()].flatMap((group) => group.slice(0, 1))
 
 const prepare = Effect.fnUntraced(
   function*(manifest: Manifest.Manifest, stopped: string | undefined, { grant, starter }: Request) {
@@ -90,73 +69,102 @@ const prepare = Effect.fnUntraced(
   }
 )
 
-/** Gives each domain back, unless a function outside `names` has taken it since. Returns warnings. */
-const restoreDomains = Effect.fnUntraced(
-  function*(entries: ReadonlyArray<ProjectRecord.Undo>, names: ReadonlyArray<string>) {
-    const warnings: Array<string> = []
-    for (const { domain, owner } of earliest(entries.flatMap(({ domains }) => domains), ({ domain }) => domain)) {
-      if (owner === null) yield* Domains.remove((each) => each.domain === domain && names.includes(each.function))
-      else if (names.includes(owner)) {
-        yield* Effect.catchTag(
-          Domains.add({ function: owner, domains: [domain], donors: names }),
-          "DomainTaken",
-          () =>
-            Effect.sync(() =>
-              warnings.push(`${domain} did not return to ${owner}, because another function has it now`)
-            )
-        )
-      }
-    }
-    return warnings
+/** Checks that each version of `to` may replace the live one. */
+const prepareAll = (from: Description.Description, to: Description.Description, request: Request) =>
+  Effect.forEach(
+    Description.versionsIn(to).filter(({ name, version }) => from.functions.get(name)?.version !== version),
+    (manifest) =>
+      Effect.mapError(
+        prepare(manifest, to.functions.get(manifest.name)?.stopped, request),
+        ProjectPlan.blame(manifest.name)
+      )
+  )
+
+const moveDomains = Effect.fnUntraced(function*({ after, before }: RollbackPlan.Plan) {
+  const donors = [...before.functions.keys()]
+  for (
+    const [name, domains] of Map.groupBy(Description.movedDomains(before, after), (each) => after.domains.get(each))
+  ) {
+    if (name === undefined) {
+      yield* Domains.remove((each) => domains.includes(each.domain) && donors.includes(each.function))
+    } else {yield* Effect.catchTag(
+        Domains.add({ function: name, domains, donors }),
+        "DomainTaken",
+        DomainDeploy.conflict(name)
+      )}
+  }
+})
+
+/** A version with a volume starts only during the switch. If one fails, this puts back those that came before it. */
+const putBack = Effect.fnUntraced(
+  function*(owner: ProjectNames.Owner, { after, before }: RollbackPlan.Plan, request: Request) {
+    const live = yield* Projects.observe(owner, [...before.functions.keys()])
+    yield* ProjectSwitch.publish(yield* prepareAll(live, before, request))
+    yield* ProjectSwitch.remove(owner, [...after.functions.keys()].filter((name) => !before.functions.has(name)))
   }
 )
 
-export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: ProjectNames.Owner, request: Request) {
-  const catalog = yield* Catalog
-  const found = yield* Projects.lock(owner)
-  const target = yield* targetOf(found, request.revision)
-  const entries = yield* ProjectHistory.read(found, found.revisions.filter(({ number }) => number > target))
-  const grant = yield* ProjectAccess.withHistory(request.grant, found)
-  const drifted = yield* ProjectDrift.list(found)
+const apply = Effect.fnUntraced(
+  function*(found: Record, plan: RollbackPlan.Plan, moves: ReadonlyArray<ProjectSwitch.Move>, request: Request) {
+    const { owner } = found
+    yield* ProjectSwitch.start(moves)
 
-  const names: Array<string> = (yield* Projects.membersOf(owner)).map(({ name }) => name)
-  const changes: Array<ProjectSchemas.Change> = []
-  const moves: Array<ProjectSwitch.Move> = []
-  const warnings: Array<string> = []
-  for (const { before, name, stopped } of earliest(entries, ({ name }) => name)) {
-    const live = yield* Projects.findLive(name)
-    const wanted = typeof before === "string" ? undefined : before
-    if (before === "erased") {
-      warnings.push(`${name} was not rolled back, because its earlier version has been erased or removed`)
-    } else if (live?.version === wanted?.version) names.push(name)
-    else if (!names.includes(name) && Option.isSome(yield* catalog.describe(name))) {
-      warnings.push(`${name} was not rolled back, because it no longer belongs to the project`)
-    } else {
-      names.push(name)
-      changes.push(ProjectPlan.toChange(name, { before: live, after: wanted }))
-      if (wanted !== undefined) {
-        const last = live ?? entries.findLast((entry) => entry.name === name)?.before
-        if (typeof last === "object") warnings.push(...ProjectDrift.warnOfVariables(last, wanted))
-        moves.push(yield* Effect.mapError(prepare(wanted, stopped, { ...request, grant }), ProjectPlan.blame(name)))
-      }
-    }
+    const at = yield* Clock.currentTimeMillis
+    const isUndoable = yield* Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v8, "this"))
+    const current = yield* Projects.replace(found, yield* ProjectHistory.catchUp(found, { at, cause: "manual" }))
+    const opened = yield* Projects.replace(
+      current,
+      isUndoable
+        ? yield* ProjectHistory.append(
+          ProjectRecord.begin(current, { at, cause: "rollback", number: plan.target }),
+          plan.log
+        )
+        : ProjectRecord.beginTruncation(current, plan.target)
+    )
+
+    yield* Effect.tapError(
+      ProjectSwitch.publish(moves),
+      (error) =>
+        error._tag === "NotStarted" && error.reason !== "closed"
+          ? Effect.andThen(putBack(owner, plan, request), Projects.replace(opened, current))
+          : Effect.void
+    )
+    yield* moveDomains(plan)
+    const warnings = [...yield* ProjectSwitch.confirm(moves.map(({ manifest }) => manifest.name))]
+    const removals = plan.changes.filter(({ status }) => status === "removed").map(({ name }) => name)
+    yield* ProjectSwitch.remove(owner, removals)
+    warnings.push(...yield* ProjectSwitch.confirm(removals), ...yield* FunctionRemoval.warnOfJobs(removals))
+
+    // This is the last write, because repeating the command after it goes further back. The next deploy frees the pages.
+    yield* Projects.replace(opened, yield* ProjectHistory.finish(opened, plan.head))
+    yield* Effect.annotateLogs(Effect.logInfo("a project was rolled back"), {
+      project: owner.name,
+      revision: plan.target
+    })
+    const formerRevision = ProjectRecord.current(current)
+    return { warnings, ...isUndoable && formerRevision !== plan.target && { formerRevision } }
   }
+)
 
-  yield* ProjectSwitch.start(moves)
-  const opened = yield* Projects.replace(found, ProjectRecord.beginRollback(found, target))
-  yield* ProjectSwitch.publish(moves)
-  warnings.push(
-    ...yield* restoreDomains(entries, names),
-    ...yield* ProjectSwitch.confirm(moves.map(({ manifest }) => manifest.name))
-  )
+export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: ProjectNames.Owner, given: Request) {
+  const found = yield* given.dryRun === true ? Projects.peek(owner) : Projects.lock(owner)
+  const target = yield* RollbackPlan.targetOf(found, given.revision)
+  const plan = yield* RollbackPlan.make(found, target, given.except)
+  const request = { ...given, grant: yield* ProjectAccess.withHistory(given.grant, found) }
+  const moves = yield* prepareAll(plan.before, plan.after, request)
 
-  const removals = changes.filter(({ status }) => status === "removed").map(({ name }) => name)
-  yield* ProjectSwitch.remove(owner, removals)
-  warnings.push(...yield* ProjectSwitch.confirm(removals), ...yield* FunctionRemoval.warnOfJobs(removals))
+  const { commit } = ProjectRecord.lineage(found, target).at(-1) ?? {}
+  const outcome: ProjectSchemas.Outcome = {
+    project: owner.name,
+    revision: target,
+    ...commit !== undefined && { commit },
+    functions: plan.changes,
+    leftBehind: yield* ProjectData.leftBehind(plan.before, Description.versionsIn(plan.after)),
+    warnings: yield* RollbackPlan.warningsOf(found, plan)
+  }
+  const isReached = plan.changes.length + ProjectRecord.stepsAfter(found, target).length === 0
+  if (request.dryRun === true || isReached) return outcome
 
-  // This is the last write, because repeating the command after it goes further back. The next deploy frees the pages.
-  const done = yield* Projects.replace(opened, ProjectRecord.withLatest(opened))
-  warnings.push(...yield* ProjectDrift.warn(done, entries, drifted))
-  yield* Effect.annotateLogs(Effect.logInfo("a project was rolled back"), { project: owner.name, revision: target })
-  return { ...Projects.summarize(done), functions: changes, warnings } satisfies ProjectSchemas.Outcome
+  const result = yield* apply(found, plan, moves, request)
+  return { ...outcome, ...result, warnings: [...outcome.warnings, ...result.warnings] }
 }, Effect.scoped)

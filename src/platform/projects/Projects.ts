@@ -11,10 +11,13 @@ import { iso } from "../api/RolloutView.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import * as Maintenance from "../placement/Maintenance.ts"
 import { Placer } from "../placement/Placer.ts"
 import * as TaskPeers from "../placement/TaskPeers.ts"
+import * as Description from "./Description.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
 
 type Record = ProjectRecord.ProjectRecord
@@ -34,6 +37,19 @@ export const findLive = (name: string): Effect.Effect<Manifest.Manifest | undefi
 export const membersOf = (owner: ProjectNames.Owner): typeof liveVersions =>
   Effect.map(liveVersions, (all) => all.filter(({ options }) => ProjectNames.isSame(options?.project, owner)))
 
+/** Describes a project as it runs now, together with the `others` that exist. */
+export const observe = Effect.fnUntraced(function*(owner: ProjectNames.Owner, others: ReadonlyArray<string> = []) {
+  const wanted = new Set(others)
+  const stopped = new Map(yield* (yield* Catalog).values(Maintenance.kind))
+  const functions = (yield* liveVersions)
+    .filter(({ name, options }) => wanted.has(name) || ProjectNames.isSame(options?.project, owner))
+    .map((manifest) => {
+      const { name, version } = manifest
+      return [name, { manifest, version, stopped: stopped.get(name)?.message ?? undefined }] as const
+    })
+  return Description.make(functions, (yield* Domains.list).map((each) => [each.domain, each.function]))
+})
+
 export const records: Effect.Effect<ReadonlyArray<Record>, never, Catalog> = Catalog.use(({ values }) =>
   Effect.map(values(ProjectRecord.kind), (all) => all.flatMap(([, record]) => record.isRemoved ? [] : [record]))
 )
@@ -47,7 +63,7 @@ const nameOf = (owner: ProjectNames.Owner): Effect.Effect<Manifest.FunctionName,
 export const removed = (owner: ProjectNames.Owner): Record => ({ ...ProjectRecord.empty(owner), isRemoved: true })
 
 /** A project that has never existed is the same as a removed one. */
-export const read = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
+const read = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
   return Option.getOrElse(yield* (yield* Catalog).value(ProjectRecord.kind, yield* nameOf(owner)), () => removed(owner))
 })
 
@@ -76,6 +92,13 @@ export const replace = Effect.fnUntraced(function*(before: Record, after: Record
 }, Effect.uninterruptible)
 
 export const ensureSupported = FeatureCheck.ensure(FeatureLevel.v7, "using a project")
+
+/** Returns the latest record, for a dry run. */
+export const peek = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
+  yield* ensureSupported
+  yield* (yield* Catalog).refresh
+  return yield* read(owner)
+})
 
 /** Keeps other changes out until the scope closes, and returns the latest record. The lock ends with its request or its
  * node, so a crash leaves none behind. */

@@ -97,6 +97,8 @@ const noActivity: Reading = { ledger: new Ledger("", 0), now: 0, shortfall: unde
 export interface Overrides {
   readonly activity?: Reading
   readonly certificates?: Layer.Layer<Certificates>
+  /** The namespaces that have a key. */
+  readonly filled?: ReadonlyArray<string>
   readonly granted?: ReadonlyArray<string>
   readonly jobs?: Layer.Layer<JobStore>
   readonly placer?: Layer.Layer<Placer>
@@ -116,7 +118,8 @@ export const layer = (
     Layer.provide([RolloutController.layer, Tokens.layer]),
     Layer.provide([
       overrides.certificates ?? Layer.mock(Certificates)({ list: Effect.succeed([]) }),
-      overrides.jobs ?? Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]) }),
+      overrides.jobs ??
+        Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]), list: () => Effect.succeed([]) }),
       overrides.placer ?? IdlePlacer.layer(),
       overrides.secrets ?? Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }),
       membership,
@@ -126,7 +129,11 @@ export const layer = (
       Layer.mock(Activity)({ outbox: new Outbox(), read: () => Effect.succeed(overrides.activity ?? noActivity) }),
       Layer.mock(Jobs)({}),
       Layer.mock(Keys)({}),
-      Layer.mock(Kv)({ exists: Effect.succeed(false), namespaces: Effect.succeed([]), review: () => Effect.undefined }),
+      Layer.mock(Kv)({
+        exists: Effect.succeed(false),
+        namespaces: Effect.succeed((overrides.filled ?? []).map((namespace) => ({ namespace, keys: 1, bytes: 1 }))),
+        review: () => Effect.undefined
+      }),
       Layer.mock(Sealing)({}),
       Layer.mock(Volumes.Loader)({}),
       Layer.succeed(AdminDomain, undefined),

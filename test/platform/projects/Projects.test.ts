@@ -43,14 +43,58 @@ describe("a project", () => {
     expect(deploy({ a: "1" }).body).toMatchObject({ functions: [{ status: "unchanged" }] })
   })
 
-  it("names the single deploys that a rollback leaves live", () => {
-    const { cluster, deploy, deployAlone, rollback } = ProjectWorld.make()
+  it("makes a revision of single deploys, and of the merge that only confirms them", () => {
+    const { ask, deploy, deployAlone, rollback, state } = ProjectWorld.make()
     deploy({ a: "1", b: "1" })
-    cluster.world.runFor(1000)
+    deployAlone("b", "hotfix")
+    deploy({ a: "2", b: "hotfix" })
     deployAlone("b", "bad")
-    for (const a of ["2", "3"]) deploy({ a, b: "bad" })
-    expect(rollback().body).toMatchObject({ warnings: [] })
-    expect(rollback().body).toMatchObject({ warnings: [expect.stringMatching(/^b: .* still live/)] })
+    expect(deploy({ a: "2", b: "bad" }).body).toMatchObject({ revision: 4 })
+    for (const expected of [{ a: "2", b: "hotfix" }, { a: "1", b: "hotfix" }, { a: "1", b: "1" }]) {
+      expect(rollback().body).toMatchObject({ warnings: [] })
+      expect(state()).toEqual(expected)
+    }
+    expect(ask("b", "GET", "/system/projects").body).toMatchObject([
+      { revisions: [{ number: 1 }], undone: [{ isManual: true }, { number: 3 }, { number: 4 }] }
+    ])
+  })
+
+  it("stops at a rename that leaves data behind, and can return to the old name after cancelling its jobs", () => {
+    const { ask, deploy, rollback, state } = ProjectWorld.make({ filled: ["mail/DB"] })
+    const member = { code: "1", domains: ["mail.test"], options: { kv: { DB: true } } }
+    deploy({ mail: member })
+    expect(deploy({ post: member }, { prune: true }).body).toMatchObject({ reason: "data-left-behind", from: "mail" })
+    expect(deploy({ post: member }, { prune: true, startEmpty: true }).body).toMatchObject({
+      leftBehind: [{ name: "mail/DB", count: 1 }]
+    })
+
+    ask("b", "DELETE", "/system/functions", { functionName: "mail", cancelJobs: true })
+    expect(rollback().body).toMatchObject({ revision: 1, formerRevision: 2 })
+    expect(state()).toEqual({ mail: "1", "mail.test": "mail" })
+    rollback({ revision: 2 })
+    expect(state()).toEqual({ post: "1", "mail.test": "post" })
+  })
+
+  it("keeps an adopted function, and a domain that was added by hand, through rollbacks in both directions", () => {
+    const { deploy, deployAlone, rollback, state } = ProjectWorld.make()
+    deployAlone("old", "0")
+    deploy({ a: "1" })
+    deploy({ a: "2", old: "2" })
+    deployAlone("a", "2", { domains: ["customer.test"] })
+    for (const [revision, a, old] of [[1, "1", "0"], [2, "2", "2"], [1, "1", "0"]]) {
+      rollback({ revision })
+      expect(state()).toEqual({ a, old, "customer.test": "a" })
+    }
+  })
+
+  it("keeps a history that 0.9.0 can read while a node runs it", () => {
+    const { ask, cluster, deploy, rollback, state } = ProjectWorld.make()
+    cluster.metas.set("c", { release: "0.9.0", eligible: true, level: 7 })
+    cluster.tellMembers()
+    for (const a of ["1", "2", "3"]) deploy({ a })
+    expect(rollback().body).not.toHaveProperty("formerRevision")
+    expect(state()).toEqual({ a: "2" })
+    expect(ask("b", "GET", "/system/projects").body).toMatchObject([{ revision: 2, undone: [] }])
   })
 
   it("names the hotfix that a rollback undoes, and the canary that it leaves", () => {
@@ -60,7 +104,7 @@ describe("a project", () => {
     deployAlone("a", "hotfix")
     deployAlone("b", "2", { rollout: { shares: [10] } })
     expect(rollback().body).toMatchObject({
-      warnings: [expect.stringMatching(/^a: .* also undid/), expect.stringMatching(/^b: a canary/)]
+      warnings: [expect.stringMatching(/^a: .* also undoes/), expect.stringMatching(/^b: a canary/)]
     })
   })
 
@@ -127,7 +171,7 @@ describe("a project", () => {
     deploy({ a: "2" })
     expect(ask("b", "DELETE", `/system/functions/a/versions/${version}`).status).toBe(200)
     expect(JSON.stringify([...cluster.partsOf("a").recordStore.state.values])).not.toContain("tok_example")
-    expect(rollback().body).toMatchObject({ warnings: [expect.stringContaining("erased")] })
+    expect(rollback().body).toMatchObject({ reason: "revision-incomplete", except: ["a"] })
     expect(state()).toEqual({ a: "2" })
   })
 
@@ -140,7 +184,9 @@ describe("a project", () => {
 
     deploy({ b: "blog" }, { project: "blog", takeOver: true })
     deploy({ a: "2" }, { prune: true })
-    rollback()
+    expect(rollback({ revision: 1 }).body).toMatchObject({ reason: "revision-incomplete", except: ["b"] })
+    expect(state()).toEqual({ a: "2", b: "blog" })
+    rollback({ revision: 1, except: ["b"] })
     expect(state()).toEqual({ a: "1", b: "blog" })
   })
 
@@ -177,6 +223,15 @@ describe("a project's token", () => {
     for (const name of ["bank", "left"]) expect(deploy({ [name]: "1" }, { grant, takeOver: true }).status).toBe(403)
     expect(deploy({ c: "1" }, { grant, project: "blog" }).status).toBe(403)
     expect(state()).toEqual({ a: "1", b: "1", bank: "x" })
+  })
+
+  it("adds paths under its host, unless another function has a part of that host", () => {
+    const { deploy, deployAlone } = ProjectWorld.make()
+    const add = (domain: string) =>
+      deploy({ a: { code: "1", domains: [domain] } }, { grant: { ...grant, domains: ["shop.test"] } }).status
+    expect(add("shop.test/api")).toBe(200)
+    deployAlone("bank", "x", { domains: ["shop.test/bank"] })
+    expect([add("shop.test/bank/login"), add("other.test/api")]).toEqual([403, 403])
   })
 
   it("for previews cannot read or change production's functions, secrets or data", () => {

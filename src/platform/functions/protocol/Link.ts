@@ -150,7 +150,7 @@ export interface NodeLoad {
   readonly pools: ReadonlyArray<PoolLoad>
   /** The versions whose instances a secret rotation has stopped, and that have not started since. */
   readonly unstarted?: ReadonlyArray<{ readonly name: string; readonly version: string }>
-  /** The functions that `shoal stop` keeps offline, and that have an instance that is still shutting down. */
+  /** The stopped functions, and those of previews, that have an instance that is still shutting down. */
   readonly stopping?: ReadonlyArray<string>
   /** The functions that have recently started with the new value of a secret. */
   readonly rotated?: ReadonlyArray<string>

@@ -3,6 +3,7 @@
 import * as Os from "node:os"
 import * as NativeTarget from "../../../os/NativeTarget.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 import * as FunctionIndex from "./FunctionIndex.ts"
 
@@ -37,10 +38,12 @@ export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.Poo
     return outdated === 0 ? load : { ...load, outdated }
   })
 
-/** Returns the stopped functions that still have an instance outside the routing table. */
+/** Returns the stopped functions, and those of previews, that still have an instance outside the routing table. */
 const listStopping = ({ local, pools }: Dispatcher): ReadonlyArray<string> => {
   const parked = pools.values().flatMap(({ manifest, parked }) => parked === undefined ? [] : [manifest.name])
-  return [...new Set([...local.exiting.values(), ...parked])].filter((name) => local.stopped.has(name))
+  return [...new Set([...local.exiting.values(), ...parked])].filter((name) =>
+    local.stopped.has(name) || ProjectNames.previewOf(name) !== undefined
+  )
 }
 
 export class Capacity {

@@ -1,0 +1,34 @@
+/** Waits for the instances and background processes of stopped functions, or of a removed preview, to exit. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schedule from "effect/Schedule"
+import type * as Manifest from "../functions/Manifest.ts"
+import type { Placer } from "./Placer.ts"
+
+/** Covers the default time for connections to close and for processes to exit. */
+const marginMs = 45_000
+
+const longestMs = ({ limits, options }: Manifest.Manifest): number =>
+  limits.timeoutMs + (options?.graceMs ?? 0) + (options?.connections?.drainMs ?? 0)
+
+const hasProcesses = Effect.fnUntraced(function*({ peers, tasks }: Placer["Service"], name: string) {
+  const all = [tasks.status(name), ...(yield* peers.others(name)).map(({ status }) => status)]
+  return all.some((status) => (status?.copies.length ?? 0) > 0)
+})
+
+/** Returns false if some still run after the time that these versions allow. `matches` selects instances by name. */
+export const wait = (
+  placer: Placer["Service"],
+  versions: ReadonlyArray<Manifest.Manifest>,
+  matches: (name: string) => boolean
+): Effect.Effect<boolean> => {
+  const hasInstances = Effect.map(
+    placer.survey,
+    (nodes) =>
+      nodes.some(({ pools, stopping = [] }) => stopping.some(matches) || pools.some(({ name }) => matches(name)))
+  )
+  return Effect.forEach(
+    [hasInstances, ...versions.map(({ name }) => hasProcesses(placer, name))],
+    (isRunning) => Effect.repeat(isRunning, { while: (running) => running, schedule: Schedule.spaced("200 millis") })
+  ).pipe(Effect.timeoutOption(Math.max(0, ...versions.map(longestMs)) + marginMs), Effect.map(Option.isSome))
+}

@@ -1,0 +1,28 @@
+/** Limits a preview's share of the key-value store, by dividing it among the preview's own namespaces. */
+import * as Effect from "effect/Effect"
+import * as AdminError from "../api/AdminError.ts"
+import type * as KvLink from "../functions/protocol/KvLink.ts"
+import { Kv } from "../kv/Kv.ts"
+import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
+import * as ProjectGrant from "../tokens/ProjectGrant.ts"
+import type { ProjectRecord } from "./ProjectRecord.ts"
+
+/** Returns the record to store. A limit that an administrator has set stays. */
+export const apply = Effect.fnUntraced(function*(
+  { namespaceBytes: former, ...record }: ProjectRecord,
+  versions: ReadonlyArray<ProjectGrant.Version>,
+  totalBytes: number | undefined
+): Effect.fn.Return<ProjectRecord, KvLink.Failure, Kv> {
+  const namespaces = new Set(versions.flatMap(ProjectGrant.namespacesOf))
+  if ((totalBytes ?? former) === undefined || namespaces.size === 0) return record
+
+  const kv = yield* Kv
+  const namespaceBytes = totalBytes && Math.ceil(totalBytes / namespaces.size)
+  const limits = yield* NamespaceLimits.list(kv)
+  yield* Effect.forEach(
+    [...namespaces].filter((name) => (limits.get(name) ?? former) === former && limits.get(name) !== namespaceBytes),
+    (name) => NamespaceLimits.set(kv, name, namespaceBytes),
+    { concurrency: 32, discard: true }
+  )
+  return namespaceBytes === undefined ? record : { ...record, namespaceBytes }
+}, Effect.mapError(({ message }) => AdminError.unavailable(`cannot limit the preview's namespaces: ${message}`)))
