@@ -220,11 +220,20 @@ export const addSourceExcerpt = Effect.fnUntraced(
   }
 )
 
+/** Reads the variables of `--env-file` and `--env`. */
+export const readEnv = Effect.fnUntraced(function*({ env, envFile = [] }: DeployFlags) {
+  const files = yield* Effect.forEach(envFile, EnvFile.read)
+  const variables: DeployRequest["env"] = Object.assign(
+    {},
+    ...files,
+    yield* DeployValues.parseEnv(env, (yield* Session).env)
+  )
+  return variables
+})
+
 export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
-  const session = yield* Session
   const server = yield* AdminClient.server(flags)
-  const files = yield* Effect.forEach(flags.envFile ?? [], EnvFile.read)
-  const env = Object.assign({}, ...files, yield* DeployValues.parseEnv(flags.env, session.env))
+  const env = yield* readEnv(flags)
   const limits = yield* DeployValues.parseLimits(flags)
   const steps = yield* Rollout.parsePlan(flags)
   if (flags.name !== undefined && flags.paths.length > 1) {
@@ -263,7 +272,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
       skipSnapshot: flags.skipSnapshot,
       detachVolumes: flags.detachVolume
     }
-    if (flags.dryRun === true) return yield* preview(request, flags.json)
+    if (flags.dryRun === true) return yield* dryRun(request, flags.json)
     if (flags.keep !== true && (yield* wantsToKeep(server, request, flags))) {
       const [kept = bundle] = yield* DeployBundle.makeAll([path], {
         ...flags,
@@ -305,17 +314,20 @@ const wantsToKeep = Effect.fnUntraced(function*(server: URL, request: DeployRequ
 })
 
 /** Prints what a deploy would send, without contacting the cluster. Also returns the plan as a JSON value. */
-const preview = Effect.fnUntraced(function*(request: DeployRequest, json: boolean) {
-  const schedules = ScheduleCheck.parseAll(request.bundle.options.schedules ?? [])
-  if (Result.isFailure(schedules)) return yield* new CommandError({ message: schedules.failure, reason: "bad-request" })
+export const dryRun = Effect.fnUntraced(
+  function*(request: Omit<DeployRequest, "name">, json: boolean, nodeVersion?: string) {
+    const schedules = ScheduleCheck.parseAll(request.bundle.options.schedules ?? [])
+    if (Result.isFailure(schedules)) {
+      return yield* new CommandError({ message: schedules.failure, reason: "bad-request" })
+    }
 
-  const settings = resolveSettings(request)
-  const plan = DeployReport.plan(request.bundle, settings)
-  yield* DeployReport.advise(request.bundle, settings)
-  yield* DeployReport.warnAboutDatabases(request.bundle, request.bundle.options)
-  if (!json) yield* (yield* Session).print(DeployReport.formatPlan(plan))
-  return plan
-})
+    const settings = resolveSettings(request)
+    const plan = DeployReport.plan(request.bundle, settings)
+    yield* DeployReport.review(request.bundle, settings, { nodeVersion })
+    if (!json) yield* (yield* Session).print(DeployReport.formatPlan(plan))
+    return plan
+  }
+)
 
 const deployAndReport = Effect.fnUntraced(function*(server: URL, request: DeployRequest, json: boolean) {
   const session = yield* Session
@@ -328,14 +340,11 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
     if (!isDirect) yield* CertificateWait.forUrls(server, deployed.urls ?? [])
     if (request.steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
   }
-  yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
+  yield* DeployReport.review(sent, resolveSettings(request), deployed)
   for (const message of deployed.warnings ?? []) {
     if (message.startsWith(WorkerdLink.migrationNotice)) yield* ProgressStream.print({ event: "step", message })
     else if (!printed.has(`warning: ${message}`)) yield* DeployReport.warn(message)
   }
-  yield* DeployReport.warnAboutDatabases(sent, deployed)
-  const mismatch = StartupReport.engineMismatch(sent.nodeRange, deployed.nodeVersion)
-  if (mismatch !== undefined) yield* DeployReport.warn(mismatch)
   const { command, reason, runtime } = sent
   return runtime === undefined
     ? value

@@ -1,12 +1,11 @@
 /** `shoal deploy` for a project: bundles every function, shows the plan, uploads what has changed, and applies it. */
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import { hash } from "node:crypto"
 import { gzipSync } from "node:zlib"
-import * as DurationText from "../../os/DurationText.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { abridge } from "../../os/Phrase.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Project from "../../platform/declaration/Project.ts"
@@ -14,108 +13,29 @@ import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as AdminDomain from "../client/AdminDomain.ts"
+import * as OldNodes from "../client/OldNodes.ts"
 import * as ProgressStream from "../client/ProgressStream.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
-import * as DeployValues from "../deploy/DeployValues.ts"
-import * as EnvFile from "../deploy/EnvFile.ts"
 import * as Upload from "../deploy/Upload.ts"
-import { CommandError, usage, type UsageError } from "../Failure.ts"
-import { flagName } from "../options/DeployOption.ts"
+import { CommandError } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Report from "../output/Report.ts"
+import * as GitCommit from "../project/GitCommit.ts"
 import * as ProjectBuild from "../project/ProjectBuild.ts"
+import * as ProjectFlags from "../project/ProjectFlags.ts"
 import * as ProjectOption from "../project/ProjectOption.ts"
 import * as ProjectReport from "../project/ProjectReport.ts"
+import * as Target from "../project/Target.ts"
 import { Session } from "../Session.ts"
 import * as Deploy from "./Deploy.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Projects from "./Projects.ts"
 
-export interface Flags extends Deploy.DeployFlags {
-  readonly preview: string | undefined
-  readonly expires: string | undefined
-  readonly rebuild: boolean
-  readonly prune: boolean
-  readonly takeOver: boolean
-}
-
-const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild", "takeOver"]
-/** Any other flag sets something that the next deploy would silently reset, or applies to only one function. */
-const sharedFlags: ReadonlyArray<string> =
-  "paths server context key keyFile json dryRun environment env envFile acceptRoute startScript replace".split(" ")
+type Flags = ProjectFlags.Flags
 
 /** A node serves 16 admin requests at once. */
 const uploadConcurrency = 4
-
-const givenIn = (flags: Flags): ReadonlyArray<string> =>
-  Object.entries(flags).filter(([, value]) => value !== false && [value ?? []].flat().length > 0).map(([name]) => name)
-
-const warnIfMembers = Effect.fnUntraced(function*(paths: ReadonlyArray<string>) {
-  // The deploy itself reports an invalid declaration.
-  const found = yield* Effect.forEach(paths, (path) => Effect.orElseSucceed(Project.findMember(path), () => undefined))
-  if (found.every((member) => member === undefined)) return
-  yield* DeployReport.warn(
-    "this deploy makes no revision, so undo it with `shoal rollback NAME`. A new function joins the project, " +
-      "and can be pruned, only after a deploy of the whole project"
-  )
-})
-
-/** Returns the project's directory, or undefined if the command deploys separate functions. */
-export const select = Effect.fnUntraced(function*(flags: Flags) {
-  const { paths } = flags
-  const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
-  if (directory === undefined) {
-    if (paths.length === 0) {
-      return yield* usage(
-        `argument PATH is missing for "shoal deploy", and no ${Project.fileName} here lists "functions"`
-      )
-    }
-    yield* warnIfMembers(paths)
-    const flag = givenIn(flags).find((name) => projectFlags.includes(name))
-    return flag === undefined
-      ? undefined
-      : yield* usage(`--${flagName(flag)} needs a project: deploy the directory of a ${Project.fileName}`)
-  }
-
-  if (paths.length > 1) return yield* usage(`${directory} is a project, so deploy it without other paths`)
-  const flag = givenIn(flags).find((name) => !projectFlags.includes(name) && !sharedFlags.includes(name))
-  if (flag === undefined) return directory
-  return yield* usage(
-    `--${
-      flagName(flag)
-    } does not apply to a whole project: use "defaults" in ${Project.fileName}, or deploy one function's directory`
-  )
-})
-
-const parseLifetime = ({ expires, preview }: Flags): Effect.Effect<number | null | undefined, UsageError> => {
-  if (expires === undefined) return Effect.undefined
-  if (preview === undefined) return Effect.fail(usage("--expires applies only to a preview: add --preview NAME"))
-  if (expires === "never") return Effect.succeed(null)
-
-  const ms = Option.getOrElse(Option.map(DurationText.parse(expires), Duration.toMillis), () => 0)
-  return ms >= 1000 && ms <= ProjectSchemas.maxLifetimeMs
-    ? Effect.succeed(Math.round(ms))
-    : Effect.fail(usage(`--expires: expected a duration from 1s to 365d, such as 7d, or "never"`))
-}
-
-/** An environment is a project of its own, so that pruning it never touches production. */
-const ownerOf = Effect.fnUntraced(
-  function*(
-    { name }: Project.Project,
-    { environment, preview }: Flags
-  ): Effect.fn.Return<ProjectNames.Owner, UsageError> {
-    if (environment === undefined) {
-      return preview === undefined
-        ? { name }
-        : { name, preview: yield* ProjectOption.checkName("preview", preview) }
-    }
-    if (preview !== undefined || environment === Project.previewEnvironment) {
-      return yield* usage(`a preview always uses the environment "preview": pass only --preview NAME`)
-    }
-    return { name: yield* ProjectOption.checkName("environment", `${name}-${environment}`) }
-  }
-)
 
 /** A typo or a partial checkout must not prune the functions that it misses. */
 const checkGlobs = Effect.fnUntraced(function*({ functions, unmatched }: Project.Project, { prune }: Flags) {
@@ -177,7 +97,8 @@ const explain = Effect.fnUntraced(
     const { revision = 0, revisions = [] } = Result.getOrUndefined(state) ?? {}
     const isUntouched = Result.isSuccess(state) && revision === plan.revision &&
       revisions.every((each) => each.state === "complete")
-    const undo = `shoal rollback --project ${plan.project} --to ${plan.revision}`
+    const former = revisions.findLast(({ isManual, number }) => isManual && number > (plan.revision ?? 0))?.number
+    const undo = `shoal rollback --project ${plan.project} --to ${former ?? plan.revision}`
     return yield* Projects.withRemedy(
       error,
       isUntouched
@@ -205,53 +126,106 @@ const summarize = (
   ].join("\n")
 }
 
+const explainRename = (target: Target.Target) => (error: CommandError): CommandError => {
+  const { from, reason, to } = error.answer ?? {}
+  if (reason !== "data-left-behind") return error
+  const [former, renamed] = [from, to].map((name) => Target.declaredName(target, String(name)))
+  return Projects.withRemedy(
+    error,
+    `Nothing was deployed. To keep the data, set "name": "${former}" in the function.json of ${renamed}. ` +
+      "To go on without it, pass --prune --start-empty."
+  )
+}
+
+/** A dry run needs no cluster, unless the user has chosen one. */
+const connect = Effect.fnUntraced(function*(flags: Flags) {
+  const server = yield* ProjectOption.connect(flags)
+  if (flags.dryRun !== true || flags.server !== undefined || (yield* Session).env["SHOAL_SERVER"]) return server
+  const result = yield* Effect.result(Projects.find(server, ""))
+  return Result.isFailure(result) && result.failure.reason === "unreachable" ? undefined : server
+})
+
+/** Prints what a deploy of each function alone would print. */
+const review = Effect.fnUntraced(
+  function*(bundles: ReadonlyArray<Bundle>, env: Deploy.DeployRequest["env"], flags: Flags, nodeVersion?: string) {
+    const { printError } = yield* Session
+    for (const bundle of bundles) {
+      // A project may have a thousand plain handlers, and the plan has already listed them.
+      const isQuiet = flags.json || (bundle.runtime === "worker" && bundle.assets === undefined)
+      if (!isQuiet) yield* printError(DeployReport.runtime(bundle.name, bundle))
+      const request = { bundle, env, limits: {} }
+      if (flags.dryRun === true) yield* Deploy.dryRun(request, isQuiet, nodeVersion)
+      else yield* DeployReport.review(bundle, Deploy.resolveSettings(request), { nodeVersion })
+    }
+    yield* ProjectBuild.warn(bundles)
+  }
+)
+
+/** Returns the fields that 0.9.0 would reject, and only those that differ from the node's defaults. */
+const newerFields = ({ previews: { kvBytes } }: Project.Project, { owner }: Target.Target, flags: Flags) => {
+  if (owner.preview === undefined) return flags.startEmpty ? { startEmpty: true } : {}
+  return {
+    ...kvBytes !== undefined && { kvBytes },
+    ...flags.environment !== undefined && { startEmpty: flags.startEmpty }
+  }
+}
+
 export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: string, flags: Flags) {
   const session = yield* Session
   const project = yield* ProjectOption.load(directory)
-  const owner = yield* ownerOf(project, flags)
-  const lifetimeMs = yield* parseLifetime(flags)
-  const files = yield* Effect.forEach(flags.envFile ?? [], EnvFile.read)
-  const env = Object.assign({}, ...files, yield* DeployValues.parseEnv(flags.env, session.env))
+  const target = yield* Target.select(project, flags)
+  const { owner } = target
+  const lifetimeMs = yield* ProjectFlags.parseLifetime(flags)
+  const env = yield* Deploy.readEnv(flags)
+  yield* ProjectFlags.checkMigrations(project, flags)
   yield* checkGlobs(project, flags)
 
-  const server = yield* ProjectOption.connect(flags)
+  const server = yield* connect(flags)
+  const { json: isQuiet, prune, rebuild, takeOver } = flags
   const bundles = yield* ProjectBuild.buildAll(project, {
-    owner,
+    ...target,
     flags: { ...flags, target: server },
-    rebuild: flags.rebuild,
-    isQuiet: flags.json
+    rebuild,
+    isQuiet
   })
-  const { preview, prune, takeOver } = flags
-  const functions = bundles.map((bundle) => declare(bundle, env))
-  const input = { params: { name: owner.name }, payload: { functions, preview, lifetimeMs, prune, takeOver } }
+  yield* Effect.forEach(Target.describeSharing(target, project, bundles), DeployReport.warn)
+  if (server === undefined) {
+    yield* review(bundles, env, flags)
+    const bundled = bundles.map(({ name }) => name)
+    const text = `bundled ${abridge(bundled, 20)}; this was a dry run, with no cluster to compare them with`
+    return yield* Inspect.report(flags, { project: owner.name, preview: owner.preview, bundled, dryRun: true }, text)
+  }
+
+  const newer = newerFields(project, target, flags)
+  if (Object.keys(newer).length > 0 || flags.skipSnapshot === true) {
+    yield* OldNodes.reject(server, `a project with "previews", --start-empty or --skip-snapshot`, FeatureLevel.v8)
+  }
+  const functions = bundles.map((bundle) => ({
+    ...declare(bundle, env),
+    ...flags.skipSnapshot && { skipSnapshot: true }
+  }))
+  const payload = { functions, preview: owner.preview, lifetimeMs, prune, takeOver, ...newer }
+  const input = { params: { name: owner.name }, payload }
   const plan = yield* AdminClient.call(server, "POST /system/projects/:name/plan", {
     ...input,
     reads: ProjectSchemas.Outcome,
     timeout: "2 minutes"
-  })
+  }).pipe(Effect.mapError(explainRename(target)))
 
   const unchanged = new Set(plan.functions.filter(({ status }) => status === "unchanged").map(({ name }) => name))
   const changed = bundles.filter(({ name }) => !unchanged.has(name))
-  if (!flags.json) {
-    yield* session.print(`plan for ${ProjectNames.describe(owner)}:\n${ProjectReport.changes(plan.functions)}`)
-  }
-  for (const bundle of changed.filter(({ runtime }) => runtime !== "worker")) {
-    if (!flags.json) yield* session.printError(DeployReport.runtime(bundle.name, bundle))
-    yield* DeployReport.warnAboutDatabases(bundle, bundle.options)
-  }
-  yield* ProjectBuild.warn(changed)
+  if (!isQuiet) yield* session.print(`plan for ${ProjectNames.describe(owner)}:\n${ProjectReport.plan(plan)}`)
+  yield* review(changed, env, flags, plan.nodeVersion)
   yield* Effect.forEach(plan.warnings, DeployReport.warn)
   if (flags.dryRun === true) {
-    return yield* Inspect.report(
-      flags,
-      { ...plan, dryRun: true },
-      `${ProjectReport.totals(plan.functions)}; this was a dry run`
-    )
+    const text = `${ProjectReport.totals(plan.functions)}; this was a dry run`
+    return yield* Inspect.report(flags, { ...plan, dryRun: true }, text)
   }
 
-  yield* upload(server, owner.name, changed, flags.json)
+  yield* upload(server, owner.name, changed, isQuiet)
+  const query = { commit: yield* GitCommit.describe(directory) }
   const { json, read } = yield* Effect.catch(
-    ProgressStream.send(server, AdminRequest.make("POST /system/projects/:name/deploy", input)),
+    ProgressStream.send(server, AdminRequest.make("POST /system/projects/:name/deploy", { ...input, query })),
     (error) => explain(server, plan, bundles, error)
   )
   const outcome = yield* read(ProjectSchemas.Outcome)

@@ -19,10 +19,11 @@ const loadProjects = () => import("../commands/Projects.ts")
 
 export const projects = Command.make(
   "projects",
-  client,
-  (flags) => runClient(flags, loadProjects, (_) => _.list(flags))
+  { name: optionalArgument("name", "List the revisions of this project"), ...client },
+  ({ name, ...flags }) =>
+    runClient(flags, loadProjects, (_) => name === undefined ? _.list(flags) : _.history(flags, name))
 ).pipe(
-  Command.withDescription("List the projects and their previews")
+  Command.withDescription("List the projects and their previews, or one project's revisions")
 )
 
 export const functions = Command.make(
@@ -102,6 +103,7 @@ export const deploy = Command.make(
     dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
     prune: toggle("prune", "Remove the project's functions that it no longer declares, but not their data"),
     rebuild: toggle("rebuild", "Bundle every function of the project again, without the local cache"),
+    startEmpty: toggle("start-empty", "Move a domain to a renamed function although its data stays behind"),
     takeOver: toggle("take-over", "Replace functions that belong to another project"),
     preview: text({
       flag: "preview",
@@ -162,7 +164,7 @@ export const deploy = Command.make(
   },
   Effect.fnUntraced(function*(flags) {
     const loadProject = () => import("../commands/ProjectDeploy.ts")
-    const directory = yield* loadAndRun(loadProject, (_) => _.select(flags))
+    const directory = yield* loadAndRun(() => import("../project/ProjectFlags.ts"), (_) => _.select(flags))
     if (directory !== undefined) return yield* runClient(flags, loadProject, (_) => _.deploy(directory, flags))
 
     const load = () => import("../commands/Deploy.ts")
@@ -218,6 +220,12 @@ export const rollback = Command.make(
       description: "Version ID or prefix, from `shoal versions`, or a project's revision",
       default: "the previous version"
     }),
+    except: texts({
+      flag: "except",
+      metavar: "NAME",
+      description: "With --project, leave this function or domain as it is; repeatable"
+    }),
+    dryRun: toggle("dry-run", "With --project, show the changes without making them"),
     ...client
   },
   Effect.fnUntraced(function*({ name, project, ...flags }) {
@@ -225,6 +233,7 @@ export const rollback = Command.make(
       return yield* usage("--project rolls back every function, so omit the name")
     }
     if (project !== undefined) return yield* runClient(flags, loadProjects, (_) => _.rollback(flags, project))
+    if (flags.dryRun || flags.except.length > 0) return yield* usage("--dry-run and --except need --project NAME")
     if (name === undefined) return yield* usage(`argument NAME is missing for "shoal rollback"`)
     return yield* runClient(flags, () => import("../commands/Versions.ts"), (_) => _.rollback({ ...flags, name }))
   })

@@ -36,7 +36,7 @@ export interface Bundle extends EntryFallback.Candidate<Bundle> {
   /** The directory that was deployed, or that contains the deployed file. */
   readonly directory: string
   /** Settings from `function.json`. */
-  readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
+  readonly settings: Pick<FunctionSettings.Settings, "env" | "inheritsGroup" | "limits">
   /** The live version, if the bundle inherits its settings. */
   readonly live?: LiveSettings.Live | undefined
   /** The source and settings files that went into the bundle. */
@@ -240,6 +240,10 @@ const checkGroup = (bundle: Bundle, { inspectPort }: Flags): Effect.Effect<Bundl
   const { name, notices = [], options: { group, ...options }, reason, worksInWorker } = bundle
   const found = Sharing.findObstacle(options)
   if (group === undefined || found === undefined) return Effect.succeed(bundle)
+  // A static site has no instance to share.
+  if (bundle.runtime === "static" && bundle.settings.inheritsGroup === true) {
+    return Effect.succeed({ ...bundle, options })
+  }
   const isProcess = found === Sharing.runsAsProcess
   if (isProcess && inspectPort !== undefined) {
     const notice = `${name} runs outside the group ${group} while it is being debugged`

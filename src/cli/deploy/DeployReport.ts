@@ -9,6 +9,7 @@ import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as UnsavedData from "../../platform/functions/UnsavedData.ts"
 import * as Table from "../output/Table.ts"
 import { type Bundled, Session } from "../Session.ts"
+import * as StartupReport from "./StartupReport.ts"
 
 /** The function that a report describes. */
 export interface Subject extends Bundled {
@@ -73,7 +74,7 @@ export const warn = Effect.fnUntraced(function*(text: string) {
 })
 
 /** Warns about the deployed databases that are outside `volumes`, unless one of the node's `warnings` names them. */
-export const warnAboutDatabases = (
+const warnAboutDatabases = (
   { databases = [] }: Bundled,
   { volumes = [], warnings = [] }: Partial<Record<"volumes" | "warnings", ReadonlyArray<string>>>
 ) => {
@@ -89,7 +90,7 @@ export const warnAboutDatabases = (
 const genericNames = ["src", "dist", "build", "lib"]
 
 /** Warns about settings that often have unintended effects. */
-export const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Settings) {
+const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Settings) {
   const { domains, hasDefaultName, name, style } = bundle
   if (hasDefaultName === true && genericNames.includes(name)) {
     yield* warn(
@@ -101,7 +102,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits
   if (style === "lambda" && limits.concurrency === undefined) {
     yield* warn(
       `${name} is a Lambda handler; unlike on AWS, concurrent calls share module-level state. ` +
-        "Pass --concurrency 1 to run one call per instance, or another value to silence this warning"
+        `Pass --concurrency 1, or set it under "limits", to run one call per instance. Any other value silences this warning`
     )
   }
   if ((style === "framework" || style === "spa") && domains.length === 0) {
@@ -115,6 +116,19 @@ export const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits
         "Pass --env NODE_ENV=production, or --domain, which sets it for you\n"
     )
   }
+})
+
+/** What a node has said about a version. */
+interface Reported extends Partial<Record<"domains" | "volumes" | "warnings", ReadonlyArray<string>>> {
+  readonly nodeVersion?: string | undefined
+}
+
+/** Prints the warnings about one function, whether it is deployed alone, with its project or as a dry run. */
+export const review = Effect.fnUntraced(function*(bundle: Subject, settings: Settings, reported: Reported = {}) {
+  yield* advise({ ...bundle, domains: reported.domains ?? bundle.domains }, settings)
+  yield* warnAboutDatabases(bundle, { ...bundle.options, ...reported })
+  const mismatch = StartupReport.engineMismatch(bundle.nodeRange, reported.nodeVersion)
+  if (mismatch !== undefined) yield* warn(mismatch)
 })
 
 /** Describes what a deploy would send. It lists the names of variables but not their values. */

@@ -26,6 +26,8 @@ export interface Settings {
   readonly files: ReadonlyArray<string>
   /** Further settings for the bundler. */
   readonly build?: Bundler.Options
+  /** Whether the group is only the project's default. */
+  readonly inheritsGroup?: boolean
   readonly spa?: boolean | undefined
   /** The path of a `function.json` that is next to the deployed file but was ignored. */
   readonly ignored?: string
@@ -123,6 +125,7 @@ export const read = Effect.fn("FunctionSettings.read")(
         staticDirectory,
         visibility: visibilityOf(found)
       },
+      inheritsGroup: member !== undefined && (declared.source.file !== file || !declared.root.fields?.has("group")),
       spa: found.spa,
       fields: found,
       notices: [...notices, ...defaults.notices],

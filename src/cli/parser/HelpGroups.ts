@@ -15,7 +15,7 @@ const commands: Groups = {
 
 const functionFlags: Groups = {
   "COMMON FLAGS": "name domain env env-file secret unset reset health memory kv volume dry-run",
-  PROJECTS: "prune preview expires take-over rebuild",
+  PROJECTS: "prune start-empty preview expires take-over rebuild",
   "KEEPING SETTINGS": "environment keep keep-env replace save",
   RUNTIME: "runtime type spa start-script external startup-timeout shutdown-grace detach-volume accept-route",
   REQUESTS: "timeout body buffering keep-prefix affinity",

@@ -1,28 +1,29 @@
 /** Turns a project's function into its copy in a preview.
  *
- * The copy uses the `preview` environment, so it inherits no domains, variables or secrets. Unless that environment sets
+ * The copy uses an environment, so it inherits no domains, variables or secrets. Unless that environment sets
  * them, it also has no schedules, and its group and shared namespaces are the preview's own. */
 import * as Record from "effect/Record"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
-import * as Project from "../../platform/declaration/Project.ts"
+import type * as Project from "../../platform/declaration/Project.ts"
 import { FunctionName } from "../../platform/functions/Manifest.ts"
 import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
+import type { Target } from "./Target.ts"
 
-const ownFields = ({ declared }: Project.Member): FunctionJson.Decoded =>
-  declared.environments.get(Project.previewEnvironment) ?? {}
+const ownFields = ({ declared }: Project.Member, environment: string): FunctionJson.Decoded =>
+  declared.environments.get(environment) ?? {}
 
 /** Returns the member to bundle. It keeps production's bindings for `isolate` to rename. */
-export const rename = (owner: ProjectNames.Owner, member: Project.Member): Project.Member => {
+export const rename = ({ environment, owner }: Required<Target>, member: Project.Member): Project.Member => {
   const name = FunctionName.make(ProjectNames.qualify(owner, member.name))
-  const fields = { kv: member.settings.kv, ...ownFields(member), name }
-  const environments = new Map([...member.declared.environments, [Project.previewEnvironment, fields]])
+  const fields = { kv: member.settings.kv, ...ownFields(member, environment), name }
+  const environments = new Map([...member.declared.environments, [environment, fields]])
   return { ...member, declared: { ...member.declared, environments } }
 }
 
 /** Works on the bundle, because routes and a Wrangler configuration also add schedules and namespaces. */
-export const isolate = (owner: ProjectNames.Owner, member: Project.Member, bundle: Bundle): Bundle => {
-  const own = ownFields(member)
+export const isolate = ({ environment, owner }: Required<Target>, member: Project.Member, bundle: Bundle): Bundle => {
+  const own = ownFields(member, environment)
   const declared = FunctionJson.bindingsOf(own.kv)
   const { group, kv, schedules, ...options } = bundle.options
   const toNamespace = (to: string | true, binding: string): string | true =>

@@ -1,9 +1,9 @@
 /** Bundles every function of a project, so that a compile error stops the deploy before it has changed anything. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import { basename, relative } from "node:path"
 import { abridge } from "../../os/Phrase.ts"
 import * as Project from "../../platform/declaration/Project.ts"
-import type * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as EntryFallback from "../deploy/EntryFallback.ts"
@@ -12,9 +12,9 @@ import * as Progress from "../output/Progress.ts"
 import { Session } from "../Session.ts"
 import * as BundleCache from "./BundleCache.ts"
 import * as Preview from "./Preview.ts"
+import type { Target } from "./Target.ts"
 
-export interface Options {
-  readonly owner: ProjectNames.Owner
+export interface Options extends Target {
   readonly flags: DeployBundle.Flags
   readonly rebuild: boolean
   readonly isQuiet: boolean
@@ -22,18 +22,18 @@ export interface Options {
 
 const concurrency = 4
 const maxErrors = 10
+/** Suggests a directory of shared code. */
+const helperName = /^(?:_.*|common|helpers?|libs?|shared|types|utils?)$/
 
-const build = Effect.fnUntraced(function*(member: Project.Member, { flags, owner }: Options) {
-  const isPreview = owner.preview !== undefined
-  const made = yield* isPreview
-    ? DeployBundle.make(
-      member.path,
-      { ...flags, environment: Project.previewEnvironment },
-      Preview.rename(owner, member)
-    )
-    : DeployBundle.make(member.path, flags, member)
+const build = Effect.fnUntraced(function*(member: Project.Member, { environment, flags, owner }: Options) {
+  const preview = owner.preview !== undefined && environment !== undefined && { environment, owner }
+  const made = yield* DeployBundle.make(
+    member.path,
+    { ...flags, environment },
+    preview ? Preview.rename(preview, member) : member
+  )
   const bundle = yield* EntryFallback.choose<DeployBundle.Bundle>(flags.target, made)
-  return isPreview ? Preview.isolate(owner, member, bundle) : bundle
+  return preview ? Preview.isolate(preview, member, bundle) : bundle
 })
 
 export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Project.Project, options: Options) {
@@ -62,11 +62,18 @@ export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Pr
 
   // An error in a shared module is the same for every function.
   const messages = [...new Set(failures.map(({ message }) => message))].slice(0, maxErrors)
-  const names = functions.filter((_, at) => results[at]?._tag === "Failure").map(({ name }) => name)
+  const failed = functions.filter((_, at) => results[at]?._tag === "Failure")
+  const names = failed.map(({ name }) => name)
+  const helper = failed.find(({ path }) => helperName.test(basename(path)))
+  const hint = helper === undefined
+    ? ""
+    : ` If ${helper.path} is not a function, add "!${
+      relative(directory, helper.path)
+    }" to "functions" in ${Project.fileName}.`
   return yield* failures.find(({ answer, reason }) => answer !== undefined || reason === "unreachable") ??
     new CommandError({
       message: messages.join("\n"),
-      remedy: `Nothing was deployed, because ${abridge(names, 5)} could not be bundled.`,
+      remedy: `Nothing was deployed, because ${abridge(names, 5)} could not be bundled.${hint}`,
       reason: "not-bundled"
     })
 })

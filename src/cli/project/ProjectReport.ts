@@ -18,7 +18,7 @@ const noteOf = ({ differences, status }: ProjectSchemas.Change): string =>
     : ` (${differences.join(", ")})`
 
 /** Gives each change a line, and all unchanged functions one. */
-export const changes = (all: Changes): string =>
+const changes = (all: Changes): string =>
   statuses.flatMap((status) => {
     const own = all.filter((change) => change.status === status)
     if (status !== "unchanged" || own.length === 0) {
@@ -26,6 +26,10 @@ export const changes = (all: Changes): string =>
     }
     return [row(status, abridge(own.map(({ name }) => name), 8))]
   }).join("")
+
+export const plan = ({ functions, leftBehind = [] }: ProjectSchemas.Outcome): string =>
+  changes(functions) +
+  leftBehind.map((data) => row("left", `${ProjectSchemas.describeData(data)} (not deleted)`)).join("")
 
 export const totals = (all: Changes): string =>
   statuses.flatMap((status) => {
@@ -38,16 +42,38 @@ const stateOf = ({ revisions }: ProjectSchemas.Listed): Table.Cell => {
   return state === "complete" ? "live" : { text: `${state} or interrupted`, color: "yellow" }
 }
 
+const labelOf = (revision: ProjectSchemas.Revision | undefined): string =>
+  revision?.isManual === true ? "changes to single functions" : revision?.commit ?? "-"
+
+export const history = ({ revision, revisions, undone = [] }: ProjectSchemas.Listed, style: Table.Style): string =>
+  Table.render(
+    ["REVISION", "TIME", "STATE", "COMMIT"],
+    [...revisions, ...undone].sort((a, b) => b.number - a.number).map((each) => [
+      String(each.number),
+      Report.time(each.at),
+      each.state !== "complete"
+        ? each.state
+        : undone.includes(each)
+        ? "rolled back"
+        : each.number === revision
+        ? "live"
+        : "-",
+      labelOf(each)
+    ]),
+    style
+  )
+
 export const list = (all: ReadonlyArray<ProjectSchemas.Listed>, style: Table.Style): string =>
   all.length === 0 ? "no projects; declare one in shoal.json and run `shoal deploy`" : Table.render(
-    ["PROJECT", "PREVIEW", "FUNCTIONS", "REVISION", "STATE", "EXPIRES"],
+    ["PROJECT", "PREVIEW", "FUNCTIONS", "REVISION", "STATE", "EXPIRES", "COMMIT"],
     all.map((each) => [
       each.project,
       each.preview ?? "-",
       String(each.functions.length),
       String(each.revision ?? "-"),
       each.functions.length + each.revisions.length === 0 ? "empty" : stateOf(each),
-      each.expiresAt === undefined ? "-" : Report.time(each.expiresAt)
+      each.expiresAt === undefined ? "-" : Report.time(each.expiresAt),
+      labelOf(each.revisions.find(({ number }) => number === each.revision))
     ]),
     style
   )

@@ -7,7 +7,7 @@ import * as Entry from "../bundler/Entry.ts"
 import * as Project from "./Project.ts"
 import * as SettingsFile from "./SettingsFile.ts"
 
-export type Member = Pick<Project.Member, "declared" | "directory" | "name" | "path" | "settings">
+export type Member = Pick<Project.Member, "declared" | "directory" | "name" | "path" | "previews" | "settings">
 
 const readAlone = (path: string): Member => {
   if (!Fs.existsSync(path)) throw new Error(`${path} does not exist`)
@@ -17,7 +17,14 @@ const readAlone = (path: string): Member => {
 
   const declared = SettingsFile.decode(source, SettingsFile.parse(source), false)
   const name = declared.base.name ?? Entry.nameOf(path)
-  return { name, path, directory: directory ?? Path.dirname(path), settings: declared.base, declared }
+  return {
+    name,
+    path,
+    directory: directory ?? Path.dirname(path),
+    settings: declared.base,
+    declared,
+    previews: { environments: [] }
+  }
 }
 
 export const list = Effect.fnUntraced(

@@ -1,5 +1,7 @@
 /** Finds and loads a project: the functions that a `shoal.json` declares, each with its merged settings. */
+import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
@@ -13,7 +15,7 @@ import { FunctionName } from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as FunctionJson from "./FunctionJson.ts"
 import * as ProjectFile from "./ProjectFile.ts"
-import { ProjectJson } from "./ProjectJson.ts"
+import { Previews, ProjectJson } from "./ProjectJson.ts"
 import * as SettingsFile from "./SettingsFile.ts"
 import { DeclarationError } from "./SettingsFile.ts"
 
@@ -33,6 +35,13 @@ export interface Member {
   readonly declared: SettingsFile.SettingsFile
   /** The settings files that exist. */
   readonly inputs: ReadonlyArray<string>
+  readonly previews: PreviewSettings
+}
+
+export interface PreviewSettings {
+  /** The environments that are deployed as previews. */
+  readonly environments: ReadonlyArray<string>
+  readonly kvBytes?: number | undefined
 }
 
 export interface Project {
@@ -43,9 +52,10 @@ export interface Project {
   readonly functions: ReadonlyArray<Member>
   /** The globs that match no function. */
   readonly unmatched: ReadonlyArray<string>
+  readonly previews: PreviewSettings
 }
 
-interface Declaration extends Pick<Project, "directory" | "name"> {
+interface Declaration extends Pick<Project, "directory" | "name" | "previews"> {
   readonly globs: ReadonlyArray<string>
   readonly defaults: SettingsFile.SettingsFile
 }
@@ -80,7 +90,27 @@ const search = (path: string): { readonly directory?: string; readonly warnings:
 /** Warns about each `shoal.json` that `findMember` skips, in case it was meant to be a project's. */
 export const describeIgnored = (path: string): ReadonlyArray<string> => search(path).warnings
 
-const decodeDefaults = (source: SettingsFile.Source, root: JsonText.Value): SettingsFile.SettingsFile => {
+const decodePreviews = (source: SettingsFile.Source, root: JsonText.Value): PreviewSettings => {
+  const found = root.fields?.get("previews")
+  if (found === undefined) return { environments: [] }
+  SettingsFile.checkNames(source, found, Object.keys(Previews.fields))
+  if (!Schema.is(Previews)(found.value)) {
+    const example = `{ "environments": ["staging"], "kvSize": "16MiB" }`
+    throw SettingsFile.errorAt(source, found.at, `"previews": expected an object such as ${example}`)
+  }
+
+  const { environments = [], kvSize } = found.value
+  if (kvSize === undefined) return { environments }
+  const kvBytes = Option.getOrElse(Option.flatMap(ByteSize.fromString(kvSize), ByteSize.toNumber), () => 0)
+  if (kvBytes > 0) return { environments, kvBytes }
+  throw SettingsFile.errorAt(source, found.at, `"previews.kvSize": expected a size with a unit, such as 16MiB`)
+}
+
+const decodeDefaults = (
+  source: SettingsFile.Source,
+  root: JsonText.Value,
+  previews: PreviewSettings
+): SettingsFile.SettingsFile => {
   const value = root.fields?.get("defaults") ?? { ...root, fields: new Map() }
   const { base, environments } = SettingsFile.decode(source, value, true)
   if ([base, ...environments.values()].some(({ name }) => name !== undefined)) {
@@ -92,7 +122,8 @@ const decodeDefaults = (source: SettingsFile.Source, root: JsonText.Value): Sett
       ? fields
       : { ...fields, envFile: [fields.envFile].flat().map((name) => Path.resolve(source.file, "..", name)) }
   const anchored = Array.from(environments, ([name, fields]) => [name, anchor(fields)] as const)
-  return { source, root: value, base: anchor(base), environments: new Map([[previewEnvironment, {}], ...anchored]) }
+  const implied = [previewEnvironment, ...previews.environments].map((name) => [name, {}] as const)
+  return { source, root: value, base: anchor(base), environments: new Map([...implied, ...anchored]) }
 }
 
 const readDeclaration = (directory: string): Declaration => {
@@ -109,7 +140,8 @@ const readDeclaration = (directory: string): Declaration => {
   const name = required("name", ProjectJson.fields.name, ProjectNames.rule)
   const globs = required("functions", ProjectJson.fields.functions, `a list of paths or globs, such as ["fns/*"]`)
     .map((glob) => glob.trim().replaceAll("\\", "/"))
-  return { name, directory, globs, defaults: decodeDefaults(source, root) }
+  const previews = decodePreviews(source, root)
+  return { name, directory, globs, previews, defaults: decodeDefaults(source, root, previews) }
 }
 
 /** Git leaves a deleted function's directory behind if it has ignored files. */
@@ -146,7 +178,7 @@ export const settingsDirectoryOf = (path: string): string | undefined => {
     : undefined
 }
 
-const readMember = ({ defaults, directory: root, name: project }: Declaration, path: string): Member => {
+const readMember = ({ defaults, directory: root, name: project, previews }: Declaration, path: string): Member => {
   const directory = settingsDirectoryOf(path)
   const source = directory === undefined ? undefined : SettingsFile.read(Path.join(directory, "function.json"))
   const own = source && SettingsFile.decode(source, SettingsFile.parse(source), true)
@@ -170,7 +202,8 @@ const readMember = ({ defaults, directory: root, name: project }: Declaration, p
     directory: directory ?? Path.dirname(path),
     settings,
     declared: { ...merged, base: settings },
-    inputs
+    inputs,
+    previews
   }
 }
 
@@ -192,7 +225,7 @@ const read = (directory: string): Project => {
   }
 
   const unmatched = [...matches].flatMap(([glob, found]) => found.length === 0 ? [glob] : [])
-  return { name: declaration.name, directory, functions, unmatched }
+  return { name: declaration.name, directory, functions, unmatched, previews: declaration.previews }
 }
 
 const attempt = <A>(run: () => A): Effect.Effect<A, DeclarationError> =>

@@ -4,6 +4,14 @@ import * as Struct from "effect/Struct"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import { field, FunctionJson } from "./FunctionJson.ts"
 
+export const Previews = Schema.Struct({
+  environments: field(
+    Schema.Array(Schema.String.check(Schema.isPattern(ProjectNames.pattern))),
+    "The environments to deploy as previews, so that their calls, jobs, groups and data stay apart from production."
+  ),
+  kvSize: field(Schema.String, "How much of the key-value store each preview may use, such as `16MiB`.")
+})
+
 export const ProjectJson = Schema.Struct({
   $schema: FunctionJson.fields.$schema,
   name: Schema.String.check(Schema.isPattern(ProjectNames.pattern)).annotateKey({ description: "The project's name." }),
@@ -13,5 +21,6 @@ export const ProjectJson = Schema.Struct({
   defaults: field(
     Schema.Struct(Struct.omit(FunctionJson.fields, ["$schema", "name"])),
     "Settings for every function. A function's own `function.json` takes precedence."
-  )
+  ),
+  previews: field(Previews, "Settings for the project's previews.")
 })

@@ -1,0 +1,96 @@
+/** Decides whether `shoal deploy` refers to a project, and checks that its flags apply. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as DurationText from "../../os/DurationText.ts"
+import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
+import * as Project from "../../platform/declaration/Project.ts"
+import type * as Deploy from "../commands/Deploy.ts"
+import * as DeployReport from "../deploy/DeployReport.ts"
+import { usage, type UsageError } from "../Failure.ts"
+import { flagName } from "../options/DeployOption.ts"
+
+export interface Flags extends Deploy.DeployFlags {
+  readonly preview: string | undefined
+  readonly expires: string | undefined
+  readonly rebuild: boolean
+  readonly prune: boolean
+  readonly takeOver: boolean
+  readonly startEmpty: boolean
+}
+
+const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild", "startEmpty", "takeOver"]
+/** Any other flag sets something that the next deploy would silently reset, or applies to only one function. */
+const sharedFlags: ReadonlyArray<string> = [
+  "paths server context key keyFile json dryRun environment env envFile",
+  "acceptRoute startScript replace markApplied runMigrations skipSnapshot"
+].flatMap((names) => names.split(" "))
+
+const givenIn = (flags: Flags): ReadonlyArray<string> =>
+  Object.entries(flags).filter(([, value]) => value !== false && [value ?? []].flat().length > 0).map(([name]) => name)
+
+const checkMembers = Effect.fnUntraced(function*({ environment = "", paths }: Flags) {
+  // The deploy itself reports an invalid declaration.
+  const found = yield* Effect.forEach(paths, (path) => Effect.orElseSucceed(Project.findMember(path), () => undefined))
+  if (found.every((member) => member === undefined)) return
+  if (found.some((member) => member?.previews.environments.includes(environment))) {
+    return yield* usage(
+      `--environment: ${environment} is isolated, so deploy the whole project; unchanged functions are skipped`
+    )
+  }
+  yield* DeployReport.warn(
+    "this deploy makes no revision, so undo it with `shoal rollback NAME`. A new function joins the project, " +
+      "and can be pruned, only after a deploy of the whole project"
+  )
+})
+
+/** Returns the project's directory, or undefined if the command deploys separate functions. */
+export const select = Effect.fnUntraced(function*(flags: Flags) {
+  const { paths } = flags
+  const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
+  if (directory === undefined) {
+    if (paths.length === 0) {
+      return yield* usage(
+        `argument PATH is missing for "shoal deploy", and no ${Project.fileName} here lists "functions"`
+      )
+    }
+    yield* checkMembers(flags)
+    const flag = givenIn(flags).find((name) => projectFlags.includes(name))
+    return flag === undefined
+      ? undefined
+      : yield* usage(`--${flagName(flag)} needs a project: deploy the directory of a ${Project.fileName}`)
+  }
+
+  if (paths.length > 1) return yield* usage(`${directory} is a project, so deploy it without other paths`)
+  const flag = givenIn(flags).find((name) => !projectFlags.includes(name) && !sharedFlags.includes(name))
+  if (flag === undefined) return directory
+  return yield* usage(
+    `--${
+      flagName(flag)
+    } does not apply to a whole project: use "defaults" in ${Project.fileName}, or deploy one function's directory`
+  )
+})
+
+export const parseLifetime = ({ expires, preview }: Flags): Effect.Effect<number | null | undefined, UsageError> => {
+  if (expires === undefined) return Effect.undefined
+  if (preview === undefined) return Effect.fail(usage("--expires applies only to a preview: add --preview NAME"))
+  if (expires === "never") return Effect.succeed(null)
+
+  const ms = Option.getOrElse(Option.map(DurationText.parse(expires), Duration.toMillis), () => 0)
+  return ms >= 1000 && ms <= ProjectSchemas.maxLifetimeMs
+    ? Effect.succeed(Math.round(ms))
+    : Effect.fail(usage(`--expires: expected a duration from 1s to 365d, such as 7d, or "never"`))
+}
+
+/** Two Workers may have a migration of the same name, so an answer about one must not reach the other. */
+export const checkMigrations = ({ functions }: Project.Project, flags: Flags): Effect.Effect<void, UsageError> => {
+  const flag = givenIn(flags).find((name) => name === "markApplied" || name === "runMigrations")
+  const [first, second] = functions.filter(({ settings }) => settings.workerd !== undefined)
+  return flag === undefined || first === undefined || second === undefined ? Effect.void : Effect.fail(
+    usage(
+      `--${
+        flagName(flag)
+      } would apply to every Worker of the project: deploy the one that needs it, such as ${first.path}`
+    )
+  )
+}

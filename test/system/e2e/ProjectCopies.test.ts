@@ -1,0 +1,104 @@
+/** Keeps the previews and environments of a project apart from its production, and its data with its functions. */
+import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { execFileSync } from "node:child_process"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { setTimeout } from "node:timers/promises"
+import { write } from "../../platform/bundler/Project.ts"
+import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
+
+let cluster: LocalCluster
+let cwd = ""
+
+const files = {
+  "shoal.json": JSON.stringify({
+    name: "shop",
+    functions: ["fns/*"],
+    defaults: { group: "shop", environments: { qa: {} } },
+    previews: { environments: ["staging"], kvSize: "100kB" }
+  }),
+  "fns/site/index.html": "<h1>Shop</h1>",
+  "fns/pay/index.mjs": `export const handler = async (event) => ({ statusCode: 200, body: "paid" })`,
+  "fns/users/function.json": JSON.stringify({ kv: ["DATA"], domains: ["users.test"] }),
+  "fns/users/index.js": `export default async (request, { DATA }, context) => {
+    const action = new URL(request.url).pathname.split("/").pop()
+    if (action === "deny") return new Response("", { status: 401 })
+    if (action === "seed") await context.enqueue("users", "", { idempotencyKey: "first" })
+    else if (action === "fill") return new Response(await DATA.put("large", "x".repeat(200000)).catch((error) => error.code))
+    else if (action === "late") context.waitUntil(new Promise((done) => setTimeout(done, 3000)).then(() => DATA.put("late", "1")))
+    else if (request.method === "POST") await DATA.increment("jobs")
+    return new Response(String(await DATA.get("jobs")))
+  }`
+}
+
+const node = () => cluster.node("n1")
+const call = async (path: string): Promise<string> => (await node().call(path)).body
+const attempt = (line: string) => shoal(line.split(" "), { cwd, env: { SHOAL_SERVER: node().http } })
+const run = async (line: string): Promise<string> => {
+  const { code, stderr, stdout } = await attempt(line)
+  expect(code, stdout + stderr).toBe(0)
+  return stdout + stderr
+}
+const seed = async (name: string) => {
+  await call(`/function/${name}/seed`)
+  await waitUntil(`${name} has run its job`, async () => await call(`/function/${name}`) === "1")
+}
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start(1)
+  write(cwd = Path.join(cluster.folder, "shop"), files)
+  for (const line of ["init -q", "add .", "-c user.name=Test -c user.email=test@example.com commit -qm Launch"]) {
+    execFileSync("git", line.split(" "), { cwd })
+  }
+})
+afterAll(() => cluster.stop())
+
+it("prints a single deploy's warnings and files, and labels the revision with its commit", async () => {
+  expect(await run("deploy --dry-run")).toContain("index.html")
+  expect(await run("deploy")).toContain("pay is a Lambda handler")
+  expect(await run("projects shop")).toMatch(/1 .* live +[0-9a-f]{7} Launch/)
+})
+
+it("isolates an environment on request, and otherwise says what it shares", async () => {
+  expect(await run("deploy --environment qa --dry-run")).toMatch(/not isolated: calls and jobs .* group shop/)
+  expect((await attempt("deploy fns/users --environment staging")).code).toBe(2)
+  await run("deploy --environment staging")
+  await seed("users--staging--shop")
+  expect(await call("/function/users")).toBe("null")
+})
+
+it("limits a preview's data, and reports its dead job as a warning", async () => {
+  expect(await call("/function/users--staging--shop/fill")).toBe("full")
+  expect(await call("/function/users/fill")).toBe("")
+
+  await node().call("/async-function/users--staging--shop/deny", { method: "POST" })
+  await waitUntil("the job is dead", async () => (await call("/system/doctor")).includes("dead job"))
+  const findings: ReadonlyArray<{ text: string }> = JSON.parse(await call("/system/doctor")).findings
+  expect(findings.filter(({ text }) => text.includes("dead job"))).toMatchObject([{ check: "previews", isWell: true }])
+})
+
+it("leaves nothing of a removed preview, not even a late write or an idempotency key", async () => {
+  await call("/function/users--staging--shop/late")
+  await run("remove --preview staging")
+  await setTimeout(3500)
+  expect(await call("/system/kv/namespaces")).not.toContain("staging")
+
+  await run("deploy --environment staging")
+  await seed("users--staging--shop")
+})
+
+it("stops at a renamed directory, and keeps the data with the setting that it prints", async () => {
+  await seed("users")
+  Fs.renameSync(Path.join(cwd, "fns/users"), Path.join(cwd, "fns/accounts"))
+  const { code, stderr } = await attempt("deploy --prune")
+  expect([code, stderr]).toEqual([1, expect.stringContaining("2 keys in the namespace users/DATA")])
+
+  expect(await run("deploy --prune --start-empty")).toMatch(/left +2 keys/)
+  expect(await run("rollback --project shop --dry-run")).toContain("would roll the project shop back to revision 1")
+  expect(await run("rollback --project shop")).toContain("undo it with: shoal rollback --project shop --to 2")
+
+  const setting = /"name": "\w+"/.exec(stderr)?.[0]
+  write(cwd, { "fns/accounts/function.json": files["fns/users/function.json"].replace("{", `{${setting},`) })
+  await run("deploy --prune")
+  expect(await call("/function/users")).toBe("1")
+})
