@@ -56,7 +56,13 @@ export const finish = Effect.fnUntraced(function*(record: Record, description: D
   const pages = record.head !== undefined && Description.logOf(yield* head(record), description).length === 0
     ? record.head
     : yield* ProjectPages.writeHead(record, Description.logOf(description, Description.empty))
-  return ProjectRecord.end({ ...record, head: pages }, yield* Clock.currentTimeMillis)
+
+  // A deploy that ends where it began, as after an interrupted rollback, uses up no history.
+  const latest = ProjectRecord.unfinished(record)
+  const start = Description.undo(description, yield* ProjectPages.read(record, latest?.pages ?? []))
+  const isIdle = latest?.state === "deploying" && Description.logOf(start, description).length === 0
+  const described = { ...record, head: pages }
+  return isIdle ? ProjectRecord.withLatest(described) : ProjectRecord.end(described, yield* Clock.currentTimeMillis)
 })
 
 /** Makes a revision of the changes to single functions, so that the history has no gaps. After an interrupted step, they

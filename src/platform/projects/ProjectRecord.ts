@@ -128,11 +128,10 @@ const trim = (record: ProjectRecord): ProjectRecord => {
   return { ...record, revisions: revisions.slice(start), base: revisions[start - 1]?.number ?? base }
 }
 
-/** Completes the unfinished step. A deploy that has changed nothing uses up no history. */
+/** Completes the unfinished step. A truncation has no cause, and is dropped. */
 export const end = (record: ProjectRecord, at: number): ProjectRecord => {
   const latest = unfinished(record)
-  const isKept = latest?.state === "deploying" ? latest.pages.length > 0 : latest?.cause === "rollback"
-  if (latest === undefined || !isKept) return withLatest(record)
+  if (latest?.cause === undefined) return withLatest(record)
 
   const highest = Math.max(record.highest, latest.number)
   const ended = { ...withLatest(record, { ...latest, at, state: "complete" }), highest }
