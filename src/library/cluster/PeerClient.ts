@@ -98,10 +98,10 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
         return Effect.fail(new Unreachable({ id, reason: "NoAddress", detail }))
       }
 
-      return Effect.catch(
+      return Effect.catchIf(
         dial({ ...peer, lane: target.lane, unshared: target.unshared }),
-        (error): Effect.Effect<never, E | Unreachable> =>
-          isUnavailable(error) ? explainDial(target, member, error) : Effect.fail(error)
+        isUnavailable,
+        (error) => explainDial(target, member, error)
       )
     })
 
