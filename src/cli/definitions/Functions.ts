@@ -164,7 +164,7 @@ export const deploy = Command.make(
   },
   Effect.fnUntraced(function*(flags) {
     const loadProject = () => import("../commands/ProjectDeploy.ts")
-    const directory = yield* loadAndRun(() => import("../project/ProjectFlags.ts"), (_) => _.select(flags))
+    const directory = yield* loadAndRun(() => import("../commands/ProjectFlags.ts"), (_) => _.select(flags))
     if (directory !== undefined) return yield* runClient(flags, loadProject, (_) => _.deploy(directory, flags))
 
     const load = () => import("../commands/Deploy.ts")

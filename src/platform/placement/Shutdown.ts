@@ -29,6 +29,7 @@ export const wait = (
   )
   return Effect.forEach(
     [hasInstances, ...versions.map(({ name }) => hasProcesses(placer, name))],
-    (isRunning) => Effect.repeat(isRunning, { while: (running) => running, schedule: Schedule.spaced("200 millis") })
+    (isRunning) => Effect.repeat(isRunning, { while: (running) => running, schedule: Schedule.spaced("200 millis") }),
+    { concurrency: 16 }
   ).pipe(Effect.timeoutOption(Math.max(0, ...versions.map(longestMs)) + marginMs), Effect.map(Option.isSome))
 }

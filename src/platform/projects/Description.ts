@@ -1,5 +1,5 @@
 /** Describes a project at one moment: each function's version, and the owner of each domain. A version includes its
- * variables and names its data. Deploys and rollbacks both go from one description to another. PURE. */
+ * variables and names its data. Deploys and rollbacks both go from one description to another. */
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"

@@ -145,7 +145,7 @@ class History {
   }
 }
 
-it("reaches the description that each command names, or changes nothing", { timeout: 600_000 }, () => {
+it("reaches the description that each command names, or changes nothing", () => {
   const first = Number(process.env["SEED"] ?? 1)
   const outcomes = new Set<string>()
   for (let seed = first; seed < first + Number(process.env["SEEDS"] ?? 15); seed++) {

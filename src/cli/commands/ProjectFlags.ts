@@ -5,10 +5,10 @@ import * as Option from "effect/Option"
 import * as DurationText from "../../os/DurationText.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Project from "../../platform/declaration/Project.ts"
-import type * as Deploy from "../commands/Deploy.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import { usage, type UsageError } from "../Failure.ts"
 import { flagName } from "../options/DeployOption.ts"
+import type * as Deploy from "./Deploy.ts"
 
 export interface Flags extends Deploy.DeployFlags {
   readonly preview: string | undefined
