@@ -12,6 +12,7 @@ const assets: AssetPack = {
   index: Buffer.from("index"),
   parts: new Map([["aa", Buffer.from("part a")], ["bb", Buffer.from("part b")]]),
   sizes: new Map([["aa", 6], ["bb", 6]]),
+  recipe: { source: "", entry: "", files: [] },
   listing: [],
   files: 3,
   bytes: 100

@@ -61,6 +61,8 @@ export interface Flags extends OptionFlags.Values, WorkerdDeploy.Flags {
   readonly detachVolume?: ReadonlyArray<string>
   readonly type?: string | undefined
   readonly environment?: string | undefined
+  /** The directories of the projects that the command names. They take precedence over the nearest one. */
+  readonly projects?: ReadonlyArray<string>
   /** The inspector port of the first function. The others use the following ports. */
   readonly inspectPort?: number | undefined
 }
@@ -264,7 +266,8 @@ const checkGroup = (bundle: Bundle, { inspectPort }: Flags): Effect.Effect<Bundl
 
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags: Flags = {}, member?: Project.Member) {
-  const own = yield* FunctionSettings.read(path, flags.environment, member)
+  const known = member ?? (yield* FunctionSettings.findIn(flags.projects ?? [], path))
+  const own = yield* FunctionSettings.read(path, flags.environment, known)
   const name = flags.name ?? own.name
   const expected = name ?? inEnvironment((yield* (yield* Session).loadBundler).nameOf(path), flags)
   const bundle = yield* build({ ...yield* prepare(path, flags, own, expected), name })

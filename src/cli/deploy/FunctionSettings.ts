@@ -1,11 +1,12 @@
 /** Turns a function's `function.json`, its project's defaults and its `Procfile` into the settings of a deploy. */
 import * as Effect from "effect/Effect"
-import { existsSync } from "node:fs"
+import { existsSync, realpathSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
 import * as JsonText from "../../os/JsonText.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import type * as Bundler from "../../platform/bundler/Bundler.ts"
+import { isFile } from "../../platform/bundler/FileTree.ts"
 import * as Procfile from "../../platform/bundler/Procfile.ts"
 import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Project from "../../platform/declaration/Project.ts"
@@ -77,6 +78,16 @@ const readOwn = (file: string): SettingsFile.SettingsFile | undefined => {
   return source && SettingsFile.decode(source, SettingsFile.parse(source), false)
 }
 
+/** Loads the function at `path` from the first of the projects that lists it. */
+export const findIn = (
+  projects: ReadonlyArray<string>,
+  path: string
+): Effect.Effect<Project.Member | undefined, CommandError> =>
+  Effect.mapBoth(Effect.forEach(projects, (root) => Project.findMember(path, root)), {
+    onFailure: failed,
+    onSuccess: (members) => members.find((member) => member !== undefined)
+  })
+
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
   function*(path: string, environment?: string, known?: Project.Member) {
@@ -104,6 +115,12 @@ export const read = Effect.fn("FunctionSettings.read")(
     })
     const envFiles = list(found.envFile).map((name) => resolve(directory, name))
     const variables = yield* Effect.forEach(envFiles, EnvFile.read)
+    const env: Settings["env"] = Object.assign({}, ...variables, found.env)
+    const applied = envFiles.filter(isFile).map((name) => realpathSync(name))
+    const neighbors = member &&
+      { ...member.neighbors, privateFiles: member.neighbors.privateFiles.filter((name) => !applied.includes(name)) }
+    const allEnvFiles = [declared.base, ...declared.environments.values()].flatMap(({ envFile }) => list(envFile))
+
     const isExclusion = (pattern: string): boolean => pattern.startsWith("!") && !existsSync(join(directory, pattern))
     const files = list(found.files).filter((name) => !isExclusion(name)).map((name) => resolve(directory, name))
     const excluded = list(found.files).filter(isExclusion).map((name) => resolve(directory, name.slice(1)))
@@ -112,7 +129,7 @@ export const read = Effect.fn("FunctionSettings.read")(
       ...defaults,
       ...(found.name === undefined ? {} : { name: found.name }),
       path: found.main === undefined || directory !== path ? path : join(directory, found.main),
-      env: Object.assign({}, ...variables, found.env),
+      env,
       limits: found.limits ?? {},
       external: list(found.external).map((name) => name.trim()),
       files,
@@ -121,7 +138,9 @@ export const read = Effect.fn("FunctionSettings.read")(
         command: found.command,
         directory: home,
         excluded,
-        envFiles,
+        envFiles: allEnvFiles.map((name) => resolve(directory, name)),
+        neighbors,
+        pathVariables: Object.values(env).filter((value) => value.includes("/") && !URL.canParse(value)),
         staticDirectory,
         visibility: visibilityOf(found)
       },

@@ -38,6 +38,8 @@ const findPlatform = Effect.fnUntraced(function*(server: URL, name: string) {
 export interface Flags extends Choices {
   /** Set by `shoal dev`. */
   readonly isLocal?: boolean
+  /** Whether to apply Wrangler's settings for previews. */
+  readonly isPreview?: boolean
 }
 
 interface Request {
@@ -67,6 +69,7 @@ export const prepare = Effect.fnUntraced(
       settings: { ...fields.workerd, ...platform !== undefined && { platform } },
       choices: { markApplied: flags.markApplied ?? [], runMigrations: flags.runMigrations === true },
       isLocal: flags.isLocal,
+      isPreview: flags.isPreview,
       kv: Object.keys(options.kv ?? {}),
       onProgress: (text) => void run(printError(`${text}\n`))
     } satisfies Bundler.Options["workerd"]

@@ -13,6 +13,10 @@ import type { Target } from "./Target.ts"
 const ownFields = ({ declared }: Project.Member, environment: string): FunctionJson.Decoded =>
   declared.environments.get(environment) ?? {}
 
+/** Whether Wrangler's settings for previews apply. The environment can select other ones. */
+export const usesWranglerDefaults = ({ environment }: Required<Target>, member: Project.Member): boolean =>
+  ownFields(member, environment).workerd?.environment === undefined
+
 /** Returns the member to bundle. It keeps production's bindings for `isolate` to rename. */
 export const rename = ({ environment, owner }: Required<Target>, member: Project.Member): Project.Member => {
   const name = FunctionName.make(ProjectNames.qualify(owner, member.name))

@@ -29,7 +29,7 @@ const build = Effect.fnUntraced(function*(member: Project.Member, { environment,
   const preview = owner.preview !== undefined && environment !== undefined && { environment, owner }
   const made = yield* DeployBundle.make(
     member.path,
-    { ...flags, environment },
+    { ...flags, environment, isPreview: preview && Preview.usesWranglerDefaults(preview, member) },
     preview ? Preview.rename(preview, member) : member
   )
   const bundle = yield* EntryFallback.choose<DeployBundle.Bundle>(flags.target, made)

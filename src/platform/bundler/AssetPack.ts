@@ -15,7 +15,16 @@ import * as PackedFile from "./PackedFile.ts"
 export type Input = PackedFile.Input
 type File = PackedFile.PackedFile
 
+export interface Recipe {
+  /** The deployed path. It appears in error messages, and selects the hash cache. */
+  readonly source: string
+  readonly entry: string
+  readonly files: ReadonlyArray<Input>
+  readonly platforms?: ReadonlyArray<string> | undefined
+}
+
 export interface AssetPack {
+  readonly recipe: Recipe
   /** The encoded `AssetIndex`, which is deployed in place of the bundle. */
   readonly index: Uint8Array
   /** The parts by digest. `get` throws if a file has changed since it was packed. */
@@ -201,13 +210,7 @@ const prepare = (source: string, inputs: ReadonlyArray<Input>) => {
   return { files: files.length <= small.files && bytes <= small.bytes ? files.map(PackedFile.load) : files, bytes }
 }
 
-export const pack = (options: {
-  /** The deployed path. It appears in error messages, and selects the hash cache. */
-  readonly source: string
-  readonly entry: string
-  readonly files: ReadonlyArray<Input>
-  readonly platforms?: ReadonlyArray<string> | undefined
-}): AssetPack => {
+export const pack = (options: Recipe): AssetPack => {
   const { entry, platforms, source } = options
   const { bytes, files } = prepare(source, options.files)
   const cache = new HashCache(source)
@@ -233,6 +236,7 @@ export const pack = (options: {
     return part && contentOf(part)
   }
   return {
+    recipe: options,
     index,
     parts: { get, keys: () => parts.keys() },
     sizes: new Map(listed.map(({ digest, size }) => [digest, size])),
@@ -241,4 +245,23 @@ export const pack = (options: {
     bytes,
     newFeature
   }
+}
+
+/** A pack as plain data, which refers to local files instead of holding them. */
+export type Stored = Omit<AssetPack, "parts">
+
+export const store = ({ parts: _, recipe, ...rest }: AssetPack): Stored => {
+  const files = recipe.files.map((file) => "source" in file ? { path: file.path, source: file.source } : file)
+  return { ...rest, recipe: { ...recipe, files } }
+}
+
+/** Reads the files only if a part has to be uploaded. */
+export const restore = (stored: Stored): AssetPack => {
+  let packed: AssetPack | undefined
+  const get = (digest: string): Uint8Array | undefined => {
+    packed ??= pack(stored.recipe)
+    if (Buffer.compare(packed.index, stored.index) === 0) return packed.parts.get(digest)
+    throw fileError(stored.recipe.source, "changed during the deploy: deploy again")
+  }
+  return { ...stored, parts: { get, keys: () => stored.sizes.keys() } }
 }

@@ -4,6 +4,7 @@ import type { Options as FunctionOptions } from "../functions/options/Options.ts
 import type * as AssetPack from "./AssetPack.ts"
 import type { Explanation } from "./Decisions.ts"
 import type { Problem } from "./Diagnostic.ts"
+import type { Neighbors } from "./Neighbors.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
 import type { Choices } from "./workerd/Config.ts"
@@ -62,6 +63,10 @@ export interface Options {
   readonly files?: ReadonlyArray<string>
   /** The env files that `function.json` names. They are never part of a static site. */
   readonly envFiles?: ReadonlyArray<string>
+  /** The function's project. `privateFiles` lacks the env files that this deploy applies. */
+  readonly neighbors?: Neighbors | undefined
+  /** The values of the function's variables that may be paths. */
+  readonly pathVariables?: ReadonlyArray<string>
   /** A directory whose files are served before the function is called. */
   readonly staticDirectory?: string | undefined
   /** Files, directories and globs to leave out. */
@@ -84,6 +89,7 @@ export interface Options {
     readonly choices?: Choices
     /** Set by `shoal dev`. */
     readonly isLocal?: boolean | undefined
+    readonly isPreview?: boolean | undefined
     /** The key-value bindings that `function.json` declares. */
     readonly kv: ReadonlyArray<string>
     readonly onProgress?: (text: string) => void
@@ -104,6 +110,8 @@ export interface Bundled {
   readonly isDebuggable?: boolean
   /** Explains how to install the function's native packages for a platform that they do not support. */
   readonly adviseFor?: (platform: string) => string | undefined
+  /** The directories of the packages that `adviseFor` considers. */
+  readonly packages?: ReadonlyArray<string>
   /** The command that starts a process. Null if the function has only background processes. */
   readonly command?: string | null
   /** Whether only nodes that run start scripts can start the function. */
@@ -143,6 +151,10 @@ export interface Bundled {
   readonly nodeRange?: string | undefined
   /** The files and directories to watch for changes. */
   readonly inputs: ReadonlyArray<string>
+  /** The paths that the code may name. Each is deployed if it exists. */
+  readonly probes?: ReadonlyArray<string>
+  /** Whether the result may depend on anything else, as a build command's does. */
+  readonly hasUnknownInputs?: boolean
   /** Unresolved imports that may be optional. */
   readonly warnings: ReadonlyArray<Problem>
   /** Other warnings, as complete sentences. */

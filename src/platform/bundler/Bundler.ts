@@ -94,9 +94,7 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   const needsAssets = isLarge || needs.some(({ worker }) => worker === "files" || worker === "none")
   return {
     ...worker,
-    assets: packed.assets,
-    adviseFor: packed.adviseFor,
-    inputs: packed.inputs,
+    ...packed,
     needsAssets,
     notices: [...packed.notices, ...problems]
   }

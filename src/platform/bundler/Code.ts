@@ -9,7 +9,7 @@ import * as Syntax from "./Syntax.ts"
 /** Stands for a value that is only known once the code runs. */
 export const computed: unique symbol = Symbol("computed")
 
-const maxModules = 1000
+export const maxModules = 1000
 
 const textOf = (file: string): string => FileTree.read(file).toString().replace(/^\ufeff/, "")
 

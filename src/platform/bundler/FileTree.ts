@@ -16,6 +16,7 @@ export interface Options {
   readonly copiesLinks: boolean
   /** Globs of files to leave out. */
   readonly excluded: ReadonlyArray<string>
+  readonly privateFiles?: ReadonlyArray<string> | undefined
 }
 
 export interface DirectoryOptions {
@@ -57,6 +58,7 @@ export const read = (file: string): Buffer => {
 const toolDirectory = /^\.(?:git|hg|svn|shoal)$/
 const credentials =
   /^(?:.*\.env|\.env(?:\..*|rc)|\.dev\.vars|.*\.tfstate(?:\.backup)?|\.(?:npmrc|netrc|pypirc|git-credentials|ssh|aws|gnupg|kube))$/
+const settingsFile = /^(?:function|shoal)\.json$/
 const template = /\.(?:example|sample|template)$/
 
 /** Whether a file or directory name conventionally holds credentials, such as `.env.local` or `.ssh`. */
@@ -110,6 +112,10 @@ export class FileTree {
   readonly withheld = new Set<string>()
   /** Paths that were left out because they are too large, or because of a symlink that cannot be deployed. */
   readonly unshipped = new Set<string>()
+  /** The real paths of files with other functions' variables. Like credentials, they are added only by name. */
+  readonly privateFiles: Set<string>
+  /** Paths that would have been added if they existed. */
+  readonly probes = new Set<string>()
   /** Maps each path to the file to copy there, or to generated content. */
   readonly #sources = new Map<string, { readonly source: string; readonly stats: Fs.Stats } | Uint8Array>()
   readonly #exclusions: ReadonlyArray<(path: string) => boolean>
@@ -118,6 +124,7 @@ export class FileTree {
 
   constructor(options: Options) {
     this.#options = options
+    this.privateFiles = new Set(options.privateFiles)
     this.#exclusions = options.excluded.map(toExclusion)
   }
 
@@ -204,6 +211,10 @@ export class FileTree {
     return this.#exclusions.some((matches) => matches(path))
   }
 
+  #isPrivate(path: string, entry: Fs.Dirent): boolean {
+    return this.privateFiles.has(entry.isSymbolicLink() && isFile(path) ? Fs.realpathSync(path) : path)
+  }
+
   #visit(from: string, to: string, options: DirectoryOptions, parents: ReadonlyArray<string>): void {
     if (this.isExcluded(from)) return
     const stats = Fs.lstatSync(from)
@@ -223,6 +234,11 @@ export class FileTree {
       const path = from + Path.sep + entry.name
       const target = to + Path.sep + entry.name
       if (isToolDirectory(entry.name) || options.skip?.(path, entry.isFile(), target) === true) continue
+      if (this.#isPrivate(path, entry)) {
+        if (!settingsFile.test(entry.name) && !this.isExcluded(path)) this.withheld.add(path)
+        continue
+      }
+
       const isSecret = isOwn &&
         (isCredentials(entry.name) || (options.keepsKeys !== true && !entry.isDirectory() && isPrivateKey(path)))
       if (isSecret && !this.isExcluded(path)) this.withheld.add(path)

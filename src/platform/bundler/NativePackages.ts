@@ -1,6 +1,8 @@
 /** Tells the user how to get a project's native packages for the nodes' platform, without breaking the local ones. */
+import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Scripts from "../functions/Scripts.ts"
+import type { Bundled } from "./Bundled.ts"
 import { displayPath } from "./Diagnostic.ts"
 import * as Packages from "./Packages.ts"
 
@@ -50,3 +52,9 @@ export const advise = (packages: ReadonlyArray<NativePackage>, target: string): 
     `  mkdir -p ${copy} && tar -C ${project} --exclude ./node_modules -cf - . | tar -C ${copy} -xf - && ` +
     `(cd ${copy} && ${variables} npm install --os=${os} --cpu=${cpu})\nThen deploy that copy, with the same --name.`
 }
+
+/** Inspects the packages only if advice is needed. */
+export const advisor = (packages: ReadonlyArray<string>): Required<Pick<Bundled, "adviseFor" | "packages">> => ({
+  packages,
+  adviseFor: (target) => advise(packages.flatMap((folder) => describe(Fs.realpathSync(folder))), target)
+})

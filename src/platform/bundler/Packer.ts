@@ -35,8 +35,12 @@ const fixture = /(?:^|\/)(?:\.|(?:_*(?:test|spec|fixture|mock|example)s?_*)\/|Th
 const workerDirectory = ", or pass --runtime worker to use the node's working directory"
 
 /** Creates a file tree that initially contains the files that the user listed. */
-const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copiesLinks = false): FileTree.FileTree => {
-  const tree = new FileTree.FileTree({ copiesLinks, excluded })
+const makeTree = (
+  { excluded = [], files = [], neighbors }: Options,
+  folder: string,
+  copiesLinks = false
+): FileTree.FileTree => {
+  const tree = new FileTree.FileTree({ copiesLinks, excluded, privateFiles: neighbors?.privateFiles })
   const boundary = Packages.projectOf(folder)
   for (const pattern of files) {
     const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
@@ -228,6 +232,9 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     external,
     commands,
     listed,
+    neighbors: options.neighbors,
+    envFiles: options.envFiles,
+    texts: [...lines, start.script ?? "", ...options.pathVariables ?? []],
     volumes: options.volumes,
     inspectPort: options.inspectPort,
     aliases: options.generated?.aliases
@@ -260,7 +267,8 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   return {
     ...described,
     runtime: "process" as const,
-    adviseFor: advisor(bundle, required),
+    ...advisor(bundle, required),
+    probes: [...tree.probes],
     isDebuggable: options.inspectPort !== undefined && compiler.modules.size > 0,
     ...served,
     databases: findDatabases(tree, cwd, listed),
@@ -273,17 +281,13 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   }
 }
 
-const advisor =
-  (bundle: WorkerBundle.WorkerBundle | undefined, required: Iterable<string> = []) => (target: string) => {
-    const folders = bundle?.unbundled.filter(({ isOptional }) => !isOptional)
-      .flatMap(({ from, name }) =>
-        Path.isAbsolute(name) ? Packages.rootOf(name) ?? [] : Packages.locate(name, from) ?? []
-      )
-    return NativePackages.advise(
-      [...folders ?? required].flatMap((folder) => NativePackages.describe(Fs.realpathSync(folder))),
-      target
+const advisor = (bundle: WorkerBundle.WorkerBundle | undefined, required: Iterable<string> = []) => {
+  const folders = bundle?.unbundled.filter(({ isOptional }) => !isOptional)
+    .flatMap(({ from, name }) =>
+      Path.isAbsolute(name) ? Packages.rootOf(name) ?? [] : Packages.locate(name, from) ?? []
     )
-  }
+  return NativePackages.advisor([...folders ?? required])
+}
 
 const checkPlatforms = (bundle: WorkerBundle.WorkerBundle, entry: string): ReadonlyArray<string> | undefined => {
   const platforms = WorkerBundle.platformsOf(bundle)
@@ -376,7 +380,8 @@ export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.Worker
   const { inputs, notices } = describeTree(tree, assets)
   return {
     assets,
-    adviseFor: advisor(bundle),
+    ...advisor(bundle),
+    probes: [...tree.probes],
     inputs: [...inputs, ...bundle.inputs],
     notices: [...notices, ...selection.notices]
   }

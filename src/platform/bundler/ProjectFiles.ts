@@ -12,6 +12,7 @@ import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as IgnoredFiles from "./IgnoredFiles.ts"
 import { ModuleGraph } from "./ModuleGraph.ts"
+import * as Neighbors from "./Neighbors.ts"
 import * as Packages from "./Packages.ts"
 import type { Requirements } from "./Requirements.ts"
 import * as Usage from "./Usage.ts"
@@ -35,6 +36,11 @@ export interface Options {
   readonly inspectPort?: number | undefined
   readonly aliases?: ReadonlyMap<string, string> | undefined
   readonly volumes?: ReadonlyArray<string> | undefined
+  readonly neighbors?: Neighbors.Neighbors | undefined
+  /** The app's own env files. */
+  readonly envFiles?: ReadonlyArray<string> | undefined
+  /** The commands and variables that may mention a neighbor. */
+  readonly texts?: ReadonlyArray<string>
   /** The files that the user listed. */
   readonly listed: ReadonlyArray<string>
 }
@@ -54,13 +60,13 @@ const caches = new RegExp(
 
 /** Adds everything under `root` but caches, logs and installed packages. Packages that a build has copied into a hidden
  * output directory, such as `.output`, are part of that build. */
-const addProject = (tree: FileTree.FileTree, root: string): void => {
+const addProject = (tree: FileTree.FileTree, root: string, omitted: ReadonlySet<string>, start = root): void => {
   const isInstall = (path: string): boolean =>
     Path.basename(path) === "node_modules" && !/(?:^|[\\/])\./.test(Path.relative(root, path)) &&
     (Path.dirname(path) === root || FileTree.isFile(Path.join(path, "../package.json")))
   const skip = (path: string, isFile: boolean): boolean =>
-    caches.test(path) || (!isFile && (isInstall(path) || VirtualEnv.isVirtualEnv(path)))
-  tree.addAll(root, { boundary: root, skip, skipsBadLinks: true })
+    omitted.has(path) || caches.test(path) || (!isFile && (isInstall(path) || VirtualEnv.isVirtualEnv(path)))
+  tree.addAll(start, { boundary: root, skip, skipsBadLinks: true })
 }
 
 /** Adds the paths that a module names, and returns them. Naming a credential file is also how code opts in to it. */
@@ -75,7 +81,12 @@ const addNamed = (module: string, usage: Usage.Usage, { cwd, modules, tree }: Op
   if (usage.usesOwnDirectory === true) tree.attempt(() => tree.addAll(folder, { ...options, keepsKeys: false }))
   const workingDirectories = [cwd, Path.dirname(modules[0] ?? module), Packages.projectOf(cwd)]
   const bases = [...workingDirectories, ...Packages.ancestors(folder).filter((at) => FileTree.isInside(boundary, at))]
-  const named = Usage.referencedPaths({ ...usage, paths: usage.paths.union(usage.fragments) }, {
+  const paths = usage.paths.union(usage.fragments)
+  for (const path of [...new Set(bases)].flatMap((base) => [...paths].map((text) => Path.resolve(base, text)))) {
+    if (FileTree.isInside(boundary, path)) tree.probes.add(path)
+  }
+
+  const named = Usage.referencedPaths({ ...usage, paths }, {
     module,
     project: boundary,
     bases
@@ -139,6 +150,26 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
   )
 }
 
+/** Withholds the variables of a workspace's other members, which need not belong to a project. */
+const protectMembers = (workspace: string, { cwd, envFiles = [], tree }: Options): void => {
+  const others = [workspace, ...Packages.membersOf(workspace)].filter((member) => member !== cwd)
+  for (const file of others.flatMap((member) => Neighbors.privateFilesOf(Path.join(member, "function.json")))) {
+    if (!envFiles.includes(file)) tree.privateFiles.add(file)
+  }
+}
+
+/** Adds the optional paths that the app may read. Call it once the app's modules and packages are in the tree. */
+const addMentioned = (root: string, optional: ReadonlySet<string>, graph: ModuleGraph, options: Options): void => {
+  const { commands, cwd, texts = [], tree } = options
+  const own = tree.sources.filter((file) => !FileTree.isThirdParty(file))
+  const files = own.filter((file) => FileTree.isInside(cwd, file) || graph.usage.has(file))
+  const used = [...own, ...commands?.projects ?? []]
+  const candidates = [...optional].filter((path) => FileTree.isInside(root, path))
+  for (const path of Neighbors.selectMentioned(candidates, { root, files, texts, used })) {
+    if (!tree.attempt(() => addProject(tree, root, optional, path))) tree.unshipped.add(path)
+  }
+}
+
 export const select = async (options: Options): Promise<Selection> => {
   const { commands, cwd, external, isHandler = false, isProject, listed, tree } = options
   const dependencies = new Dependencies(tree)
@@ -146,23 +177,18 @@ export const select = async (options: Options): Promise<Selection> => {
   const graph = new ModuleGraph({ tree, dependencies, compiler })
   const notices: Array<string> = []
   // An app in a workspace may use the files of the other members, such as a front end's build.
-  const roots = isProject ? new Set([isHandler ? cwd : Packages.workspaceOf(cwd) ?? cwd, cwd]) : []
-  const root = [...roots].find((one) => tree.attempt(() => addProject(tree, one)))
+  const workspace = isProject && !isHandler ? Packages.workspaceOf(cwd) ?? cwd : cwd
+  if (workspace !== cwd) protectMembers(workspace, options)
+  const optional = new Set(isProject ? Neighbors.findOptional(workspace, cwd, options.neighbors) : [])
+  const roots = isProject ? new Set([workspace, cwd]) : []
+  const root = [...roots].find((one) => tree.attempt(() => addProject(tree, one, optional)))
   if (isProject && root === undefined) {
-    if (options.modules.length === 0) addProject(tree, cwd) // throws the error that names the limit
+    if (options.modules.length === 0) addProject(tree, cwd, optional) // throws the error that names the limit
     notices.push(`${listPaths([cwd])} is too large to deploy whole, so only the files that its code names are deployed`)
   }
   for (const file of commands?.files ?? []) tree.add(file)
   const extra = listed.filter((file) => Entry.sources.includes(Path.extname(file)) && !Packages.isInstalled(file))
   await addModules(graph, dependencies, { ...options, modules: [...options.modules, ...extra] })
-  notices.push(
-    ...IgnoredFiles.describe(tree, root ?? cwd, {
-      listed,
-      run: [...graph.usage.keys(), ...commands?.files ?? []],
-      cwd,
-      volumes: options.volumes
-    })
-  )
   await addBundled(graph, dependencies, options)
   for (const name of [...external, ...commands?.packages ?? []]) dependencies.add(Packages.nameOf(name), cwd)
   const withDevelopment = commands?.developmentTool !== undefined
@@ -171,6 +197,15 @@ export const select = async (options: Options): Promise<Selection> => {
   const projects = isProject ? new Set([cwd, ...owners, ...commands?.projects ?? []]) : []
   const missing = [...projects].flatMap((project) => dependencies.addDeclared(project, { withDevelopment }))
   dependencies.commit({ isComplete: commands !== undefined || external.length > 0 })
+  if (root !== undefined) addMentioned(root, optional, graph, options)
+  notices.push(
+    ...IgnoredFiles.describe(tree, root ?? cwd, {
+      listed,
+      run: [...graph.usage.keys(), ...commands?.files ?? []],
+      cwd,
+      volumes: options.volumes
+    })
+  )
   const python = commands === undefined ? undefined : VirtualEnv.add(tree, cwd)
   notices.push(...python?.notices ?? [])
   if (missing.length > 0) {

@@ -18,7 +18,7 @@ export interface PublicTree extends Pick<Visibility.Visibility, "isNamed" | "bas
 
 /** Symlinks in `output` must stay inside `boundary`. Throws if a misspelled rule would leave a file public. */
 export const make = (output: string, boundary: string, options: Options): PublicTree => {
-  const { envFiles = [], excluded = [] } = options
+  const { envFiles = [], excluded = [], neighbors } = options
   const lists = Visibility.make(output, options)
   const seen: Array<string> = []
   const skip = (source: string, isFile: boolean, target: string): boolean => {
@@ -27,7 +27,12 @@ export const make = (output: string, boundary: string, options: Options): Public
     seen.push(path)
     return lists.omits(path, !isFile && FileTree.isDirectory(source))
   }
-  const makeTree = () => new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
+  const makeTree = () =>
+    new FileTree.FileTree({
+      copiesLinks: true,
+      excluded: [...excluded, ...envFiles],
+      privateFiles: neighbors?.privateFiles
+    })
   const tree = makeTree()
   tree.addAll(output, { boundary, skip })
   const rest = makeTree()

@@ -15,6 +15,7 @@ import * as Decisions from "./Decisions.ts"
 import { fileError, listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
+import * as Neighbors from "./Neighbors.ts"
 import type { PublicTree } from "./PublicTree.ts"
 import * as ServerReferences from "./ServerReferences.ts"
 import * as ServerSource from "./ServerSource.ts"
@@ -250,9 +251,14 @@ const filesIn = (output: string, paths: ReadonlyArray<string>, { domains = [] }:
   }
 })
 
-/** Finds the server code in a published directory. */
-export const findIn = (output: string, content: Content, options: Options): ReadonlyArray<Decision> =>
-  find(filesIn(output, [...content.paths, ...content.unlisted], options), content)
+/** Finds the server code in a published directory, including the modules that only the project's other functions use. */
+export const findIn = (output: string, content: Content, options: Options): ReadonlyArray<Decision> => {
+  const others = new Set(Neighbors.below(output, options.directory ?? output, options.neighbors))
+  const isOthers = (path: string): boolean =>
+    Publication.ancestorsOf(path).some((each) => others.has(Path.join(output, each)))
+  const code = [...content.code ?? [], ...content.unlisted.filter(ServerSource.isScript).filter(isOthers)]
+  return find(filesIn(output, [...content.paths, ...content.unlisted], options), { ...content, code })
+}
 
 const attribute = /<\w[^<>]{0,500}?\s(?:src|href)=\\?["']?\.?\/?([^\s"'\\?#>]+)/g
 
@@ -321,13 +327,16 @@ const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void
 export const separate = (
   site: Frameworks.Site,
   { isNamed, omitted, tree, unlisted }: PublicTree,
-  { domains, files: listed = [], runtime }: Options
+  { domains, files: listed = [], neighbors, runtime }: Options
 ): { readonly decisions: ReadonlyArray<Decision>; readonly notices: ReadonlyArray<string> } => {
   const locate = (path: string): string => Path.join(site.output, path)
   const isListed = (path: string): boolean =>
     listed.some((each) => !FileTree.isInside(each, site.output) && FileTree.isInside(each, locate(path)))
   const paths = tree.list(site.output).map(({ path }) => path)
-  const decisions = findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, { domains })
+  const decisions = findIn(site.output, { paths, unlisted, isBuilt: site.output !== site.project }, {
+    domains,
+    neighbors
+  })
     .filter(({ path }) => !isListed(path) && !isNamed(path))
   const found = decisions.filter(Decisions.withholds).map(({ path }) => path)
   const isDismissed = omitted.some(({ path, rule }) => rule === "private" && /^_worker\.js(?:\/index\.js)?$/.test(path))

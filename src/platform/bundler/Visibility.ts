@@ -7,6 +7,7 @@ import type { Options } from "./Bundled.ts"
 import type { Decision } from "./Decisions.ts"
 import { fileError, listPaths } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
+import * as Neighbors from "./Neighbors.ts"
 
 /** Paths are relative to the published directory. */
 export interface Visibility {
@@ -94,9 +95,22 @@ export const make = (output: string, options: Options): Visibility => {
       .some((real) => real !== file && FileTree.isInside(output, real) && testRules(real).ignored)
   }
 
+  // A site may include another one, unless it contains that only because it is the project's root.
+  const isRoot = options.neighbors?.privateFiles.includes(Path.join(output, "shoal.json")) === true
+  const functions = new Set(
+    Neighbors.below(output, directory, options.neighbors)
+      .filter((path) => isRoot || !FileTree.isFile(Path.join(path, "index.html")))
+      .map((path) => FileTree.relativeTo(output, path))
+  )
+
   const omitted: Array<Decision> = []
   const omits = (path: string, isDirectory: boolean): boolean => {
-    if (visibility === undefined) return false
+    if (functions.size > 0 && Publication.ancestorsOf(path).some((each) => functions.has(each))) {
+      omitted.push({ path, rule: "server" })
+      return true
+    }
+
+    if ((globs ?? visibility?.private) === undefined) return false
     const name = nameOf(path) + (isDirectory ? "/" : "")
     const isListed = /^_(?:redirects|headers)$/.test(path) || globs?.some((glob) => matches(glob, name)) !== false
     const isHidden = isPrivate(Path.join(output, path))

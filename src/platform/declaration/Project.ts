@@ -10,6 +10,7 @@ import type * as JsonText from "../../os/JsonText.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Entry from "../bundler/Entry.ts"
 import * as FileTree from "../bundler/FileTree.ts"
+import * as Neighbors from "../bundler/Neighbors.ts"
 import * as Packages from "../bundler/Packages.ts"
 import { FunctionName } from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
@@ -35,6 +36,7 @@ export interface Member {
   readonly declared: SettingsFile.SettingsFile
   /** The settings files that exist. */
   readonly inputs: ReadonlyArray<string>
+  readonly neighbors: Neighbors.Neighbors
   readonly previews: PreviewSettings
 }
 
@@ -148,9 +150,15 @@ const readDeclaration = (directory: string): Declaration => {
 const hasContent = (directory: string): boolean =>
   Fs.readdirSync(directory).some((name) => name !== "node_modules" && !name.startsWith("."))
 
+/** Node.js finds nothing for a glob that names the directory itself. */
+const findPaths = (directory: string, glob: string): ReadonlyArray<string> =>
+  glob !== "" && Path.resolve(directory, glob) === Path.resolve(directory)
+    ? ["."]
+    : Fs.globSync(glob, { cwd: directory })
+
 /** A glob matches files only if it ends in an extension, so that `fns/*` skips `fns/shared.ts`. */
 const expand = (directory: string, glob: string): ReadonlyArray<string> =>
-  Fs.globSync(glob, { cwd: directory }).filter((path) => !path.split(Path.sep).includes("node_modules"))
+  findPaths(directory, glob).filter((path) => !path.split(Path.sep).includes("node_modules"))
     .map((path) => Path.isAbsolute(path) ? path : Path.join(directory, path))
     .filter((path) =>
       FileTree.isDirectory(path)
@@ -178,7 +186,21 @@ export const settingsDirectoryOf = (path: string): string | undefined => {
     : undefined
 }
 
-const readMember = ({ defaults, directory: root, name: project, previews }: Declaration, path: string): Member => {
+const neighborsOf = ({ defaults }: Declaration, paths: ReadonlyArray<string>): Neighbors.Neighbors => {
+  const files = paths.flatMap((path) => settingsDirectoryOf(path) ?? []).map((home) => Path.join(home, "function.json"))
+  return {
+    functions: paths.map((path) => settingsDirectoryOf(path) ?? path).filter((path) => Fs.existsSync(path)).map((
+      path
+    ) => Fs.realpathSync(path)),
+    privateFiles: [defaults.source.file, ...files].flatMap(Neighbors.privateFilesOf)
+  }
+}
+
+const readMember = (
+  { defaults, directory: root, name: project, previews }: Declaration,
+  path: string,
+  neighbors: Neighbors.Neighbors
+): Member => {
   const directory = settingsDirectoryOf(path)
   const source = directory === undefined ? undefined : SettingsFile.read(Path.join(directory, "function.json"))
   const own = source && SettingsFile.decode(source, SettingsFile.parse(source), true)
@@ -203,6 +225,7 @@ const readMember = ({ defaults, directory: root, name: project, previews }: Decl
     settings,
     declared: { ...merged, base: settings },
     inputs,
+    neighbors,
     previews
   }
 }
@@ -216,7 +239,8 @@ const read = (directory: string): Project => {
     throw SettingsFile.errorAt(declaration.defaults.source, 0, `${problem}: split the project`)
   }
 
-  const functions = paths.map((path) => readMember(declaration, path))
+  const neighbors = neighborsOf(declaration, paths)
+  const functions = paths.map((path) => readMember(declaration, path, neighbors))
   for (const [name, [first, second]] of Map.groupBy(functions, ({ name }) => name)) {
     if (first === undefined || second === undefined) continue
     throw new DeclarationError({
@@ -241,10 +265,11 @@ export const find = (path: string): Effect.Effect<Project | undefined, Declarati
     return directory === undefined ? undefined : read(directory)
   })
 
-/** Loads the function at `path`, if a project lists it. The other functions' files are not read. */
-export const findMember = (path: string): Effect.Effect<Member | undefined, DeclarationError> =>
+/** Loads the function at `path`, if the nearest project, or the one in `root`, lists it. The other functions' files
+ * are not validated. */
+export const findMember = (path: string, root?: string): Effect.Effect<Member | undefined, DeclarationError> =>
   attempt(() => {
-    const { directory } = search(path)
+    const directory = root ?? search(path).directory
     if (directory === undefined) return undefined
 
     const declaration = Result.getOrThrowWith(Result.try(() => readDeclaration(directory)), (cause) => {
@@ -252,6 +277,7 @@ export const findMember = (path: string): Effect.Effect<Member | undefined, Decl
       return new DeclarationError({ message: `${SystemError.messageOf(cause)}\n${remedy}` })
     })
     const wanted = [path, settingsDirectoryOf(path) ?? path].map((each) => Path.resolve(each))
-    const isListed = [...match(declaration).values()].flat().some((each) => wanted.includes(Path.resolve(each)))
-    return isListed ? readMember(declaration, path) : undefined
+    const paths = [...match(declaration).values()].flat()
+    const isListed = paths.some((each) => wanted.includes(Path.resolve(each)))
+    return isListed ? readMember(declaration, path, neighborsOf(declaration, paths)) : undefined
   })

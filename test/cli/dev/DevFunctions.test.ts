@@ -99,7 +99,15 @@ describe("a function in shoal dev", () => {
         bundle: (path) =>
           Effect.map(FakeBundler.bundle(path), ({ code: index }) => ({
             code,
-            assets: { index, parts: new Map(), files: 2, bytes: 2, sizes: new Map(), listing: [] }
+            assets: {
+              index,
+              parts: new Map(),
+              files: 2,
+              bytes: 2,
+              sizes: new Map(),
+              recipe: { source: "", entry: "", files: [] },
+              listing: []
+            }
           }))
       })
       yield* save("two")

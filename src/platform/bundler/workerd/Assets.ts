@@ -24,7 +24,7 @@ export interface Index {
   readonly files: Readonly<Record<string, { readonly filePath: string }>>
 }
 
-export interface Options extends Pick<Bundled.Options, "domains" | "envFiles" | "visibility"> {
+export interface Options extends Pick<Bundled.Options, "domains" | "envFiles" | "neighbors" | "visibility"> {
   readonly site: string
   readonly project: string
   /** The Worker's entry file, unless it is a Pages project. */
@@ -39,13 +39,14 @@ export interface Selection extends Index {
   readonly notices: ReadonlyArray<string>
 }
 
-const isPrivate = (path: string, { envFiles = [], project, site }: Options): boolean => {
+const isPrivate = (path: string, { envFiles = [], neighbors, project, site }: Options): boolean => {
   const file = Path.join(site, path)
   const real = Fs.realpathSync(file)
   const isSettings = /^(?:function\.json|\.function\.json\.\d+|wrangler\.(?:toml|jsonc?))$/.test(
     Path.relative(project, real)
   )
-  return isSettings || envFiles.includes(real) || FileTree.isPrivateKey(real) ||
+  return isSettings || envFiles.includes(real) || neighbors?.privateFiles.includes(real) === true ||
+    FileTree.isPrivateKey(real) ||
     [...path.split("/"), ...Path.relative(Fs.realpathSync(site), real).split(Path.sep)].some((name) =>
       /^\.(?:dev\.vars.*|git|wrangler)$/.test(name) || FileTree.isCredentials(name)
     )
@@ -104,12 +105,12 @@ const findCode = (output: string, paths: ReadonlyArray<string>, options: Options
 
 /** Withholds credentials, the Worker's own code, and the files that `public` and `private` leave out. */
 export const select = (index: Index, options: Options): Selection => {
-  const { project, site, visibility } = options
+  const { neighbors, project, site, visibility } = options
   const output = Fs.realpathSync(site)
-  const lists = Visibility.make(output, { directory: project, visibility: { ...visibility, root: site } })
+  const lists = Visibility.make(output, { directory: project, neighbors, visibility: { ...visibility, root: site } })
   const all = Object.values(index.files).map(({ filePath }) => filePath).sort()
   const credentials = new Set(all.filter((path) => isPrivate(path, options)))
-  const listed = all.filter((path) => !credentials.has(path) && (visibility === undefined || !lists.omits(path, false)))
+  const listed = all.filter((path) => !credentials.has(path) && !lists.omits(path, false))
   for (const path of listed) checkLink(Path.join(site, path), options)
 
   const inferred = findCode(output, listed, options).filter(({ path }) => !lists.isNamed(path))

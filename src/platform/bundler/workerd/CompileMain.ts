@@ -28,7 +28,7 @@ interface Miniflare {
   convertV4MiniflareOptions(options: object): object
 }
 
-const { isLocal, output, settings, wrangler: home }: Request = JSON.parse(process.argv[2] ?? "")
+const { isLocal, isPreview, output, settings, wrangler: home }: Request = JSON.parse(process.argv[2] ?? "")
 const load = createRequire(Path.join(home, "package.json"))
 const wrangler: Wrangler = load("wrangler")
 const inOutput = (name: string): string => Path.join(output, name)
@@ -55,6 +55,7 @@ const buildWorker = async (config: WranglerConfig): Promise<Built> => {
     "--dry-run",
     ...settings.main === undefined ? [] : [config.main],
     ...flag("config", settings.config),
+    ...Object.entries(isPreview ? config.previews?.define ?? {} : {}).map(([name, code]) => `--define=${name}:${code}`),
     // Without the flag, Wrangler would take CLOUDFLARE_ENV from the project's `.env`.
     ...flag("env", settings.environment ?? "")
   )
@@ -146,26 +147,44 @@ const readConfig = (env: string | undefined, useRedirectIfAvailable: boolean): W
     { useRedirectIfAvailable, hideWarnings: true }
   )
 
-/** Unlike a Worker's deploy, a Pages deploy applies `env.production` by default. */
+/** Unlike a Worker's deploy, a Pages deploy applies `env.production` by default, and its preview `env.preview`. */
 const chooseEnvironment = (): string | undefined => {
-  if (settings.environment !== undefined || isLocal) return settings.environment
+  if (!isPreview && (settings.environment !== undefined || isLocal)) return settings.environment
   const { definedEnvironments = [], pages_build_output_dir: site = settings.pages } = readConfig(undefined, true)
-  return site !== undefined && definedEnvironments.includes("production") ? "production" : undefined
+  if (site === undefined) return settings.environment
+  return definedEnvironments.find((name) => name === (isPreview ? "preview" : "production"))
+}
+
+const storeKinds = ["d1_databases", "r2_buckets", "kv_namespaces"] as const
+
+/** Applies a Worker's `previews` block. The stores that it omits are kept, because a preview has its own data. */
+const applyPreviews = (config: WranglerConfig): WranglerConfig => {
+  const { previews } = config
+  if (!isPreview || previews === undefined) return config
+
+  const merge = <A extends object>(key: keyof A, base: ReadonlyArray<A> = [], own: ReadonlyArray<A> = []): Array<A> =>
+    Array.from(Map.groupBy([...base, ...own], (each) => each[key]).values(), (group) => Object.assign({}, ...group))
+  return {
+    ...config,
+    ...Object.fromEntries(storeKinds.map((kind) => [kind, merge("binding", config[kind], previews[kind])])),
+    durable_objects: { bindings: merge("name", config.durable_objects?.bindings, previews.durable_objects?.bindings) },
+    vars: previews.vars ?? {}
+  }
 }
 
 /** Keeps the top-level stores and variables that an implicit `env.production` does not replace. A live version may
- * depend on them. */
+ * depend on them. `env.preview` keeps only the stores. */
 const resolveConfig = (environment: string | undefined, useRedirect: boolean): WranglerConfig => {
   const config = readConfig(environment, useRedirect)
-  if (environment === settings.environment) return config
+  if (environment === settings.environment) return applyPreviews(config)
 
   const top = readConfig(undefined, useRedirect)
   const taken = wrangler.unstable_convertConfigBindingsToStartWorkerBindings(config)
-  const stores = (["d1_databases", "r2_buckets", "kv_namespaces"] as const).map((kind) => {
+  const stores = storeKinds.map((kind) => {
     const inherited = top[kind]?.filter(({ binding }) => !Object.hasOwn(taken, binding)) ?? []
     return [kind, [...config[kind] ?? [], ...inherited]]
   })
-  const vars = Object.entries(top.vars ?? {}).filter(([name]) => !Object.hasOwn(taken, name))
+  const vars = Object.entries(top.vars ?? {}).filter(([name]) => !isPreview && !Object.hasOwn(taken, name))
   return {
     ...config,
     ...Object.fromEntries(stores),

@@ -66,6 +66,9 @@ export interface WranglerConfig {
   readonly r2_buckets?: ReadonlyArray<{ readonly binding: string }>
   readonly kv_namespaces?: ReadonlyArray<{ readonly binding: string }>
   readonly vars?: Readonly<Record<string, unknown>>
+  readonly define?: Readonly<Record<string, string>>
+  readonly durable_objects?: { readonly bindings?: ReadonlyArray<{ readonly name: string }> }
+  readonly previews?: Partial<WranglerConfig>
   readonly queues: { readonly consumers?: ReadonlyArray<{ readonly queue: string }> }
   readonly [setting: string]: unknown
 }
@@ -90,6 +93,8 @@ export interface Project {
 export interface Request {
   /** As under `wrangler pages dev`, a Pages project then has its top-level settings. */
   readonly isLocal: boolean
+  /** Selects a Pages project's `env.preview`, or a Worker's `previews` block. */
+  readonly isPreview: boolean
   readonly settings: Settings
   /** Wrangler's package directory. */
   readonly wrangler: string

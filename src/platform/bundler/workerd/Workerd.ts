@@ -69,12 +69,17 @@ const describeStores = (stores: Stores.Stores): ReadonlyArray<string> => [
 
 const compile = async (
   directory: string,
-  { choices = {}, isLocal = false, kv, onProgress, settings }: Request,
+  { choices = {}, isLocal = false, isPreview = false, kv, onProgress, settings }: Request,
   options: Options
 ) => {
   const platform = settings.platform ?? NativeTarget.own()
   const { binary, wrangler } = await Toolchain.load(platform, { project: directory, onProgress })
-  const { form, inputs, modules, project, recorded } = await Compilation.run(directory, { settings, wrangler, isLocal })
+  const { form, hasUnknownInputs, imported, inputs, modules, project, recorded } = await Compilation.run(directory, {
+    settings,
+    wrangler,
+    isLocal,
+    isPreview
+  })
   checkSupport(project, settings)
   const files = new Map<string, AssetPack.Input>([[Config.binaryFile, { path: Config.binaryFile, source: binary }]])
   const add = (path: string, content: string | Uint8Array): string => {
@@ -136,7 +141,8 @@ const compile = async (
       environment: project.config.targetEnvironment,
       ...assets && { public: assets.plan }
     },
-    inputs: [...inputs, ...stores.databases.map((each) => each.directory), ...migrations],
+    hasUnknownInputs,
+    inputs: [...inputs, ...imported, ...stores.databases.map((each) => each.directory), ...migrations],
     notices: [...assets?.notices ?? [], ...noticesOf(project), ...describeInherited(project)]
   }
 }

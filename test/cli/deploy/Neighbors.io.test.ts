@@ -1,0 +1,71 @@
+import { afterAll, expect, it } from "@effect/vitest"
+import { filesOf, pathsOf, write } from "../../platform/bundler/Project.ts"
+import * as Projects from "./Projects.ts"
+
+const projects = Projects.make()
+afterAll(projects.close)
+
+const server = `require("node:http").createServer().listen(process.env.PORT)\n`
+const mailer = {
+  "fns/mailer/package.json": {},
+  "fns/mailer/index.js": `export default () => new Response("mail")`,
+  "fns/mailer/function.json": {
+    env: { KEY: "PRIVATE" },
+    envFile: "production.vars",
+    environments: { staging: { envFile: ["../../staging.vars"] } }
+  },
+  "fns/mailer/production.vars": "KEY=PRIVATE",
+  "staging.vars": "KEY=PRIVATE"
+}
+const workspace = {
+  ...mailer,
+  "README.md": "old",
+  "package.json": { workspaces: ["fns/*"] },
+  "fns/shop/package.json": { scripts: { start: "node server.js" } },
+  "fns/shop/server.js": server,
+  "fns/web/dist/index.html": "page"
+}
+const declare = (...functions: Array<string>) => ({
+  "shoal.json": { name: "all", functions, defaults: { env: { KEY: "PRIVATE" } } }
+})
+
+it("keeps a workspace server's version when its README or an unrelated function changes", async () => {
+  const root = projects.write({ ...workspace, ...declare("fns/*") })
+  const before = await projects.bundle(`${root}/fns/shop`)
+  write(root, {
+    "README.md": "new",
+    "fns/mailer/index.js": "",
+    "fns/mailer/function.json": `{ "envFile": "../../staging.vars", oops`
+  })
+
+  expect(pathsOf(before)).toContain("fns/web/dist/index.html")
+  expect((await projects.bundle(`${root}/fns/shop`)).assets?.index).toEqual(before.assets?.index)
+})
+
+it.each<[string, Projects.Files]>([
+  ["names it", { "fns/shop/server.js": `${server}read(["..", "mailer"].join("/"))` }],
+  ["lists its parent", { "fns/shop/server.js": `${server}list(root + "fns")` }],
+  ["has it in a variable", { "fns/shop/function.json": { env: { TEMPLATES: "../mailer" } } }],
+  ["lists it under files", { "fns/shop/function.json": { files: ["../mailer"] } }],
+  ["has no project", { "shoal.json": {} }]
+])("gives a server a neighbor without its variables, if the server %s", async (_, files) => {
+  const bundle = await projects.bundle(`${projects.write({ ...workspace, ...declare("fns/*"), ...files })}/fns/shop`)
+  expect(pathsOf(bundle)).toContain("fns/mailer/index.js")
+  expect(Object.values(filesOf(bundle)).join()).not.toContain("PRIVATE")
+})
+
+it.each([".", "./"])("publishes only the site at a root that is listed as %s", async (glob) => {
+  const bundle = await projects.bundle(projects.write({
+    ...mailer,
+    ...declare(glob, "fns/*"),
+    "fns/mailer/index.js": `import { text } from "../../lib/text.js"\nexport default () => new Response(text)`,
+    "lib/text.js": `export const text = "mail"`,
+    "index.html": "page"
+  }))
+  expect([bundle.name, bundle.plan?.public?.files]).toEqual(["all", ["index.html"]])
+})
+
+it("gives a command at the root no other function's variables", async () => {
+  const root = projects.write({ ...mailer, ...declare(".", "fns/*"), "function.json": { command: "sh run" }, run: "" })
+  expect(Object.values(filesOf(await projects.bundle(root))).join()).not.toContain("PRIVATE")
+})
