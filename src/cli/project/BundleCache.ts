@@ -1,23 +1,27 @@
-/** Remembers the bundles of a project's self-contained handlers, because bundling is most of a small deploy.
+/** Remembers the bundles of a project's functions, because bundling is most of a deploy.
  *
- * A stale bundle would skip a change silently. An entry therefore depends on the content of each file that went into it,
- * and on everything in the project that can steer an import: every file's name, and the manifests, lock files and
- * TypeScript settings. The cache only saves time, so any error in it means bundling again. */
+ * A stale bundle would skip a change silently, so an entry is used only while its `Fingerprint` is the same. An entry
+ * holds generated code, which only its owner can read, and refers to other files by path. The cache only saves time, so
+ * any error in it means bundling again. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
-import { createRequire } from "node:module"
 import * as Path from "node:path"
+import process from "node:process"
 import { deserialize, serialize } from "node:v8"
-import * as JsonText from "../../os/JsonText.ts"
+import * as AssetPack from "../../platform/bundler/AssetPack.ts"
 import { cacheDirectory } from "../../platform/bundler/HashCache.ts"
-import * as Packages from "../../platform/bundler/Packages.ts"
+import * as NativePackages from "../../platform/bundler/NativePackages.ts"
 import type { Bundled, BundlerModule } from "../Session.ts"
+import * as Fingerprint from "./Fingerprint.ts"
+
+/** A bundle without its methods. */
+type Stored = Omit<Bundled, "adviseFor" | "assets"> & { readonly assets?: AssetPack.Stored }
 
 interface Entry {
   readonly fingerprint: string
-  readonly bundled: Bundled
+  readonly stored: Stored
 }
 
 export interface Options {
@@ -29,70 +33,14 @@ export interface Options {
 }
 
 const maxProjects = 8
-const maxPaths = 50_000
+const maxEntries = 4096
+const maxProjectBytes = 512 * 2 ** 20
 const checksumLength = 64
 
-const steersImports = /^(?:package\.json|[jt]sconfig.*\.json|.*[.-]lock(?:\.json|\.yaml|b)?)$/
+/** The variables that can change Wrangler's output. */
+const steersWrangler = /^(?:NODE_ENV$|NODE_PATH$|WRANGLER_|CLOUDFLARE_)/
 
 const attempt = <A>(run: () => A): A | undefined => Result.getOrUndefined(Result.try(run))
-
-/** Whether a `tsconfig.json` can send an import to a directory that the layout does not cover. */
-const pointsOutside = (project: string, file: string, options: JsonText.Value | undefined): boolean => {
-  const baseUrl = options?.fields?.get("baseUrl")?.value
-  const base = Path.resolve(file, "..", typeof baseUrl === "string" ? baseUrl : "")
-  const targets = [...options?.fields?.get("paths")?.fields?.values() ?? []].flatMap(({ value }) => value)
-  return [...targets, ...baseUrl === undefined ? [] : [""]]
-    .some((target) => Path.relative(project, Path.resolve(base, String(target))).startsWith(".."))
-}
-
-/** Describes a settings file, and those that it extends. */
-const describeSettings = (project: string, file: string, depth = 0): string => {
-  const text = Fs.readFileSync(file, "utf8")
-  if (depth === 0 && !Path.basename(file).includes("sconfig")) return hash("sha256", text)
-
-  const root = JsonText.parse(text, { lenient: true })
-  if ("cause" in root || depth > 10 || pointsOutside(project, file, root.fields?.get("compilerOptions"))) {
-    throw new Error(`cannot follow ${file}`)
-  }
-  const parents = [root.fields?.get("extends")?.value ?? []].flat().filter((name) => typeof name === "string").map((
-    name
-  ) => createRequire(file).resolve(name))
-  return [text, ...parents.map((parent) => describeSettings(project, parent, depth + 1))].join()
-}
-
-/** Describes the project's tree, the settings above it, and the names of the installed packages. */
-const describeLayout = (root: string): string => {
-  const lines: Array<string> = []
-  const visit = (directory: string, isAbove = false): void => {
-    for (const entry of Fs.readdirSync(directory, { withFileTypes: true })) {
-      const { name } = entry
-      const path = Path.join(directory, name)
-      const isSettings = steersImports.test(name) && !entry.isDirectory()
-      if (isAbove && !isSettings && name !== "node_modules") continue
-
-      lines.push(
-        JSON.stringify([
-          path,
-          entry.isSymbolicLink() && Fs.readlinkSync(path),
-          isSettings && describeSettings(root, path)
-        ])
-      )
-      if (lines.length > maxPaths) throw new Error("the project is too large")
-      const isTree = Packages.isInstalled(path) ? name.startsWith("@") : name !== ".git"
-      if (name === "node_modules" || (entry.isDirectory() && isTree)) visit(path)
-    }
-  }
-  for (const directory of Packages.ancestors(root)) visit(directory, directory !== root)
-  return hash("sha256", lines.sort().join())
-}
-
-/** Describes an installed package's file names and manifests. */
-const describePackage = (root: string): string => {
-  const manifestOf = (name: string): string =>
-    Path.basename(name) === "package.json" ? Fs.readFileSync(Path.join(root, name), "utf8") : ""
-  const names = Fs.readdirSync(root, { recursive: true, encoding: "utf8" }).sort()
-  return hash("sha256", names.map((name) => name + manifestOf(name)).join("\0"))
-}
 
 /** Marks the project as used. Returns the time by the clock that stamps files, which lags behind the system's. */
 const touch = (folder: string): number => {
@@ -101,19 +49,42 @@ const touch = (folder: string): number => {
   return Fs.statSync(folder).mtimeMs
 }
 
-/** Deletes the entries of other layouts, and the least recently used projects. */
+const listNewestFirst = (folder: string): ReadonlyArray<{ readonly path: string; readonly stats: Fs.Stats }> =>
+  Fs.readdirSync(folder).map((name) => Path.join(folder, name)).map((path) => ({ path, stats: Fs.statSync(path) }))
+    .sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs)
+
+/** Deletes the entries of other layouts, the oldest entries over the limits, and the least recently used projects. */
 const prune = (folder: string, layout: string): void => {
-  for (const name of Fs.readdirSync(folder)) {
-    if (!name.startsWith(layout)) Fs.rmSync(Path.join(folder, name), { recursive: true })
+  let bytes = 0
+  for (const [at, { path, stats }] of listNewestFirst(folder).entries()) {
+    bytes += stats.size
+    const isKept = Path.basename(path).startsWith(layout) && at < maxEntries && bytes <= maxProjectBytes
+    if (!isKept) Fs.rmSync(path, { recursive: true })
   }
 
-  const projects = Fs.readdirSync(Path.dirname(folder)).map((name) => Path.join(folder, "..", name))
-  const byUse = projects.map((path) => ({ path, at: Fs.statSync(path).mtimeMs })).sort((a, b) => b.at - a.at)
-  for (const { path } of byUse.slice(maxProjects)) Fs.rmSync(path, { recursive: true })
+  for (const { path } of listNewestFirst(Path.dirname(folder)).slice(maxProjects)) Fs.rmSync(path, { recursive: true })
 }
 
-const describeOptions = (options: Parameters<BundlerModule["bundle"]>[1]): string =>
-  JSON.stringify([options, [...options?.procfile ?? []]])
+/** Includes the working directory, because a bundle's warnings have relative paths. */
+const describeRequest = (...[path, options]: Parameters<BundlerModule["bundle"]>): string => {
+  const names = Object.keys(process.env).filter((name) => steersWrangler.test(name)).sort()
+  const variables = options?.workerd && names.map((name) => [name, process.env[name]])
+  return JSON.stringify(
+    [process.cwd(), process.version, path, options, variables],
+    (_, value: unknown) => value instanceof Map || value instanceof Set ? [...value] : value
+  )
+}
+
+const store = ({ adviseFor: _, assets, ...rest }: Bundled): Stored => ({
+  ...rest,
+  ...assets && { assets: AssetPack.store(assets) }
+})
+
+const restore = ({ assets, ...rest }: Stored): Bundled => ({
+  ...rest,
+  ...assets && { assets: AssetPack.restore(assets) },
+  ...rest.packages && NativePackages.advisor(rest.packages)
+})
 
 const read = (file: string): Entry | undefined => {
   const bytes = Fs.readFileSync(file)
@@ -129,37 +100,35 @@ const write = (file: string, entry: Entry): void => {
 const open = (bundler: BundlerModule, { directory, rebuild, release }: Options): BundlerModule => {
   const root = Fs.realpathSync(directory)
   const folder = Path.join(cacheDirectory(), "bundles", hash("sha256", root))
-  const began = touch(folder)
-  const layout = describeLayout(root)
+  const { layout, ofModules, ofTree } = Fingerprint.make(root, touch(folder))
   prune(folder, layout)
 
-  const digests = new Map<string, string>()
-  const digestOf = (file: string): string => {
-    const known = digests.get(file)
-    if (known !== undefined) return known
-
-    const installed = Packages.rootOf(file)
-    if (installed === undefined && !file.startsWith(root + Path.sep)) throw new Error("the layout does not cover it")
-    const digest = installed === file
-      ? describePackage(file)
-      : hash("sha256", Fs.readFileSync(file)) + (installed === undefined ? "" : digestOf(installed))
-    if (Fs.statSync(file).ctimeMs >= began) throw new Error("the bundler may have read other content")
-    digests.set(file, digest)
-    return digest
-  }
-
   const bundle: BundlerModule["bundle"] = Effect.fnUntraced(function*(path, options) {
-    const file = Path.join(folder, layout + hash("sha256", Path.resolve(path)))
-    const settings = release + describeOptions(options)
-    const fingerprintOf = ({ inputs = [] }: Bundled): string => hash("sha256", settings + inputs.map(digestOf).join())
+    const file = Path.join(folder, layout + hash("sha256", release + describeRequest(path, options)))
+    const fingerprintOf = ({ assets, inputs = [], plan, probes = [], runtime }: Stored): string => {
+      if (runtime === "worker" && assets === undefined && plan?.routes === undefined) return ofModules(inputs)
+
+      const sources = assets?.recipe.files.flatMap((each) => "source" in each ? each.source : []) ?? []
+      const tree = ofTree(Fs.realpathSync(options?.directory ?? path), {
+        functions: options?.neighbors?.functions ?? [],
+        paths: [...inputs, ...sources]
+      })
+      return tree + probes.filter((probe) => Fs.existsSync(probe)).join()
+    }
 
     const known = rebuild ? undefined : attempt(() => read(file))
-    if (known !== undefined && known.fingerprint === attempt(() => fingerprintOf(known.bundled))) return known.bundled
+    if (known !== undefined && known.fingerprint === attempt(() => fingerprintOf(known.stored))) {
+      return restore(known.stored)
+    }
 
     const bundled = yield* bundler.bundle(path, options)
-    const isPlain = bundled.runtime === "worker" && bundled.assets === undefined && bundled.plan?.routes === undefined
-    attempt(() => Fs.rmSync(file, { force: true }))
-    if (isPlain) attempt(() => write(file, { bundled, fingerprint: fingerprintOf(bundled) }))
+    attempt(() => {
+      Fs.rmSync(file, { force: true })
+      // A script's missing program may be installed anywhere on the PATH.
+      if (bundled.hasUnknownInputs === true || bundled.scriptProblem !== undefined) return
+      const stored = store(bundled)
+      write(file, { stored, fingerprint: fingerprintOf(stored) })
+    })
     return bundled
   })
   return { bundle, nameOf: bundler.nameOf }

@@ -5,7 +5,7 @@ import * as Os from "node:os"
 import { vi } from "vitest"
 import * as BundleCache from "../../../src/cli/project/BundleCache.ts"
 import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
-import { write } from "../../platform/bundler/Project.ts"
+import { filesOf, write } from "../../platform/bundler/Project.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const root = Fs.mkdtempSync(`${Os.tmpdir()}/shoal-bundles-`)
@@ -68,4 +68,37 @@ it("caches nothing if an alias can resolve outside the project", () => {
   const home = Fs.mkdtempSync(`${root}/home-`)
   write(home, { ...files, "config/base.json": paths("../missing.ts") })
   expect(BundleCache.wrap(Bundler, { directory: `${home}/shop`, release: "1", rebuild: false })).toBe(Bundler)
+})
+
+const server = {
+  "package.json": "{}",
+  "shop/a/index.mjs": `import * as fs from "node:fs"; import "dep"
+    export default () => new Response(fs.readFileSync(new URL("../../late.txt", import.meta.url)))`,
+  "shop/a/page.txt": "old",
+  "node_modules/dep/package.json": "{}",
+  "node_modules/dep/index.js": ""
+}
+const site = { "shop/a/index.html": "old", "shop/a/_redirects": "/old /" }
+
+it.each([
+  ["shop/a/page.txt", server],
+  ["shop/a/added.txt", server],
+  ["node_modules/dep/data/added.txt", server],
+  ["late.txt", server],
+  ["shop/a/index.html", site],
+  ["shop/a/_redirects", site]
+])("reuses a bundle with files until %s is written", async (path, sources) => {
+  const home = Fs.mkdtempSync(`${root}/home-`)
+  const bundle = vi.fn(Bundler.bundle)
+  const build = async (): Promise<string> => {
+    bundle.mockClear()
+    const cached = BundleCache.wrap({ ...Bundler, bundle }, { directory: `${home}/shop`, release: "1", rebuild: false })
+    return Object.values(filesOf(await Effect.runPromise(cached.bundle(`${home}/shop/a`)))).join()
+  }
+  write(home, sources)
+  const first = await build()
+  await waitUntil("a build is reused", async () => await build() === first && bundle.mock.calls.length === 0, 10_000)
+
+  write(home, { [path]: "/CHANGED /" })
+  expect(await build()).toContain("CHANGED")
 })

@@ -78,6 +78,7 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/GuideApps.test.ts": online,
   "test/system/e2e/Histories.test.ts": online,
   "test/system/e2e/PublicFiles.test.ts": online,
+  "test/system/e2e/Rebuilds.test.ts": online,
   // It needs an address other than loopback.
   "test/system/e2e/Security.test.ts": online,
   "test/system/e2e/WorkerData.test.ts": online,
