@@ -21,6 +21,7 @@ import * as Schemas from "../../platform/api/Schemas.ts"
 import type { Choices } from "../../platform/bundler/workerd/Config.ts"
 import * as DevelopmentKey from "../../platform/config/DevelopmentKey.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
+import * as Project from "../../platform/declaration/Project.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
@@ -29,11 +30,13 @@ import * as Deploy from "../commands/Deploy.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
+import * as Domains from "../options/Domains.ts"
 import * as Report from "../output/Report.ts"
 import { type Ready, Session } from "../Session.ts"
 import * as DevDebugger from "./DevDebugger.ts"
 import * as DevEntry from "./DevEntry.ts"
 import * as DevFunctions from "./DevFunctions.ts"
+import * as DevHosts from "./DevHosts.ts"
 import * as DevProcess from "./DevProcess.ts"
 import * as DevProject from "./DevProject.ts"
 import * as DevScreen from "./DevScreen.ts"
@@ -87,7 +90,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   const started = yield* Clock.currentTimeMillis
   const paths = DevProject.withDefault(flags.files)
   const files = yield* DevProject.expand(paths)
-  const options = yield* optionsOf({ ...flags, files })
+  const options = yield* optionsOf({ ...flags, files }, paths.filter(Project.isAt))
   yield* warnAboutContext
   yield* session.serving
   return yield* Effect.scoped(Effect.gen(function*() {
@@ -107,7 +110,8 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     yield* awaitCluster(nodes)
     const { inspectPort } = options.build
     if (inspectPort !== undefined) yield* DevDebugger.announce(bundles, inspectPort)
-    const deploy = makeDeployer(nodes, inspectPort !== undefined)
+    const hosts = DevHosts.make(bundles.flatMap(({ domains }) => domains))
+    const deploy = withLocalHosts(makeDeployer(nodes, inspectPort !== undefined), { hosts, nodes, screen })
     const dependencies: DevProject.Dependencies = { deploy, remove: makeRemover(nodes), show: screen.show }
     const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
       concurrency: 4
@@ -145,7 +149,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   }))
 })
 
-const optionsOf = (flags: DevFlags) =>
+const optionsOf = (flags: DevFlags, projects: ReadonlyArray<string>) =>
   Effect.gen(function*() {
     const isDebugged = flags.inspect === true || flags.inspectPort !== undefined
     const count = yield* parseInteger("--nodes", flags.nodes ?? (isDebugged ? "1" : "3"), 1, maxNodes)
@@ -160,7 +164,7 @@ const optionsOf = (flags: DevFlags) =>
       if (refused !== undefined) return yield* new CommandError({ message: `--inspect-port: ${refused}` })
     }
     const { environment, group, markApplied, runMigrations, type } = flags
-    const build = { inspectPort, type, environment, group, markApplied, runMigrations, isLocal: true }
+    const build = { inspectPort, type, environment, group, markApplied, runMigrations, projects, isLocal: true }
     const port = yield* parseInteger("--port", flags.port ?? "8080", 0, 65_535)
     const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
     if (logLevel === undefined) {
@@ -362,6 +366,35 @@ const makeDeployer = (nodes: ReadonlyArray<Node>, isDebugged: boolean) => (bundl
     Effect.map(({ deployed }) => deployed),
     Effect.retry({ while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })
   )
+
+/** Also serves each of a function's domains at a local address, which is shown when it is new. */
+const withLocalHosts = (
+  deploy: DevFunctions.Dependencies["deploy"],
+  { hosts, nodes, screen }: {
+    readonly hosts: DevHosts.DevHosts
+    readonly nodes: ReadonlyArray<Node>
+    readonly screen: DevScreen.DevScreen
+  }
+): DevFunctions.Dependencies["deploy"] => {
+  const owners = new Map<string, string>()
+  return Effect.fnUntraced(function*(bundle) {
+    const { domains, name } = bundle
+    const aliases = hosts(domains)
+    const deployed = yield* deploy({
+      ...bundle,
+      domains: [...new Set([...domains, ...aliases.map(({ local }) => local)])]
+    })
+
+    const node = nodes.find(({ process }) => process.isRunning())
+    for (const { domain, local } of aliases) {
+      const url = node && Domains.urlOf(server(node), local)
+      if (url === undefined || owners.get(url) === name) continue
+      owners.set(url, name)
+      yield* screen.show({ event: "address", name, domain, url })
+    }
+    return deployed
+  })
+}
 
 const makeRemover = (nodes: ReadonlyArray<Node>) => (functionName: string) =>
   Effect.forEach(

@@ -57,7 +57,10 @@ export const deploy = (
 const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
   const start = Option.getOrUndefined(StartupReport.decodeFailure(error.answer))
   if (start === undefined) {
-    return { event: "broken", name, reason: error.reason ?? "failed", message: error.message }
+    // A compile error names its file, but a node's refusal may not say which function it is about.
+    const isNamed = error.reason === "not-bundled" || error.message.startsWith(`${name} `)
+    const message = isNamed ? error.message : `${name} was not deployed: ${error.message}`
+    return { event: "broken", name, reason: error.reason ?? "failed", message }
   }
   const { lines, node, reason, serving, source } = start
   return { event: "broken", name, reason, message: error.message, node, source, lines, serving }

@@ -62,6 +62,8 @@ export type Event =
     readonly dataDir: string
     readonly urls: ReadonlyArray<string>
   }
+  /** The local URL that stands in for one of a function's domains. */
+  | { readonly event: "address"; readonly name: string; readonly domain: string; readonly url: string }
   | { readonly event: "member"; readonly id: string; readonly status: string; readonly role: string }
   | { readonly event: "reign"; readonly epoch: number; readonly master: string | null }
   | {
@@ -200,6 +202,8 @@ export const describe = (event: Event): string => {
       return `deployed  ${event.name} (${event.version}, ${event.bytes} bytes)${
         event.node === undefined ? "" : `, started on ${event.node} in ${StartupReport.duration(event.tookMs ?? 0)}`
       }`
+    case "address":
+      return `address   ${event.url} serves ${event.name} (${event.domain})`
     case "saved":
       return `saved     ${event.name}`
     case "broken":
