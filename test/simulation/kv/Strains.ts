@@ -191,12 +191,15 @@ export const strains = {
       const { cluster, holders, wait } = scene
       const [away = 0, other = 0] = cluster.shuffle(holders)
       grow(cluster, other)
-      const before = rowsCompared(cluster)
+      const spares = cluster.running.filter((machine) => !holders.includes(machine))
+      const filled = () => spares.map((machine) => cluster.machine(machine).storage.kv.rowsByCommand.get("fill")).join()
+      const [before, filledBefore] = [rowsCompared(cluster), filled()]
       cluster.split([away])
       deleteSome(scene, other)
       wait(5000)
       cluster.heal()
-      const isReplaced = cluster.settle().some((machine) => !holders.includes(machine))
+      // A spare with a slow disk may hold the seat only until the holder returns.
+      const isReplaced = cluster.settle().some((machine) => !holders.includes(machine)) || filled() !== filledBefore
       const rows = rowsCompared(cluster) - before
       const isLogShort = limitsOf(cluster.world).logBytes < 2 ** 20
       expect(isReplaced || isLogShort || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
