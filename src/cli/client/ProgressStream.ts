@@ -45,7 +45,8 @@ export const send = Effect.fnUntraced(function*<R extends AdminRequest.Route>(
   onEvent: Printer = print
 ) {
   const timeout = { duration: silence, orElse: () => Effect.fail(lost(server)) }
-  const opening = Client.open(server, { ...request, path: `${request.path}?stream=true` })
+  const path = `${request.path}${request.path.includes("?") ? "&" : "?"}stream=true`
+  const opening = Client.open(server, { ...request, path })
   const message = yield* Effect.timeoutOrElse(opening, timeout)
   if (message.headers["content-type"] !== "application/x-ndjson") {
     return yield* AdminClient.parse(server, request, yield* Effect.timeoutOrElse(Client.read(message), timeout))
