@@ -232,7 +232,6 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     external,
     commands,
     listed,
-    neighbors: options.neighbors,
     envFiles: options.envFiles,
     texts: [...lines, start.script ?? "", ...options.pathVariables ?? []],
     volumes: options.volumes,

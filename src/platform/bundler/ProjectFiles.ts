@@ -18,6 +18,7 @@ import type { Requirements } from "./Requirements.ts"
 import * as Usage from "./Usage.ts"
 import * as VirtualEnv from "./VirtualEnv.ts"
 import type { WorkerBundle } from "./WorkerBundle.ts"
+import * as WorkspaceDocuments from "./WorkspaceDocuments.ts"
 
 export interface Options {
   readonly tree: FileTree.FileTree
@@ -36,10 +37,9 @@ export interface Options {
   readonly inspectPort?: number | undefined
   readonly aliases?: ReadonlyMap<string, string> | undefined
   readonly volumes?: ReadonlyArray<string> | undefined
-  readonly neighbors?: Neighbors.Neighbors | undefined
   /** The app's own env files. */
   readonly envFiles?: ReadonlyArray<string> | undefined
-  /** The commands and variables that may mention a neighbor. */
+  /** The commands and variables that may mention one of the workspace's documents. */
   readonly texts?: ReadonlyArray<string>
   /** The files that the user listed. */
   readonly listed: ReadonlyArray<string>
@@ -158,14 +158,15 @@ const protectMembers = (workspace: string, { cwd, envFiles = [], tree }: Options
   }
 }
 
-/** Adds the optional paths that the app may read. Call it once the app's modules and packages are in the tree. */
+/** Adds the workspace's documents that the app may read. Call it once the app's modules and packages are in the tree. */
 const addMentioned = (root: string, optional: ReadonlySet<string>, graph: ModuleGraph, options: Options): void => {
-  const { commands, cwd, texts = [], tree } = options
-  const own = tree.sources.filter((file) => !FileTree.isThirdParty(file))
-  const files = own.filter((file) => FileTree.isInside(cwd, file) || graph.usage.has(file))
-  const used = [...own, ...commands?.projects ?? []]
-  const candidates = [...optional].filter((path) => FileTree.isInside(root, path))
-  for (const path of Neighbors.selectMentioned(candidates, { root, files, texts, used })) {
+  const { cwd, texts = [], tree } = options
+  const isSettings = (file: string): boolean =>
+    Path.dirname(file) === root && !/^(?:package\.json$|\.)/.test(Path.basename(file))
+  const files = tree.sources.filter((file) =>
+    !FileTree.isThirdParty(file) && (FileTree.isInside(cwd, file) || graph.usage.has(file) || isSettings(file))
+  )
+  for (const path of WorkspaceDocuments.selectMentioned([...optional], { files, texts })) {
     if (!tree.attempt(() => addProject(tree, root, optional, path))) tree.unshipped.add(path)
   }
 }
@@ -179,7 +180,7 @@ export const select = async (options: Options): Promise<Selection> => {
   // An app in a workspace may use the files of the other members, such as a front end's build.
   const workspace = isProject && !isHandler ? Packages.workspaceOf(cwd) ?? cwd : cwd
   if (workspace !== cwd) protectMembers(workspace, options)
-  const optional = new Set(isProject ? Neighbors.findOptional(workspace, cwd, options.neighbors) : [])
+  const optional = new Set(workspace === cwd ? [] : WorkspaceDocuments.list(workspace))
   const roots = isProject ? new Set([workspace, cwd]) : []
   const root = [...roots].find((one) => tree.attempt(() => addProject(tree, one, optional)))
   if (isProject && root === undefined) {
@@ -197,7 +198,7 @@ export const select = async (options: Options): Promise<Selection> => {
   const projects = isProject ? new Set([cwd, ...owners, ...commands?.projects ?? []]) : []
   const missing = [...projects].flatMap((project) => dependencies.addDeclared(project, { withDevelopment }))
   dependencies.commit({ isComplete: commands !== undefined || external.length > 0 })
-  if (root !== undefined) addMentioned(root, optional, graph, options)
+  if (root === workspace) addMentioned(root, optional, graph, options)
   notices.push(
     ...IgnoredFiles.describe(tree, root ?? cwd, {
       listed,

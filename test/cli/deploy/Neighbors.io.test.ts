@@ -29,13 +29,13 @@ const declare = (...functions: Array<string>) => ({
   "shoal.json": { name: "all", functions, defaults: { env: { KEY: "PRIVATE" } } }
 })
 
-it("keeps a workspace server's version when its README or an unrelated function changes", async () => {
+it("keeps a workspace server's version when its README or another function's variables change", async () => {
   const root = projects.write({ ...workspace, ...declare("fns/*") })
   const before = await projects.bundle(`${root}/fns/shop`)
   write(root, {
     "README.md": "new",
-    "fns/mailer/index.js": "",
-    "fns/mailer/function.json": `{ "envFile": "../../staging.vars", oops`
+    "fns/mailer/production.vars": "",
+    "fns/mailer/function.json": `{ "envFile": ["production.vars", "../../staging.vars"], oops`
   })
 
   expect(pathsOf(before)).toContain("fns/web/dist/index.html")
@@ -43,9 +43,17 @@ it("keeps a workspace server's version when its README or an unrelated function 
 })
 
 it.each<[string, Projects.Files]>([
-  ["names it", { "fns/shop/server.js": `${server}read(["..", "mailer"].join("/"))` }],
-  ["lists its parent", { "fns/shop/server.js": `${server}list(root + "fns")` }],
-  ["has it in a variable", { "fns/shop/function.json": { env: { TEMPLATES: "../mailer" } } }],
+  ["its code", { "fns/shop/server.js": `${server}read(root + "README" + extension)` }],
+  ["a variable", { "fns/shop/function.json": { env: { PAGE: "../../README.md" } } }],
+  ["the workspace's settings", { "config.json": { page: "README.md" } }]
+])("gives a server the README that is named in %s", async (_, files) => {
+  expect(pathsOf(await projects.bundle(`${projects.write({ ...workspace, ...files })}/fns/shop`))).toContain(
+    "README.md"
+  )
+})
+
+it.each<[string, Projects.Files]>([
+  ["never names it", {}],
   ["lists it under files", { "fns/shop/function.json": { files: ["../mailer"] } }],
   ["has no project", { "shoal.json": {} }]
 ])("gives a server a neighbor without its variables, if the server %s", async (_, files) => {
