@@ -2,6 +2,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -10,6 +11,7 @@ import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as KvDeploy from "../deploy/KvDeploy.ts"
+import * as StartupError from "../deploy/StartupError.ts"
 import * as VolumeDeploy from "../deploy/VolumeDeploy.ts"
 import * as Domains from "../domains/Domains.ts"
 import type * as Manifest from "../functions/Manifest.ts"
@@ -104,6 +106,19 @@ const putBack = Effect.fnUntraced(
   }
 )
 
+const leftMixed = (
+  record: Record,
+  first: StartupCheck.NotStarted,
+  second: AdminError.Failure | StartupCheck.NotStarted
+): AdminError.AdminError =>
+  AdminError.unavailable(
+    `the project is partly rolled back: ${
+      StartupError.describe(first)
+    }. Putting the other functions back failed too: ` +
+      `${second._tag === "NotStarted" ? StartupError.describe(second) : AdminError.from(second).detail}. ` +
+      `Fix either cause, and repeat the rollback or return with --to ${ProjectRecord.current(record)}`
+  )
+
 const apply = Effect.fnUntraced(
   function*(found: Record, plan: RollbackPlan.Plan, moves: ReadonlyArray<ProjectSwitch.Move>, request: Request) {
     const { owner } = found
@@ -126,7 +141,10 @@ const apply = Effect.fnUntraced(
       ProjectSwitch.publish(moves),
       (error) =>
         error._tag === "NotStarted" && error.reason !== "closed"
-          ? Effect.andThen(putBack(owner, plan, request), Projects.replace(opened, current))
+          ? Effect.andThen(
+            Effect.mapError(putBack(owner, plan, request), (cause) => leftMixed(current, error, cause)),
+            Projects.replace(opened, current)
+          )
           : Effect.void
     )
     yield* moveDomains(plan)

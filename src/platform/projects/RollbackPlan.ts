@@ -159,12 +159,17 @@ export const warningsOf = Effect.fnUntraced(function*(record: Record, plan: Plan
   const canaries = (yield* (yield* Catalog).list).filter((found) =>
     after.functions.has(found.name) && !switched.has(found.name) && Changes.findRival(found) === "canary"
   )
+  const moved = Description.movedDomains(before, after).filter((each) =>
+    before.domains.has(each) && after.domains.has(each)
+  )
+    .map((each) => `${each} (${after.domains.get(each)})`)
   const hasGaps = record.head === undefined || ProjectRecord.stepsAfter(record, target).some(({ cause }) => !cause)
 
   const about = (names: ReadonlyArray<string>, text: string) =>
     names.length === 0 ? [] : [`${abridge(names, 10)}: ${text}`]
   return [
     ...warnOfVariables(plan),
+    ...about(moved, "served by another function after the rollback"),
     ...about(
       drifted.map(({ name }) => name).filter((name) => changed.has(name)),
       "the rollback also undoes a change outside the project's deploys"
