@@ -162,13 +162,11 @@ const review = Effect.fnUntraced(
 )
 
 /** Returns the fields that 0.9.0 would reject, and only those that differ from the node's defaults. */
-const newerFields = ({ previews: { kvBytes } }: Project.Project, { owner }: Target.Target, flags: Flags) => {
-  if (owner.preview === undefined) return flags.startEmpty ? { startEmpty: true } : {}
-  return {
-    ...kvBytes !== undefined && { kvBytes },
-    ...flags.environment !== undefined && { startEmpty: flags.startEmpty }
-  }
-}
+const newerFields = ({ previews: { kvBytes } }: Project.Project, { owner }: Target.Target, flags: Flags) => ({
+  ...flags.startEmpty && { startEmpty: true },
+  ...owner.preview !== undefined && kvBytes !== undefined && { kvBytes },
+  ...owner.preview !== undefined && flags.environment !== undefined && { isEnvironment: true }
+})
 
 export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: string, flags: Flags) {
   const session = yield* Session

@@ -2,10 +2,15 @@
  * removal can be repeated. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import { abridge } from "../../os/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
+import * as Permissions from "../api/Permissions.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
-import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
+import * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
+import type { Manifest } from "../functions/Manifest.ts"
+import type { Grant } from "../functions/protocol/Grant.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Kv } from "../kv/Kv.ts"
@@ -13,12 +18,14 @@ import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
 import { Placer } from "../placement/Placer.ts"
 import * as Shutdown from "../placement/Shutdown.ts"
 import * as ProjectPages from "../projects/ProjectPages.ts"
-import type * as ProjectRecord from "../projects/ProjectRecord.ts"
+import * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as Projects from "../projects/Projects.ts"
 import * as ProjectSwitch from "../projects/ProjectSwitch.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import * as KvDataRoutes from "./KvDataRoutes.ts"
 import * as VolumeRoutes from "./VolumeRoutes.ts"
+
+const repeatMs = 60_000
 
 const removeNamespace = Effect.fnUntraced(function*(namespace: string) {
   let { next } = yield* KvDataRoutes.removePage(namespace, undefined)
@@ -30,6 +37,28 @@ const listNamespaces = Kv.use((kv) => Effect.all([kv.namespaces, NamespaceLimits
   Effect.map(([stored, limits]) => [...new Set([...stored.map(({ namespace }) => namespace), ...limits.keys()])]),
   Effect.mapError(({ message }) => AdminError.unavailable(message))
 )
+
+/** An instance may write while it stops, which would bring deleted data back. Returns the nodes that may still run one. */
+const awaitWriters = Effect.fnUntraced(function*(versions: ReadonlyArray<Manifest>, isOwn: (name: string) => boolean) {
+  const placer = yield* Placer
+  yield* ProgressStream.step("waiting for the instances to stop")
+  const heard = yield* Shutdown.wait(placer, versions, isOwn)
+  if (heard === undefined) {
+    return yield* AdminError.unavailable("the preview's instances are still stopping, so its data was kept; try again")
+  }
+
+  const { members } = yield* (yield* ClusterManager).view
+  return members.filter(({ id, meta, status }) => status !== "left" && Boolean(meta?.data) && !heard.includes(id)).map((
+    { id }
+  ) => id)
+})
+
+/** Has the master remove the preview again soon. 0.9.0 drops the mark and keeps `ms`, which must therefore be long. */
+const toRepeat = (owner: ProjectNames.Owner, now: number): ProjectRecord.ProjectRecord => ({
+  ...ProjectRecord.empty(owner),
+  isRemoving: true,
+  lifetime: { ms: ProjectSchemas.maxLifetimeMs, endsAt: now + repeatMs }
+})
 
 const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRecord, cancelsJobs: boolean) {
   const { owner } = found
@@ -57,15 +86,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   const deployed = new Set<string>((yield* Projects.liveVersions).map(({ name }) => name))
   const isOwn = (name: string): boolean =>
     ProjectNames.isSame(ProjectNames.previewOf(name), owner) && !deployed.has(name)
-  if (owner.preview !== undefined) {
-    // An instance may write while it stops, which would bring deleted data back.
-    yield* ProgressStream.step("waiting for the instances to stop")
-    if (!(yield* Shutdown.wait(yield* Placer, members, isOwn))) {
-      return yield* AdminError.unavailable(
-        "the preview's instances are still stopping, so its data was kept; try again"
-      )
-    }
-  }
+  const absent = owner.preview === undefined ? [] : yield* awaitWriters(members, isOwn)
 
   const queues = (yield* (yield* JobStore).counts("cluster")).map(({ queue }) => queue)
     .filter((queue) => isOwn(queue) || (cancelsJobs && functions.includes(queue)))
@@ -94,13 +115,30 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
 
   const emptied = yield* Projects.replace(record, { ...record, revisions: [], head: [] })
   yield* ProjectPages.sweep(emptied)
-  yield* Projects.replace(emptied, Projects.removed(owner))
+  const now = yield* Clock.currentTimeMillis
+  yield* Projects.replace(emptied, absent.length === 0 ? Projects.removed(owner) : toRepeat(owner, now))
+  if (absent.length > 0) {
+    warnings.push(
+      `${abridge(absent, 5)} may still run the preview, so the master repeats the removal until every node responds`
+    )
+  }
   yield* Effect.annotateLogs(Effect.logInfo("a project or a preview was removed"), identity)
   return { ...nothing, removed: true, namespaces, volumes, cancelledJobs, warnings }
 })
 
-export const remove = (owner: ProjectNames.Owner, cancelsJobs: boolean) =>
-  Effect.scoped(Effect.flatMap(Projects.lock(owner), (record) => removeLocked(record, cancelsJobs)))
+export const remove = Effect.fnUntraced(
+  function*(owner: ProjectNames.Owner, cancelsJobs: boolean, grant: Grant | undefined) {
+    const record = yield* Projects.lock(owner)
+    if (record.isEnvironment && grant?.previewsOnly === true) {
+      return yield* Permissions.forbidden(
+        grant,
+        `is limited to previews, so it may not remove the environment ${owner.preview}`
+      )
+    }
+    return yield* removeLocked(record, cancelsJobs)
+  },
+  Effect.scoped
+)
 
 /** Removes a preview, unless a deploy has renewed it. Fails with the reason. */
 export const expire = (owner: ProjectNames.Owner) =>

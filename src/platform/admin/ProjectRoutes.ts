@@ -61,7 +61,10 @@ export const list = Effect.fnUntraced(function*({ grant }: RouteRequest<"project
   const byKey = Map.groupBy(members, ({ owner }) => ProjectNames.keyOf(owner))
 
   // A backup has the functions, but not the records.
-  const all = [...members.map(({ owner }) => ProjectRecord.empty(owner)), ...yield* Projects.records]
+  const all = [
+    ...members.map(({ owner }) => ProjectRecord.empty(owner)),
+    ...(yield* Projects.records).filter(({ isRemoving }) => !isRemoving)
+  ]
   const records = new Map(all.map((record) => [`${record.owner.name} ${record.owner.preview ?? ""}`, record]))
   return [...records].sort(([a], [b]) => a < b ? -1 : 1).filter(([, { owner }]) => Grant.coversProject(grant, owner))
     .map(([, record]): ProjectSchemas.Listed => ({
@@ -103,5 +106,5 @@ export const rollback = (request: RouteRequest<"projects.rollback">) =>
 export const remove = (request: RouteRequest<"projects.remove">) =>
   Effect.flatMap(
     authorize(request, request.payload),
-    (owner) => ProjectRemoval.remove(owner, request.payload.cancelJobs === true)
+    (owner) => ProjectRemoval.remove(owner, request.payload.cancelJobs === true, request.grant)
   )

@@ -110,7 +110,7 @@ const toggle = Effect.fnUntraced(function*(placer: Service, given: string, messa
   const silent = yield* (yield* Catalog).follow(name)
   if (silent.length > 0) return yield* unavailable(`${silent.join(", ")} did not confirm the change to ${name}`)
   if (message === null) return { name, stopped: false }
-  if (yield* Shutdown.wait(placer, [live], (each) => each === name)) return { name, stopped: true }
+  if ((yield* Shutdown.wait(placer, [live], (each) => each === name)) !== undefined) return { name, stopped: true }
   return yield* unavailable(`${name} takes no new calls, but has not finished its work yet`)
 })
 

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Problems from "../../library/actor/Problems.ts"
 import type * as KvLink from "../functions/protocol/KvLink.ts"
+import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type { Client } from "./Client.ts"
 import type { Engines } from "./engine/Engines.ts"
 import type { Status } from "./KvSchemas.ts"
@@ -95,10 +96,12 @@ export const watch = (engines: Engines, client: Client): Watch => {
       yield* Metric.update(Metric.withAttributes(rejected, { operation, reason }), 1)
       if (operation === "read") return
 
-      const problem = isOwnLimit ? "kv/limits" : "kv/writes"
+      const isPreviews = isOwnLimit && ProjectNames.previewOf(namespace) !== undefined
+      const problem = isPreviews ? "kv/previews" : isOwnLimit ? "kv/limits" : "kv/writes"
       rejectedAt.set(problem, store.now())
       yield* Problems.report(problem, {
         check: "kv",
+        ...isPreviews && { subject: namespace },
         message: `a write to ${namespace} was rejected in the last minute: ${message}`,
         remedy: isOwnLimit ? "Run `shoal kv list`." : "Run `shoal kv status`.",
         isWarning: reason !== "full" || isOwnLimit

@@ -16,20 +16,27 @@ const hasProcesses = Effect.fnUntraced(function*({ peers, tasks }: Placer["Servi
   return all.some((status) => (status?.copies.length ?? 0) > 0)
 })
 
-/** Returns false if some still run after the time that these versions allow. `matches` selects instances by name. */
+/** Returns the nodes that confirmed it, or undefined if something still runs after the time that these versions allow.
+ * `matches` selects instances by name. */
 export const wait = (
   placer: Placer["Service"],
   versions: ReadonlyArray<Manifest.Manifest>,
   matches: (name: string) => boolean
-): Effect.Effect<boolean> => {
-  const hasInstances = Effect.map(
-    placer.survey,
-    (nodes) =>
+): Effect.Effect<ReadonlyArray<string> | undefined> => {
+  const schedule = Schedule.spaced("200 millis")
+  const instances = Effect.repeat(placer.survey, {
+    schedule,
+    while: (nodes) =>
       nodes.some(({ pools, stopping = [] }) => stopping.some(matches) || pools.some(({ name }) => matches(name)))
-  )
+  })
   return Effect.forEach(
-    [hasInstances, ...versions.map(({ name }) => hasProcesses(placer, name))],
-    (isRunning) => Effect.repeat(isRunning, { while: (running) => running, schedule: Schedule.spaced("200 millis") }),
+    versions,
+    ({ name }) => Effect.repeat(hasProcesses(placer, name), { schedule, while: (isRunning) => isRunning }),
     { concurrency: 16 }
-  ).pipe(Effect.timeoutOption(Math.max(0, ...versions.map(longestMs)) + marginMs), Effect.map(Option.isSome))
+  ).pipe(
+    Effect.andThen(instances),
+    Effect.map((nodes) => nodes.map(({ id }) => id)),
+    Effect.timeoutOption(Math.max(0, ...versions.map(longestMs)) + marginMs),
+    Effect.map(Option.getOrUndefined)
+  )
 }

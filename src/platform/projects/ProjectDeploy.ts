@@ -49,9 +49,13 @@ const stage = Effect.fnUntraced(
 )
 
 /** A preview is recorded before it owns anything, so that it expires even if its deploy fails. */
-const renewPreview = ({ lifetime, ...record }: Record, { lifetimeMs }: ProjectPlan.Request, now: number): Record => {
-  const ms = lifetimeMs === undefined ? lifetime?.ms ?? null : lifetimeMs
-  return ms === null ? record : { ...record, lifetime: { ms, endsAt: now + ms } }
+const renewPreview = (
+  { isRemoving, lifetime, ...record }: Record,
+  request: ProjectPlan.Request,
+  now: number
+): Record => {
+  const { isEnvironment, lifetimeMs: ms = isRemoving ? null : lifetime?.ms ?? null } = request
+  return { ...record, ...isEnvironment && { isEnvironment }, ...ms !== null && { lifetime: { ms, endsAt: now + ms } } }
 }
 
 /** The step opens first, so that a rollback after an interruption does not undo the deploy before this one. */

@@ -80,7 +80,7 @@ export const blame = (name: string) => (failure: AdminError.Failure): AdminError
     reason,
     retryable,
     status,
-    detail: `${name}: ${detail}`,
+    detail: detail.startsWith(`${name} cannot `) ? detail : `${name}: ${detail}`,
     more: { ...more, name }
   })
 }
@@ -126,7 +126,8 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const prunes = request.prune === true || owner.preview !== undefined
   const removals = prunes ? gone.map(([name]) => name) : []
   const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
-  if (!(request.startEmpty ?? owner.preview !== undefined)) yield* ProjectData.checkRenames(before, functions)
+  const isLasting = owner.preview === undefined || request.isEnvironment === true
+  if (isLasting && request.startEmpty !== true) yield* ProjectData.checkRenames(before, functions)
 
   const donors = [...names, ...removals]
   const planned = yield* Effect.forEach(

@@ -52,6 +52,9 @@ const ProjectRecord = Schema.Struct({
   lifetime: Schema.optionalKey(Schema.Struct({ ms: Schema.Finite, endsAt: Schema.Finite })),
   /** The limit that the latest deploy gave each of a preview's namespaces. */
   namespaceBytes: Schema.optionalKey(Schema.Int),
+  isEnvironment: Schema.optionalKey(Schema.Literal(true)),
+  /** Set if a node missed the preview's removal, which is repeated when `lifetime` ends. */
+  isRemoving: Schema.optionalKey(Schema.Literal(true)),
   isRemoved: Schema.optionalKey(Schema.Literal(true))
 })
 export type ProjectRecord = typeof ProjectRecord.Type

@@ -234,6 +234,14 @@ describe("a project's token", () => {
     expect([add("shop.test/bank/login"), add("other.test/api")]).toEqual([403, 403])
   })
 
+  it("for previews cannot remove an environment", () => {
+    const { ask, deploy, state } = ProjectWorld.make()
+    deploy({ "a--staging--shop": "1" }, { preview: "staging", isEnvironment: true })
+    expect(ask("b", "DELETE", "/system/projects/shop", { preview: "staging" }, { ...grant, previewsOnly: true }).status)
+      .toBe(403)
+    expect(state()).toEqual({ "a--staging--shop": "1" })
+  })
+
   it("for previews cannot read or change production's functions, secrets or data", () => {
     const { ask, deploy, deployAlone, digest, rollback } = ProjectWorld.make()
     const limited = { ...grant, previewsOnly: true, domains: ["*.preview.test"] }

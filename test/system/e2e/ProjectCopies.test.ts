@@ -55,8 +55,8 @@ afterAll(() => cluster.stop())
 
 it("prints a single deploy's warnings and files, and labels the revision with its commit", async () => {
   expect(await run("deploy --dry-run")).toContain("index.html")
-  expect(await run("deploy")).toContain("pay is a Lambda handler")
-  expect(await run("projects shop")).toMatch(/1 .* live +[0-9a-f]{7} Launch/)
+  expect(await run("deploy")).toMatch(/pay is a Lambda handler[^]*started 3 of 3/)
+  expect(await run("projects shop")).toMatch(/1 .* live +[0-9a-f]{7} Launch$/m)
 })
 
 it("isolates an environment on request, and otherwise says what it shares", async () => {
@@ -75,6 +75,7 @@ it("limits a preview's data, and reports its dead job as a warning", async () =>
   await waitUntil("the job is dead", async () => (await call("/system/doctor")).includes("dead job"))
   const findings: ReadonlyArray<{ text: string }> = JSON.parse(await call("/system/doctor")).findings
   expect(findings.filter(({ text }) => text.includes("dead job"))).toMatchObject([{ check: "previews", isWell: true }])
+  expect(findings.filter(({ text }) => text.includes("was rejected"))).toMatchObject([{ check: "previews" }])
 })
 
 it("leaves nothing of a removed preview, not even a late write or an idempotency key", async () => {

@@ -117,7 +117,7 @@ it("reports a pruned function's jobs, and rolls it back with its data", async ()
   expect(await run("remove cart stock --cancel-jobs")).toContain("removed stock and cancelled 3 jobs")
 })
 
-it("deploys while a replica is paused", async () => {
+it("deploys while a replica is paused, and repeats the removal of a preview that it missed", async () => {
   const three = await LocalCluster.start(3)
   onTestFinished(() => three.stop())
   const options = { cwd: Path.join(three.folder, "shop"), env: { SHOAL_SERVER: three.node("n1").http } }
@@ -127,4 +127,12 @@ it("deploys while a replica is paused", async () => {
   const { code, stderr } = await shoal(["deploy"], options).finally(() => three.node("n3").kill("SIGCONT"))
   expect(code, stderr).toBe(0)
   expect((await three.node("n2").call("/function/a")).body).toBe("a")
+
+  const remove = () => shoal(["remove", "--preview", "p"], options)
+  expect((await shoal(["deploy", "--preview", "p"], options)).code).toBe(0)
+  three.node("n3").kill("SIGSTOP")
+  expect((await remove().finally(() => three.node("n3").kill("SIGCONT"))).stderr).toContain("n3 may still run")
+  await three.node("n1").call("/system/kv/value?namespace=a--p--shop/DB&key=late", { method: "PUT", body: "1" })
+  await waitUntil("the removal is complete", async () => (await remove()).stdout.includes("does not exist"))
+  expect((await three.node("n1").call("/system/kv/namespaces")).body).not.toContain("a--p")
 })

@@ -14,23 +14,28 @@ export const find: Effect.Effect<Find, never, Catalog> = Effect.gen(function*() 
   const records = yield* (yield* Catalog).list
   const previews = new Map<string, ProjectNames.Owner>(records.flatMap((record) => {
     const owner = CatalogState.liveOf(record)?.options?.project
-    return owner?.preview === undefined ? [] : [[record.name, owner]]
+    return owner?.preview === undefined ? [] : [[ProjectNames.keyOf(owner), owner]]
   }))
   if (previews.size === 0) return () => undefined
 
+  /** A preview's functions, groups and namespaces are named after it. */
+  const ownerOf = (name: string): ProjectNames.Owner | undefined => {
+    const named = ProjectNames.previewOf(name)
+    return named && previews.get(ProjectNames.keyOf(named))
+  }
   const domains = yield* Domains.list
   const usersOf = ({ check, function: name, subject = "" }: Check.Problem): ReadonlyArray<string> => {
     if (name !== undefined) return [name]
     if (check === "certificates" || check === "domains") {
       return domains.filter(({ domain, host }) => subject === domain || subject === host).map((each) => each.function)
     }
-    if (check !== "secrets") return subject.split(/[ /]/).filter((word) => previews.has(word))
+    if (check !== "secrets") return subject.split(/[ /]/).filter((word) => ownerOf(word) !== undefined)
     return records.filter(({ versions }) =>
       versions.some(({ manifest }) => Object.values(manifest.options?.secrets ?? {}).includes(subject))
     ).map((record) => record.name)
   }
   return (problem: Check.Problem) => {
-    const owners = usersOf(problem).map((name) => previews.get(name))
+    const owners = usersOf(problem).map(ownerOf)
     return owners.includes(undefined) ? undefined : owners[0]
   }
 })
