@@ -27,8 +27,10 @@ export const privateFilesOf = (file: string): ReadonlyArray<string> => {
     .map((path) => Fs.realpathSync(path))
 }
 
-/** Lists the functions below `root`, except for those that contain `own`. */
-export const below = (root: string, own: string, neighbors: Neighbors | undefined): ReadonlyArray<string> =>
-  neighbors?.functions.filter((path) =>
-    path !== root && FileTree.isInside(root, path) && !FileTree.isInside(path, own)
-  ) ?? []
+/** Lists the other functions that a site contains only because it is the project's root. */
+export const below = (site: string, own: string, neighbors: Neighbors | undefined): ReadonlyArray<string> =>
+  neighbors?.privateFiles.includes(Path.join(site, "shoal.json")) === true
+    ? neighbors.functions.filter((path) =>
+      path !== site && FileTree.isInside(site, path) && !FileTree.isInside(path, own)
+    )
+    : []

@@ -84,6 +84,10 @@ const addNamed = (module: string, usage: Usage.Usage, { cwd, modules, tree }: Op
   const paths = usage.paths.union(usage.fragments)
   for (const path of [...new Set(bases)].flatMap((base) => [...paths].map((text) => Path.resolve(base, text)))) {
     if (FileTree.isInside(boundary, path)) tree.probes.add(path)
+    else if (tree.withheld.has(path) && tree.privateFiles.has(path) && !FileTree.isCredentials(Path.basename(path))) {
+      // Several members of a workspace may read one settings file.
+      tree.add(path)
+    }
   }
 
   const named = Usage.referencedPaths({ ...usage, paths }, {

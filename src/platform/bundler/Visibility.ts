@@ -95,17 +95,16 @@ export const make = (output: string, options: Options): Visibility => {
       .some((real) => real !== file && FileTree.isInside(output, real) && testRules(real).ignored)
   }
 
-  // A site may include another one, unless it contains that only because it is the project's root.
-  const isRoot = options.neighbors?.privateFiles.includes(Path.join(output, "shoal.json")) === true
   const functions = new Set(
-    Neighbors.below(output, directory, options.neighbors)
-      .filter((path) => isRoot || !FileTree.isFile(Path.join(path, "index.html")))
-      .map((path) => FileTree.relativeTo(output, path))
+    Neighbors.below(output, directory, options.neighbors).map((path) => FileTree.relativeTo(output, path))
   )
+  const isOthers = (path: string): boolean =>
+    functions.size > 0 && Publication.ancestorsOf(path).some((each) => functions.has(each)) &&
+    globs?.some((glob) => `${glob}/`.startsWith(`${nameOf(path)}/`)) !== true
 
   const omitted: Array<Decision> = []
   const omits = (path: string, isDirectory: boolean): boolean => {
-    if (functions.size > 0 && Publication.ancestorsOf(path).some((each) => functions.has(each))) {
+    if (isOthers(path)) {
       omitted.push({ path, rule: "server" })
       return true
     }

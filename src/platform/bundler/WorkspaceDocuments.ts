@@ -3,13 +3,15 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as FileTree from "./FileTree.ts"
 
-const documents = /^(?:\.github|(?:README|CHANGELOG|CONTRIBUTING)(?:\.md)?)$/i
+const documents = /^(?:README|CHANGELOG|CONTRIBUTING)(?:\.md)?$/i
 /** These mention paths without using them, or are not text. */
 const inert = /(?:[.-]lock(?:\.json|\.yaml|b)?|\.(?:md|map|png|jpe?g|gif|webp|avif|woff2?|mp4|pdf))$/i
 const maxScannedBytes = 32 * 2 ** 20
 
 export const list = (workspace: string): ReadonlyArray<string> =>
-  Fs.readdirSync(workspace).filter((name) => documents.test(name)).map((name) => Path.join(workspace, name))
+  Fs.readdirSync(workspace, { withFileTypes: true })
+    .filter((entry) => entry.isFile() ? documents.test(entry.name) : entry.name === ".github")
+    .map(({ name }) => Path.join(workspace, name))
 
 /** Selects the documents that an app's files, commands or variables mention. It can compute a path, so the name or the
  * extension alone counts. */
@@ -24,6 +26,6 @@ export const selectMentioned = (
   const all = [...texts, ...scanned.map((file) => FileTree.read(file).toString())]
   return paths.filter((path) => {
     const { ext, name } = Path.parse(path)
-    return all.some((text) => text.includes(name) || (ext !== "" && /\.md\b/.test(text)))
+    return all.some((text) => text.includes(name) || (ext !== "" && /(?<!-)\bmdx?\b(?![:-])/.test(text)))
   })
 }

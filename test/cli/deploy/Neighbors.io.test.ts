@@ -44,6 +44,7 @@ it("keeps a workspace server's version when its README or another function's var
 
 it.each<[string, Projects.Files]>([
   ["its code", { "fns/shop/server.js": `${server}read(root + "README" + extension)` }],
+  ["a pattern", { "fns/shop/server.js": `${server}list(/[.](md|txt)$/)` }],
   ["a variable", { "fns/shop/function.json": { env: { PAGE: "../../README.md" } } }],
   ["the workspace's settings", { "config.json": { page: "README.md" } }]
 ])("gives a server the README that is named in %s", async (_, files) => {
@@ -71,6 +72,32 @@ it.each([".", "./"])("publishes only the site at a root that is listed as %s", a
     "index.html": "page"
   }))
   expect([bundle.name, bundle.plan?.public?.files]).toEqual(["all", ["index.html"]])
+})
+
+it("gives a server the shared env file that it reads, and a directory that is named like a document", async () => {
+  const files = {
+    "fns/shop/server.js": `${server}require("fs").readFileSync("../../staging.vars")`,
+    "changelog/1.json": {}
+  }
+  const bundle = await projects.bundle(`${projects.write({ ...workspace, ...files })}/fns/shop`)
+  expect(pathsOf(bundle)).toEqual(expect.arrayContaining(["staging.vars", "changelog/1.json"]))
+  expect(bundle.notices?.join()).not.toContain("staging.vars")
+})
+
+it.each<[string, Projects.Files]>([
+  ["fns", {}],
+  [".", { "function.json": { public: ["**", "fns/mailer/logo.svg"] } }]
+])("publishes a nested function's image from the site at %s", async (site, files) => {
+  const root = projects.write({
+    ...mailer,
+    ...declare(site, "fns/*"),
+    ...files,
+    [`${site}/index.html`]: "page",
+    "fns/mailer/logo.svg": ""
+  })
+  const bundle = await projects.bundle(`${root}/${site}`)
+  expect(bundle.plan?.public?.files.join()).toContain("mailer/logo.svg")
+  expect(Object.values(filesOf(bundle)).join()).not.toContain("PRIVATE")
 })
 
 it("gives a command at the root no other function's variables", async () => {
