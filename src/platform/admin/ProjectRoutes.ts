@@ -23,13 +23,19 @@ const maxCommitLength = 80
 
 const authorize = Effect.fnUntraced(function*(
   { grant, params: { name } }: Pick<RouteRequest<"projects.plan">, "grant" | "params">,
-  { kvBytes, lifetimeMs, preview }: Pick<ProjectSchemas.Deploy, "kvBytes" | "lifetimeMs" | "preview">
+  { isEnvironment, kvBytes, lifetimeMs, preview }: Pick<
+    ProjectSchemas.Deploy,
+    "isEnvironment" | "kvBytes" | "lifetimeMs" | "preview"
+  >
 ) {
   if (!ProjectNames.pattern.test(name)) {
     return yield* AdminError.badRequest(`a project's name must be ${ProjectNames.rule}`)
   }
   if ((kvBytes ?? lifetimeMs) !== undefined && preview === undefined) {
     return yield* AdminError.badRequest("only a preview can have a lifetime or a size limit")
+  }
+  if (isEnvironment === true && lifetimeMs !== undefined) {
+    return yield* AdminError.badRequest("an environment cannot have a lifetime")
   }
 
   const owner: ProjectNames.Owner = { name, ...preview !== undefined && { preview } }

@@ -30,7 +30,7 @@ export const Deploy = Schema.Struct({
   takeOver: Schema.optionalKey(Schema.Boolean),
   /** Whether a domain may pass to a new function and leave data behind. A plain preview's always may. */
   startEmpty: Schema.optionalKey(Schema.Boolean),
-  /** Marks a preview that lasts, such as staging. A token for previews cannot remove it. */
+  /** Marks a preview that lasts, such as staging. It never expires, and a token for previews cannot remove it. */
   isEnvironment: Schema.optionalKey(Schema.Boolean),
   /** The bytes that a preview's own namespaces may hold together. Default: no limit. */
   kvBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0)))

@@ -98,7 +98,8 @@ const decodePreviews = (source: SettingsFile.Source, root: JsonText.Value): Prev
   SettingsFile.checkNames(source, found, Object.keys(Previews.fields))
   if (!Schema.is(Previews)(found.value)) {
     const example = `{ "environments": ["staging"], "kvSize": "16MiB" }`
-    throw SettingsFile.errorAt(source, found.at, `"previews": expected an object such as ${example}`)
+    const expected = `an object such as ${example}, where an environment's name is ${ProjectNames.rule}`
+    throw SettingsFile.errorAt(source, found.at, `"previews": expected ${expected}`)
   }
 
   const { environments = [], kvSize } = found.value

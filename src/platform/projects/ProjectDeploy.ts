@@ -55,7 +55,8 @@ const renewPreview = (
   now: number
 ): Record => {
   const { isEnvironment, lifetimeMs: ms = isRemoving ? null : lifetime?.ms ?? null } = request
-  return { ...record, ...isEnvironment && { isEnvironment }, ...ms !== null && { lifetime: { ms, endsAt: now + ms } } }
+  if (isEnvironment) return { ...record, isEnvironment }
+  return ms === null ? record : { ...record, lifetime: { ms, endsAt: now + ms } }
 }
 
 /** The step opens first, so that a rollback after an interruption does not undo the deploy before this one. */

@@ -109,6 +109,12 @@ const about = (names: ReadonlyArray<string>, text: string): ReadonlyArray<string
 
 export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, request: Request) {
   const { owner } = record
+  if (record.isEnvironment && request.isEnvironment !== true) {
+    return yield* AdminError.badRequest(
+      `${owner.preview} is an environment of ${owner.name}: give the preview another name`
+    )
+  }
+
   const functions = yield* Effect.forEach(
     request.functions,
     (each) => Effect.map(DomainDeploy.parseAll(each.domains ?? []), (domains) => ({ ...each, domains }))

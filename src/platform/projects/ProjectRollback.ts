@@ -159,6 +159,7 @@ const apply = Effect.fnUntraced(
       project: owner.name,
       revision: plan.target
     })
+    if (!isUndoable) warnings.push("the later revisions are gone, because the upgrade to Shoal 0.10.0 is not final")
     const formerRevision = ProjectRecord.current(current)
     return { warnings, ...isUndoable && formerRevision !== plan.target && { formerRevision } }
   }

@@ -234,9 +234,12 @@ describe("a project's token", () => {
     expect([add("shop.test/bank/login"), add("other.test/api")]).toEqual([403, 403])
   })
 
-  it("for previews cannot remove an environment", () => {
+  it("for previews cannot remove an environment, which never expires", () => {
     const { ask, deploy, state } = ProjectWorld.make()
-    deploy({ "a--staging--shop": "1" }, { preview: "staging", isEnvironment: true })
+    const staging = (fields: object) => deploy({ "a--staging--shop": "1" }, { preview: "staging", ...fields })
+    expect(staging({ lifetimeMs: 60_000 }).body).toHaveProperty("expiresAt")
+    expect(staging({ isEnvironment: true }).body).not.toHaveProperty("expiresAt")
+    for (const isEnvironment of [false, true]) expect(staging({ isEnvironment, lifetimeMs: 1000 }).status).toBe(400)
     expect(ask("b", "DELETE", "/system/projects/shop", { preview: "staging" }, { ...grant, previewsOnly: true }).status)
       .toBe(403)
     expect(state()).toEqual({ "a--staging--shop": "1" })
