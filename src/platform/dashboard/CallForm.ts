@@ -2,7 +2,7 @@
  * browser never contacts the function directly. */
 import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
-import { type Element, h } from "./Dom.ts"
+import { type Element, h, remark } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
 import { changed } from "./State.ts"
 import * as Text from "./Text.ts"
@@ -120,7 +120,7 @@ const renderResult = ({ bytes, headers, isOver, status, text, tookMs }: CallResu
       node !== undefined && h("span", {}, `ran on ${node}${start === undefined ? "" : `, ${start}`}`)
     ),
     h("pre", { tabindex: "0", "aria-label": "Response body" }, isOver ? pretty(text) : text),
-    bytes > maxText && h("p", { class: "quiet" }, "The response is too long to show in full."),
+    bytes > maxText && remark("The response is too long to show in full."),
     h(
       "details",
       {},
@@ -179,7 +179,7 @@ export const view = ({ name }: Schemas.Listed): Element =>
       { role: "status" },
       problem !== undefined && h("p", { class: "bad" }, problem),
       result === undefined
-        ? activeCall !== undefined && h("p", { class: "quiet" }, "Calling …")
+        ? activeCall !== undefined && remark("Calling …")
         : renderResult(result)
     )
   )

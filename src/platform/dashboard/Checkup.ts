@@ -1,7 +1,7 @@
 /** Shows the findings of `shoal doctor`, with their remedies. Its probes take seconds, so it is polled separately. */
 import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, remark } from "./Dom.ts"
 import { changed, type Cluster, state } from "./State.ts"
 import * as Text from "./Text.ts"
 
@@ -19,7 +19,7 @@ export const refresh = async (cluster: Cluster): Promise<void> => {
   if (isPolling || (last?.members === members && performance.now() - last.at < intervalMs)) return
   isPolling = true
   state.checkup = await Client.fetchJson("GET /system/doctor", { signal: AbortSignal.timeout(60_000) }).then(
-    ({ value }) => value.findings,
+    (value) => value.findings,
     (error) =>
       Client.isOutOfScope(error)
         ? "forbidden"
@@ -43,7 +43,7 @@ const list = (findings: ReadonlyArray<Schemas.Finding>): Element =>
         {},
         h("strong", { class: isWell ? "trouble" : "bad" }, `${check}: `),
         ...name === undefined ? withCode(text) : [h("a", { href: `#/apps/${name}` }, ...withCode(text))],
-        h("p", { class: "quiet" }, ...withCode(remedy ?? ""))
+        remark(...withCode(remedy ?? ""))
       )
     )
   )

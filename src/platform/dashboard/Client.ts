@@ -73,17 +73,16 @@ export const open = async <R extends AdminRequest.Route>(route: R, options: Opti
 
 const timeoutMs = 10_000
 
-/** Fetches a JSON response and its pagination cursor. */
 export const fetchJson = async <R extends AdminRequest.Route>(
   route: R,
   options: Options<R>
-): Promise<{ readonly value: Endpoints.Result<R>; readonly next: string | null }> => {
+): Promise<Endpoints.Result<R>> => {
   const response = await open<R>(route, { signal: AbortSignal.timeout(timeoutMs), ...options }).catch(
     (error: unknown) => {
       throw error instanceof RequestError ? error : new RequestError(0, "The node is not responding.")
     }
   )
-  return { value: await response.json() as Endpoints.Result<R>, next: response.headers.get("x-shoal-next") }
+  return await response.json() as Endpoints.Result<R>
 }
 
 export const base64 = (bytes: Uint8Array): string => {

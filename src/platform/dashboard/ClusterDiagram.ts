@@ -1,7 +1,7 @@
 /** Draws the cluster as a shoal of fish led by the master. Screen readers get the same information from `Nodes`. */
 import type * as Schemas from "../api/Schemas.ts"
 import * as DiagramLayout from "./DiagramLayout.ts"
-import { type Element, h } from "./Dom.ts"
+import { type Element, h, small } from "./Dom.ts"
 
 const body = "M61 15C52 4 31 2 15 13.5v3C31 28 52 26 61 15Z"
 const tail = "M17 15 2.5 4.5C6.5 11 6.5 19 2.5 25.5Z"
@@ -46,7 +46,7 @@ export const view = (members: ReadonlyArray<DiagramMember>, isBusy: boolean, arr
           }
         },
         fish(status === "alive" ? role ?? "member" : ""),
-        scale > 0.62 && h("span", {}, id, isNew && h("small", {}, ` ${release}`))
+        scale > 0.62 && h("span", {}, id, isNew && small(` ${release}`))
       )
     })
   )

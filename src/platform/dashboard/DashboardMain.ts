@@ -6,7 +6,7 @@ import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
 import * as Deployment from "./Deployment.ts"
-import { type Child, type Element, h, render } from "./Dom.ts"
+import { type Child, type Element, h, remark, render } from "./Dom.ts"
 import * as FunctionPanel from "./FunctionPanel.ts"
 import * as Functions from "./Functions.ts"
 import * as Jobs from "./Jobs.ts"
@@ -119,7 +119,7 @@ const banner = (): ReadonlyArray<Child> => {
       trouble !== undefined &&
         h("p", { class: "trouble", role: "alert" }, `${trouble} Showing the last known state while reconnecting.`),
       status.functions > 0 && renderTotals(cluster),
-      status.functions > 0 && partial !== null && h("p", { class: "quiet" }, `Partial figures: ${partial}.`)
+      status.functions > 0 && partial !== null && remark(`Partial figures: ${partial}.`)
     ),
     ClusterDiagram.view(members, perSecond >= busy, Upgrade.arriving(cluster))
   ]

@@ -25,9 +25,9 @@ export const refresh = async ({ domains, name }: Schemas.Described): Promise<voi
   isPolling = true
   const [certificates, volumes, failures, errors] = await Promise.all([
     // Without HTTPS, or with a limited token, domains are shown without their certificates.
-    domains === undefined ? [] : Client.fetchJson("GET /system/certificates", {}).then(({ value }) => value, () => []),
+    domains === undefined ? [] : Client.fetchJson("GET /system/certificates", {}).catch(() => []),
     Client.fetchJson("GET /system/volumes", {})
-      .then(({ value }) => value.filter((volume) => volume.name === name), Client.messageOf),
+      .then((value) => value.filter((volume) => volume.name === name), Client.messageOf),
     readLog({ function: name, status: "5xx", tail: maxFailures }).catch(Client.messageOf),
     readLog({ function: name, level: "error", since: "1h", tail: 1 }).catch(Client.messageOf)
   ])

@@ -92,3 +92,8 @@ export const render = (parent: globalThis.Element, children: ReadonlyArray<Child
     at = next
   }
 }
+
+/** A paragraph of secondary text. */
+export const remark = (...children: ReadonlyArray<Child>): Element => h("p", { class: "quiet" }, ...children)
+
+export const small = (...children: ReadonlyArray<Child>): Element => h("small", {}, ...children)

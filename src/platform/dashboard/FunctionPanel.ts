@@ -2,7 +2,7 @@
 import type * as Schemas from "../api/Schemas.ts"
 import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
-import { type Element, h } from "./Dom.ts"
+import { type Element, h, remark } from "./Dom.ts"
 import * as History from "./History.ts"
 import * as Log from "./Log.ts"
 import * as Overview from "./Overview.ts"
@@ -114,7 +114,7 @@ const renderStatus = ({ name, rollout, version: live }: Schemas.Listed, version:
 /** Uses one response only. The function list may be older, and would then mark the wrong version as live. */
 const versions = (): Element => {
   const { described } = state
-  if (described === undefined) return h("p", { class: "quiet" }, "Loading …")
+  if (described === undefined) return remark("Loading …")
   return h(
     "ol",
     { class: "versions" },
@@ -139,9 +139,9 @@ const versions = (): Element => {
 }
 
 const load = (): Element => {
-  if (state.described === undefined) return h("p", { class: "quiet" }, "Loading …")
+  if (state.described === undefined) return remark("Loading …")
   const pools = state.described.load ?? []
-  return pools.length === 0 ? h("p", { class: "quiet" }, "No running instances.") : h(
+  return pools.length === 0 ? remark("No running instances.") : h(
     "ol",
     { class: "versions" },
     ...pools.map(({ inflight, instances, node, queued, queueMs, utilization, version }) =>

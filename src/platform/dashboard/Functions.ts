@@ -2,7 +2,7 @@
 import * as ActivityOrder from "../api/ActivityOrder.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import * as Deployment from "./Deployment.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, remark, small } from "./Dom.ts"
 import * as FunctionPanel from "./FunctionPanel.ts"
 import * as Polling from "./Polling.ts"
 import { type Cluster, state } from "./State.ts"
@@ -84,7 +84,7 @@ const renderFunction = (one: Item): Element => {
           project && h("small", { class: "quiet" }, project.preview === undefined ? ` ${project.name}` : " preview"),
           health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
           one.movedOut && h("small", { class: "badge" }, " moved out"),
-          one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
+          one.rollout && small(` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
         )
       ),
       ...columns.map(({ kind, render }) => h("td", { class: kind }, render(one)))
@@ -179,7 +179,7 @@ export const view = ({ ranking, status }: Cluster): Element => {
     h(
       "header",
       {},
-      h("h2", { id: "functions" }, "Functions ", status.functions > 0 && h("small", {}, "last 5 min")),
+      h("h2", { id: "functions" }, "Functions ", status.functions > 0 && small("last 5 min")),
       status.functions > searchThreshold && find,
       status.functions > searchThreshold && order,
       Deployment.renderFilePicker()
@@ -188,7 +188,7 @@ export const view = ({ ranking, status }: Cluster): Element => {
       ? empty()
       : h("table", {}, headings, ...shown.map(renderFunction)),
     status.functions > 0 && ranking.matching === 0 &&
-      h("p", { class: "quiet" }, `No function's name contains “${filter}”.`),
+      remark(`No function's name contains “${filter}”.`),
     renderPager(ranking)
   )
 }

@@ -22,11 +22,11 @@ let isPolling = false
 
 const load = async (): Promise<void> => {
   const { filter } = state
-  state.schedules = (await Client.fetchJson("GET /system/schedules", { query: { limit: maxRows } })).value
-  state.queues = (await Client.fetchJson("GET /system/queues", {})).value
+  state.schedules = await Client.fetchJson("GET /system/schedules", { query: { limit: maxRows } })
+  state.queues = await Client.fetchJson("GET /system/queues", {})
   state.jobs = state.queues.length === 0
     ? []
-    : (await Client.fetchJson("GET /system/jobs", { query: { limit: 10, state: filter && [filter] } })).value
+    : await Client.fetchJson("GET /system/jobs", { query: { limit: 10, state: filter && [filter] } })
   if (state.filter !== filter) await load()
 }
 

@@ -3,7 +3,7 @@ import type { Route } from "../api/AdminRequest.ts"
 import type { Job, Queue } from "../api/JobSchemas.ts"
 import type { Schedule } from "../api/ScheduleSchemas.ts"
 import * as Client from "./Client.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, remark, small } from "./Dom.ts"
 import { maxRows, refresh, state } from "./JobPolling.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
@@ -29,7 +29,7 @@ const scheduleRow = ({ cron, error, function: name, id, last, next: [next], runs
   [
     `${name} ${id}`,
     [name],
-    [h("code", {}, cron), h("small", {}, timezone)],
+    [h("code", {}, cron), small(timezone)],
     [
       next === undefined
         ? h("span", { class: "bad" }, error)
@@ -48,7 +48,7 @@ const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: 
   [
     name,
     [name],
-    [Text.amount(waiting), lagMs >= 1000 && h("small", {}, `${Text.age(lagMs)} behind`)],
+    [Text.amount(waiting), lagMs >= 1000 && small(`${Text.age(lagMs)} behind`)],
     [Text.amount(running)],
     [Text.amount(succeeded)],
     [h("span", { class: dead > 0 ? "bad" : undefined }, Text.amount(dead))]
@@ -59,7 +59,7 @@ const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) 
     id,
     [
       name,
-      h("small", {}, id),
+      small(id),
       error !== null && state !== "succeeded" && h("small", { class: "bad" }, Text.sanitize(error).slice(0, 200))
     ],
     [stateOf(state), ago(createdAt)],
@@ -86,7 +86,7 @@ const tab = (filter: Job["state"] | undefined): Element =>
 
 const renderMore = (count: number, command: string): Child =>
   count >= maxRows &&
-  h("p", { class: "quiet" }, `Showing the first ${maxRows}. Run `, h("code", {}, command), " for more.")
+  remark(`Showing the first ${maxRows}. Run `, h("code", {}, command), " for more.")
 
 export const view = (): Child => {
   const { error, jobs, queues, schedules } = state
@@ -112,6 +112,6 @@ export const view = (): Child => {
         h("summary", {}, `Succeeded (${succeeded.length})`),
         table(headings, succeeded.map(jobRow))
       ),
-    jobs.length === 0 && queues.length > 0 && h("p", { class: "quiet" }, "No jobs to show.")
+    jobs.length === 0 && queues.length > 0 && remark("No jobs to show.")
   )
 }

@@ -1,6 +1,6 @@
 /** The key-value store's panel. It is hidden until the store is used. */
 import { withCode } from "./Checkup.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, small } from "./Dom.ts"
 import { maxRows, select, type Selection, state } from "./KvPolling.ts"
 import { changed } from "./State.ts"
 import { table } from "./Table.ts"
@@ -48,7 +48,7 @@ const renderEntry = (): ReadonlyArray<Child> => {
       ? note(`The value has ${Text.size(size)}. Read it with \`shoal kv get\`.`)
       : h("pre", {}, value.split(/\r?\n/).map(Text.sanitize).join("\n")),
     base64 && value !== null && note("Binary data, in Base64"),
-    metadata !== null && h("small", {}, `Metadata: ${Text.sanitize(JSON.stringify(metadata))}`)
+    metadata !== null && small(`Metadata: ${Text.sanitize(JSON.stringify(metadata))}`)
   ]
 }
 
@@ -90,7 +90,7 @@ const renderNamespaces = (): Element => {
     const users = functions.length > 3 ? `${functions.length} functions` : functions.join(", ") || "no function"
     return [
       name,
-      [link(name, { namespace: name, prefix: "" }), h("small", {}, `used by ${users}`)],
+      [link(name, { namespace: name, prefix: "" }), small(`used by ${users}`)],
       [Text.amount(keys)],
       [Text.size(bytes)]
     ] as const

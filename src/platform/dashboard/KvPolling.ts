@@ -36,9 +36,9 @@ export const refresh = async (): Promise<void> => {
   if (performance.now() < dueAt) return
   dueAt = Infinity
   const results = await Promise.allSettled([
-    Client.fetchJson("GET /system/kv", {}).then(({ value }) => state.status = value),
-    Client.fetchJson("GET /system/kv/engine", {}).then(({ value }) => state.engine = value),
-    Client.fetchJson("GET /system/kv/namespaces", {}).then(({ value }) => state.namespaces = value.namespaces)
+    Client.fetchJson("GET /system/kv", {}).then((value) => state.status = value),
+    Client.fetchJson("GET /system/kv/engine", {}).then((value) => state.engine = value),
+    Client.fetchJson("GET /system/kv/namespaces", {}).then((value) => state.namespaces = value.namespaces)
   ])
   const errors = results.flatMap((_) => _.status === "rejected" && !Client.isOutOfScope(_.reason) ? [_.reason] : [])
   state.error = errors.map(Client.messageOf)[0]
@@ -55,7 +55,7 @@ export const select = async (selection: Selection | undefined): Promise<void> =>
   const loaded = key === undefined
     ? Client.fetchJson("GET /system/kv/keys", { query: { namespace, prefix, after, limit: maxRows } })
     : Client.fetchJson("GET /system/kv/value", { query: { namespace, key, maxBytes: maxValueBytes } })
-  const result = await loaded.then(({ value }) => value, Client.messageOf)
+  const result = await loaded.catch(Client.messageOf)
   if (state.selection === selection) Object.assign(state, key === undefined ? { page: result } : { entry: result })
   changed()
 }

@@ -3,7 +3,7 @@
  * Invariants: M5 (at most `maxLines` lines are kept). */
 import type * as Endpoints from "../api/Endpoints.ts"
 import * as Client from "./Client.ts"
-import { type Element, h } from "./Dom.ts"
+import { type Element, h, remark } from "./Dom.ts"
 import { changed } from "./State.ts"
 import * as Text from "./Text.ts"
 
@@ -95,6 +95,6 @@ export const view = (): Element =>
     { class: "log" },
     problem !== undefined && h("p", { class: "bad" }, problem),
     lines.length === 0
-      ? h("p", { class: "quiet" }, "No logs yet. New lines will appear here.")
+      ? remark("No logs yet. New lines will appear here.")
       : h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...lines.map(renderLine).reverse())
   )

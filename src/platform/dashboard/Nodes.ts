@@ -1,9 +1,10 @@
 /** The node table and the history of master changes. */
 import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
-import { type Element, h } from "./Dom.ts"
+import { type Element, h, small } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
 import type { Cluster } from "./State.ts"
+import { head } from "./Table.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
@@ -36,7 +37,7 @@ const row = (member: Schemas.Member, self: string, now: number): Element => {
   return h(
     "tr",
     { key: id, class: status },
-    h("th", { scope: "row" }, h("i", { class: "dot" }), id, id === self && h("small", {}, " this node")),
+    h("th", { scope: "row" }, h("i", { class: "dot" }), id, id === self && small(" this node")),
     h("td", { class: role === "master" ? "master" : undefined }, isActive ? role ?? "member" : "–"),
     h("td", {}, states[status]),
     h("td", {}, release ?? "–"),
@@ -58,11 +59,7 @@ export const view = ({ members, status }: Cluster): Element => {
     h(
       "table",
       {},
-      h(
-        "thead",
-        {},
-        h("tr", {}, ...["Name", "Role", "Status", "Release", "Up"].map((name) => h("th", { scope: "col" }, name)))
-      ),
+      head(["Name", "Role", "Status", "Release", "Up"]),
       h("tbody", {}, ...members.toSorted(order).map((member) => row(member, status.self, now)))
     ),
     reigns.length > 0 && h(

@@ -4,7 +4,7 @@ import type * as Schemas from "../api/Schemas.ts"
 import type { Progress } from "../api/TaskSchemas.ts"
 import type { Volume } from "../api/VolumeSchemas.ts"
 import * as Client from "./Client.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, small } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
 import { state } from "./State.ts"
 import * as Text from "./Text.ts"
@@ -59,7 +59,7 @@ const renderProcess = (
     { class: state === "restarting" ? "bad" : undefined },
     `${process} is ${state} on ${node}`,
     restarts > 0 &&
-      h("small", {}, ` after ${restarts} exit${restarts === 1 ? "" : "s"} (${Text.sanitize(lastExit ?? "")})`)
+      small(` after ${restarts} exit${restarts === 1 ? "" : "s"} (${Text.sanitize(lastExit ?? "")})`)
   )
 
 const renderVolume = ({ attached, isAvailable, node, paths, snapshots: [newest] }: Volume): Element =>
@@ -68,9 +68,7 @@ const renderVolume = ({ attached, isAvailable, node, paths, snapshots: [newest] 
     { class: isAvailable ? undefined : "bad" },
     paths.map((path) => attached.includes(path) ? path : `${path} (detached)`).join(", "),
     ` on ${node}${isAvailable ? "" : ", which is not running"}`,
-    h(
-      "small",
-      {},
+    small(
       newest === undefined
         ? " no snapshot yet"
         : ` last snapshot ${Text.age(Date.now() - Date.parse(newest.takenAt))} ago, ${Text.size(newest.bytes)}`
@@ -86,7 +84,7 @@ const renderFailure = (line: Endpoints.Line<"GET /system/logs">): Child => {
     {},
     h("b", { class: "bad" }, String(request.status)),
     Text.sanitize(` ${request.method} ${request.path}`),
-    h("small", {}, ` ${request.reason ?? ""} at ${Text.moment(Date.parse(at), Date.now())} on ${node}`)
+    small(` ${request.reason ?? ""} at ${Text.moment(Date.parse(at), Date.now())} on ${node}`)
   )
 }
 
@@ -95,7 +93,7 @@ const renderError = (line: Endpoints.Line<"GET /system/logs">): Child =>
     "li",
     {},
     Text.sanitize(String(line.fields?.["cause"] ?? line.text)).split("\n")[0]?.slice(0, 300),
-    h("small", {}, ` at ${Text.moment(Date.parse(line.at), Date.now())} on ${line.node}`)
+    small(` at ${Text.moment(Date.parse(line.at), Date.now())} on ${line.node}`)
   )
 
 const renderList = <A>(list: ReadonlyArray<A> | string = [], render: (item: A) => Child): ReadonlyArray<Child> =>

@@ -22,8 +22,8 @@ const load = async (): Promise<Cluster> => {
     Client.fetchJson("GET /system/members", {}),
     Client.fetchJson("GET /system/activity", { query: { ...state.query, limit: pageSize } })
   ])
-  const release = status.value.releases === true ? await Client.fetchJson("GET /system/release", {}) : undefined
-  return { status: status.value, members: members.value, ranking: ranking.value, release: release?.value }
+  const release = status.releases === true ? await Client.fetchJson("GET /system/release", {}) : undefined
+  return { status, members, ranking, release }
 }
 
 /** Keeps the rows in place while one is open, because moving it would take the focus from its form. */
@@ -60,9 +60,9 @@ export const describe = async (): Promise<void> => {
     Client.fetchJson("GET /system/functions/:name/activity", { params }).catch(() => undefined)
   ])
   if (described === undefined || state.chosen !== chosen) return
-  state.described = described.value
-  state.history = history?.value
-  void Details.refresh(described.value)
+  state.described = described
+  state.history = history
+  void Details.refresh(described)
   changed()
 }
 

@@ -1,7 +1,7 @@
 /** The panel that lists each project's latest revisions. */
 import type * as Endpoints from "../api/Endpoints.ts"
 import * as Client from "./Client.ts"
-import { type Child, h } from "./Dom.ts"
+import { type Child, h, remark, small } from "./Dom.ts"
 import { changed } from "./State.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
@@ -20,7 +20,7 @@ export const refresh = async (): Promise<void> => {
   if (performance.now() < dueAt) return
   dueAt = Infinity
   try {
-    projects = (await Client.fetchJson("GET /system/projects", {})).value.filter(({ preview }) => preview === undefined)
+    projects = (await Client.fetchJson("GET /system/projects", {})).filter(({ preview }) => preview === undefined)
     error = undefined
   } catch (cause) {
     error = Client.messageOf(cause)
@@ -35,7 +35,7 @@ const rowsOf = ({ project, revision, revisions, undone = [] }: Projects[number])
     .map(({ at, commit, isManual, number, state }) =>
       [
         `${project} ${number} ${state}`,
-        [`${project} ${number}`, h("small", {}, isManual === true ? "changes to single functions" : commit)],
+        [`${project} ${number}`, small(isManual === true ? "changes to single functions" : commit)],
         [state !== "complete" ? state : number === revision ? "live" : ""],
         [Text.moment(Date.parse(at), Date.now())]
       ] as const
@@ -47,6 +47,6 @@ export const view = (): Child =>
     { key: "projects", class: "jobs", "aria-label": "Projects" },
     h("h2", {}, "Projects"),
     table(["Revision", "State", "Time"], projects.slice(0, maxProjects).flatMap(rowsOf)),
-    projects.length > maxProjects && h("p", { class: "quiet" }, `Showing ${maxProjects} of ${projects.length}.`),
+    projects.length > maxProjects && remark(`Showing ${maxProjects} of ${projects.length}.`),
     error !== undefined && h("p", { class: "bad" }, error)
   )

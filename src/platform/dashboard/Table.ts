@@ -1,6 +1,9 @@
 /** The tables of the panels. */
 import { type Child, h } from "./Dom.ts"
 
+export const head = (headings: ReadonlyArray<string>): Child =>
+  h("thead", {}, h("tr", {}, ...headings.map((text) => h("th", { scope: "col" }, text))))
+
 /** Renders a table, or nothing if there are no rows. The first cell of each row is its heading. */
 export const table = (
   headings: ReadonlyArray<string>,
@@ -9,7 +12,7 @@ export const table = (
   rows.length > 0 && h(
     "table",
     { key: headings.join() },
-    h("thead", {}, h("tr", {}, ...headings.map((text) => h("th", { scope: "col" }, text)))),
+    head(headings),
     h(
       "tbody",
       {},

@@ -4,7 +4,7 @@ import type * as Schemas from "../api/Schemas.ts"
 import * as UpgradeText from "../api/UpgradeText.ts"
 import * as Client from "./Client.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, remark, small } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
 import type { Cluster } from "./State.ts"
 import * as Text from "./Text.ts"
@@ -56,7 +56,7 @@ const renderGroup = (
   h(
     "div",
     { key: kind, class: `school ${kind}` },
-    h("h3", {}, version, h("small", {}, ` ${members.length === 1 ? "one node" : `${members.length} nodes`}`)),
+    h("h3", {}, version, small(` ${members.length === 1 ? "one node" : `${members.length} nodes`}`)),
     h(
       "ul",
       {},
@@ -76,7 +76,7 @@ const share = ({ from, numbers, share, to }: Schemas.Upgrade): Element => {
     "div",
     { class: "share" },
     h("div", { class: "bar", style: { "--share": `${share}%` }, "aria-hidden": "true" }),
-    h("p", { class: "quiet" }, `${counts(to, numbers.next)}, ${counts(from, numbers.former)}`)
+    remark(`${counts(to, numbers.next)}, ${counts(from, numbers.former)}`)
   )
 }
 
