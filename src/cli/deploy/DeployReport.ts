@@ -118,7 +118,7 @@ const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Set
   }
 })
 
-/** What a node has said about a version. */
+/** The fields of the node's response that affect the warnings. */
 interface Reported extends Partial<Record<"domains" | "volumes" | "warnings", ReadonlyArray<string>>> {
   readonly nodeVersion?: string | undefined
 }
