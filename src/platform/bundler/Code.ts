@@ -54,6 +54,8 @@ const exportsIn = (program: Syntax.Node): ReadonlyMap<string, unknown> => {
 
 export interface Module {
   readonly text: string
+  /** Whether it has an `export` statement. */
+  readonly hasEsExports: boolean
   /** The names of the exports. Includes `*` if there may be others. */
   readonly names: ReadonlyArray<string>
   /** Returns an export's literal value, `computed`, or undefined if there is no such export. */
@@ -74,6 +76,7 @@ export const parse = (text: string, file: string): Module => {
   }
   return {
     text,
+    hasEsExports: Syntax.nodesOf(program?.["body"]).some(({ type }) => type.startsWith("Export")),
     names: [...exports.keys()],
     valueOf: (name) => exports.has(name) ? valueOf(exports.get(name)) : undefined,
     functionOf: (name) => literalOf(name) && text.slice(literalOf(name)?.start, literalOf(name)?.end),

@@ -123,6 +123,15 @@ const guardOf = (route: Resolved, { guard, guardRoutes, independent }: Routing.R
   return guard.loaded.includes(key) ? { key, requirement: "it loads in the version that this one replaces" } : { key }
 }
 
+/** As for Wrangler, a Worker that exports no handler is in the service worker format. */
+const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): boolean => {
+  if (type !== "cloudflare" || source === undefined || (blocked ?? name) !== undefined) return false
+  const { hasEsExports, names, text } = Code.read(source)
+  // In a bundled script, `module.exports` belongs to the modules inside it.
+  if (!hasEsExports && text.includes("addEventListener(")) return true
+  return !names.some((each) => ["default", "*", "fetch", "handler", "scheduled"].includes(each))
+}
+
 const entryCode = (
   directory: string,
   routes: ReadonlyArray<Resolved>,
@@ -145,10 +154,12 @@ const entryCode = (
     routes.some(({ type }) => types.includes(type))
   // A Worker needs no patches to Node.js.
   const isWorker = emulation >= 3 && routes.every(({ type }) => type === "cloudflare")
+  const isServiceWorker = routes.some(hasServiceWorker)
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [
     `import * as Router from "./${routerName}"`,
-    uses("cloudflare") && `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define })})`,
+    uses("cloudflare") &&
+    `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker })})`,
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     !isWorker && "Router.intercept()",

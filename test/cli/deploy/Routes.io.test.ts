@@ -117,6 +117,18 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("/", { headers: { "cf-connecting-ip": "forged" } }), "200 test,test,192.0.2.7")
   })
 
+  it.each([
+    ["worker", `addEventListener("fetch", (event) => event.respondWith(respond()))`, "200 x"],
+    ["process", `addEventListener("fetch", (event) => event.respondWith(respond()))`, "200 x"],
+    ["worker", "export default { fetch: respond }", "200 unset"]
+  ])("defines globals before the first line only in the older format: %s, %s", async (runtime, code, expected) => {
+    const app = await start({ type: "cloudflare", runtime, env: { PASSWORD: "x" } }, {
+      "settings.js": `export default typeof PASSWORD === "undefined" ? "unset" : PASSWORD`,
+      "index.js": `import password from "./settings.js"; const respond = () => new Response(password); ${code}`
+    })
+    assert.strictEqual(await app.text("/"), expected)
+  })
+
   it("keeps the headers of a Lambda wrapper that was written for older versions of Node.js", async () => {
     const app = await start({ type: "lambda" }, {
       "index.js": `exports.handler = async () => {

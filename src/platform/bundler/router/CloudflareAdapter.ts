@@ -59,25 +59,24 @@ interface Settings {
   readonly emulation: number
   readonly jsonEnv?: ReadonlyArray<string>
   readonly define?: object
+  readonly isServiceWorker?: boolean
+}
+
+/** A Worker in the service worker format reads its variables and bindings from globals. */
+const defineVariables = (): void => {
+  const variables = { ...process.env, ...typedVariables, ...Reflect.get(process, RouterLink.bindings)?.() }
+  for (const [name, value] of Object.entries(variables)) {
+    if (!(name in globalThis)) Reflect.set(globalThis, name, value)
+  }
 }
 
 /** Defines the globals of a Worker. They must exist before its module loads. */
-export const prepareCloudflare = ({ define, emulation, jsonEnv = [] }: Settings): void => {
+export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv = [] }: Settings): void => {
   for (const name of jsonEnv) if (name in process.env) typedVariables[name] = parseVariable(name)
   Object.assign(globalThis, define)
   const addEventListener = (type: string, listener: Adapter.Method): void => {
-    if (!listeners.has(type)) {
-      // A Worker in the service worker format reads its variables and bindings from globals.
-      for (
-        const [name, value] of Object.entries({
-          ...process.env,
-          ...typedVariables,
-          ...Reflect.get(process, RouterLink.bindings)?.()
-        })
-      ) {
-        if (!(name in globalThis)) Reflect.set(globalThis, name, value)
-      }
-    }
+    // A module may export a handler and also add a listener.
+    if (!listeners.has(type)) defineVariables()
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
   allowStreams()
@@ -87,6 +86,7 @@ export const prepareCloudflare = ({ define, emulation, jsonEnv = [] }: Settings)
   // A cache may always miss.
   const cache = { match: async () => undefined, put: async () => undefined, delete: async () => false }
   Object.assign(globalThis, { addEventListener, self: globalThis, caches: { default: cache, open: async () => cache } })
+  if (isServiceWorker === true) defineVariables()
 }
 
 const dispatchFetch: Adapter.Method = (request, _, context) => {
