@@ -1,6 +1,7 @@
 /** Reads a Workers KV namespace through Cloudflare's API. It sends only GET requests, and follows no redirects.
  *
  * Each value takes one request, because the bulk endpoint returns text, which would garble binary values. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
@@ -12,16 +13,23 @@ import * as BulkJson from "../../platform/functions/kv/BulkJson.ts"
 import { parseExactly } from "../../platform/functions/kv/ExactJson.ts"
 import { maxValueBytes } from "../../platform/functions/protocol/KvLink.ts"
 import { CommandError } from "../Failure.ts"
+import * as CloudflareQuota from "./CloudflareQuota.ts"
 
 export interface Source {
   /** The namespace's URL in the API. */
   readonly url: string
   readonly token: Redacted.Redacted
+  readonly quota: CloudflareQuota.Quota
   /** Is told how long the rate limit or a failure delays a request. */
   readonly onWait: (ms: number, cause: string) => Effect.Effect<void>
 }
 
 export type Key = Omit<BulkJson.Entry, "value">
+
+export type Outcome =
+  | { readonly _tag: "Read"; readonly entry: BulkJson.Entry }
+  | { readonly _tag: "Expired" }
+  | { readonly _tag: "Unreadable"; readonly cause: string }
 
 interface Reply {
   /** Zero if there was no complete response. */
@@ -32,10 +40,9 @@ interface Reply {
 
 const pageKeys = 1000
 const timeout = "5 minutes"
-/** Cloudflare blocks a client for five minutes once it has exceeded its limit. */
-const maxWaitMs = 300_000
 const maxAttempts = { limited: 12, failed: 5 }
-const keyNotFound = 10009
+/** How far this computer's clock may be behind Cloudflare's. */
+const skewMs = 60_000
 
 const Failed = Schema.fromJsonString(
   Schema.Struct({ errors: Schema.Array(Schema.Struct({ code: Schema.Finite, message: Schema.String })) })
@@ -90,15 +97,20 @@ const attempt = Effect.fnUntraced(
   Effect.catch((cause) => Effect.succeed<Reply>({ status: 0, headers: new Headers(), body: Buffer.from(cause) }))
 )
 
+/** Returns the last reply. Fails only if the rate limit does not end. */
 const get = Effect.fnUntraced(function*(source: Source, path: string) {
   for (let attempts = 1;; attempts++) {
+    yield* source.quota.take
     const reply: Reply = yield* attempt(source, path)
+    yield* source.quota.update(reply.headers.get("ratelimit"))
+
     const isLimited = reply.status === 429
     if (!isLimited && reply.status !== 0 && reply.status < 500) return reply
-    if (attempts >= maxAttempts[isLimited ? "limited" : "failed"]) return yield* failure(reply)
+    if (isLimited && attempts >= maxAttempts.limited) return yield* failure(reply)
+    if (!isLimited && attempts >= maxAttempts.failed) return reply
 
     const askedMs = 1000 * Number(reply.headers.get("retry-after") ?? NaN)
-    const waitMs = Math.min(maxWaitMs, askedMs >= 0 ? askedMs : 250 * 2 ** attempts)
+    const waitMs = Math.min(CloudflareQuota.windowMs, askedMs >= 0 ? askedMs : 250 * 2 ** attempts)
     yield* source.onWait(waitMs, isLimited ? "Cloudflare's rate limit" : explain(reply))
     yield* Effect.sleep(waitMs)
   }
@@ -129,13 +141,21 @@ export const keys = (source: Source): Stream.Stream<Key, CommandError> =>
     })
   )
 
-/** Returns undefined if the key has expired or been deleted since it was listed. */
-export const read = Effect.fnUntraced(function*(source: Source, key: Key) {
+/** Fails only if the whole namespace has become unreadable. */
+export const read = Effect.fnUntraced(function*(source: Source, key: Key): Effect.fn.Return<Outcome, CommandError> {
   const reply = yield* get(source, `/values/${encodeURIComponent(key.key)}`)
-  if (reply.status === 404 && errorsOf(reply).some(({ code }) => code === keyNotFound)) return undefined
-  if (reply.status !== 200) return yield* failure(reply)
+  if (reply.status === 200) {
+    // The key may have been renewed since it was listed.
+    const expiresAt = 1000 * Number(reply.headers.get("expiration")) || key.expiresAt
+    return { _tag: "Read", entry: { ...key, expiresAt, value: reply.body } }
+  }
 
-  // The key may have been renewed since it was listed.
-  const expiresAt = 1000 * Number(reply.headers.get("expiration")) || key.expiresAt
-  return { ...key, expiresAt, value: reply.body } satisfies BulkJson.Entry
+  // The API also answers 404 for some keys that exist, so only a lifetime explains that status.
+  const now = yield* Clock.currentTimeMillis
+  if (reply.status === 404 && key.expiresAt !== undefined && key.expiresAt <= now + skewMs) return { _tag: "Expired" }
+
+  // An odd name gets the same status as a revoked token, and a listing tells them apart.
+  const listing = yield* get(source, `/keys?limit=${pageKeys}`)
+  if (listing.status !== 200) return yield* failure(listing)
+  return { _tag: "Unreadable", cause: explain(reply) }
 })

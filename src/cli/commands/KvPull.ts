@@ -1,14 +1,18 @@
 /** `shoal kv pull`: copies a namespace from Cloudflare. Repeating the command continues where it stopped. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
 import * as Redacted from "effect/Redacted"
 import * as Stream from "effect/Stream"
-import { Keys } from "../../platform/api/KvDataSchemas.ts"
+import { pluralize } from "../../os/Phrase.ts"
+import { Keys, Namespaces } from "../../platform/api/KvDataSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as CloudflareKv from "../client/CloudflareKv.ts"
+import * as CloudflareQuota from "../client/CloudflareQuota.ts"
 import * as KvUpload from "../client/KvUpload.ts"
 import * as PlainHttp from "../client/PlainHttp.ts"
-import { type CommandError, usage } from "../Failure.ts"
+import * as DeployReport from "../deploy/DeployReport.ts"
+import { CommandError, usage } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -22,7 +26,9 @@ interface Flags extends Inspect.Flags, KvUpload.Target {
 /** Enough to reach the rate limit, and it bounds the large values in memory. */
 const concurrency = 4
 /** Shorter waits are not worth a line. */
-const noticeMs = 2000
+const noticeMs = 3000
+/** Bounds the keys in the JSON error. The warnings name them all. */
+const maxListed = 1000
 
 /** Reads Wrangler's variables. */
 const sourceOf = Effect.fnUntraced(function*(id: string) {
@@ -47,7 +53,8 @@ const sourceOf = Effect.fnUntraced(function*(id: string) {
     yield* printError(`waiting ${Math.round(ms / 1000)} s: ${Table.clean(cause)}\n`)
   })
   const url = `${base}/accounts/${account}/storage/kv/namespaces/${id}`
-  return { url, token: Redacted.make(variable("API_TOKEN")), onWait } satisfies CloudflareKv.Source
+  const quota = CloudflareQuota.make((ms) => onWait(ms, "staying below Cloudflare's rate limit"))
+  return { url, quota, token: Redacted.make(variable("API_TOKEN")), onWait } satisfies CloudflareKv.Source
 })
 
 const exists = (server: URL, namespace: string, key: string): Effect.Effect<boolean, CommandError> =>
@@ -60,25 +67,79 @@ const exists = (server: URL, namespace: string, key: string): Effect.Effect<bool
   )
     .pipe(Effect.map(({ keys }) => keys[0]?.key === key))
 
+/** Returns the number of keys in the target, and warns if its name may be mistyped. */
+const inspectTarget = Effect.fnUntraced(
+  function*(server: URL, namespace: string) {
+    const { namespaces } = yield* AdminClient.call(server, "GET /system/kv/namespaces", { reads: Namespaces })
+    const { functions = [], keys = 0 } = namespaces.find(({ name }) => name === namespace) ?? {}
+    if (functions.length === 0) {
+      yield* DeployReport.warn(
+        `no function binds ${namespace} yet. If one should, check the name with \`shoal kv list\``
+      )
+    }
+    return keys
+  },
+  Effect.catch(({ message }) => Effect.as(DeployReport.warn(`cannot check the namespace's name: ${message}`), 0))
+)
+
+const describeEstimate = (keys: number): string => {
+  const minutes = CloudflareQuota.estimateMs(keys) / 60_000
+  if (minutes === 0) return "the copy fits within Cloudflare's rate limit"
+  const time = minutes < 120 ? `${minutes} minutes` : `${(minutes / 60).toFixed(1)} hours`
+  return `the copy takes about ${time} at Cloudflare's rate limit`
+}
+
+/** Whether the cluster has refused one entry, and may accept the next. */
+const isRefusal = ({ answer }: CommandError): boolean => answer?.["reason"] === "bad-request"
+
+/** Returns the cause if the key cannot be copied. Cloudflare's requests are scarce, so none is spent on a key that
+ * stays, and each value is written at once. */
+const makeCopy = (source: CloudflareKv.Source, server: URL, target: KvUpload.Target, counts: KvUpload.Counts) =>
+  Effect.fnUntraced(function*(key: CloudflareKv.Key): Effect.fn.Return<string | undefined, CommandError> {
+    if (!key.key.isWellFormed()) return "its name is not valid Unicode"
+    if (!target.overwrite && (yield* exists(server, target.namespace, key.key))) return void counts.kept++
+
+    const outcome = yield* CloudflareKv.read(source, key)
+    if (outcome._tag === "Unreadable") return outcome.cause
+    if (outcome._tag === "Expired") return void counts.expired++
+
+    const upload = KvUpload.make(server, target, counts)
+    yield* upload.add([outcome.entry])
+    return yield* Effect.as(upload.flush, undefined)
+  }, Effect.catchIf(isRefusal, ({ message }) => Effect.succeed(message)))
+
 export const pull = Effect.fn("KvPull.pull")(function*(flags: Flags) {
-  const { namespace, overwrite } = flags
+  const { json, namespace, overwrite } = flags
   const source = yield* sourceOf(flags.id)
   const server = yield* AdminClient.server(flags)
   const counts = KvUpload.noCounts()
   yield* KvUpload.make(server, { namespace, overwrite }, counts).flush
 
-  // Cloudflare's requests are scarce, so none is spent on a key that stays, and each value is written at once.
-  const copy = Effect.fnUntraced(function*(key: CloudflareKv.Key) {
-    if (!overwrite && (yield* exists(server, namespace, key.key))) return void counts.kept++
-    const entry = yield* CloudflareKv.read(source, key)
-    if (entry === undefined) return void counts.expired++
+  const existing = yield* inspectTarget(server, namespace)
+  const total = yield* Progress.unless(json, "counting the keys", Stream.runCount(CloudflareKv.keys(source)))
+  const estimate = describeEstimate(overwrite ? total : total - existing)
+  yield* (yield* Session).printError(`found ${pluralize(total, "key")}; ${estimate}\n`)
 
-    const upload = KvUpload.make(server, { namespace, overwrite }, counts)
-    return yield* Effect.andThen(upload.add([entry]), upload.flush)
+  const copy = makeCopy(source, server, { namespace, overwrite }, counts)
+  const failedKeys: Array<string> = []
+  let failed = 0
+  const copyOrWarn = Effect.fnUntraced(function*(key: CloudflareKv.Key) {
+    const cause = yield* copy(key)
+    if (cause === undefined) return
+    failed++
+    if (failedKeys.length < maxListed) failedKeys.push(key.key)
+    yield* DeployReport.warn(`cannot copy ${Formatter.formatJson(key.key)}: ${cause}`)
   })
 
   const describe = (): string => KvUpload.describe(counts, "--overwrite")
-  const copying = CloudflareKv.keys(source).pipe(Stream.mapEffect(copy, { concurrency }), Stream.runDrain)
-  yield* Progress.unless(flags.json, () => `copying: ${describe()}`, copying).pipe(KvData.unlessFinished(describe))
-  yield* Inspect.report(flags, { namespace, ...counts }, `${namespace}: ${describe()}`)
+  const copying = CloudflareKv.keys(source).pipe(Stream.mapEffect(copyOrWarn, { concurrency }), Stream.runDrain)
+  yield* Progress.unless(json, () => `copying: ${describe()}`, copying).pipe(KvData.unlessFinished(describe))
+  if (failed === 0) return yield* Inspect.report(flags, { namespace, ...counts }, `${namespace}: ${describe()}`)
+
+  return yield* new CommandError({
+    message: `${namespace}: ${describe()}, but could not copy ${pluralize(failed, "key")}`,
+    remedy: "Run the command again, in case they were deleted meanwhile. Read any that remain from a Worker, and " +
+      "store them with `shoal kv import`.",
+    answer: { namespace, ...counts, failed, failedKeys }
+  })
 })

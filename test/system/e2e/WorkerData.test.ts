@@ -39,7 +39,9 @@ it("copies a namespace through Cloudflare's pages, rate limit and failures", asy
     Buffer.alloc(key === "large" ? 200_000 : 3, Uint8Array.of(0xff, 0, key.length))
   const seen = new Set<string>()
   const sent: Array<string> = []
-  let isRevoked = true
+  let revokesAt: string | undefined = "large"
+  let isRevoked = false
+  let odd = ["wait...", "user\u001fada", "x".repeat(5000)]
   const port = await listen(Http.createServer(({ headers, url = "" }, response) => {
     const fail = (status: number, code: number) =>
       response.writeHead(status, { "retry-after": "0" }).end(
@@ -50,13 +52,16 @@ it("copies a namespace through Cloudflare's pages, rate limit and failures", asy
         url
       ) ?? expect.fail(url)
     if (!seen.has(url)) return fail(seen.add(url).size % 3 === 0 ? 503 : 429, 971)
-    if (headers.authorization !== "Bearer t0ken" || (isRevoked && encoded === "large")) return fail(403, 10000)
-    if (encoded === "gone") return fail(404, 10009)
+    if (encoded !== undefined && encoded === revokesAt) isRevoked = true
+    if (headers.authorization !== "Bearer t0ken" || isRevoked || encoded === "wait...") return fail(403, 10000)
+    if (encoded === "gone" || encoded === "user%1Fada") return fail(404, 10009)
     if (encoded !== undefined) return response.end(valueOf(decodeURIComponent(encoded)), () => sent.push(encoded))
 
-    const page = [keys.slice(0, 2), [], keys.slice(2)][Number(cursor)] ?? []
+    const page = [keys.slice(0, 2), [], [...odd, ...keys.slice(2)]][Number(cursor)] ?? []
     const result = page.map((name) =>
-      `{"name":"${name}","expiration":4000000000,"metadata":{"id":12345678901234567890}}`
+      `{"name":${JSON.stringify(name)},"expiration":${
+        name === "gone" ? 1 : 4e9
+      },"metadata":{"id":12345678901234567890}}`
     )
     return response.end(
       `{"success":true,"result":[${result.join()}],"result_info":{"cursor":"${
@@ -70,11 +75,17 @@ it("copies a namespace through Cloudflare's pages, rate limit and failures", asy
     CLOUDFLARE_ACCOUNT_ID: "acct",
     CLOUDFLARE_API_TOKEN: "t0ken"
   }
-  const pull = () => site.attempt(["kv", "pull", "copied", "ns"], { env })
+  const pull = (...flags: ReadonlyArray<string>) => site.attempt(["kv", "pull", "copied", "ns", ...flags], { env })
 
   expect(await pull()).toMatchObject({ code: 1, stderr: expect.stringMatching(/stopped partway[^]*status 403/) })
+  revokesAt = undefined
   isRevoked = false
-  expect(await pull()).toMatchObject({ code: 0 })
+  const partial = await pull("--json")
+  expect(partial.code).toBe(1)
+  expect(partial.stderr).toMatch(/no function binds copied[^]*found 7 keys[^]*"user\\u001fada": status 404/)
+  expect(JSON.parse(partial.stdout).failedKeys.sort()).toEqual(odd.toSorted())
+
+  odd = []
   sent.length = 0
   expect([(await pull()).stdout, sent]).toEqual([expect.stringContaining("skipped 1 expired, kept 3"), []])
 
