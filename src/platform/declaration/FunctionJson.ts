@@ -133,7 +133,8 @@ export const Direct = Schema.Struct(
       "Passes on the [full path](domains.md#what-the-function-sees).",
       "keepPrefix",
       false
-    )
+    ),
+    keepDomainPrefix: field(Schema.Boolean, "Like `keepPrefix`, but only on a domain.", undefined, false)
   } satisfies { readonly [Name in keyof Options]?: Schema.Top }
 )
 

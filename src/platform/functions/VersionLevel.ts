@@ -1,6 +1,6 @@
 /** The feature level that a version needs. An older node would drop the settings that it does not know, so the compiler
  * demands a level for each option and each limit. PURE. */
-import { type FeatureLevel, v1, v2, v3, v4, v5, v6, v7 } from "../../library/cluster/state/FeatureLevel.ts"
+import { type FeatureLevel, v1, v2, v3, v4, v5, v6, v7, v8 } from "../../library/cluster/state/FeatureLevel.ts"
 import type { Limits } from "./Manifest.ts"
 import type { Options } from "./options/Options.ts"
 
@@ -30,7 +30,8 @@ const optionLevels: Readonly<Record<keyof Options, FeatureLevel>> = {
   workerd: v6,
   groupChecks: v7,
   placement: v7,
-  project: v7
+  project: v7,
+  keepDomainPrefix: v8
 }
 
 /** Every release knows the limits that have no level. */

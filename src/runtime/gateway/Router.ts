@@ -284,9 +284,11 @@ export class Router {
       return Mount.apply({ match: target, url: "", origin: "", keepPrefix: false, proxyPrefix }, "").base ?? ""
     }
     const call = (make?: MakeCall) => this.#call(exchange, routed, make)
+    const keepsPrefix = Mount.keepsPrefix(manifest.options, target)
     this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
     this.#sites.then(
-      (sites) => sites.serve({ exchange, manifest, peer, url: target.url, base, counted, arrivedAt, call }),
+      (sites) =>
+        sites.serve({ exchange, manifest, peer, url: target.url, keepsPrefix, base, counted, arrivedAt, call }),
       () => {
         this.#sites = undefined
         this.#reject(exchange, arrivedAt, "unavailable", { message: "cannot load the static file server" })
@@ -323,7 +325,7 @@ export class Router {
       match: target,
       url: exchange.url,
       origin: caller.origin,
-      keepPrefix: manifest.options?.keepPrefix === true,
+      keepPrefix: Mount.keepsPrefix(manifest.options, target),
       proxyPrefix: caller.prefix
     }, sent)
     const pool = dispatcher.pool(manifest)

@@ -107,6 +107,8 @@ export const Options = Schema.Struct({
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
+  /** Like `keepPrefix`, but only for requests to a domain. */
+  keepDomainPrefix: Schema.optionalKey(Schema.Boolean),
   /** Whether bodies are buffered for slow clients. By default, they are unless they look like live streams. */
   buffering: Schema.optionalKey(Schema.Literals(["on", "off"])),
   /** Present if the version runs as its own process instead of as a bundle in a worker thread. */

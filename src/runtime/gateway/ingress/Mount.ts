@@ -1,4 +1,5 @@
 /** Tells a function the public URL at which it is mounted, through `context.base` and forwarding headers. PURE. */
+import type { Options } from "../../../platform/functions/options/Options.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { Match } from "./RouteTable.ts"
@@ -12,6 +13,10 @@ export interface Request {
   /** The `X-Forwarded-Prefix` header, if it came from a trusted proxy. */
   readonly proxyPrefix: string | undefined
 }
+
+/** Whether a function sees the prefix under which a request has reached it. */
+export const keepsPrefix = (options: Options | undefined, { isDomain }: Match): boolean =>
+  options?.keepPrefix === true || (isDomain === true && options?.keepDomainPrefix === true)
 
 /** Accepts only plain paths, so that a link built from the prefix cannot lead to another site. */
 const parsePrefix = (header: string | undefined): string | undefined =>

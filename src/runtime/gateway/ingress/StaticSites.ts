@@ -38,6 +38,8 @@ export interface Request {
   readonly peer: Link.Version | undefined
   /** The path and query, relative to the site's root. */
   readonly url: string
+  /** Whether the function sees the whole path instead. */
+  readonly keepsPrefix: boolean
   /** Returns the path at which clients see the site's root. */
   readonly base: () => string
   readonly counted: string | undefined
@@ -215,7 +217,7 @@ export class StaticSites {
   /** Finds a hashed asset that the app lacks in its other versions. */
   async #findRecentAsset(request: Request): Promise<Found | undefined> {
     const { arrivedAt, exchange, manifest } = request
-    const sent = manifest.options?.keepPrefix === true ? exchange.url : request.url
+    const sent = request.keepsPrefix ? exchange.url : request.url
     const url = needlessEscape.test(sent.split("?", 1)[0] ?? "") ? undefined : SiteIndex.pathOf(sent)
     const assets = manifest.options?.hashedAssets
     if (assets === undefined || url?.startsWith(`${assets.path}/`) !== true) return undefined
