@@ -329,6 +329,12 @@ export const dryRun = Effect.fnUntraced(
   }
 )
 
+/** A node lists the migrations that it has applied among its warnings. In a project, a function's name comes first. */
+export const printNotice = (message: string): Effect.Effect<void, never, Session> =>
+  message.replace(/^[a-z\d-]+: /, "").startsWith(WorkerdLink.migrationNotice)
+    ? ProgressStream.print({ event: "step", message })
+    : DeployReport.warn(message)
+
 const deployAndReport = Effect.fnUntraced(function*(server: URL, request: DeployRequest, json: boolean) {
   const session = yield* Session
   let step = `starting ${request.name}`
@@ -342,8 +348,7 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
   }
   yield* DeployReport.review(sent, resolveSettings(request), deployed)
   for (const message of deployed.warnings ?? []) {
-    if (message.startsWith(WorkerdLink.migrationNotice)) yield* ProgressStream.print({ event: "step", message })
-    else if (!printed.has(`warning: ${message}`)) yield* DeployReport.warn(message)
+    if (!printed.has(`warning: ${message}`)) yield* printNotice(message)
   }
   const { command, reason, runtime } = sent
   return runtime === undefined

@@ -229,5 +229,5 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: str
   const outcome = yield* read(ProjectSchemas.Outcome)
   const isDirect = session.tunnel === undefined && !(yield* AdminDomain.is(server))
   yield* Inspect.report(flags, json, summarize(isDirect ? server : undefined, owner, outcome))
-  yield* Effect.forEach(outcome.warnings.filter((text) => !plan.warnings.includes(text)), DeployReport.warn)
+  yield* Effect.forEach(outcome.warnings.filter((text) => !plan.warnings.includes(text)), Deploy.printNotice)
 })

@@ -15,6 +15,7 @@ import * as DeployReport from "../deploy/DeployReport.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
 import { CommandError } from "../Failure.ts"
 import * as EnvTypes from "../init/EnvTypes.ts"
+import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
 
 interface Flags {
@@ -98,7 +99,7 @@ export const types = Effect.fn("Typegen.types")(function*({ check, json, path = 
   }
   for (const { file, text } of outdated) yield* attempt(file, () => Fs.writeFileSync(file, text))
 
-  const summary = written.map((file) => `wrote ${file}`).join("\n") || "the types are up to date"
+  const summary = written.map((file) => `wrote ${Table.clean(file)}`).join("\n") || "the types are up to date"
   return yield* session.print(
     `${json ? Formatter.formatJson({ files: outputs.map(({ file }) => file), written }) : summary}\n`
   )

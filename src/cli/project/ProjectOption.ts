@@ -19,8 +19,10 @@ export const checkName = (flag: string, name: string): Effect.Effect<string, Usa
   return Effect.fail(usage(`--${flag}: "${name}" is not a valid name; use ${ProjectNames.rule}, such as ${example}`))
 }
 
+const invalid = ({ message }: Error): CommandError => new CommandError({ message, reason: "not-bundled" })
+
 export const load = (directory: string): Effect.Effect<Project.Project, CommandError> =>
-  Effect.mapError(Project.load(directory), ({ message }) => new CommandError({ message, reason: "not-bundled" }))
+  Effect.mapError(Project.load(directory), invalid)
 
 /** Returns undefined without either flag. `--preview` alone refers to the project of the working directory. */
 export const resolve = Effect.fnUntraced(
@@ -33,7 +35,7 @@ export const resolve = Effect.fnUntraced(
     if (directory === undefined) {
       return yield* usage(`--preview: there is no ${Project.fileName} here, so add --project NAME`)
     }
-    return { name: (yield* load(directory)).name, ...ofPreview }
+    return { name: yield* Effect.mapError(Project.loadName(directory), invalid), ...ofPreview }
   }
 )
 

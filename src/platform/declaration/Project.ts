@@ -259,6 +259,10 @@ const attempt = <A>(run: () => A): Effect.Effect<A, DeclarationError> =>
 /** Loads the project that `directory` declares. */
 export const load = (directory: string): Effect.Effect<Project, DeclarationError> => attempt(() => read(directory))
 
+/** Reads a project's name, without validating its functions. */
+export const loadName = (directory: string): Effect.Effect<string, DeclarationError> =>
+  attempt(() => readDeclaration(directory).name)
+
 /** Loads the nearest project at or above `path`, if there is one. */
 export const find = (path: string): Effect.Effect<Project | undefined, DeclarationError> =>
   attempt(() => {
