@@ -28,6 +28,7 @@ import * as EntryFallback from "./EntryFallback.ts"
 import * as FunctionSettings from "./FunctionSettings.ts"
 import * as LiveSettings from "./LiveSettings.ts"
 import * as RouteGuard from "./RouteGuard.ts"
+import * as SiteGuard from "./SiteGuard.ts"
 import * as WorkerdDeploy from "./WorkerdDeploy.ts"
 
 export interface Bundle extends EntryFallback.Candidate<Bundle> {
@@ -209,10 +210,14 @@ const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = 
     if (wantsScript && sent.scriptProblem !== undefined) {
       return yield* new CommandError({ message: sent.scriptProblem, reason: "not-bundled" })
     }
+    const name = recipe.name ?? inEnvironment(sent.name ?? bundler.nameOf(path), flags)
+    if (sent.accessProblem !== undefined && flags.target !== undefined && flags.isLocal !== true && isName(name)) {
+      yield* SiteGuard.check(flags.target, name, sent.accessProblem)
+    }
     const rebuild = (changes: Bundler.Options) => build({ ...recipe, build: { ...recipe.build, ...changes } })
     return {
       ...sent,
-      name: recipe.name ?? inEnvironment(sent.name ?? bundler.nameOf(path), flags),
+      name,
       live,
       hasDefaultName: settings.name === undefined,
       notices: noticesOf(recipe, sent, dirname(entry)),

@@ -120,6 +120,8 @@ export interface Bundled {
   readonly overridesEntry?: boolean
   /** Why the project's start script cannot run, if the entry file was packed in its place. */
   readonly scriptProblem?: string
+  /** Describes an access check that a static site does not run. It stops a deploy that would make the site public. */
+  readonly accessProblem?: string | undefined
   /** The function options that refer to the packed files. */
   readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory" | "workerd">
   /** The cluster settings that a Worker on workerd requires. */

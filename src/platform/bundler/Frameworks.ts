@@ -99,9 +99,14 @@ const svelteKit = (output: string): Server | undefined => {
   return { kind: "server", framework: "SvelteKit", output, project, cwd: project, entry, module: entry, env, ...assets }
 }
 
+const isReactRouter = (output: string): boolean => {
+  const build = Path.join(output, "server/index.js")
+  return isFile(build) && has(output, "client") && read(build).includes("assetsBuildDirectory")
+}
+
 const reactRouter = (output: string): Server | undefined => {
   const build = Path.join(output, "server/index.js")
-  if (!isFile(build) || !has(output, "client") || !read(build).includes("assetsBuildDirectory")) return undefined
+  if (!isReactRouter(output)) return undefined
   const project = Packages.projectOf(output)
   const folder = Packages.locate("@react-router/serve", project) ?? Packages.locate("@remix-run/serve", project)
   const { bin = {} } = folder === undefined ? {} : Packages.manifestOf(folder)
@@ -156,6 +161,18 @@ const splitBuild = (output: string): Server | undefined => {
 
 const serverIn = (output: string): Server | undefined =>
   next(output) ?? nitro(output) ?? svelteKit(output) ?? reactRouter(output) ?? splitBuild(output)
+
+const isNextBuild = (output: string): boolean => has(output, "required-server-files.json", "server")
+
+/** Whether a directory is a server's build, even one that only the project's own command can start. */
+const isServerOutput = (output: string): boolean =>
+  isNextBuild(output) || isReactRouter(output) || serverIn(output) !== undefined
+
+/** Selects the server's files among the `paths` in a published directory. A build may have inlined secrets in them. */
+export const serverFilesIn = (output: string, paths: ReadonlyArray<string>): ReadonlyArray<string> => {
+  if (isNextBuild(output)) return paths.filter((path) => !path.startsWith("static/"))
+  return has(output, "server") && isServerOutput(output) ? paths.filter((path) => path.startsWith("server/")) : []
+}
 
 const serverOutputs = [".next/standalone", "standalone", ".output", "build", "dist", "dist/*"]
 const siteOutputs = [".output/public", "build/client", "dist", "build", "out", "_site"]
@@ -219,6 +236,10 @@ export const serverOf = (entry: string): Server | undefined => {
 }
 
 export const findServer = (folder: string): Server | undefined => firstIn(folder, serverOutputs, serverIn)
+
+/** Finds the directory of a project's server build. */
+export const findServerOutput = (folder: string): string | undefined =>
+  firstIn(folder, [".next", ...serverOutputs], (output) => isServerOutput(output) ? output : undefined)
 
 /** Finds a site that a build wrote. Any generator's output qualifies if Git ignores it. */
 const builtSiteIn = (folder: string): Site | undefined => {

@@ -108,6 +108,7 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
   return {
     ...described,
     runtime: "static",
+    accessProblem: backend.accessProblem,
     reason: `${displayPath(output)} has an index.html and no server`,
     name: Entry.nameOf(project),
     plan: { public: { directory: displayPath(output), files, ...explanation } },

@@ -8,7 +8,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/TextFile.ts"
 import * as Publication from "../functions/Publication.ts"
-import type { Options } from "./Bundled.ts"
+import type { Bundled, Options } from "./Bundled.ts"
 import * as ConfigText from "./ConfigText.ts"
 import type { Decision } from "./Decisions.ts"
 import * as Decisions from "./Decisions.ts"
@@ -257,7 +257,13 @@ export const findIn = (output: string, content: Content, options: Options): Read
   const isOthers = (path: string): boolean =>
     Publication.ancestorsOf(path).some((each) => others.has(Path.join(output, each)))
   const code = [...content.code ?? [], ...content.unlisted.filter(ServerSource.isScript).filter(isOthers)]
-  return find(filesIn(output, [...content.paths, ...content.unlisted], options), { ...content, code })
+  const inferred = find(filesIn(output, [...content.paths, ...content.unlisted], options), { ...content, code })
+
+  const built = new Set(Frameworks.serverFilesIn(output, content.paths))
+  return [
+    ...inferred.filter(({ path }) => !built.has(path)),
+    ...built.values().map((path): Decision => ({ path, rule: "server" }))
+  ]
 }
 
 const attribute = /<\w[^<>]{0,500}?\s(?:src|href)=\\?["']?\.?\/?([^\s"'\\?#>]+)/g
@@ -305,8 +311,8 @@ export const findBundled = (
 const refusal =
   /\bstatus["']?\s*:(?:[^,;}\n]{0,100}[?:])?\s*40[13]\b|(?:\(|(?<!\b\d{3}),)\s*40[13]\s*[,)]|(?<![=!<>])=\s*40[13]\b|[=!]==?\s*[\w.]*password|www-authenticate|\b(?:basic|bearer)Auth\b|type=\\?["']?password|redirect\([^;\n]{0,100}(?:log|sign)-?in/i
 
-/** Throws if the site has a `_worker.js` that turns visitors away. */
-const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void => {
+/** Describes the problem if the site has a `_worker.js` that seems to turn visitors away. */
+const findAccessCheck = (output: string, withheld: ReadonlyArray<string>): string | undefined => {
   const files = filesIn(output, withheld, {})
   const modules = new Set(withheld.filter((path) => path.startsWith("_worker.js")))
   for (const script of modules.values().filter(ServerSource.isScript)) {
@@ -315,20 +321,26 @@ const requireUnguarded = (output: string, withheld: ReadonlyArray<string>): void
 
   const guard = [...modules].map((path) => Path.join(output, path))
     .find((file) => refusal.test(FileTree.read(file).toString()))
-  if (guard === undefined) return
-  throw fileError(
+  if (guard === undefined) return undefined
+  return fileError(
     guard,
     "checks access, but a static site does not run it, so every page would be public. To run it, use " +
       `\`shoal init --force\`. To publish the site without it, add "private": ["_worker.js"] to function.json`
-  )
+  ).message
 }
 
-/** Chooses which of a site's files to withhold. Also returns warnings, as complete sentences. */
+interface Separation extends Pick<Bundled, "accessProblem"> {
+  readonly decisions: ReadonlyArray<Decision>
+  /** Warnings, as complete sentences. */
+  readonly notices: ReadonlyArray<string>
+}
+
+/** Chooses which of a site's files to withhold. */
 export const separate = (
   site: Frameworks.Site,
   { isNamed, omitted, tree, unlisted }: PublicTree,
   { domains, files: listed = [], neighbors, runtime }: Options
-): { readonly decisions: ReadonlyArray<Decision>; readonly notices: ReadonlyArray<string> } => {
+): Separation => {
   const locate = (path: string): string => Path.join(site.output, path)
   const isListed = (path: string): boolean =>
     listed.some((each) => !FileTree.isInside(each, site.output) && FileTree.isInside(each, locate(path)))
@@ -340,7 +352,9 @@ export const separate = (
     .filter(({ path }) => !isListed(path) && !isNamed(path))
   const found = decisions.filter(Decisions.withholds).map(({ path }) => path)
   const isDismissed = omitted.some(({ path, rule }) => rule === "private" && /^_worker\.js(?:\/index\.js)?$/.test(path))
-  if (runtime !== "static" && !isDismissed) requireUnguarded(site.output, [...found, ...unlisted])
+  const accessProblem = runtime === "static" || isDismissed
+    ? undefined
+    : findAccessCheck(site.output, [...found, ...unlisted])
 
   const guards = [
     ...[...found, ...unlisted].filter((path) => middleware.test(path)).map(locate),
@@ -350,7 +364,8 @@ export const separate = (
     `a static site does not run middleware, so any access check in ${listPaths(guards)} is not applied and ` +
     `every page is public. To protect the pages, serve them from an app that makes the check`
   ]
-  if (found.length === 0) return { decisions, notices }
+  if (accessProblem !== undefined) notices.push(accessProblem)
+  if (found.length === 0) return { accessProblem, decisions, notices }
   const names = listPaths(found.map(locate), Publication.maxListed)
   if (runtime === "static") {
     notices.push(
@@ -368,5 +383,5 @@ export const separate = (
       `To run a server, ${Frameworks.suggestCommand(site.output)}. ` +
       `To publish a file, list it under "files" in function.json`
   )
-  return { decisions, notices }
+  return { accessProblem, decisions, notices }
 }

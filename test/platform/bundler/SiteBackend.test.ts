@@ -266,24 +266,24 @@ describe("A site's server code", () => {
       }).pipe(Effect.scoped)
   )
 
-  it.live("fails the deploy if it is a _worker.js that turns visitors away", () =>
+  it.live("is reported if it is a _worker.js that turns visitors away", () =>
     Effect.gen(function*() {
       const site = yield* Project.of({ "index.html": "", "_worker.js": "new Response(null, { status: 401 })" })
-      assert.include((yield* Effect.flip(Bundler.bundle(site))).message, "every page would be public")
+      assert.include((yield* Bundler.bundle(site)).accessProblem, "every page would be public")
       const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
-      assert.deepStrictEqual(Project.pathsOf(accepted), ["index.html"])
+      assert.deepStrictEqual([Project.pathsOf(accepted), accepted.accessProblem], [["index.html"], undefined])
     }).pipe(Effect.scoped))
 
-  it.live("fails the deploy if a _worker.js imports its access check", () =>
+  it.live("is reported if a _worker.js imports its access check", () =>
     Effect.gen(function*() {
       const site = yield* Project.of({
         "index.html": "",
         "_worker.js": `import fetch from "./guard.js"; export default { fetch }`,
         "guard.js": "export default () => new Response(null, { status: 401 })"
       })
-      assert.include((yield* Effect.flip(Bundler.bundle(site))).message, "guard.js checks access")
+      assert.include((yield* Bundler.bundle(site)).accessProblem, "guard.js checks access")
       const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
-      assert.deepStrictEqual(Project.pathsOf(accepted), ["index.html"])
+      assert.deepStrictEqual([Project.pathsOf(accepted), accepted.accessProblem], [["index.html"], undefined])
     }).pipe(Effect.scoped))
 
   it.live("tells a _worker.js that guards the site from one that calls another server", () =>
@@ -291,7 +291,7 @@ describe("A site's server code", () => {
       const deploys = (code: string, visibility = {}) =>
         Effect.flatMap(
           Project.of({ "index.html": "", "_worker.js": code }),
-          (site) => Effect.isSuccess(Bundler.bundle(site, { visibility }))
+          (site) => Effect.map(Bundler.bundle(site, { visibility }), ({ accessProblem }) => accessProblem === undefined)
         )
       const guard = `Response.redirect(new URL("/login", request.url))`
       assert.isTrue(yield* deploys("if ((await fetch(api, { headers: { Authorization } })).status === 401) renew()"))
@@ -321,7 +321,7 @@ describe("A site's server code", () => {
   it.live("still guards the site if only its source map is private", () =>
     Effect.gen(function*() {
       const site = yield* Project.of({ "index.html": "", "_worker.js": "deny(401)", "_worker.js.map": "{}" })
-      assert.isFalse(yield* Effect.isSuccess(Bundler.bundle(site, { visibility: { private: ["*.map"] } })))
+      assert.isDefined((yield* Bundler.bundle(site, { visibility: { private: ["*.map"] } })).accessProblem)
     }).pipe(Effect.scoped))
 
   it.live("is published on request", () =>
