@@ -18,11 +18,13 @@ import { defaultServer } from "../client/Client.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError, UsageError } from "../Failure.ts"
+import * as DryRun from "../init/DryRun.ts"
 import * as Previous from "../init/Previous.ts"
 import * as Templates from "../init/Templates.ts"
 import * as DeployOption from "../options/DeployOption.ts"
+import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
-import { Session } from "../Session.ts"
+import { type Bundled, Session } from "../Session.ts"
 
 /** Derives a valid function name from the directory's name. */
 const nameOf = (directory: string): string =>
@@ -64,6 +66,8 @@ interface Flags {
 interface Request extends Flags {
   /** The fields of the previous `function.json` that stay. */
   readonly kept: Previous.Fields
+  /** What a deploy would send without settings. */
+  readonly plain: Bundled | undefined
 }
 
 interface Outcome {
@@ -150,7 +154,7 @@ const pathToTry = (routes: ReadonlyArray<Routing.Route>): string | null =>
 const translate = Effect.fnUntraced(function*(
   directory: string,
   found: readonly [Platforms.Found, ...Array<Platforms.Found>],
-  { hasApp, kept, stage, ...flags }: Request & { readonly hasApp: boolean }
+  { hasApp, kept, plain, stage, ...flags }: Request & { readonly hasApp: boolean }
 ) {
   const Translation = yield* attempt(directory, () => import("../init/Translation.ts"))
   const runtime = yield* DeployOption.decodeFlag(
@@ -160,7 +164,13 @@ const translate = Effect.fnUntraced(function*(
   )
   const translated = yield* attempt(
     directory,
-    () => Translation.make(directory, found, stage, { runtime, site: flags.site })
+    () =>
+      Translation.make(directory, found, stage, {
+        runtime,
+        site: flags.site,
+        isRequested: flags.from !== undefined,
+        hasServer: plain?.runtime === "process"
+      })
   )
   const { draft, notes, platform } = translated
   const { fields, routes } = draft
@@ -184,14 +194,15 @@ const translate = Effect.fnUntraced(function*(
   ]
   const environments = [...translated.environments.keys()]
   const chosen = draft.stage ?? draft.defaultStage
-  const stages = environments.length === 0 && chosen === undefined ? [] : [
+  const others = environments.filter((each) => each !== chosen)
+  const stages = others.length === 0 && chosen === undefined ? [] : [
     [
       chosen === undefined
         ? "The project's stages are environments:"
         : `The top-level settings are from the stage ${chosen}.${
-          environments.length === 0 ? "" : " The others are environments:"
+          others.length === 0 ? "" : " The others are environments:"
         }`,
-      ...environments.map((each) => `  shoal deploy ${quote(directory)} --environment ${quote(each)}`)
+      ...others.map((each) => `  shoal deploy ${quote(directory)} --environment ${quote(each)}`)
     ].map(Table.clean).join("\n")
   ]
   const outcome: Outcome = {
@@ -228,11 +239,11 @@ const detect = Effect.fnUntraced(
     names: ReadonlyArray<string>,
     flags: Request & { readonly from: Platforms.Id | undefined }
   ) {
-    const { from } = flags
+    const { from, plain } = flags
     const { isApp, platforms: [first, ...others] } = yield* attempt(directory, () => {
       const isApp = hasEntry(directory)
       const platforms = from === undefined
-        ? Platforms.find(directory, { isApp: isApp && !names.includes("index.html") })
+        ? Platforms.find(directory, { isApp: isApp && !names.includes("index.html"), entry: plain?.entry })
         : [Platforms.describe(directory, from)]
       return Promise.resolve({ isApp, platforms })
     })
@@ -248,7 +259,7 @@ const detect = Effect.fnUntraced(
       })
     }
     // A starter function would be deployed in place of an app that is already there.
-    const hasApp = isApp || names.some((file) => appMarkers.test(file))
+    const hasApp = plain !== undefined || isApp || names.some((file) => appMarkers.test(file))
     if (first !== undefined) return yield* translate(directory, [first, ...others], { ...flags, hasApp })
     if (flags.site !== undefined) return yield* new UsageError({ message: "--site needs a Cloudflare Pages project" })
 
@@ -294,8 +305,11 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
     ? Previous.keptOf(yield* attempt(directory, () => Promise.resolve(Previous.read(directory))))
     : {}
 
+  const plain = template === undefined
+    ? yield* Progress.unless(flags.json, "reading the project", DryRun.withoutSettings(directory))
+    : undefined
   const { contents, details, environment, name, path = "", summary, warning } = template === undefined
-    ? yield* detect(directory, names, { ...flags, from, kept })
+    ? yield* detect(directory, names, { ...flags, from, kept, plain })
     : fromTemplate(directory, template, kept)
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {
@@ -307,6 +321,9 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   const files = Object.keys(contents).map((file) => join(directory, file))
   const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
   const setup = template?.hasTests === true ? installCommand(session.entry) : template?.setup
+  const plan = template === undefined
+    ? yield* Progress.unless(flags.json, "planning a deploy", DryRun.plan(directory, plain))
+    : undefined
   const steps = [
     `created ${new Intl.ListFormat("en-GB").format(files)}${summary}`,
     ...setup === undefined ? [] : [`Prepare it:\n  (cd ${quote(directory)} && ${setup})`],
@@ -319,8 +336,9 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
     `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${
       environment === undefined ? "" : ` --environment ${environment}`
     }` +
-    (current === Contexts.local ? " --server URL" : "")
+    (current === Contexts.local ? " --server URL" : ""),
+    ...plan === undefined ? [] : [DryRun.format(directory, plan)]
   ]
-  const text = flags.json ? Formatter.formatJson({ name, files, ...details }) : steps.join("\n\n")
+  const text = flags.json ? Formatter.formatJson({ name, files, ...details, plan }) : steps.join("\n\n")
   return yield* session.print(`${text}\n`)
 })

@@ -5,7 +5,7 @@ import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as Secrets from "../../platform/functions/options/Secrets.ts"
 import type { Draft } from "./Draft.ts"
-import * as PagesScripts from "./PagesScripts.ts"
+import * as WranglerScripts from "./WranglerScripts.ts"
 
 const routePathOf = (file: string): string =>
   file.replace(/^functions|\.\w+$/g, "").replace(/\/index$/, "").replace(/\[\[(.+?)\]\]/g, ":$1*")
@@ -26,7 +26,7 @@ export const findWorkers = (draft: Draft): ReadonlyArray<string> => draft.glob("
 
 /** Returns the directories that the strongest evidence names. */
 const findCandidates = (draft: Draft): ReadonlyArray<string> => {
-  const commands = PagesScripts.read(draft)
+  const commands = WranglerScripts.readPages(draft)
   const evidence = [
     [draft.site ?? []].flat(),
     commands.flatMap(({ isDeploy, site }) => isDeploy ? site ?? [] : []),
@@ -52,7 +52,7 @@ export const findSite = (draft: Draft, field = "static"): void => {
 
   // The root also holds everything private, so it is published only if nothing else could be the site.
   const [rival] = draft.glob("{{build,out,output,site,_site,www}/index.html,vite.config.*}")
-  if (rival !== undefined || "build" in PagesScripts.scriptsOf(draft)) {
+  if (rival !== undefined || "build" in WranglerScripts.scriptsOf(draft)) {
     return askForSite(draft, `the project has ${rival ?? "a build script"}, so its root may not be the site`)
   }
   draft.publish("functions", ".")
@@ -71,7 +71,7 @@ const storage: Readonly<Record<string, readonly [kind: string, declare: (name: s
 
 /** Adds the bindings that only `wrangler pages dev` is told about. */
 export const addScriptBindings = (draft: Draft): void => {
-  for (const { file, flags } of PagesScripts.read(draft)) {
+  for (const { file, flags } of WranglerScripts.readPages(draft)) {
     for (const [flag, value] of flags) {
       const name = value.replace(/=.*/s, "")
       const [kind, declare] = storage[flag] ?? []

@@ -68,7 +68,8 @@ export class Draft {
     static?: string | undefined
     public?: ReadonlyArray<string> | undefined
     spa?: boolean
-    keepPrefix?: boolean
+    runtime?: "static"
+    keepDomainPrefix?: boolean
     independent?: boolean
     stage?: string
     redirectStatus?: number
@@ -84,6 +85,8 @@ export class Draft {
   readonly modules: Array<string> = []
   /** Whether the project runs as the server in its `Procfile`. */
   isServer = false
+  /** Whether the project runs a framework's build, which leaves no room for routes or a site. */
+  runsBuild = false
   /** How often the platform attempts a scheduled run. */
   attempts = 1
   /** The region that the platform would provide, even if the project names none. */
@@ -176,6 +179,10 @@ export class Draft {
   }
 
   route(source: Source, route: Routing.Route): void {
+    if (this.runsBuild) {
+      const remedy = "Move it into the app, or deploy it from a directory of its own"
+      return this.note("broken", route.file ?? source, `does not run beside the app's server. ${remedy}`)
+    }
     if (route.schedule !== undefined && !this.checkCron(source, route.schedule)) return
     const claims = Routing.claimsOf(route)
     const trigger = Routing.triggerOf(route)
@@ -234,6 +241,13 @@ export class Draft {
 
   /** Sets the directory of public files, unless it is outside the project. */
   publish(source: Source, directory: string): void {
+    if (this.runsBuild) {
+      return this.note(
+        "changed",
+        source,
+        `${directory} is not published, because the app's server serves its own files`
+      )
+    }
     const path = this.path(directory)
     if (!FileTree.isInside(this.directory, Path.resolve(path))) {
       return this.note("broken", source, `${directory} is not published, because it is outside the project`)

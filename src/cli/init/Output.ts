@@ -45,7 +45,8 @@ const fieldsOf = (draft: Draft): Fields => {
     blocked: draft.blockers.join("; "),
     workerd,
     ...workerd && { kv },
-    keepPrefix: draft.fields.keepPrefix,
+    runtime: draft.fields.runtime,
+    keepDomainPrefix: draft.fields.keepDomainPrefix,
     ...routes.length === 0 ? site : routed,
     public: directory && draft.fields.public,
     private: directory === undefined ? [] : draft.hidden,
@@ -65,7 +66,7 @@ const fieldsOf = (draft: Draft): Fields => {
 /** The values that undo a top-level field. The other fields can only be replaced. */
 const cleared: Fields = {
   spa: false,
-  keepPrefix: false,
+  keepDomainPrefix: false,
   independent: false,
   guardRoutes: false,
   redirectStatus: 301,

@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import * as Code from "../../platform/bundler/Code.ts"
 import * as ConfigProgram from "../../platform/bundler/ConfigProgram.ts"
 import { fileError } from "../../platform/bundler/Diagnostic.ts"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Frameworks from "../../platform/bundler/Frameworks.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Procfile from "../../platform/bundler/Procfile.ts"
@@ -107,20 +108,29 @@ const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Rea
   draft.notes.unshift(...blocks.map((message): Notes.Note => ({ level: "broken", source: "function.json", message })))
 }
 
-interface Options {
+interface Choices {
+  readonly site?: string | undefined
+  /** Whether the user named the platform, and so asked for its handlers. */
+  readonly isRequested?: boolean
+  /** Whether a deploy without settings starts a server. */
+  readonly hasServer?: boolean
+}
+
+interface Options extends Choices {
   /** The first platform's configuration, if that is a program. */
   readonly evaluated: Config.Table | undefined
   readonly stage: string | undefined
-  readonly site: string | undefined
+  readonly runsBuild?: boolean
   /** Set to translate a Cloudflare project for workerd. Lists the reasons. */
   readonly workerd?: ReadonlyArray<string>
 }
 
 /** Uses the first of the `found` platforms that has handlers, or else the first one. */
-const choose = (directory: string, found: Found, { evaluated, site, stage, workerd }: Options) => {
+const choose = (directory: string, found: Found, { evaluated, runsBuild = false, site, stage, workerd }: Options) => {
   const translate = (platform: Platforms.Found, name = stage, ledger = new Ledger()) => {
     const draft = new Draft(directory, ledger, name)
     draft.site = site
+    draft.runsBuild = runsBuild
     const translator = workerd === undefined ? translators[platform.id] : Workerd.translate
     translator(draft, platform.marker, platform === found[0] ? evaluated : undefined)
     return { platform, draft }
@@ -191,16 +201,37 @@ const chooseRuntime = (directory: string, found: Found, options: Options, runtim
   )
 }
 
+type Translated = ReturnType<typeof choose>
+
+/** Whether a translation would take the place of the framework's server that a deploy runs, although the project
+ * declares nothing to replace it. */
+const displacesBuild = ({ draft, platform }: Translated, { hasServer, isRequested }: Choices): boolean => {
+  const output = hasServer === true ? Frameworks.findServerOutput(draft.directory) : undefined
+  if (output === undefined || draft.fields.workerd !== undefined) return false
+
+  const site = draft.fields.static === undefined ? undefined : draft.path(draft.fields.static)
+  const publishesBuild = site !== undefined && FileTree.isInside(site, output)
+  if (site !== undefined && !publishesBuild && Frameworks.siteIn(site) !== undefined) return false
+  if (draft.routes.length === 0) return site !== undefined
+  if (isRequested === true) return false
+
+  // These platforms run a framework beside the functions. Elsewhere, a handler for every path is the app's adapter.
+  return platform.id === "vercel" || platform.id === "netlify" ||
+    (publishesBuild && !draft.routes.some(({ path }) => path === "/*"))
+}
+
 export const make = (
   given: string,
   found: Found,
   stage?: string,
-  { runtime, site }: { readonly runtime?: Runtime | undefined; readonly site?: string | undefined } = {}
-): Promise<ReturnType<typeof choose>> => {
+  { runtime, ...choices }: Choices & { readonly runtime?: Runtime | undefined } = {}
+): Promise<Translated> => {
   const directory = Fs.realpathSync(given)
   const [{ marker }] = found
   const evaluation = ConfigProgram.isProgram(marker) ? ConfigProgram.run(Path.join(directory, marker)) : undefined
-  return Promise.resolve(evaluation).then((evaluated) =>
-    chooseRuntime(directory, found, { evaluated, site, stage }, runtime)
-  )
+  return Promise.resolve(evaluation).then((evaluated) => {
+    const options: Options = { ...choices, evaluated, stage }
+    const translated = chooseRuntime(directory, found, options, runtime)
+    return displacesBuild(translated, choices) ? choose(directory, found, { ...options, runsBuild: true }) : translated
+  })
 }

@@ -69,7 +69,7 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
 
 /** Whether a deploy may run a server. It does so for an entry file that listens, even without a start script. */
 const hasServer = (draft: Draft): boolean =>
-  draft.routes.length > 0 || draft.hasFile("Procfile") ||
+  draft.runsBuild || draft.routes.length > 0 || draft.hasFile("Procfile") ||
   Entry.startScriptOf(draft.directory) !== undefined ||
   (Entry.findIn(draft.directory) ?? Entry.findNested(draft.directory)) !== undefined
 
@@ -159,8 +159,9 @@ export const translate = (draft: Draft, marker: string, evaluated?: Config.Table
     }
     addSite(draft, config)
   }
-  // A framework runs its own middleware.
-  const isOwn = draft.routes.length > 0 || draft.fields.static !== undefined
+  // Next.js runs its own middleware.
+  const isOwn = draft.routes.length > 0 || draft.fields.static !== undefined ||
+    (draft.runsBuild && !FileTree.isDirectory(draft.path(".next")))
   for (const each of isOwn ? draft.glob("{,src/}middleware.{js,mjs,ts}") : []) {
     const { names } = Code.read(draft.path(each))
     if (names.some((name) => /^(?:default|middleware|\*)$/.test(name))) {

@@ -6,6 +6,7 @@ import * as Cron from "./Cron.ts"
 import type { Draft } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
 import * as Wrangler from "./Wrangler.ts"
+import * as WranglerScripts from "./WranglerScripts.ts"
 
 /** The settings that a deploy applies. */
 const applied = new Set(
@@ -77,7 +78,9 @@ export const translate = (draft: Draft, file: string): void => {
   const { get, isPages, own, root } = worker
   // A script may pass the entry file to Wrangler as an argument.
   const isImplied = !isPages && !get("main").exists && get("compatibility_date").exists && !root.at("type").exists
-  const implied = isImplied ? draft.findModule("src/index") ?? draft.findModule("index") : undefined
+  const implied = isImplied
+    ? WranglerScripts.findMain(draft, file) ?? draft.findModule("src/index") ?? draft.findModule("index")
+    : undefined
   const main = get("main").text() ?? implied
   if (worker.isScript || (!isPages && main === undefined)) return
   draft.fields.workerd = {

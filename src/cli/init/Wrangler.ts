@@ -1,9 +1,11 @@
 /** Translates a Cloudflare Worker's `wrangler.toml` or `wrangler.jsonc`. Its environments are the stages. */
 import * as Path from "node:path"
 import * as JsonText from "../../os/JsonText.ts"
+import * as Decisions from "../../platform/bundler/Decisions.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as SiteBackend from "../../platform/bundler/SiteBackend.ts"
 import * as Stores from "../../platform/bundler/workerd/Stores.ts"
 import * as Toolchain from "../../platform/bundler/workerd/Toolchain.ts"
 import * as Secrets from "../../platform/functions/options/Secrets.ts"
@@ -12,8 +14,8 @@ import * as CloudflarePages from "./CloudflarePages.ts"
 import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
-import * as PagesScripts from "./PagesScripts.ts"
 import { because, type Setting } from "./Setting.ts"
+import * as WranglerScripts from "./WranglerScripts.ts"
 import * as WranglerSecrets from "./WranglerSecrets.ts"
 
 export interface Worker {
@@ -134,7 +136,7 @@ export const addAccess = (draft: Draft, { get }: Worker): void => {
     for (const route of each.list()) route.ignore(because.account, "zone_id zone_name custom_domain")
     const partial = patterns.filter((pattern) => /[^/:]\/(?!\*$)/.test(pattern))
     // Cloudflare passes on the whole URL.
-    if (partial.length > 0) draft.fields.keepPrefix = true
+    if (partial.length > 0) draft.fields.keepDomainPrefix = true
     if (partial.length === 0) draft.note("todo", each, `is not applied. List its hosts under "domains"`)
     else {draft.note(
         "broken",
@@ -210,7 +212,8 @@ const addWorker = (draft: Draft, file: string, { get }: Worker): void => {
   const implied = draft.fields.static === undefined
     ? Entry.findIn(draft.directory) ?? Entry.findNested(draft.directory)
     : undefined
-  const named = main ?? (implied && FileTree.relativeTo(draft.directory, implied))
+  const named = main ?? WranglerScripts.findMain(draft, file) ??
+    (implied && FileTree.relativeTo(draft.directory, implied))
   const module = named === undefined ? undefined : draft.findSource(file, named) ?? findBundled(draft, file, named)
   const first = get("assets").at("run_worker_first")
   if (module === undefined) {
@@ -238,6 +241,19 @@ const addWorker = (draft: Draft, file: string, { get }: Worker): void => {
   }
 }
 
+/** A deploy recognizes a site by its home page, which a Worker that has only assets does not need. */
+const declareSite = (draft: Draft, file: string, root: Setting): void => {
+  const { static: site = "." } = draft.fields
+  const hasMain = [root, ...root.at("env").children].some((each) => each.at("main").exists)
+  if (site === "." || hasMain || WranglerScripts.findMain(draft, file) !== undefined) return
+
+  const paths = draft.glob(`${site}/**`).map((path) => path.slice(site.length + 1))
+  if (paths.length === 0 || paths.includes("index.html")) return
+  // The static runtime withholds nothing.
+  const decisions = SiteBackend.findIn(draft.path(site), { paths, unlisted: [], isBuilt: true }, {})
+  if (!decisions.some(Decisions.withholds)) draft.fields.runtime = "static"
+}
+
 export const open = (draft: Draft, file: string) => {
   const isConfigured = /\.(?:jsonc?|toml)$/.test(file) && file !== "package.json"
   const isScript = Platforms.isWorkerScript(file)
@@ -247,7 +263,7 @@ export const open = (draft: Draft, file: string) => {
   const has = (key: string): boolean => root.at(key).exists || root.at("env", draft.stage ?? "", key).exists
   const hasPagesFiles = (): boolean =>
     draft.glob("functions/**/*.{js,ts}").length > 0 ||
-    (!has("type") && CloudflarePages.findWorkers(draft).length + PagesScripts.read(draft).length > 0)
+    (!has("type") && CloudflarePages.findWorkers(draft).length + WranglerScripts.readPages(draft).length > 0)
   const isPages = has("pages_build_output_dir") ||
     (!has("main") && !has("assets") && (!isConfigured || hasPagesFiles()))
   // Unlike a Worker's deploy, a Pages deploy applies this environment by default.
@@ -283,6 +299,7 @@ export const translate = (draft: Draft, file: string): void => {
     draft.note("todo", file, `if it needs D1, R2 or workerd, write a wrangler.toml with ${lines} and its bindings`)
   }
   if (isPages) CloudflarePages.addFallback(draft)
+  else if (draft.routes.length === 0) declareSite(draft, file, root)
   addRedirectStatus(draft)
   addVariables(draft, worker)
   addConstants(draft, worker)

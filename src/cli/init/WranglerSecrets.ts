@@ -8,11 +8,12 @@ import type { Setting } from "./Setting.ts"
 
 const maxMistakes = 100
 
-/** Like Wrangler, it skips a malformed line. */
+/** Like Wrangler, it accepts `NAME: value`, and skips a malformed line. */
 const namesIn = (draft: Draft, file: string): ReadonlyArray<string> => {
   // Without quotes, the last line of a key would pass for an assignment.
   const lines = Config.readLoosely(draft.path(file))
     .replace(/-----BEGIN [^]*?-----END [^-]*-----/g, (key) => key.replace(/.+/g, "")).split(/\r\n?|\n/)
+    .map((line) => line.replace(/^(\s*(?:export\s+)?\w+):\s/, "$1="))
   for (let mistakes = 0; mistakes < maxMistakes; mistakes++) {
     const parsed = EnvFile.parse(lines.join("\n"))
     if (Result.isSuccess(parsed)) return Object.keys(parsed.success.variables)

@@ -83,25 +83,27 @@ const hasScripts = (cwd: string): boolean =>
 
 /** Names the files of other function platforms, unless the deploy excludes them. `bundled` is absent if it failed. */
 export const ofPlatforms = (project: string, { directory, excluded = [] }: Options, bundled?: Bundled) =>
-  Platforms.find(project, { isApp: bundled !== undefined }).flatMap(({ id, marker, name }): ReadonlyArray<Problem> => {
-    const file = Path.join(project, marker)
-    if (excluded.includes(file) || (id === "google" && bundled?.runtime === "process")) return []
-    if (id === "cloudflare" && marker === "package.json" && bundled !== undefined) return []
-    if (id === "openfaas" && bundled === undefined && !hasScripts(project)) {
-      const remedy =
-        `Run each function as a server that listens on $PORT, with a Procfile or "command" in function.json`
-      return fileError(file, `is not applied: it has no JavaScript handler. ${remedy}`).problems
+  Platforms.find(project, { isApp: bundled !== undefined, entry: bundled?.entry }).flatMap(
+    ({ id, marker, name }): ReadonlyArray<Problem> => {
+      const file = Path.join(project, marker)
+      if (excluded.includes(file) || (id === "google" && bundled?.runtime === "process")) return []
+      if (id === "cloudflare" && marker === "package.json" && bundled !== undefined) return []
+      if (id === "openfaas" && bundled === undefined && !hasScripts(project)) {
+        const remedy =
+          `Run each function as a server that listens on $PORT, with a Procfile or "command" in function.json`
+        return fileError(file, `is not applied: it has no JavaScript handler. ${remedy}`).problems
+      }
+      const remedy = `run \`shoal init ${Scripts.quote(displayPath(project))}\`${
+        directory === undefined ? "" : " without function.json"
+      }`
+      const silence = id === "google" ? "" : ` To silence this, add "!${marker}" to "files" in function.json`
+      const subject = id === "google" ? "is set up for Google Cloud" : `is not applied`
+      return fileError(
+        file,
+        `${subject}. To carry over the routes, settings and schedules for ${name}, ${remedy}.${silence}`
+      ).problems
     }
-    const remedy = `run \`shoal init ${Scripts.quote(displayPath(project))}\`${
-      directory === undefined ? "" : " without function.json"
-    }`
-    const silence = id === "google" ? "" : ` To silence this, add "!${marker}" to "files" in function.json`
-    const subject = id === "google" ? "is set up for Google Cloud" : `is not applied`
-    return fileError(
-      file,
-      `${subject}. To carry over the routes, settings and schedules for ${name}, ${remedy}.${silence}`
-    ).problems
-  })
+  )
 
 /** PHP's built-in server ignores the files with which Apache denies access. */
 export const phpNotices = (project: string, { command }: Bundled): ReadonlyArray<string> => {

@@ -1,5 +1,6 @@
 /** Recognizes the projects of other function platforms. A deploy only names their files, and `shoal init` translates
  * them. */
+import { escape as escapeRegExp } from "effect/RegExp"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/TextFile.ts"
@@ -133,10 +134,27 @@ const isPlainSite = (directory: string): boolean =>
   Fs.globSync("{,public/}index.html", { cwd: directory }).length > 0 &&
   !matches(Path.join(directory, "package.json"), /"start"\s*:/)
 
-/** Whether a sign of Cloudflare belongs to something else: a site's service worker, or a server's build for Pages. */
-const isIncidental = (directory: string, marker: string, isApp: boolean): boolean =>
+interface App {
+  readonly isApp: boolean
+  /** The file that a deploy runs. */
+  readonly entry?: string | undefined
+}
+
+const importOf = (file: string): RegExp =>
+  new RegExp(
+    String.raw`\b(?:from|import|require)[\s(]*["']\.[^"']*/${escapeRegExp(Path.parse(file).name)}(?:\.\w+)?["']`
+  )
+
+/** Whether `entry` is a program of its own, and not the Worker in `script`, its build or one of its modules. */
+const isOtherProgram = (entry: string, script: string): boolean =>
+  !matches(entry, /\baddEventListener\(\s*["']fetch["']/) && !matches(entry, importOf(script)) &&
+  !matches(script, importOf(entry))
+
+/** Whether a sign of Cloudflare belongs to something else: a browser's service worker, or a server's build for Pages. */
+const isIncidental = (directory: string, marker: string, { entry, isApp }: App): boolean =>
   isWorkerScript(marker)
-    ? Fs.globSync("{,public/,src/}index.html", { cwd: directory }).length > 0
+    ? Fs.globSync("{,public/,src/}index.html", { cwd: directory }).length > 0 ||
+      (entry !== undefined && isOtherProgram(entry, Path.join(directory, marker)))
     : isApp && (marker === "package.json" || marker.endsWith("/_worker.js")) &&
       !matches(Path.join(directory, "package.json"), /"start"\s*:\s*"[^"]*\bwrangler\b/)
 
@@ -145,13 +163,13 @@ const isIndirect = ({ id, marker }: Found): boolean =>
   id === "cloudflare" && !/^(?:wrangler\.|functions\/)/.test(marker)
 
 /** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
-export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
+export const find = (directory: string, { entry, isApp }: App): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
     marker === "api"
       ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) &&
         Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
       : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions")) &&
-        !(id === "cloudflare" && isIncidental(directory, marker, isApp)) &&
+        !(id === "cloudflare" && isIncidental(directory, marker, { entry, isApp })) &&
         (marker !== ".vercelignore" || (!isApp && isPlainSite(directory))) &&
         !(marker === ".gcloudignore" && isGoogleServer(directory))
   ).sort((a, b) => Number(isIndirect(a)) - Number(isIndirect(b)))

@@ -2,7 +2,6 @@
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { init } from "../../../src/cli/commands/Init.ts"
 import * as DeployBundle from "../../../src/cli/deploy/DeployBundle.ts"
 import { Session } from "../../../src/cli/Session.ts"
 import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
@@ -10,6 +9,7 @@ import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.t
 import * as Project from "../../platform/bundler/Project.ts"
 import * as Calls from "../../runtime/executor/Calls.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
+import * as Agreement from "../init/Agreement.ts"
 
 export type Files = Record<string, string | Uint8Array | object>
 
@@ -74,8 +74,8 @@ export const make = () => {
     bundle,
     start,
     /** Runs `shoal init`, and returns what it printed and wrote. */
-    init: async (directory: string, flags: Partial<Parameters<typeof init>[0]> = {}) => {
-      const { printed } = await run(init({ directory, json: false, ...flags }))
+    init: async (directory: string, flags: Agreement.Flags = {}) => {
+      const printed = await Effect.runPromise(Agreement.init(directory, flags))
       const text = Fs.readFileSync(Path.join(directory, "function.json"), "utf8")
       return {
         printed: printed.stdout + printed.stderr,
@@ -86,6 +86,9 @@ export const make = () => {
     },
     close: async () => {
       await pool?.close()
+      for (const path of Fs.globSync(Path.join(Fs.realpathSync(folder.path), "project-*/shop"))) {
+        await Effect.runPromise(Project.checkInit(path))
+      }
       folder.remove()
     }
   }

@@ -1,6 +1,6 @@
 import { afterAll, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
-import * as PagesScripts from "../../../src/cli/init/PagesScripts.ts"
+import * as WranglerScripts from "../../../src/cli/init/WranglerScripts.ts"
 import * as Projects from "../deploy/Projects.ts"
 import * as Choices from "./Choices.ts"
 
@@ -69,11 +69,12 @@ it.each<[string, Projects.Files, object]>([
     type: "cloudflare",
     routes: [{ file: "index.js" }]
   }],
-  ["a route with a path", worker({ route: "example.com/api/*" }), { keepPrefix: true }],
+  ["a route with a path", worker({ route: "example.com/api/*" }), { keepDomainPrefix: true }],
   ["a comment", { ...worker(), "a.js": `// é 😀 TODO: use HTMLRewriter\n${code}` }, { type: "cloudflare" }],
   ["private keys", { ...worker(), ".dev.vars": `A="${key}"\r\noops\r\nB=${key}`, ".env": "ADMIN_TOKEN=1" }, {
     secrets: ["A", "B"]
   }],
+  ["a colon in .dev.vars", { ...worker(), ".dev.vars": `A: "q7Lm"\nB=a: b` }, { secrets: ["A", "B"] }],
   [".env", { ...worker(), ".env": "ADMIN_TOKEN=1\nCLOUDFLARE_API_TOKEN=2" }, { secrets: ["ADMIN_TOKEN"] }],
   [
     "an environment's secrets",
@@ -116,6 +117,6 @@ it("finds the site among seeded flags", () => {
     const flags = () =>
       several(4, () => pick(["--branch main", "--commit-dirty", "--commit-dirty true", "--kv=A", "--no-bundle"]))
     const words = [...flags(), "out", ...flags(), pick(["--r2 A B", "-- vite ."])].join(" ").split(" ")
-    expect(PagesScripts.parse(words).site, `seed ${seed}`).toBe("out")
+    expect(WranglerScripts.parse(words).site, `seed ${seed}`).toBe("out")
   }
 })

@@ -5,6 +5,7 @@ import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import process from "node:process"
 import { promisify } from "node:util"
 import type * as Bundler from "../../../src/platform/bundler/Bundler.ts"
 import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
@@ -23,6 +24,12 @@ export const write = (folder: string, files: Record<string, string | Uint8Array>
   }
 }
 
+/** In the `init-all` suite, each project goes through `shoal init` once its own test has finished. */
+export const checkInit = (folder: string): Effect.Effect<void> =>
+  process.env["SHOAL_TEST_INIT"] === "all"
+    ? Effect.flatMap(Effect.promise(() => import("../../cli/init/Agreement.ts")), ({ check }) => check(folder))
+    : Effect.void
+
 /** Creates a directory with these files and removes it when the scope closes. */
 export const of = (files: Record<string, string | Uint8Array>) =>
   Effect.acquireRelease(
@@ -31,7 +38,8 @@ export const of = (files: Record<string, string | Uint8Array>) =>
       write(folder, files)
       return folder
     }),
-    (folder) => Effect.sync(() => Fs.rmSync(folder, { recursive: true, force: true }))
+    (folder) =>
+      Effect.ensuring(checkInit(folder), Effect.sync(() => Fs.rmSync(folder, { recursive: true, force: true })))
   )
 
 export const indexOf = ({ assets }: Packed): AssetIndex.Index => {

@@ -2,9 +2,11 @@
  *
  * Every project implements the same two pages. CI runs one server-rendered app and one static site;
  * `npm run test:extended -- apps-all` runs all of them. */
+import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import { afterAll, assert, beforeAll, it } from "vitest"
+import { afterAll, assert, beforeAll, it, onTestFinished } from "vitest"
+import * as Project from "../../platform/bundler/Project.ts"
 import { Browser, type Page, until } from "../browser/Browser.ts"
 import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
 import * as Projects from "./Projects.ts"
@@ -69,3 +71,44 @@ it.each(selected)("%s serves assets, navigation, a form and a cookie through eve
   }
   assert.deepStrictEqual(page.said.filter((entry) => /"error"|exceptionDetails/.test(entry)), [])
 })
+
+const outputs: Record<string, string> = { astro: "dist", next: ".next", nuxt: ".output", sveltekit: "build" }
+const handler = "export default () => new Response()"
+const configurationsOf = (output: string): Record<string, Record<string, string>> => ({
+  vercel: { "vercel.json": "{}", "api/ping.js": handler },
+  netlify: { "netlify.toml": `build.publish = "${output}"`, "netlify/functions/ping.js": handler },
+  cloudflare: { "wrangler.toml": `pages_build_output_dir = "${output}"` }
+})
+const migrations = Object.entries(outputs).filter(([name]) => selected.includes(name)).flatMap(([name, output]) =>
+  Object.entries(configurationsOf(output)).map(([platform, files]) => ({ files, name, output, platform }))
+)
+
+it.each(migrations)(
+  "$name runs after init beside $platform, and serves no server file",
+  async ({ files, name, output }) => {
+    const project = await Projects.build(name, cluster.folder)
+    onTestFinished(() => {
+      for (const path of ["function.json", ...Object.keys(files)]) {
+        Fs.rmSync(Path.join(project, path.replace(/\/.*/, "")), { recursive: true, force: true })
+      }
+    })
+    Project.write(project, files)
+    const { code, stderr } = await shoal(["init", project])
+    assert.strictEqual(code, 0, stderr)
+
+    const host = `${name}.localhost`
+    await deploy(project, host)
+    const get = (path: string) => cluster.node("n1").call(`/${encodeURI(path)}`, { headers: { host } })
+    assert.match((await get("account")).body, /Hello, (?:<!-- -->)?guest/)
+    assert.strictEqual((await get("logo.svg")).status, 200)
+
+    const built = Fs.globSync("{*,server/**/*}.{js,mjs,json}", {
+      cwd: Path.join(project, output),
+      exclude: ["**/node_modules"]
+    })
+    assert.isNotEmpty(built)
+    for (const path of [...built, ...built.map((each) => `${output}/${each}`), ...Object.keys(files)]) {
+      assert.strictEqual((await get(path)).status, 404, path)
+    }
+  }
+)

@@ -29,6 +29,7 @@ export const npm = (cwd: string, ...args: ReadonlyArray<string>): Promise<unknow
       ...process.env,
       NODE_ENV: undefined, // Vitest sets it to "test".
       PATH: `${Path.dirname(process.execPath)}${Path.delimiter}${process.env["PATH"]}`,
+      ASTRO_TELEMETRY_DISABLED: "1",
       NEXT_TELEMETRY_DISABLED: "1",
       NUXT_TELEMETRY_DISABLED: "1"
     }

@@ -192,3 +192,29 @@ it("names the files that a server's previous version excluded", async () => {
   const second = await deploy(write("excluded", { "function.json": json(settings), "public/new.html": "" }))
   expect(second).toContain("the previous version withheld: a.csv. ")
 })
+
+it("stops for an access check in _worker.js, unless the site is already public", async () => {
+  const guarded = { "index.html": "", "_worker.js": "new Response(null, { status: 403 })" }
+  const refusal = { code: 1, stderr: expect.stringContaining("checks access") }
+  const attempt = () => shoal(["deploy", write("guarded", guarded), "--server", node.http])
+  expect(await attempt()).toMatchObject(refusal)
+
+  await deploy(write("handler/guarded", { "index.js": listener }))
+  expect(await attempt()).toMatchObject(refusal)
+
+  await deploy(write("open/guarded", { "index.html": "" }))
+  expect(await attempt()).toMatchObject({ ...refusal, code: 0 })
+})
+
+it("gives a Worker the path of its route, on a domain and at its own URL", async () => {
+  const folder = write("routed", {
+    "wrangler.json": json({ main: "a.js", routes: ["routed.test/api/*"] }),
+    "a.js": "export default { fetch: (request) => new Response(new URL(request.url).pathname) }"
+  })
+  await run("init", folder)
+  await run("deploy", folder, "--domain", "routed.test/api", "--server", node.http)
+  await expect.poll(() => node.call("/api/ping", { headers: { host: "routed.test" } })).toMatchObject({
+    body: "/api/ping"
+  })
+  expect(await node.call("/function/routed/api/ping")).toMatchObject({ body: "/api/ping" })
+})

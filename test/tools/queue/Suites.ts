@@ -243,6 +243,8 @@ const slowest = [
 ]
 
 const releaseFiles = ["test/system/e2e/Releases.shared.test.ts", "test/system/e2e/Upgrade.test.ts"]
+const bundlerFiles = [...Projects.filesOf("unit"), ...Projects.filesOf("io")]
+  .filter((file) => /^test\/(?:platform\/bundler|cli\/deploy)\//.test(file))
 const allApps = { ...onRequest, ...needing("chromium") }
 
 const longerForms = [
@@ -251,6 +253,7 @@ const longerForms = [
     ...needing(...containers, ...podmanNetwork, ...kubernetes, "haproxy"),
     env: { SHOAL_RELEASE_ROUNDS: process.env["SHOAL_RELEASE_ROUNDS"] ?? "100" }
   }),
+  variant("init-all", bundlerFiles, { ...onRequest, env: { SHOAL_TEST_INIT: "all" } }),
   variant("apps-all", Projects.filesOf("apps"), { ...allApps, env: { SHOAL_APPS: "all" } }),
   variant("apps-isolated", Projects.filesOf("apps"), { ...allApps, env: { SHOAL_APPS: "all", ...isolated } })
 ]
