@@ -4,7 +4,7 @@ import { test } from "node:test"
 import { TestFunctions } from "shoal/testing"
 
 await test("counts a donation once, through an outage and a repeated job", async (t) => {
-  const functions = await TestFunctions.start(import.meta.dirname, { env: { WEBHOOK_SECRET: "test" }, silent: true })
+  const functions = await TestFunctions.start(import.meta.dirname, { bundle: true, env: { WEBHOOK_SECRET: "test" }, silent: true })
   t.after(functions.close)
 
   const body = JSON.stringify({ id: "d1", cents: 500 })

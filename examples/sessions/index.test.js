@@ -5,7 +5,7 @@ import { TestFunctions } from "shoal/testing"
 import { makeStore } from "./store.js"
 
 let functions
-beforeEach(async () => functions = await TestFunctions.start(import.meta.dirname, { env: { SESSION_SECRET: "test" } }))
+beforeEach(async () => functions = await TestFunctions.start(import.meta.dirname, { bundle: true, env: { SESSION_SECRET: "test" } }))
 afterEach(() => functions.close())
 
 const login = () => functions.fetch("sessions/login", { method: "POST" })

@@ -109,8 +109,14 @@ export const run = (options: Options): void => {
   })
 }
 
-/** Skips loading the full parser for a simple `shoal up`, so that nodes start faster. */
+/** Skips loading the full parser for a simple `shoal up`, so that nodes start faster. `_bundle` is private to
+ * `TestFunctions`. */
 const commandOf = (options: RunOptions) => {
+  const [name, path] = options.args
+  if (name === "_bundle" && path !== undefined) {
+    return Effect.flatMap(Effect.promise(() => import("./commands/TestBundle.ts")), (command) => command.run(path))
+  }
+
   const flags = UpArguments.read(options.args)
   return flags === undefined
     ? Effect.flatMap(Effect.promise(() => import("./Root.ts")), (root) => root.run(options))

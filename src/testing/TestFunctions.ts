@@ -31,8 +31,9 @@ export class StartError extends Schema.TaggedError<StartError>()("StartError", {
 
 /** The functions of one test. */
 export interface Harness {
-  /** Calls a function. `path` starts with its name, as in `shop/orders?page=2`. If the function sleeps, the time
-   * advances until it responds or times out. Redirects are not followed. */
+  /** Calls a function. `path` starts with its name, as in `shop/orders?page=2`. With `bundle`, it may be a URL on one
+   * of the functions' domains. If the function sleeps, the time advances until it responds or times out. Redirects are
+   * not followed, except with `bundle` and `redirect: "follow"`. */
   readonly fetch: (path: string, init?: RequestInit) => Promise<Response>
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
@@ -56,7 +57,8 @@ export interface Harness {
   readonly restoreStore: () => void
   /** Replaces a function's instance, and optionally its code. Its running calls fail, and its data and jobs stay. */
   readonly restart: (name: string, handler?: object) => Promise<void>
-  /** Stops the functions. Rejects if a finalizer fails, or outlasts the shutdown grace. */
+  /** Stops the functions. Rejects if a finalizer fails or outlasts the shutdown grace, or if a bundled function has tried
+   * to reach a real server. */
   readonly close: () => Promise<void>
   readonly [Symbol.asyncDispose]: () => Promise<void>
 }
@@ -87,7 +89,11 @@ const toHarness = (node: MemoryNode): Harness => {
     enqueue,
     kv,
     now: timeline.now,
-    fetch: (path, init) => node.fetch(`${server}/function/${path.replace(/^\/(?:function\/)?/, "")}`, init),
+    fetch: (path, init) => {
+      const url = node.gateway.serves(path) ? path : `${server}/function/${path.replace(/^\/(?:function\/)?/, "")}`
+      // The options may be a `Request`, whose fields cannot be spread.
+      return node.fetch(url, init?.redirect === undefined ? { ...init, redirect: "manual" } : init)
+    },
     advance: async (duration) => timeline.advance(Duration.toMillis(Duration.fromInputUnsafe(duration))),
     settle: () => timeline.advance(0),
     jobs: (filter) => select(queue.list(), filter),
@@ -124,7 +130,7 @@ const toService = (harness: Harness): TestFunctions["Service"] => ({
 export const start = async (source: Source, options: Options = {}): Promise<Harness> => {
   try {
     const setup = { now: toMillis(options.now ?? "2030-01-01T00:00:00Z"), services: Context.empty() }
-    return toHarness(await new MemoryNode(source, options, setup).start())
+    return toHarness(await MemoryNode.start(source, options, setup))
   } catch (cause) {
     throw toStartError(cause)
   }
@@ -157,7 +163,7 @@ export const layer = (
       services: tracer === Tracer.nativeTracer ? Context.empty() : Context.make(Tracer.Tracer, tracer)
     }
     const node = yield* Effect.acquireRelease(
-      Effect.tryPromise({ try: async () => new MemoryNode(source, options, setup).start(), catch: toStartError }),
+      Effect.tryPromise({ try: () => MemoryNode.start(source, options, setup), catch: toStartError }),
       (started) => Effect.promise(() => started.close())
     )
     yield* ClockLink.attach(clock, original, node)

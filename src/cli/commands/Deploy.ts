@@ -12,7 +12,6 @@ import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
-import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as WorkerdLink from "../../platform/functions/protocol/WorkerdLink.ts"
 import * as VersionLevel from "../../platform/functions/VersionLevel.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
@@ -98,13 +97,6 @@ export interface DeployRequest {
 const requestTimeout = ({ assets, code, options }: Bundle): number =>
   2 * Lifecycle.checkMs(options) + (assets === undefined && code.length < 2 ** 20 ? 5000 : 120_000)
 
-export const resolveSettings = (
-  { bundle: { defaultEnv, runtime, settings }, env, limits }: Pick<DeployRequest, "bundle" | "env" | "limits">
-) => ({
-  env: { ...defaultEnv, ...settings.env, ...env },
-  limits: { ...(runtime === "process" ? { memoryMb: Manifest.processMemoryMb } : {}), ...settings.limits, ...limits }
-})
-
 /** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. If the cluster does
  * not support the process runtime yet, falls back to the worker runtime where possible. */
 export const send = Effect.fn("Deploy.send")((server: URL, wanted: DeployRequest) =>
@@ -149,7 +141,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
       wanted.onProgress?.(`uploading ${wanted.name}: ${DeployReport.size(sent)} of ${DeployReport.size(total)}`)
   )
   wanted.onProgress?.(`starting ${wanted.name}`)
-  const { env, limits } = resolveSettings(wanted)
+  const { env, limits } = DeployBundle.resolveSettings(wanted)
   // Every node that supports the process and static runtimes also accepts compressed bundles.
   const isCompressed = (wanted.bundle.runtime ?? "worker") !== "worker"
   const request = AdminRequest.make("POST /system/functions", {
@@ -287,7 +279,10 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     }
     const value = yield* deployAndReport(server, request, flags.json)
     if (flags.save === true) {
-      yield* SavedSettings.save(path, flags, { live: request.bundle.live, variables: resolveSettings(request).env })
+      yield* SavedSettings.save(path, flags, {
+        live: request.bundle.live,
+        variables: DeployBundle.resolveSettings(request).env
+      })
     }
     return value
   }, Effect.catchTag("UsageError", ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))))
@@ -308,7 +303,11 @@ const wantsToKeep = Effect.fnUntraced(function*(server: URL, request: DeployRequ
     ({ reason }) => reason !== "unreachable",
     () => Effect.undefined
   )
-  const next = { ...resolveSettings(request), options: request.bundle.options, keepsEnv: request.keepEnv === true }
+  const next = {
+    ...DeployBundle.resolveSettings(request),
+    options: request.bundle.options,
+    keepsEnv: request.keepEnv === true
+  }
   const lost = live === undefined || replace === true ? [] : LiveSettings.dropped(live, next)
   return lost.length > 0 && (yield* LiveSettings.confirm(request.name, lost, !json))
 })
@@ -321,7 +320,7 @@ export const dryRun = Effect.fnUntraced(
       return yield* new CommandError({ message: schedules.failure, reason: "bad-request" })
     }
 
-    const settings = resolveSettings(request)
+    const settings = DeployBundle.resolveSettings(request)
     const plan = DeployReport.plan(request.bundle, settings)
     yield* DeployReport.review(request.bundle, settings, { nodeVersion })
     if (!json) yield* (yield* Session).print(DeployReport.formatPlan(plan))
@@ -346,7 +345,7 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
     if (!isDirect) yield* CertificateWait.forUrls(server, deployed.urls ?? [])
     if (request.steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
   }
-  yield* DeployReport.review(sent, resolveSettings(request), deployed)
+  yield* DeployReport.review(sent, DeployBundle.resolveSettings(request), deployed)
   for (const message of deployed.warnings ?? []) {
     if (!printed.has(`warning: ${message}`)) yield* printNotice(message)
   }

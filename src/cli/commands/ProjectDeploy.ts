@@ -9,13 +9,12 @@ import { abridge } from "../../os/Phrase.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Project from "../../platform/declaration/Project.ts"
-import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as AdminDomain from "../client/AdminDomain.ts"
 import * as OldNodes from "../client/OldNodes.ts"
 import * as ProgressStream from "../client/ProgressStream.ts"
-import type { Bundle } from "../deploy/DeployBundle.ts"
+import { type Bundle, codeOf, declare, resolveSettings } from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as Upload from "../deploy/Upload.ts"
 import { CommandError } from "../Failure.ts"
@@ -45,17 +44,6 @@ const checkGlobs = Effect.fnUntraced(function*({ functions, unmatched }: Project
   const remedy =
     "Nothing was deployed or pruned. Correct the pattern, or delete it. To match files, end it in an extension, as in fns/*.ts."
   return yield* new CommandError({ message, remedy, reason: "not-bundled" })
-})
-
-const codeOf = ({ assets, code }: Bundle): Uint8Array => assets?.index ?? code
-
-const declare = (bundle: Bundle, env: Readonly<Record<string, string>>): ProjectSchemas.Declared => ({
-  name: Manifest.FunctionName.make(bundle.name),
-  bundle: hash("sha256", codeOf(bundle)),
-  size: codeOf(bundle).length,
-  ...Deploy.resolveSettings({ bundle, env, limits: {} }),
-  options: bundle.options,
-  domains: bundle.domains
 })
 
 const upload = (server: URL, name: string, bundles: ReadonlyArray<Bundle>, isQuiet: boolean) => {
@@ -155,7 +143,7 @@ const review = Effect.fnUntraced(
       if (!isQuiet) yield* printError(DeployReport.runtime(bundle.name, bundle))
       const request = { bundle, env, limits: {} }
       if (flags.dryRun === true) yield* Deploy.dryRun(request, isQuiet, nodeVersion)
-      else yield* DeployReport.review(bundle, Deploy.resolveSettings(request), { nodeVersion })
+      else yield* DeployReport.review(bundle, resolveSettings(request), { nodeVersion })
     }
     yield* ProjectBuild.warn(bundles)
   }

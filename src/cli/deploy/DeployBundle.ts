@@ -3,7 +3,9 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import { hash } from "node:crypto"
 import { dirname } from "node:path"
+import type * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import type * as Bundler from "../../platform/bundler/Bundler.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
@@ -279,6 +281,28 @@ export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags
   // A build is named after its project, which only the bundler finds. That name may have another live version.
   const isSettled = bundle.name === expected || (flags.inheritFrom === undefined && own.fields.guardRoutes !== true)
   return yield* checkGroup(isSettled ? bundle : yield* build(yield* prepare(path, flags, own, bundle.name)), flags)
+})
+
+/** Applies the variables and limits of the command line over the function's own, and those over the defaults. */
+export const resolveSettings = (
+  { bundle: { defaultEnv, runtime, settings }, env, limits }: Pick<Bundle["settings"], "env" | "limits"> & {
+    readonly bundle: Bundle
+  }
+) => ({
+  env: { ...defaultEnv, ...settings.env, ...env },
+  limits: { ...(runtime === "process" ? { memoryMb: Manifest.processMemoryMb } : {}), ...settings.limits, ...limits }
+})
+
+export const codeOf = ({ assets, code }: Bundle): Uint8Array => assets?.index ?? code
+
+/** Describes a function for a project's plan. */
+export const declare = (bundle: Bundle, env: Readonly<Record<string, string>>): ProjectSchemas.Declared => ({
+  name: Manifest.FunctionName.make(bundle.name),
+  bundle: hash("sha256", codeOf(bundle)),
+  size: codeOf(bundle).length,
+  ...resolveSettings({ bundle, env, limits: {} }),
+  options: bundle.options,
+  domains: bundle.domains
 })
 
 /** Returns the flags for one of several functions. */

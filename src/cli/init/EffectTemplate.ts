@@ -39,11 +39,11 @@ import { TestClock } from "effect/testing"
 import { Functions } from "shoal"
 import { TestFunctions } from "shoal/testing"
 import settings from "./function.json" with { type: "json" }
-import handler, { Api } from "./index.ts"
+import { Api } from "./index.ts"
 
 it.effect("delivers a reminder after an hour, and keeps it for a week", () =>
   Effect.gen(function*() {
-    const { reminders } = yield* Functions.client(Api, "reminders")
+    const { reminders } = yield* Functions.client(Api, settings.name)
     const inbox = reminders.inbox({ params: { user: "ada" } })
     yield* reminders.add({ payload: { user: "ada", text: "Tea" } })
     expect(yield* inbox).toEqual([])
@@ -53,5 +53,5 @@ it.effect("delivers a reminder after an hour, and keeps it for a week", () =>
 
     yield* TestClock.adjust("7 days")
     expect(yield* inbox).toEqual([])
-  }).pipe(Effect.provide(TestFunctions.layer({ reminders: { ...settings, handler } }))))
+  }).pipe(Effect.provide(TestFunctions.layer(import.meta.dirname, { bundle: true }))))
 `

@@ -16,7 +16,7 @@ import { test } from "node:test"
 import { TestFunctions } from "shoal/testing"
 
 test("counts the visits of one day", async (t) => {
-  const functions = await TestFunctions.start(new URL("..", import.meta.url))
+  const functions = await TestFunctions.start(new URL("..", import.meta.url), { bundle: true })
   t.after(functions.close)
   const visit = async () => (await functions.fetch("visits")).text()
 

@@ -36,6 +36,11 @@ const build = Effect.fnUntraced(function*(member: Project.Member, { environment,
   return preview ? Preview.isolate(preview, member, bundle) : bundle
 })
 
+export const loadCachedBundler = Effect.fnUntraced(function*(directory: string, rebuild: boolean) {
+  const { loadBundler, version } = yield* Session
+  return BundleCache.wrap(yield* loadBundler, { directory, rebuild, release: `${version} ${import.meta.url}` })
+})
+
 export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Project.Project, options: Options) {
   const long = Preview.findTooLong(options.owner, functions)
   if (long !== undefined) {
@@ -43,11 +48,7 @@ export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Pr
   }
 
   const session = yield* Session
-  const bundler = BundleCache.wrap(yield* session.loadBundler, {
-    directory,
-    rebuild: options.rebuild,
-    release: `${session.version} ${import.meta.url}`
-  })
+  const bundler = yield* loadCachedBundler(directory, options.rebuild)
 
   let done = 0
   const count = Effect.sync(() => done++)

@@ -179,7 +179,7 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   const beginRollout = yield* prepareRollout(request)
   const domains = yield* DomainDeploy.prepare(name, request.domains, grant, donors)
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
-  const env = isEmbedded ? request.env : domains.environment(request.env)
+  const env = isEmbedded || domains.all.length === 0 ? request.env : Manifest.forVisitors(request.env)
   return { request, deployment: { ...request, env, alias }, beginRollout, domains, nextRuns, overridden, warnings }
 })
 

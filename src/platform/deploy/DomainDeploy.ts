@@ -1,6 +1,5 @@
 /** Assigns domains to a function when it is deployed or restored. */
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
@@ -8,7 +7,6 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as AdminDomain from "../domains/AdminDomain.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
-import * as Manifest from "../functions/Manifest.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 
 export const parse = (text: string): Effect.Effect<string, AdminError.AdminError> =>
@@ -66,12 +64,6 @@ export const prepare = Effect.fnUntraced(
     return {
       all,
       warnings: yield* AdminDomain.warnings(name, request.domains),
-      /** Sets `NODE_ENV` to `production` if the function has a domain and the variable is unset. Many frameworks would
-       * otherwise send stack traces to visitors. */
-      environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
-        const extended = { NODE_ENV: "production", ...env }
-        return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env
-      },
       commit: Domains.add(request).pipe(
         Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
         Effect.as(all.length === 0 ? {} : { domains: all })

@@ -93,6 +93,8 @@ const followed = FunctionScope.local((): Followed => ({}))
 /** Enables source mapping for the bundle at `path`. Its URL's `fragment` is removed from stack traces. */
 export const follow = (path: string, fragment = ""): void => void Object.assign(followed(), { path, fragment })
 
+export const isFollowing = (): boolean => followed().path !== undefined
+
 const makeBundle = (path: string): Bundle => {
   const url = pathToFileURL(path).href.replace(/[^\w/:-]/g, "\\$&")
   return { path, pattern: new RegExp(`${url}:(\\d+):(\\d+)`, "g"), known: new Map() }
@@ -112,7 +114,8 @@ const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void =
   Bounded.trim(known, maxCached)
 }
 
-const tidy = (stack: string): string => {
+/** Maps the bundle's positions to its sources, and ends the trace at Shoal's first frame. */
+export const tidy = (stack: string): string => {
   const own = stack.indexOf(executorUrl)
   const above = own === -1 ? -1 : stack.lastIndexOf("\n    at ", own)
   const kept = above <= 0 || !stack.slice(0, above).includes("\n    at ") ? stack : stack.slice(0, above)

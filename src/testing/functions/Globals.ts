@@ -6,6 +6,7 @@ import { format } from "node:util"
 import * as RouterLink from "../../platform/functions/protocol/RouterLink.ts"
 import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
 import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
+import type { Realm } from "./bundle/Realm.ts"
 import type { LogLine } from "./Records.ts"
 import * as ThreadPool from "./ThreadPool.ts"
 import { type Owner, VirtualTimer } from "./VirtualTimer.ts"
@@ -14,9 +15,23 @@ export interface Ambient extends Owner {
   readonly env: Record<string, string | undefined>
   readonly fetch: typeof fetch
   readonly log: (level: LogLine["level"], text: string) => void
+  /** Set while a bundle's code runs. */
+  readonly realm: Realm | undefined
+  /** Sends one request, without following a redirect or decoding the response. */
+  readonly send: typeof fetch
+  /** Returns an error if a bundle may not connect to the address. */
+  readonly checkSocket: (address: { readonly host: string; readonly port: number }) => Error | undefined
 }
 
-type Restore = () => void
+export type RealmMethod = (call: {
+  readonly ambient: Ambient
+  readonly realm: Realm
+  readonly self: unknown
+  readonly values: Values
+  readonly original: (...values: Values) => unknown
+}) => unknown
+
+export type Restore = () => void
 type Values = ReadonlyArray<unknown>
 
 const storage = new AsyncLocalStorage<Ambient | undefined>()
@@ -24,6 +39,8 @@ const levels = { debug: "debug", log: "info", info: "info", warn: "warn", error:
 const maxDelayMs = 2 ** 31 - 1
 
 export const run = <A>(ambient: Ambient | undefined, job: () => A): A => storage.run(ambient, job)
+
+export const current = (): Ambient | undefined => storage.getStore()
 
 /** If the test has replaced the property again, that replacement stays. */
 const replace = (owner: object, name: PropertyKey, value: unknown): Restore => {
@@ -38,6 +55,23 @@ const override = (owner: object, name: string, method: (ambient: Ambient, values
     return ambient === undefined ? Reflect.apply(original, self, values) : method(ambient, values)
   }
   return replace(owner, name, new Proxy(Reflect.get(owner, name), { apply }))
+}
+
+/** Replaces a method for bundled functions only. */
+export const overrideInRealm = (owner: object, name: string, method: RealmMethod): Restore => {
+  const apply = (target: Function, self: unknown, values: Values): unknown => {
+    const ambient = storage.getStore()
+    if (ambient?.realm === undefined) return Reflect.apply(target, self, values)
+    return method({
+      ambient,
+      realm: ambient.realm,
+      self,
+      values,
+      original: (...given) => Reflect.apply(target, self, given)
+    })
+  }
+  const target: unknown = Reflect.get(owner, name)
+  return typeof target === "function" ? replace(owner, name, new Proxy(target, { apply })) : () => {}
 }
 
 const overrideTimer = (kind: "Interval" | "Timeout"): ReadonlyArray<Restore> => {
@@ -116,13 +150,16 @@ const overrideAll = (): ReadonlyArray<Restore> => [
   replace(process, RouterLink.bindings, Bindings.current)
 ]
 
-let users = 0
-let restores: ReadonlyArray<Restore> = []
-
 /** Concurrent tests share the replacements, and the last one restores the originals. */
-export const install = (): Restore => {
-  if (users++ === 0) restores = overrideAll()
+export const share = (replaceAll: () => ReadonlyArray<Restore>): () => Restore => {
+  let users = 0
+  let restores: ReadonlyArray<Restore> = []
   return () => {
-    if (--users === 0) { for (const restore of restores) restore() }
+    if (users++ === 0) restores = replaceAll()
+    return () => {
+      if (--users === 0) restores.forEach((restore) => restore())
+    }
   }
 }
+
+export const install: () => Restore = share(overrideAll)

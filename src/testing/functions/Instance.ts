@@ -22,6 +22,7 @@ import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import * as ScheduledHandler from "../../runtime/executor/guest/ScheduledHandler.ts"
 import * as StackTraces from "../../runtime/executor/StackTraces.ts"
 import * as Lifetime from "../../runtime/gateway/dispatch/Lifetime.ts"
+import { Realm } from "./bundle/Realm.ts"
 import * as Globals from "./Globals.ts"
 import { MemoryCall } from "./MemoryCall.ts"
 import type { MemoryStore } from "./MemoryStore.ts"
@@ -30,11 +31,10 @@ import type { Timeline } from "./Timeline.ts"
 import type { Version } from "./Versions.ts"
 import { VirtualTimer } from "./VirtualTimer.ts"
 
-export interface Host {
+export interface Host extends Pick<Globals.Ambient, "checkSocket" | "fetch" | "send"> {
   readonly server: string
   readonly timeline: Timeline
   readonly store: MemoryStore
-  readonly fetch: typeof fetch
   readonly record: (line: LogLine) => void
   /** The test's services that Effect functions inherit. */
   readonly services: Context.Context<never>
@@ -49,6 +49,9 @@ export class Instance implements Globals.Ambient {
   readonly timers: Set<VirtualTimer> = new Set()
   readonly env: Record<string, string>
   readonly fetch: typeof fetch
+  readonly send: typeof fetch
+  readonly checkSocket: Host["checkSocket"]
+  realm: Realm | undefined
   readonly #host: Host
   readonly #scope: FunctionScope.Scope = { id: 0, locals: new Map(), resources: { addClient: () => {} } }
   readonly #calls = new Set<MemoryCall>()
@@ -61,6 +64,8 @@ export class Instance implements Globals.Ambient {
     this.version = version
     this.timeline = host.timeline
     this.fetch = host.fetch
+    this.send = host.send
+    this.checkSocket = host.checkSocket
     this.env = { SHOAL_SERVER: host.server, ...bindings && { [KvNames.bindingsVariable]: bindings }, ...version.env }
   }
 
@@ -74,7 +79,8 @@ export class Instance implements Globals.Ambient {
     return this.#handler ??= this.#within("its start", Lifecycle.startupMs(this.version.options), () => this.#load())
       .catch((cause: unknown) => {
         this.#handler = undefined
-        throw new Error(`${this.version.name} failed to start: ${StackTraces.describe(cause)}`, { cause })
+        const text = this.#enter("its start", () => StackTraces.describe(cause))
+        throw new Error(`${this.version.name} failed to start: ${text}`, { cause })
       })
   }
 
@@ -118,7 +124,15 @@ export class Instance implements Globals.Ambient {
       )
     } finally {
       for (const timer of this.timers) timer.close()
+      this.realm?.close()
     }
+  }
+
+  /** Each attempt to start gets new modules, because Node.js remembers that one has failed. */
+  readonly #openRealm = (): Realm => {
+    this.realm?.close()
+    this.realm = new Realm()
+    return this.realm
   }
 
   #followTasks({ context }: Call): void {
@@ -155,6 +169,8 @@ export class Instance implements Globals.Ambient {
       throw new StackTraces.UsageError(`pass the secret ${missing.join(", ")} in the option "env"`)
     }
 
+    // A failed attempt may have left a server and a source map behind.
+    this.#scope.locals.clear()
     const env = { ...this.env }
     const namespaces = [...KvNames.byBinding(this.version)]
     Bindings.provide(
@@ -163,8 +179,13 @@ export class Instance implements Globals.Ambient {
     )
     Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
 
+    // A test runner may take any time to compile a module. A bundle is compiled already, and its top level may sleep.
+    const release = this.timeline.hold("transfers")
     // Virtual time would move on if a call had to import the file system.
-    const { module: loaded, path = devNull } = await Files.preload().then(load).finally(this.timeline.hold("transfers"))
+    if (this.version.deployed?.files === undefined) await Files.preload()
+    else release()
+    const { module: loaded, path = devNull } = await load(this.#openRealm).finally(release)
+
     // `Functions.serve` may have built its layer already, outside this instance.
     const app: unknown = Object.getOwnPropertyDescriptor(Object(Object(loaded).default), App.source)?.value
     const module: unknown = app === undefined ? loaded : { ...Object(loaded), default: app }
@@ -173,8 +194,10 @@ export class Instance implements Globals.Ambient {
     const handler = await HandlerDetection.detect(module, about)
     const scheduled = await HandlerDetection.detectScheduled(module)
     if (scheduled !== undefined) return ScheduledHandler.route(scheduled, handler ?? ScheduledHandler.notFound, about)
-    if (handler === undefined) throw new HandlerDetection.NoHandler(await HandlerDetection.explain(module))
-    return handler
+    if (handler !== undefined) return handler
+    // An app may call `listen` after it has loaded.
+    if (this.realm !== undefined) return HandlerDetection.find(module, about)
+    throw new HandlerDetection.NoHandler(await HandlerDetection.explain(module))
   }
 
   #makeServices(): Context.Context<never> {

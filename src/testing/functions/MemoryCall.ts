@@ -22,6 +22,8 @@ export class MemoryCall {
   /** Undefined if the call has failed without a response. */
   readonly reply: Promise<ResponseHeadCache.Head | undefined>
   failure: CallError.Reason | undefined
+  /** Why the function did not start. */
+  startError: string | undefined
   readonly #options: Options
   readonly #reply = Promise.withResolvers<ResponseHeadCache.Head | undefined>()
   readonly #chunks: Array<Uint8Array> = []
@@ -46,6 +48,7 @@ export class MemoryCall {
       },
       error: (code, message) => {
         if (!this.stream.finished) options.onError(message)
+        if (code === "start-failed") this.startError = message
         this.#finish(CallError.isReason(code) ? code : "handler-error")
       },
       cancel: () => this.#finish("crashed")

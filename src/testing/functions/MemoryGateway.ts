@@ -1,27 +1,45 @@
-/** Serves `/function/NAME` and `/async-function/NAME` without a socket, with the gateway's own rules and errors. */
+/** Serves `/function/NAME`, `/async-function/NAME` and domains without a socket, by the gateway's own rules. */
+import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobHeaders from "../../platform/functions/protocol/JobHeaders.ts"
 import * as Target from "../../platform/functions/protocol/Target.ts"
 import * as CallDepth from "../../runtime/executor/guest/CallDepth.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
 import { maxDepth } from "../../runtime/gateway/dispatch/DispatchState.ts"
+import * as Hop from "../../runtime/gateway/forward/Hop.ts"
+import * as ErrorPage from "../../runtime/gateway/http/ErrorPage.ts"
 import * as HeaderFilter from "../../runtime/gateway/http/Headers.ts"
 import type { Head } from "../../runtime/gateway/http/ResponseHeadCache.ts"
 import * as Mount from "../../runtime/gateway/ingress/Mount.ts"
+import { type Match, RouteTable } from "../../runtime/gateway/ingress/RouteTable.ts"
+import * as StaticRequest from "../../runtime/gateway/ingress/StaticRequest.ts"
 import type { Result } from "../../runtime/gateway/jobs/JobCall.ts"
 import * as JobRules from "../../runtime/gateway/jobs/JobRules.ts"
+import type { MemorySite, Visit } from "./bundle/MemorySite.ts"
+import * as Globals from "./Globals.ts"
 import type { Instance } from "./Instance.ts"
 import type { MemoryCall } from "./MemoryCall.ts"
 import { type Entry, MemoryQueue } from "./MemoryQueue.ts"
 import type { Timeline } from "./Timeline.ts"
+import type { Version } from "./Versions.ts"
 
 /** Tells the timeline that a caller is waiting. */
 export type Wait = <A>(promise: Promise<A>) => Promise<A>
 
+type Refuse = Visit["refuse"]
+
+interface Intake {
+  readonly header: (name: string) => string | undefined
+  readonly refuse: Refuse
+}
+
 interface Incoming {
   readonly callId: string
   readonly method: string
-  readonly target: Target.Target
+  readonly origin: string
+  /** The path and query as the client sent them. */
+  readonly url: string
+  readonly target: Match
   readonly headers: HeaderBlock.HeaderBlock
   readonly body: Uint8Array
   readonly depth: number
@@ -29,20 +47,25 @@ interface Incoming {
 }
 
 /** The domain is reserved, so a request that bypasses `fetch` reaches no real node. */
-const host = "shoal.invalid"
-export const server: string = `http://${host}`
+export const server: string = "http://shoal.invalid"
 
-const refuse = (reason: CallError.Reason, callId: string, detail?: CallError.Detail): Response =>
-  new Response(CallError.body(reason, callId, detail), {
-    status: CallError.status(reason),
-    headers: { "content-type": "application/json", "x-call-id": callId }
-  })
-
-const dispatch = (instance: Instance, { body, headers, target, ...head }: Incoming): MemoryCall => {
-  const keepPrefix = instance.version.options?.keepPrefix === true
-  const mount = { match: target, url: target.base + target.url, origin: server, keepPrefix, proxyPrefix: undefined }
-  return instance.call({ ...head, ...Mount.apply(mount, headers), origin: server }, body)
+/** Like a node, a test of bundles sends browsers an error page. */
+const makeRefuse = (visit: Parameters<typeof ErrorPage.render>[0], isDeployed: boolean): Refuse => (reason, detail) => {
+  const { body, type } = ErrorPage.render(isDeployed ? visit : { ...visit, request: { headers: {} } }, reason, detail)
+  const headers = { "content-type": type, "x-call-id": visit.callId, ...isDeployed && { "cache-control": "no-store" } }
+  return new Response(body, { status: CallError.status(reason), headers })
 }
+
+const dispatch = (instance: Instance, { body, headers, target, url, ...head }: Incoming): MemoryCall => {
+  const keepPrefix = instance.version.options?.keepPrefix === true
+  const mount = { match: target, url, origin: head.origin, keepPrefix, proxyPrefix: undefined }
+  return instance.call({ ...head, ...Mount.apply(mount, headers) }, body)
+}
+
+/** A node's HTTP parser counts the bytes of the URL, the names and the values. */
+const hasLargeHead = ({ headers, url }: Incoming, received: object): boolean =>
+  HeaderBlock.exceeds(headers, Hop.maxHeaders) ||
+  url.length + Object.entries(received).flat().join("").length >= NodeHttp.maxHeaderSize
 
 const drain = async (call: MemoryCall): Promise<void> => {
   while (await call.read() !== undefined);
@@ -69,67 +92,106 @@ const toResponse = (call: MemoryCall, { fields, length, status }: Head, { callId
 export class MemoryGateway {
   readonly queue: MemoryQueue
   readonly #instances: ReadonlyMap<string, Instance>
+  readonly #timeline: Timeline
+  readonly #routes = new RouteTable()
+  readonly #sites = new Map<string, Promise<MemorySite>>()
+  readonly #isDeployed: boolean
   #calls = 0
   #jobs = 0
 
-  constructor(timeline: Timeline, instances: ReadonlyMap<string, Instance>) {
+  constructor(timeline: Timeline, instances: ReadonlyMap<string, Instance>, versions: ReadonlyArray<Version>) {
     this.queue = new MemoryQueue(timeline, (entry) => this.#deliver(entry))
+    this.#timeline = timeline
     this.#instances = instances
+    this.#isDeployed = versions.some(({ deployed }) => deployed !== undefined)
+
+    const routes = versions.flatMap(({ deployed, name }) =>
+      deployed?.domains.map((domain) => ({ domain, function: name })) ?? []
+    )
+    for (const route of routes) {
+      const rival = routes.find((other) => other.domain === route.domain && other.function !== route.function)
+      if (rival !== undefined) throw new Error(`${route.function} and ${rival.function} both declare ${route.domain}`)
+      this.#routes.update(route.domain, route)
+    }
+  }
+
+  /** Whether a URL names the node, or the host of a function's domain. */
+  serves(url: string): boolean {
+    return url.startsWith(`${server}/`) || this.#routes.hasHost(URL.parse(url)?.host ?? "")
   }
 
   async serve(request: Request, wait: Wait): Promise<Response> {
     const { method, signal } = request
-    const { pathname, search } = new URL(request.url)
+    const { host, origin, pathname, search } = new URL(request.url)
+    const url = pathname + search
     const body = new Uint8Array(await request.arrayBuffer())
+    const hasLength = request.body !== null || (this.#isDeployed && ["PATCH", "POST", "PUT"].includes(method))
     const received: Record<string, string | undefined> = {
       ...Object.fromEntries([...CallDepth.headersFor(pathname) ?? [], ...request.headers]),
-      ...request.body && { "content-length": String(body.length) },
+      ...hasLength && { "content-length": String(body.length) },
       host
     }
     const callId = HeaderFilter.callId(received["x-call-id"]) ?? `call-${++this.#calls}`
+    const visit = { callId, url, hasBody: body.length > 0, request: { method, headers: received } }
+    const refuse = makeRefuse(visit, this.#isDeployed)
     signal.throwIfAborted()
 
-    const isJob = pathname.startsWith(Target.asyncPrefix)
-    const url = (isJob ? pathname.replace(Target.asyncPrefix, Target.prefix) : pathname) + search
-    const target = url.startsWith(Target.prefix) ? Target.parse(url) : undefined
-    const instance = target && this.#instances.get(target.name)
-    if (target === undefined || instance === undefined) {
-      return refuse("not-found", callId, { message: "no such function" })
+    const target = this.#routes.resolve(host, url)
+    const instance = typeof target === "object" ? this.#instances.get(target.name) : undefined
+    if (typeof target !== "object" || instance === undefined) {
+      return refuse("not-found", { message: "no such function" })
     }
 
     // A test can play any visitor, like a trusted proxy.
     const client = received["x-forwarded-for"] ?? "127.0.0.1"
     const headers = HeaderFilter.request(received, { address: client, trusted: true })
-    const incoming = {
-      callId,
-      method,
-      target,
-      headers,
-      body,
-      client,
-      depth: HeaderFilter.depth(received[CallDepth.header])
+    const depth = HeaderFilter.depth(received[CallDepth.header])
+    const incoming = { callId, method, origin, url, target, headers, body, client, depth }
+    if (this.#isDeployed && hasLargeHead(incoming, received)) return refuse("headers-too-large")
+    if (target.isAsync) return this.#accept(instance, incoming, { refuse, header: (name) => received[name] })
+
+    const { deployed, limits: { bodyBytes } } = instance.version
+    if (deployed?.files !== undefined && StaticRequest.mayBeFile(deployed.manifest, visit)) {
+      const site = this.#openSite(deployed.manifest, deployed.files)
+      const served = Globals.run(undefined, async () => (await site).serve({ ...visit, refuse }, target))
+      const file = await served.finally(this.#timeline.hold("transfers"))
+      if (file !== undefined) return file
     }
-    if (isJob) return this.#accept(instance, incoming, (name) => received[name])
-    if (incoming.depth > maxDepth) {
-      return refuse("loop", callId, { message: `function calls are nested more than ${maxDepth} levels deep` })
+    if (depth > maxDepth) {
+      return refuse("loop", { message: `function calls are nested more than ${maxDepth} levels deep` })
     }
-    if (body.length > instance.version.limits.bodyBytes) return refuse("body-too-large", callId)
+    if (body.length > bodyBytes) {
+      return refuse("body-too-large", { message: `the request body exceeds the limit of ${bodyBytes} bytes` })
+    }
 
     const call = dispatch(instance, incoming)
     signal.addEventListener("abort", () => call.abort("peer-lost"))
     const head = await wait(call.reply)
     request.signal.throwIfAborted()
     if (head !== undefined) return toResponse(call, head, incoming, wait)
-    return refuse(call.failure ?? "bad-reply", callId, { idempotent: method !== "POST" && method !== "PATCH" })
+    const idempotent = method !== "POST" && method !== "PATCH"
+    return refuse(call.failure ?? "bad-reply", { idempotent, message: call.startError })
   }
 
-  #accept({ version }: Instance, incoming: Incoming, header: (name: string) => string | undefined): Response {
-    const { body, callId, client, headers, method, target: { ref, url } } = incoming
-    if (method !== "POST") return refuse("method-not-allowed", callId, JobRules.wrongMethod)
+  async close(): Promise<void> {
+    for (const site of await Promise.all(this.#sites.values())) site.close()
+  }
+
+  #openSite(...[manifest, files]: ConstructorParameters<typeof MemorySite>): Promise<MemorySite> {
+    const open = async (): Promise<MemorySite> =>
+      new (await import("./bundle/MemorySite.ts")).MemorySite(manifest, files)
+    const site = this.#sites.get(manifest.name) ?? Globals.run(undefined, open)
+    this.#sites.set(manifest.name, site)
+    return site
+  }
+
+  #accept({ version }: Instance, incoming: Incoming, { header, refuse }: Intake): Response {
+    const { body, client, headers, method, target: { ref, url } } = incoming
+    if (method !== "POST") return refuse("method-not-allowed", JobRules.wrongMethod)
     const message = JobRules.findProblem(version, header)
-    if (message !== undefined) return refuse("bad-request", callId, { message })
+    if (message !== undefined) return refuse("bad-request", { message })
     const limit = JobRules.bodyLimitOf(version)
-    if (body.length > limit) return refuse("body-too-large", callId, JobRules.tooLarge(limit))
+    if (body.length > limit) return refuse("body-too-large", JobRules.tooLarge(limit))
 
     const key = header("idempotency-key")
     const id = key === undefined ? `job-${++this.#jobs}` : JobRules.idOf(version, key)
@@ -149,10 +211,13 @@ export class MemoryGateway {
     if (instance === undefined) return { _tag: "Failed", reason: "not-found", detail: {} }
 
     const { client, ref, url } = request
+    const base = Target.prefix + Target.format(name, ref)
     const call = dispatch(instance, {
       callId: id,
       method: "POST",
-      target: { name, ref, url, base: Target.prefix + Target.format(name, ref) },
+      origin: server,
+      url: base + url,
+      target: { name, ref, url, base },
       headers: HeaderBlock.fromPairs([...request.headers, [JobHeaders.attempt, String(attempts)]]),
       body: Buffer.from(request.body, "base64"),
       depth: 0,

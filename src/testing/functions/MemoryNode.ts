@@ -6,11 +6,13 @@ import * as Enqueue from "../../platform/functions/Enqueue.ts"
 import * as Binding from "../../platform/functions/kv/Binding.ts"
 import { KvError } from "../../platform/functions/kv/KvError.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
+import * as RealmGlobals from "./bundle/RealmGlobals.ts"
 import * as Globals from "./Globals.ts"
 import { type Host, Instance } from "./Instance.ts"
-import { MemoryGateway, server, type Wait } from "./MemoryGateway.ts"
+import { MemoryGateway, server } from "./MemoryGateway.ts"
 import * as MemorySchedules from "./MemorySchedules.ts"
 import { MemoryStore } from "./MemoryStore.ts"
+import { Network } from "./Network.ts"
 import type { LogLine, Options, Source } from "./Records.ts"
 import { type Options as TimeOptions, Timeline } from "./Timeline.ts"
 import * as Versions from "./Versions.ts"
@@ -20,22 +22,6 @@ export interface Setup extends Pick<TimeOptions, "now" | "onMove"> {
 }
 
 const maxLines = 100_000
-
-/** Like a real `fetch`, this fails as soon as the request is aborted. A `Request` follows a signal only until it is
- * collected, so this listens to the caller's own. */
-const callMock = async (
-  mock: NonNullable<Options["fetch"]>,
-  ...[input, init]: Parameters<typeof fetch>
-): Promise<Response> => {
-  const request = new Request(input, init)
-  const signal = init?.signal ?? (input instanceof Request ? input : request).signal
-  signal.throwIfAborted()
-
-  const { promise, reject } = Promise.withResolvers<never>()
-  const abort = (): void => reject(request.signal.reason ?? signal.reason)
-  signal.addEventListener("abort", abort)
-  return Promise.race([mock(request), promise]).finally(() => signal.removeEventListener("abort", abort))
-}
 
 export class MemoryNode {
   readonly timeline: Timeline
@@ -48,33 +34,49 @@ export class MemoryNode {
   readonly #host: Host
   readonly #instances = new Map<string, Instance>()
   readonly #open = Binding.share((namespace) => this.store.open(namespace, "test"))
-  readonly #restoreGlobals: () => void
+  readonly #network: Network
+  readonly #restores: Array<Globals.Restore> = []
   #schedules: ReadonlyArray<() => void> = []
   #closing: Promise<void> | undefined
 
-  constructor(source: Source, options: Options, { services, ...time }: Setup) {
+  private constructor(versions: ReadonlyArray<Versions.Version>, options: Options, { services, ...time }: Setup) {
     const patienceMs = Duration.toMillis(Duration.fromInputUnsafe(options.patience ?? "2 seconds"))
     const timeline = new Timeline({ ...time, seed: options.seed ?? 1, patienceMs })
     this.#options = options
     this.timeline = timeline
     this.store = new MemoryStore(timeline)
-    this.gateway = new MemoryGateway(timeline, this.#instances)
-    this.fetch = this.#makeFetch((promise) => timeline.waitFor(promise))
+    this.gateway = new MemoryGateway(timeline, this.#instances, versions)
+    this.#network = new Network(this.gateway, timeline, options)
+    this.fetch = this.#network.connect((promise) => timeline.waitFor(promise)).fetch
 
-    const fetch = this.#makeFetch((promise) => promise.finally(timeline.hold("waits")))
-    this.#host = { server, timeline, services, fetch, store: this.store, record: (line) => this.#record(line) }
-    for (const version of Versions.of(source, options)) {
-      this.#instances.set(version.name, new Instance(this.#host, version))
+    this.#host = {
+      ...this.#network.connect((promise) => promise.finally(timeline.hold("waits"))),
+      checkSocket: this.#network.checkSocket,
+      server,
+      timeline,
+      services,
+      store: this.store,
+      record: (line) => this.#record(line)
     }
-    this.#restoreGlobals = Globals.install()
+    for (const version of versions) this.#instances.set(version.name, new Instance(this.#host, version))
+
+    this.#restores.push(Globals.install())
+    if (options.bundle === true) this.#restores.unshift(RealmGlobals.install())
   }
 
-  async start(): Promise<this> {
+  static async start(source: Source, options: Options, setup: Setup): Promise<MemoryNode> {
+    const versions = options.bundle === true ? await Versions.bundle(source, options) : Versions.of(source, options)
+    return new MemoryNode(versions, options, setup).#start()
+  }
+
+  async #start(): Promise<this> {
     try {
       for (const instance of this.#instances.values()) {
         if (!instance.version.isLazy) await this.timeline.waitFor(instance.start())
       }
     } catch (error) {
+      // The start's own error says more, and the log has the refusals.
+      this.#network.refusals.clear()
       await this.close()
       throw error
     }
@@ -121,7 +123,10 @@ export class MemoryNode {
   async restart(name: string, handler: object | undefined): Promise<void> {
     const old = this.find(name)
     const next = new Instance(this.#host, { ...old.version, ...handler && { load: () => Versions.codeOf(handler) } })
-    await this.timeline.waitFor(next.start())
+    await this.timeline.waitFor(next.start()).catch((error: unknown) => {
+      next.realm?.close()
+      throw error
+    })
     this.#instances.set(name, next)
     await this.timeline.waitFor(old.stop())
   }
@@ -129,7 +134,9 @@ export class MemoryNode {
   close(): Promise<void> {
     return this.#closing ??= this.#stop().finally(() => {
       this.store.isClosed = true
-      this.#restoreGlobals()
+      this.#network.isClosed = true
+      for (const restore of this.#restores) restore()
+      return this.gateway.close()
     })
   }
 
@@ -141,19 +148,9 @@ export class MemoryNode {
     const stops = Array.from(this.#instances.values(), (instance) => instance.stop())
     await this.timeline.waitFor(Promise.allSettled(stops))
     await Promise.all(stops)
-  }
 
-  #makeFetch(wait: Wait): typeof fetch {
-    return async (input, init) => {
-      if (String(input instanceof Request ? input.url : input).startsWith(`${server}/`)) {
-        if (this.store.isClosed) throw new TypeError("the functions have been closed")
-        return this.gateway.serve(new Request(input, init), wait)
-      }
-
-      // A mock runs as part of the function, so that it can wait in virtual time.
-      if (this.#options.fetch !== undefined) return callMock(this.#options.fetch, input, init)
-      return Globals.run(undefined, async () => fetch(input, init)).finally(this.timeline.hold("transfers"))
-    }
+    const { refusals } = this.#network
+    if (refusals.size > 0) throw new Error([...refusals].join("\n"))
   }
 
   #record(line: LogLine): void {

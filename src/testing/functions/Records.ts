@@ -14,13 +14,18 @@ export type Source = Readonly<Record<string, Definition>> | string | URL
 
 /** The options of `layer` and `start`. */
 export interface Options {
-  /** Variables for every function, including the values of secrets. */
+  /** Runs the bundles and settings that a deploy of the path would upload. Each instance has its own modules, and
+   * requests cannot leave the test. Default: false, which imports the source files. */
+  readonly bundle?: boolean | undefined
+  /** Variables, including the values of secrets. With `bundle`, a function gets only those that it declares. */
   readonly env?: Readonly<Record<string, string>> | undefined
   /** Replaces the code of functions that are loaded from a path. */
   readonly handlers?: Readonly<Record<string, object>> | undefined
-  /** Loads a function's entry file. Pass `(url) => import(url)` to have your test runner compile it. */
+  /** Loads a function's entry file. Pass `(url) => import(url)` to have your test runner compile it. It has no
+   * effect with `bundle`. */
   readonly import?: ((url: string) => Promise<unknown>) | undefined
-  /** Receives the functions' requests to other servers. Default: the global `fetch`. */
+  /** Receives the functions' requests to other servers. With `bundle`, that includes `node:http`, and they fail by
+   * default. Otherwise, the default is the global `fetch`. */
   readonly fetch?: ((request: Request) => Response | Promise<Response>) | undefined
   /** The first virtual time. Default: that of `TestClock` for `layer`, and 2030-01-01T00:00:00Z for `start`. */
   readonly now?: DateTime.DateTime.Input | undefined

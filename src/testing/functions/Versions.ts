@@ -14,6 +14,9 @@ import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import type * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
+import { simulatedPort } from "../../runtime/executor/guest/ListenInterceptor.ts"
+import * as Build from "./bundle/Build.ts"
+import { type Realm, unsupported } from "./bundle/Realm.ts"
 import type { Options, Source } from "./Records.ts"
 
 export interface Code {
@@ -27,11 +30,17 @@ export interface Version extends JobPolicy.Settings {
   readonly secrets: ReadonlyArray<string>
   /** The functions of a project start when they are first called, because a test uses few of them. */
   readonly isLazy: boolean
-  readonly load: () => Promise<Code>
+  readonly load: (openRealm: () => Realm) => Promise<Code>
+  /** Set with the option `bundle`. A function whose handler the test has replaced has no files. */
+  readonly deployed?: {
+    readonly manifest: Manifest.Manifest
+    readonly domains: ReadonlyArray<string>
+    readonly files: Build.Files | undefined
+  }
 }
 
 /** These settings need a deploy's build, or a process. */
-const unsupported = ["routes", "export", "command", "workerd"] as const
+const needsBuild = ["routes", "export", "command", "workerd"] as const
 
 export const codeOf = (handler: object): Promise<Code> => {
   const isModule = Reflect.get(handler, Symbol.toStringTag) === "Module" ||
@@ -41,30 +50,41 @@ export const codeOf = (handler: object): Promise<Code> => {
 
 const importMember = async ({ directory, path, settings }: Members.Member, options: Options): Promise<Code> => {
   const setting = ["fetch", "node"].includes(settings.type ?? "fetch")
-    ? unsupported.find((name) => settings[name] !== undefined)
+    ? needsBuild.find((name) => settings[name] !== undefined)
     : "type"
   const main = settings.main === undefined || FileTree.isFile(path) ? path : Path.join(directory, settings.main)
   const entry = FileTree.isDirectory(main) ? Entry.findIn(main) : Entry.candidatePaths(main).find(FileTree.isFile)
   if (setting !== undefined || entry === undefined) {
     const problem = setting === undefined ? `${main} has no entry file` : `TestFunctions does not support "${setting}"`
-    throw new Error(`${problem}. Pass its code in the option "handlers", or test it with \`shoal dev\``)
+    throw new Error(`${problem}. Pass { bundle: true }, or pass its code in the option "handlers"`)
   }
 
   const { href } = pathToFileURL(entry)
   const module = await (options.import?.(href) ?? import(/* @vite-ignore */ href).catch((cause: unknown) => {
-    const remedy = "If it needs compiling, pass the option { import: (url) => import(url) }"
+    const remedy = "To compile it as a deploy does, pass the option { bundle: true }. " +
+      "To have your test runner compile it, pass { import: (url) => import(url) }"
     throw new Error(`cannot import ${entry}: ${String(cause)}. ${remedy}`, { cause })
   }))
   return { module, path: entry }
 }
+
+const runnable = (schedules: ReadonlyArray<Schedules.Schedule> = []): ReadonlyArray<Schedules.Schedule> => {
+  Result.getOrThrowWith(ScheduleCheck.parseAll(schedules), (problem) => new Error(problem))
+  return schedules.filter(({ command }) => command === undefined)
+}
+
+const limitsOf = (limits: Manifest.PartialLimits | undefined): Manifest.Limits => ({
+  ...Manifest.defaults,
+  ...limits,
+  ...limits?.timeoutMs && { maxTimeoutMs: limits.timeoutMs }
+})
 
 const schedulesOf = ({ schedule = [], timezone }: FunctionJson.Decoded): ReadonlyArray<Schedules.Schedule> => {
   const decode = Schema.decodeUnknownSync(Schedules.Schedule, { onExcessProperty: "error" })
   const schedules = [schedule].flat().map((each) =>
     decode({ ...timezone && { timezone }, ...typeof each === "string" ? { cron: each } : each })
   )
-  Result.getOrThrowWith(ScheduleCheck.parseAll(schedules), (problem) => new Error(problem))
-  return schedules.filter(({ command }) => command === undefined)
+  return runnable(schedules)
 }
 
 const describe = (name: string, settings: FunctionJson.Decoded, options: Options): Omit<Version, "isLazy" | "load"> => {
@@ -73,7 +93,7 @@ const describe = (name: string, settings: FunctionJson.Decoded, options: Options
     name: Schema.decodeSync(Manifest.FunctionName)(name),
     env: { ...env, ...options.env },
     secrets: Members.secretVariables(settings),
-    limits: { ...Manifest.defaults, ...limits, ...limits?.timeoutMs && { maxTimeoutMs: limits.timeoutMs } },
+    limits: limitsOf(limits),
     options: {
       kv: FunctionJson.bindingsOf(kv),
       schedules: schedulesOf(settings),
@@ -90,8 +110,29 @@ const describe = (name: string, settings: FunctionJson.Decoded, options: Options
   }
 }
 
+const warn = ({ silent }: Options, message: string): void => {
+  // oxlint-disable-next-line effecttsgo/global-console -- a test's output is its console
+  if (silent !== true) console.warn(message)
+}
+
+const isPath = (source: Source): source is string | URL => typeof source === "string" || source instanceof URL
+
+const resolvePath = (source: string | URL, options: Options): string => {
+  const path = String(source).startsWith("file:") ? fileURLToPath(source) : String(source)
+  for (const warning of Project.describeIgnored(path)) warn(options, warning)
+  return path
+}
+
+const handlersOf = (path: string, names: ReadonlyArray<string>, options: Options): ReadonlyMap<string, object> => {
+  const handlers = new Map(Object.entries(options.handlers ?? {}))
+  const unknown = handlers.keys().find((name) => !names.includes(name))
+  if (unknown !== undefined) throw new Error(`"handlers" names ${unknown}, but ${path} has no such function`)
+  return handlers
+}
+
+/** Describes functions whose code the test imports. */
 export const of = (source: Source, options: Options): ReadonlyArray<Version> => {
-  if (typeof source !== "string" && !(source instanceof URL)) {
+  if (!isPath(source)) {
     return Object.entries(source).map(([name, { handler, ...fields }]) => {
       if (handler === undefined) throw new Error(`${name} has no "handler": pass { ${name}: { handler } }`)
       const file = { file: `the definition of ${name}`, text: JSON.stringify(fields) }
@@ -100,19 +141,73 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
     })
   }
 
-  const path = String(source).startsWith("file:") ? fileURLToPath(source) : String(source)
+  const path = resolvePath(source, options)
   const members = Effect.runSync(Members.list(Path.resolve(path)))
-  const warnings = options.silent === true ? [] : Project.describeIgnored(path)
-  // oxlint-disable-next-line effecttsgo/global-console -- a test's output is its console
-  for (const warning of warnings) console.warn(warning)
-
-  const handlers = new Map(Object.entries(options.handlers ?? {}))
-  const unknown = handlers.keys().find((name) => !members.some((member) => member.name === name))
-  if (unknown !== undefined) throw new Error(`"handlers" names ${unknown}, but ${path} has no such function`)
-
+  const handlers = handlersOf(path, members.map(({ name }) => name), options)
   return members.map((member) => {
     const handler = handlers.get(member.name)
     const load = () => handler === undefined ? importMember(member, options) : codeOf(handler)
     return { ...describe(member.name, member.settings, options), isLazy: members.length > 1, load }
   })
+}
+
+/** Gives a function the test's values for the variables and secrets that it declares, and no others. */
+const variablesOf = (
+  { domains = [], env = {}, name, options }: Build.Built["declared"],
+  given: Options["env"] = {}
+) => {
+  const values = new Map(Object.entries(given))
+  const variables = new Map(Object.entries(domains.length > 0 ? Manifest.forVisitors(env) : env))
+  for (const [variable, value] of variables) variables.set(variable, values.get(variable) ?? value)
+
+  for (const [variable, secret] of Object.entries(options?.secrets ?? {})) {
+    if (Object.hasOwn(env, variable)) throw new Error(`${name} has ${variable} as a secret and as a plain variable`)
+    const value = values.get(secret) ?? values.get(variable)
+    if (value !== undefined) variables.set(variable, value)
+  }
+  return Object.fromEntries(variables)
+}
+
+const fromBuilt = ({ declared, outcome }: Build.Built, handler: object | undefined, given: Options["env"]) => {
+  const { domains = [], options } = declared
+  const manifest: Manifest.Manifest = {
+    ...declared,
+    version: declared.bundle,
+    createdAt: 0,
+    env: { PORT: simulatedPort, ...variablesOf(declared, given) },
+    limits: limitsOf(declared.limits),
+    options: { ...options, schedules: runnable(options?.schedules) }
+  }
+  const files = handler === undefined && outcome._tag === "Bundled" ? outcome : undefined
+  const load: Version["load"] = async (openRealm) => {
+    if (handler !== undefined) return codeOf(handler)
+    if (outcome._tag === "Bundled") return openRealm().load(outcome)
+    throw outcome._tag === "Failed" ? new Error(outcome.message) : unsupported(`"${outcome.setting}"`)
+  }
+  return { ...manifest, load, secrets: Object.keys(options?.secrets ?? {}), deployed: { manifest, domains, files } }
+}
+
+/** Describes the functions that a deploy would upload. */
+export const bundle = async (source: Source, options: Options): Promise<ReadonlyArray<Version>> => {
+  if (!isPath(source)) throw new Error(`"bundle" needs the path of a function or a project`)
+  const path = Path.resolve(resolvePath(source, options))
+  const functions = await Build.run(path)
+  const handlers = handlersOf(path, functions.map(({ declared }) => declared.name), options)
+
+  for (const { declared: { name }, outcome } of functions) {
+    if (outcome._tag !== "Failed" || handlers.has(name)) continue
+    Build.forget(path)
+    throw new Error(`${outcome.message}\n${name} could not be bundled. To test without it, replace it in "handlers"`)
+  }
+
+  const versions = functions.map((built) => ({
+    ...fromBuilt(built, handlers.get(built.declared.name), options.env),
+    isLazy: functions.length > 1 || built.declared.options?.static !== undefined
+  }))
+  const known = versions.flatMap(({ env, options }) => [...Object.keys(env), ...Object.values(options?.secrets ?? {})])
+  const unused = Object.keys(options.env ?? {}).filter((name) => !known.includes(name))
+  if (unused.length > 0) {
+    warn(options, `no function receives ${unused.join(", ")}: add it to "secrets" or "env" in function.json`)
+  }
+  return versions
 }

@@ -14,7 +14,7 @@ const codings = new Set(["gzip", "x-gzip", "deflate", "br"])
 if (major > 7 || (major === 7 && minor >= 11)) codings.add("zstd")
 
 /** `fetch` only decodes a body if it supports every listed encoding. */
-const isDecoded = (headers: Headers): boolean => {
+export const isDecoded = (headers: Headers): boolean => {
   const encoding = headers.get("content-encoding")
   return encoding !== null && encoding.toLowerCase().split(",").every((coding) => codings.has(coding.trim()))
 }
@@ -53,7 +53,7 @@ const bodies = new WeakMap<ReadableStream, boolean>()
 /** For each call, the `content-length` values of the responses that it fetched and that were not decoded. */
 const lengths = new WeakMap<object, Set<string>>()
 
-const patchResponse = (response: Response): Response => {
+export const patch = (response: Response): Response => {
   const { body, headers } = response
   if (body === null) return response
   const decoded = isDecoded(headers)
@@ -64,8 +64,8 @@ const patchResponse = (response: Response): Response => {
   replace(response, {
     clone: () => {
       const copy = Response.prototype.clone.call(response)
-      patchResponse(response) // cloning replaced the original's body stream
-      return patchResponse(copy)
+      patch(response) // cloning replaced the original's body stream
+      return patch(copy)
     }
   })
   return response
@@ -83,7 +83,7 @@ export const install = (): void => {
   const original = globalThis.fetch
   globalThis.fetch = function fetch(input, init) {
     FetchClasses.flush()
-    return original(LazyRequest.realOf(input), LazyHeaders.convertOptions(init)).then(patchResponse)
+    return original(LazyRequest.realOf(input), LazyHeaders.convertOptions(init)).then(patch)
   }
 }
 

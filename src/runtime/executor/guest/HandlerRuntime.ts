@@ -42,12 +42,13 @@ export interface Options extends Control.Boot {
 }
 
 export const orphanMs = 1000
-/** `ListenInterceptor` only pretends to open this port, so every instance can use it. */
-const simulatedPort = "3000"
 
 let bundlePath = ""
 
-export const environmentOf = ({ env }: Control.StartHead): Control.StartHead["env"] => ({ PORT: simulatedPort, ...env })
+export const environmentOf = ({ env }: Control.StartHead): Control.StartHead["env"] => ({
+  PORT: ListenInterceptor.simulatedPort,
+  ...env
+})
 
 /** Imports a bundle as an ES module, whatever its file extension. */
 const importModule = (path: string, onSource: Options["onSource"]): Promise<unknown> => {

@@ -28,6 +28,9 @@ let assigned: { readonly port: number; readonly followsVariable: boolean; server
 const watchers: Array<() => void> = []
 const listening = Promise.withResolvers<void>()
 
+/** The default `PORT` of a handler. It is never opened, so every instance can use it. */
+export const simulatedPort = "3000"
+
 /** Resolves once an HTTP server listens on the instance's own port. */
 export const opened: Promise<void> = listening.promise
 
@@ -67,11 +70,10 @@ const simulateListen = (server: Net.Server, port: number, values: Values): void 
   process.nextTick(() => server.emit("listening"))
 }
 
-export const install = (): void => {
-  state().isReleased = false
-  const prototype: object = Net.Server.prototype
-  const listen: (this: Net.Server, ...values: Values) => Net.Server = Reflect.get(prototype, "listen")
-  const listenOrKeep = function(this: Net.Server, ...values: Values): Net.Server {
+type Listen = (this: Net.Server, ...values: Values) => Net.Server
+
+export const wrap = (listen: Listen): Listen =>
+  function listenOrKeep(...values) {
     const port = portOf(values)
     const isAlias = assigned?.followsVariable === true && assigned.server === undefined && isHttp(this) &&
       port !== 0 && port === Number(process.env["PORT"])
@@ -94,7 +96,11 @@ export const install = (): void => {
     for (const watcher of watchers) watcher()
     return this
   }
-  Reflect.set(prototype, "listen", listenOrKeep)
+
+export const install = (): void => {
+  state().isReleased = false
+  const prototype: object = Net.Server.prototype
+  Reflect.set(prototype, "listen", wrap(Reflect.get(prototype, "listen")))
 }
 
 /** Waits for the function to call `listen` on a server. This can take a while, because many apps connect to a

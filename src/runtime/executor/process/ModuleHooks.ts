@@ -9,15 +9,15 @@ import type { Launch } from "../../../platform/functions/Launch.ts"
 
 const withoutQuery = (url: string): string => url.replace(/[?#].*/, "")
 
-export const install = (root: string, launch: Launch): void => {
+export const install = (root: string, launch: Launch): Module.ModuleHooks | undefined => {
   const urlOf = (path: string): string => pathToFileURL(Path.join(root, path)).href
   const byUrl = <A>(byPath: Readonly<Record<string, A>> = {}): ReadonlyMap<string, A> =>
     new Map(Object.entries(byPath).map(([path, value]) => [urlOf(path), value]))
   const modules = byUrl(launch.modules)
   const resolutions = byUrl(launch.resolutions)
-  if (modules.size + resolutions.size === 0) return
+  if (modules.size + resolutions.size === 0) return undefined
   process.setSourceMapsEnabled(true)
-  Module.registerHooks({
+  return Module.registerHooks({
     resolve: (specifier, context, next) => {
       const target = resolutions.get(withoutQuery(context.parentURL ?? ""))?.[specifier]
       return typeof target === "string" ? { url: urlOf(target), shortCircuit: true } : next(specifier, context)

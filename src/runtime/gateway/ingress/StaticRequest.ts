@@ -1,8 +1,12 @@
 /** Decides which requests the static file server sees, so that other functions never load it. */
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import type { Exchange, ResponseSink } from "../http/Exchange.ts"
+import type { Exchange } from "../http/Exchange.ts"
 
-export const mayBeFile = ({ options }: Link.Version, exchange: Exchange<ResponseSink>): boolean => {
+interface Asked extends Pick<Exchange, "hasBody" | "url"> {
+  readonly request: Pick<Exchange["request"], "method" | "upgrade">
+}
+
+export const mayBeFile = ({ options }: Link.Version, exchange: Asked): boolean => {
   if (options === undefined) return false
   if (options.static !== undefined) return true
   const { hashedAssets, staticDirectory } = options

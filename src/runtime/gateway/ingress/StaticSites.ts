@@ -17,7 +17,7 @@ import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as FileResponse from "./FileResponse.ts"
 import * as FileStream from "./FileStream.ts"
 import { RecentAssetCall } from "./RecentAssetCall.ts"
-import { type Content, type Origin, type Site, SiteFiles } from "./SiteFiles.ts"
+import { type Content, type Origin, type Site, SiteFiles, type Source } from "./SiteFiles.ts"
 
 const maxPending = 8192
 const maxStreams = 1024
@@ -27,12 +27,23 @@ const immutable = "max-age=31536000, immutable"
 
 export interface Options {
   readonly self: string
-  readonly dispatcher: Dispatcher
-  readonly metrics: GatewayMetrics
+  readonly dispatcher: Pick<Dispatcher, "now"> & {
+    readonly local: Source
+    readonly directory: Pick<Dispatcher["directory"], "entries">
+  }
+  readonly metrics: Pick<GatewayMetrics, "record">
+}
+
+/** The parts of an exchange that serving a file needs. `TestFunctions` provides them without a socket. */
+export interface FileExchange extends Pick<Exchange, "answer" | "callId" | "error" | "finishHead" | "url"> {
+  readonly request: Pick<Exchange["request"], "headers" | "method">
+  readonly response: Pick<ResponseSink, "destroyed" | "headersSent" | "parts" | "statusCode" | "writeHead"> & {
+    end(body?: Uint8Array): unknown
+  }
 }
 
 export interface Request {
-  readonly exchange: Exchange<ResponseSink>
+  readonly exchange: FileExchange
   readonly manifest: Link.Version
   /** During a rollout, the other version that is receiving traffic. */
   readonly peer: Link.Version | undefined

@@ -1,0 +1,116 @@
+/** Keeps a bundled function's requests inside its test. `node:http` and `node:https` reach the same servers as `fetch`,
+ * over a connection in memory. Any other socket needs the test's permission. */
+import * as Http from "node:http"
+import * as Net from "node:net"
+import process from "node:process"
+import { type Duplex, duplexPair } from "node:stream"
+import { buffer } from "node:stream/consumers"
+import { pipeline } from "node:stream/promises"
+import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
+import * as Globals from "../Globals.ts"
+import { VirtualTimer } from "../VirtualTimer.ts"
+
+/** The gateway applies its own limit. */
+const maxHeaderSize = 1024 * 1024
+
+const toRequest = async (incoming: Http.IncomingMessage, origin: string, signal: AbortSignal): Promise<Request> => {
+  const { headersDistinct, method = "GET", url = "/" } = incoming
+  const headers = Object.entries(headersDistinct)
+    .filter(([name]) => !TransportHeaders.hopByHop.has(name) && name !== "expect")
+    .flatMap(([name, values = []]) => values.map((value): [string, string] => [name, value]))
+  const body = await buffer(incoming)
+  // A request to a proxy names its target in full.
+  const target = URL.canParse(url) ? url : origin + url
+  return new Request(target, { method, headers, signal, redirect: "manual", ...body.length > 0 && { body } })
+}
+
+const respond = async (outgoing: Http.ServerResponse, { body, headers, status }: Response): Promise<void> => {
+  outgoing.writeHead(status, [...headers].filter(([name]) => !TransportHeaders.hopByHop.has(name)).flat())
+  outgoing.flushHeaders()
+  await pipeline(body ?? [], outgoing)
+}
+
+/** Adds the members of a socket that HTTP clients use. Its idle timeout is virtual. */
+const asSocket = (stream: Duplex, ambient: Globals.Ambient): Duplex => {
+  let timer: VirtualTimer | undefined
+  const setTimeout = (delayMs: number, listener?: () => void): Duplex => {
+    timer?.close()
+    timer = delayMs > 0 ? new VirtualTimer(ambient, { delayMs }, () => stream.emit("timeout")).unref() : undefined
+    return listener === undefined ? stream : stream.once("timeout", listener)
+  }
+  const push = stream.push.bind(stream)
+  stream.push = (...values) => {
+    timer?.refresh()
+    return push(...values)
+  }
+  stream.once("close", () => timer?.close())
+
+  const same = (): Duplex => stream
+  const ignored = { ref: same, unref: same, setKeepAlive: same, setNoDelay: same }
+  return Object.assign(stream, ignored, { setTimeout, address: () => ({}), connecting: false })
+}
+
+/** Returns the client's end of a connection that serves one request. */
+const connect = (ambient: Globals.Ambient, origin: string): Duplex => {
+  const [near, far] = duplexPair()
+  const closed = new AbortController()
+  near.once("close", () => {
+    closed.abort()
+    far.destroy()
+  })
+
+  const server = Http.createServer({ maxHeaderSize, requireHostHeader: false }, (incoming, outgoing) => {
+    outgoing.shouldKeepAlive = false
+    toRequest(incoming, origin, closed.signal)
+      .then(ambient.send)
+      .then((response) => respond(outgoing, response))
+      .catch((error: Error) => near.destroy(error))
+  })
+  server.emit("connection", far)
+  return asSocket(near, ambient)
+}
+
+/** Bypasses the agent's pool, which may hold the test's own connections. */
+const addRequest: Globals.RealmMethod = ({ ambient, original, values }) => {
+  const request: Http.ClientRequest = Object(values[0])
+  const { port, socketPath }: Http.RequestOptions = Object(values[1])
+  // These are not requests that `fetch` could make, so they count as other sockets.
+  const isTunnel = request.method === "CONNECT" || request.hasHeader("upgrade")
+  if (socketPath || isTunnel) return original(...values)
+
+  const host = Net.isIPv6(request.host) ? `[${request.host}]` : request.host
+  const socket: Net.Socket = Object(connect(ambient, `${request.protocol}//${host}:${port}`))
+  const timeout: unknown = Reflect.get(request, "timeout")
+  if (typeof timeout === "number") socket.setTimeout(timeout)
+  return request.onSocket(socket)
+}
+
+/** Reads the arguments of `Socket.connect`, which `net.connect` passes in an array. A Unix socket has no address. */
+const addressOf = (values: ReadonlyArray<unknown>): { readonly host: string; readonly port: number } | undefined => {
+  const [first, second] = values.flat()
+  const { host, path, port } = typeof first === "object"
+    ? Object(first)
+    : { host: second, port: first, path: undefined }
+  if (path || Number.isNaN(Number(port))) return undefined
+  return { host: typeof host === "string" && host !== "" ? host : "localhost", port: Number(port) }
+}
+
+const guardSocket: Globals.RealmMethod = ({ ambient, original, realm, self, values }) => {
+  const socket: Net.Socket = Object(self)
+  const address = addressOf(values)
+  const refusal = address && ambient.checkSocket(address)
+  if (refusal === undefined) {
+    // A node ends an instance's connections with it, and a pool's idle ones would keep the test's process alive.
+    realm.onClose(() => socket.unref())
+    return original(...values)
+  }
+
+  process.nextTick(() => socket.destroy(refusal))
+  // Until then, writes wait instead of failing with another error.
+  return Object.assign(socket, { connecting: true })
+}
+
+export const intercept = (): ReadonlyArray<Globals.Restore> => [
+  Globals.overrideInRealm(Http.Agent.prototype, "addRequest", addRequest),
+  Globals.overrideInRealm(Net.Socket.prototype, "connect", guardSocket)
+]

@@ -1,0 +1,112 @@
+/** Makes globals, relative paths, stack traces, `listen` and `process` act for the running instance's `Realm`. */
+import * as Http from "node:http"
+import * as Module from "node:module"
+import * as Net from "node:net"
+import * as Path from "node:path"
+import process from "node:process"
+import * as ListenInterceptor from "../../../runtime/executor/guest/ListenInterceptor.ts"
+import * as Globals from "../Globals.ts"
+import * as Outbound from "./Outbound.ts"
+import type { Realm } from "./Realm.ts"
+
+type Restore = Globals.Restore
+
+const current = (): Realm | undefined => Globals.current()?.realm
+
+/** An assignment to a missing property reaches the prototype, which keeps the value for the running instance. */
+const separateNewGlobals = (): Restore => {
+  const original: object = Object.getPrototypeOf(globalThis)
+  const prototype = new Proxy(original, {
+    has: (target, name) => current()?.globals.has(name) === true || name in target,
+    get: (target, name, receiver) => {
+      const globals = current()?.globals
+      return globals?.has(name) === true ? globals.get(name) : Reflect.get(target, name, receiver)
+    },
+    set: (target, name, value, receiver) =>
+      current()?.globals.set(name, value) !== undefined || Reflect.set(target, name, value, receiver)
+  })
+  Object.setPrototypeOf(globalThis, prototype)
+  return () => void Object.setPrototypeOf(globalThis, original)
+}
+
+/** Lets each instance replace a property for itself alone, as the router does to emulate another platform. */
+const separate = (owner: object, name: string): Restore => {
+  let shared: unknown = Reflect.get(owner, name)
+  const wasOwn = Object.hasOwn(owner, name)
+  const values = new WeakMap<Realm, unknown>()
+  const get = (): unknown => {
+    const realm = current()
+    return realm !== undefined && values.has(realm) ? values.get(realm) : shared
+  }
+  function set(this: object, value: unknown): void {
+    const realm = current()
+    if (this !== owner) Object.defineProperty(this, name, { value, writable: true, configurable: true })
+    else if (realm === undefined) shared = value
+    else values.set(realm, value)
+  }
+
+  Object.defineProperty(owner, name, { get, set, configurable: true })
+  return () => {
+    if (Reflect.get(Object(Object.getOwnPropertyDescriptor(owner, name)), "get") !== get) return
+    if (wasOwn) Object.defineProperty(owner, name, { value: shared, writable: true })
+    else Reflect.deleteProperty(owner, name)
+  }
+}
+
+/** Returns the positions of the paths among the arguments of a function in `node:fs`. */
+const pathsOf = (name: string): ReadonlyArray<number> => {
+  if (name.startsWith("symlink")) return [1]
+  return /^(?:copyFile|cp|link|rename)/.test(name) ? [0, 1] : [0]
+}
+
+/** A process has only one working directory, so relative paths are resolved before the system sees them. */
+const resolvePaths = (fs: object): ReadonlyArray<Restore> =>
+  Object.keys(fs).filter((name) => /^(?!glob)[a-z]/.test(name)).map((name) =>
+    Globals.overrideInRealm(fs, name, ({ original, realm, values }) => {
+      const resolved = values.map((value, at) => {
+        const isRelative = typeof value === "string" && pathsOf(name).includes(at) && !Path.isAbsolute(value)
+        return isRelative && value !== "" ? Path.join(realm.cwd, value) : value
+      })
+      return original(...resolved)
+    })
+  )
+
+/** A function's listeners would otherwise outlive it, and keep signals and errors from the test runner. */
+const followListeners = (): Restore => {
+  const onListener = (event: string, listener: () => void): void =>
+    current()?.onClose(() => process.off(event, listener))
+  process.on("newListener", onListener)
+  return () => void process.off("newListener", onListener)
+}
+
+const overrideAll = (): ReadonlyArray<Restore> => {
+  const fs = process.getBuiltinModule("node:fs")
+  const listen = ListenInterceptor.wrap(Reflect.get(Object(Net.Server.prototype), "listen"))
+  const restores = [
+    separateNewGlobals(),
+    Globals.overrideInRealm(Net.Server.prototype, "listen", ({ self, values }) => Reflect.apply(listen, self, values)),
+    separate(Http.Server.prototype, "listen"),
+    ...["fetch", "Headers", "Request", "Response"].map((name) => separate(globalThis, name)),
+    ...resolvePaths(fs),
+    ...resolvePaths(fs.promises),
+    Globals.overrideInRealm(process, "cwd", ({ realm }) => realm.cwd),
+    Globals.overrideInRealm(process, "chdir", ({ realm, values }) => {
+      realm.cwd = Path.resolve(String(values[0]))
+    }),
+    Globals.overrideInRealm(process, "exit", ({ values }) => {
+      throw new Error(`the function called process.exit(${values.join()})`)
+    }),
+    Globals.overrideInRealm(
+      Error,
+      "prepareStackTrace",
+      ({ realm, values: [error, frames] }) => realm.formatStack(Object(error), Object(frames))
+    ),
+    followListeners(),
+    ...Outbound.intercept()
+  ]
+  Module.syncBuiltinESMExports()
+  return [...restores, Module.syncBuiltinESMExports]
+}
+
+/** Call it after `Globals.install`, and restore the two in reverse order. */
+export const install: () => Restore = Globals.share(overrideAll)

@@ -1,0 +1,183 @@
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "@effect/vitest"
+import { once } from "node:events"
+import * as Fs from "node:fs"
+import * as Http from "node:http"
+import type { AddressInfo } from "node:net"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import { text } from "node:stream/consumers"
+import { gzipSync } from "node:zlib"
+import { TestFunctions } from "shoal/testing"
+import * as Bundles from "../conformance/Bundles.ts"
+import * as Platform from "../conformance/Platform.ts"
+import * as Project from "../platform/bundler/Project.ts"
+
+const root = Fs.mkdtempSync(Path.join(Os.tmpdir(), "bundles-"))
+afterAll(() => Fs.rmSync(root, { recursive: true }))
+
+const write = (name: string, files: Record<string, string>): string => {
+  Project.write(Path.join(root, name), files)
+  return Path.join(root, name)
+}
+const start = (path: string, options?: TestFunctions.Options) =>
+  TestFunctions.start(path, { bundle: true, silent: true, ...options })
+const read = async (functions: TestFunctions.Harness, path: string) => (await functions.fetch(path)).text()
+
+describe("a bundled project", () => {
+  let functions: TestFunctions.Harness
+  beforeAll(async () => void (functions = await start(write("shop", Bundles.files), { env: Bundles.secrets })))
+  afterAll(() => functions?.close())
+
+  Bundles.suite({
+    isNode: false,
+    fetch: (path, init) => functions.fetch(path, init),
+    visit: (name, path, headers = {}) => functions.fetch(`https://${name}.site.test${path}`, { headers }),
+    log: async (name) => functions.logs({ function: name }).map((line) => line.text).join()
+  })
+})
+
+describe("bundled Effect functions", () => {
+  let functions: TestFunctions.Harness
+  beforeAll(async () => void (functions = await start(Platform.project)))
+  afterAll(() => functions?.close())
+
+  Platform.suite({
+    fetch: (path, init) => functions.fetch(path, init),
+    enqueue: (name, body) => functions.enqueue(name, body),
+    job: async (id) => functions.jobs({ id })[0],
+    logs: async (callId) => functions.logs({ callId }),
+    restart: (name) => functions.restart(name),
+    sleep: (ms) => functions.advance(ms)
+  })
+})
+
+describe("the option bundle", () => {
+  it("gives each instance new modules, follows edits, and leaves nothing behind", async () => {
+    const code = (step: number) =>
+      `let calls = 0
+      process.on("SIGTERM", () => {})
+      globalThis.Headers = class extends Headers {}
+      export default () => Response.json([calls += ${step}, globalThis.total = (globalThis.total ?? 0) + 1, process.cwd()])`
+    const observe = () => [
+      process.listenerCount("SIGTERM"),
+      Headers,
+      fetch,
+      Fs.readFileSync,
+      Object.getPrototypeOf(globalThis),
+      "total" in globalThis
+    ]
+    const before = observe()
+
+    for (const step of [1, 20]) {
+      const functions = await start(write("counter", { "index.js": code(step) }))
+      await functions.fetch("counter")
+      expect(await read(functions, "counter")).toContain(`[${2 * step},2,`)
+      await functions.restart("counter")
+      const [calls, total, directory] = JSON.parse(await read(functions, "counter"))
+      expect([calls, total, Headers, Fs.existsSync(directory)]).toEqual([step, 1, before[1], true])
+      await functions.close()
+      expect(Fs.existsSync(directory)).toBe(false)
+    }
+    observe().forEach((value, at) => expect(value).toBe(before[at]))
+  })
+
+  it("says why a function cannot run, and lets the test replace it", async () => {
+    const path = write("mixed", {
+      "shoal.json": `{ "name": "mixed", "functions": ["fns/*"] }`,
+      "fns/broken/index.ts": `\nimport v from "./missing"; export default v`,
+      "fns/exits/index.ts": "process.exit(3); export default () => {}",
+      "fns/python/function.json": `{ "command": "python3 app.py" }`
+    })
+    await expect(start(path)).rejects.toThrow(/index\.ts:2.*missing.*broken could not be bundled/s)
+    await expect(start(Path.join(root, "absent"))).rejects.toThrow(/absent/)
+
+    const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    const handlers = { broken: () => new Response("replaced") }
+    await (await start(path, { handlers, env: { TYPO: "1" }, silent: false })).close()
+    expect(warn.mock.calls.join()).toContain("no function receives TYPO")
+
+    await using functions = await start(path, { handlers })
+    expect(await read(functions, "broken")).toBe("replaced")
+    expect(await read(functions, "exits")).toContain("process.exit(3)")
+    expect(await read(functions, "python")).toMatch(/does not support.*command/)
+  })
+
+  it("is suggested when a module does not load without it", async () => {
+    await using functions = await start(write("shop", Bundles.files), { bundle: false })
+    expect(await read(functions, "routed")).toMatch(/routes.*bundle: true/)
+    expect(await read(functions, "alias")).toMatch(/@lib\/v.*bundle: true/)
+  })
+})
+
+describe("a bundled function's request", () => {
+  const server = Http.createServer((request, response) => {
+    received.push(request.url)
+    response.setHeader("content-encoding", "gzip").end(gzipSync("real"))
+  })
+  const received: Array<unknown> = []
+  let host = ""
+  const path = write("out", {
+    "function.json": `{ "env": { "DATABASE": "" } }`,
+    "index.js": `import http from "node:http"
+      import https from "node:https"
+      import http2 from "node:http2"
+      import net from "node:net"
+      import tls from "node:tls"
+      import { once } from "node:events"
+      import { text } from "node:stream/consumers"
+      const read = async (request) => text((await once(request, "response"))[0])
+      const clients = {
+        fetch: async (url) => (await fetch(url)).text(),
+        http: (url) => read(http.get(url)),
+        https: (url) => read(https.get(url.href.replace("http", "https"), { agent: new https.Agent() })),
+        timeout: (url) => once(http.get(url, { timeout: 3000 }), "timeout").then(() => new Date().toISOString()),
+        net: ({ hostname, port }) => text(net.connect(port, hostname).end("GET /raw HTTP/1.0\\r\\n\\r\\n")),
+        tls: ({ hostname, port }) => once(tls.connect(Number(port), hostname), "secureConnect"),
+        http2: (url) => once(http2.connect(url), "connect"),
+        agentless: (url) => read(http.get(url, { createConnection: net.connect }))
+      }
+      export default async (request) => {
+        const [, client, host] = new URL(request.url).pathname.split("/")
+        return new Response(await clients[client](new URL("http://" + host + "/a?b")).catch((error) => error.message))
+      }`
+  })
+  beforeAll(async () => {
+    await once(server.listen(0, "127.0.0.1"), "listening")
+    host = `127.0.0.1:${(server.address() as AddressInfo).port}`
+  })
+  afterAll(() => void server.close())
+
+  it.each(["fetch", "http", "https", "net", "tls", "http2", "agentless"])(
+    "is stopped and reported with %s",
+    async (client) => {
+      const functions = await start(path)
+      // This leaves a connection in the global agent's pool.
+      await text((await once(Http.get(`http://${host}/own`), "response"))[0])
+      const body = await read(functions, `out/${client}/${host}`)
+      await expect(functions.close()).rejects.toThrow(`${host} was stopped`)
+      expect([body, received.splice(0)]).toEqual([expect.stringContaining("was stopped"), ["/own"]])
+    }
+  )
+
+  it.each(["fetch", "http", "https"])("reaches the mock with %s", async (client) => {
+    await using functions = await start(path, { fetch: ({ url }) => new Response(url) })
+    expect(await read(functions, `out/${client}/${host}`)).toBe(`${client.replace("fetch", "http")}://${host}/a?b`)
+  })
+
+  it("times out in virtual time", async () => {
+    const slow = () => new Promise<Response>((done) => setTimeout(done, 60_000, new Response()))
+    await using functions = await start(path, { fetch: slow })
+    expect(await read(functions, `out/timeout/${host}`)).toBe("2030-01-01T00:00:03.000Z")
+  })
+
+  it("reaches a real server if the test allows it", async () => {
+    await using functions = await start(path, {
+      fetch: (request) => fetch(request),
+      env: { DATABASE: `db://${host}/a` }
+    })
+    for (const client of ["fetch", "http"]) expect(await read(functions, `out/${client}/${host}`)).toBe("real")
+    expect(await read(functions, `out/net/${host}`)).toContain("200 OK")
+    expect(received.splice(0)).toEqual(["/a?b", "/a?b", "/raw"])
+  })
+})
