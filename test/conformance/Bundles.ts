@@ -1,7 +1,7 @@
 /** What a project must do, both under `TestFunctions` with `bundle` and on a node. */
 import { expect, it } from "@effect/vitest"
 
-export const secrets = { KEY: "key", "mail-token": "token" }
+export const secrets = { KEY: "key", MAIL_TOKEN: "token" }
 
 const json = JSON.stringify
 const variables = `import { env as imported } from "node:process"
@@ -55,7 +55,7 @@ const functions: typeof loaders = {
     "function.json": json({
       env: { REGION: "eu" },
       envFile: "vars.env",
-      secrets: ["KEY", "MAIL=@mail-token"],
+      secrets: ["KEY", "MAIL=@MAIL_TOKEN"],
       domains: ["eu.site.test"]
     })
   },
@@ -66,7 +66,7 @@ const functions: typeof loaders = {
     "user.mjs": `export const handler = async (event) => ({ statusCode: 201, body: event.pathParameters.id })`,
     "page.js": `export default (req, res) => res.status(202).json(req.query)`,
     "function.json": json({
-      routes: [{ path: "/users/:id", file: "user.mjs", type: "lambda-v1" }, {
+      routes: [{ path: "/users/:id", file: "user.mjs", type: "lambda" }, {
         path: "/page",
         file: "page.js",
         type: "vercel"
@@ -157,7 +157,7 @@ export const suite = ({ fetch, isNode, log, visit }: Target): void => {
       const env = { ...common, ...extra, REGION: region }
       expect(await read(region)).toEqual({
         env,
-        process: { ...env, PORT: "3000" },
+        process: { ...env, PORT: "3000", ...isNode && { HOME: "/tmp", PWD: "/tmp" } },
         imported: region,
         region,
         owner: region
@@ -193,6 +193,7 @@ export const suite = ({ fetch, isNode, log, visit }: Target): void => {
       "date",
       "keep-alive",
       "server-timing",
+      "x-shoal-hops",
       "x-shoal-node",
       "x-shoal-start"
     ]

@@ -18,6 +18,7 @@ import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
 import * as FunctionScope from "../../runtime/executor/guest/FunctionScope.ts"
 import * as Handler from "../../runtime/executor/guest/Handler.ts"
 import * as HandlerDetection from "../../runtime/executor/guest/HandlerDetection.ts"
+import { simulatedPort } from "../../runtime/executor/guest/ListenInterceptor.ts"
 import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import * as ScheduledHandler from "../../runtime/executor/guest/ScheduledHandler.ts"
 import * as StackTraces from "../../runtime/executor/StackTraces.ts"
@@ -131,6 +132,7 @@ export class Instance implements Globals.Ambient {
   /** Each attempt to start gets new modules, because Node.js remembers that one has failed. */
   readonly #openRealm = (): Realm => {
     this.realm?.close()
+    this.env["PORT"] ??= simulatedPort
     this.realm = new Realm()
     return this.realm
   }

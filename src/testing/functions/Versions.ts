@@ -14,7 +14,6 @@ import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import type * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
-import { simulatedPort } from "../../runtime/executor/guest/ListenInterceptor.ts"
 import * as Build from "./bundle/Build.ts"
 import { type Realm, unsupported } from "./bundle/Realm.ts"
 import type { Options, Source } from "./Records.ts"
@@ -174,7 +173,7 @@ const fromBuilt = ({ declared, outcome }: Build.Built, handler: object | undefin
     ...declared,
     version: declared.bundle,
     createdAt: 0,
-    env: { PORT: simulatedPort, ...variablesOf(declared, given) },
+    env: variablesOf(declared, given),
     limits: limitsOf(declared.limits),
     options: { ...options, schedules: runnable(options?.schedules) }
   }

@@ -12,7 +12,7 @@ describe("a project on a node", () => {
   beforeAll(async () => {
     site = await Site.start(1, { args: ["--isolation=required"] })
     for (const [name, input] of Object.entries(Bundles.secrets)) {
-      expect(await site.attempt(["secrets", "set", name], { input })).toMatchObject({ code: 0 })
+      expect(await site.attempt(["secret", "set", name], { input })).toMatchObject({ code: 0 })
     }
     await site.run("deploy", site.write("shop", Bundles.files))
   })

@@ -105,9 +105,9 @@ const guardSocket: Globals.RealmMethod = ({ ambient, original, realm, self, valu
     return original(...values)
   }
 
-  process.nextTick(() => socket.destroy(refusal))
-  // Until then, writes wait instead of failing with another error.
-  return Object.assign(socket, { connecting: true })
+  // Every client knows how to handle a failed lookup.
+  const lookup: Net.LookupFunction = (_, __, done) => process.nextTick(done, refusal)
+  return original({ ...address, host: "refused.invalid", lookup })
 }
 
 export const intercept = (): ReadonlyArray<Globals.Restore> => [

@@ -101,6 +101,13 @@ const overrideAll = (): ReadonlyArray<Restore> => {
       "prepareStackTrace",
       ({ realm, values: [error, frames] }) => realm.formatStack(Object(error), Object(frames))
     ),
+    // This warning would tell the user to edit a temporary file.
+    Globals.overrideInRealm(
+      process,
+      "emitWarning",
+      ({ original, values }) =>
+        Object(values[1]).code === "MODULE_TYPELESS_PACKAGE_JSON" ? undefined : original(...values)
+    ),
     followListeners(),
     ...Outbound.intercept()
   ]
