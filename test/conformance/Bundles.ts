@@ -80,6 +80,10 @@ const functions: typeof loaders = {
     _redirects: "/old /index.html 301",
     "function.json": json({ domains: ["shop.site.test"] })
   },
+  prefixed: {
+    "index.ts": "export default (request) => new Response(new URL(request.url).pathname)",
+    "function.json": json({ domains: ["shop.site.test/kept"], keepDomainPrefix: true })
+  },
   throws: { "index.ts": `import { fail } from "../../lib/fail"\n\nexport default () => fail()` },
   "throws-app": {
     "index.ts": `import { fail } from "../../lib/fail"\n\nexport default () => fail()`,
@@ -147,7 +151,7 @@ export interface Target {
 }
 
 export const suite = ({ fetch, isNode, log, visit }: Target): void => {
-  const read = async (path: string, init?: RequestInit): Promise<any> => (await fetch(path, init)).json()
+  const read = async (path: string, init?: RequestInit) => JSON.parse(await (await fetch(path, init)).text())
   const summary = async (pending: Promise<Response>) => [(await pending).status, await (await pending).text()]
 
   it("gives each function its own variables, secrets, modules and globals", async () => {
@@ -179,6 +183,8 @@ export const suite = ({ fetch, isNode, log, visit }: Target): void => {
     expect(await summary(fetch("routed/users/7"))).toEqual([201, "7"])
     expect(await summary(fetch("routed/page?a=1"))).toEqual([202, `{"a":"1"}`])
     expect(await summary(visit("shop", "/"))).toEqual([200, "<h1>home</h1>"])
+    expect(await summary(visit("shop", "/kept/a"))).toEqual([200, "/kept/a"])
+    expect(await summary(fetch("prefixed/a"))).toEqual([200, "/a"])
     expect(await summary(fetch("site/large.txt"))).toEqual([200, files["fns/site/large.txt"]])
     expect(await summary(visit("shop", "/large.txt", { range: "bytes=3-5" }))).toEqual([206, "345"])
     for (const path of ["routed/other", "site/.env", "site/function.json"]) expect((await fetch(path)).status).toBe(404)

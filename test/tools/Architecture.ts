@@ -100,6 +100,10 @@ const eachNode = (
 export const parses: Rule = (files) =>
   [...files].flatMap(([file, text]) => parse(text).errors.map((error) => `${file}: ${error}`))
 
+/** `TestFunctions` runs the CLI as a separate process, and loads none of its code. */
+const startsCli = (file: string, target: string): boolean =>
+  file === "src/testing/functions/bundle/Build.ts" && target === "src/cli/main.ts"
+
 export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
   const target = resolve(file, specifier)
   if (target === undefined) return undefined
@@ -117,6 +121,7 @@ export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
       ? undefined
       : "only cli/commands/Simulate.ts reaches testing, by import()"
   }
+  if (startsCli(file, target)) return undefined
   if (from === "testing") return to === "node" || to === "cli" ? "testing runs without node and cli" : undefined
   if (from === "") return to === "cli" ? "the package does not contain the command" : undefined
   if (isIsolatedFrom(from, to)) return `${from} must not depend on ${to}`

@@ -6,8 +6,8 @@ import process from "node:process"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as AssetPack from "../../platform/bundler/AssetPack.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
+import type { BuildReport, Built, Files, Outcome } from "../../platform/declaration/BuildReport.ts"
 import * as Project from "../../platform/declaration/Project.ts"
-import type * as Build from "../../testing/functions/bundle/Build.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as DeployPath from "../deploy/DeployPath.ts"
 import { CommandError, usage } from "../Failure.ts"
@@ -19,15 +19,15 @@ import { type Bundled, type BundlerModule, Session } from "../Session.ts"
 const bundleName = "bundle.mjs"
 const concurrency = 4
 
-const filesOf = ({ assets, code }: Bundled): Build.Files =>
+const filesOf = ({ assets, code }: Bundled): Files =>
   assets === undefined
     ? { entry: bundleName, files: [{ path: bundleName, bytes: code, executable: false }] }
     : AssetPack.store(assets).recipe
 
 /** A function without code keeps its settings, because the test may replace its handler. */
 const build = Effect.fnUntraced(function*(bundler: BundlerModule, path: string, member?: Project.Member) {
-  let problem: Build.Outcome | undefined
-  const withoutCode = (outcome: Build.Outcome): Effect.Effect<Bundled> => {
+  let problem: Outcome | undefined
+  const withoutCode = (outcome: Outcome): Effect.Effect<Bundled> => {
     problem = outcome
     return Effect.succeed({ code: new Uint8Array(1) })
   }
@@ -53,7 +53,7 @@ const build = Effect.fnUntraced(function*(bundler: BundlerModule, path: string, 
   )
 
   const { entry, files } = filesOf(bundle)
-  const built: Build.Built = { declared, outcome: problem ?? { _tag: "Bundled", entry, files } }
+  const built: Built = { declared, outcome: problem ?? { _tag: "Bundled", entry, files } }
   return { built, inputs: [...bundle.inputs, ...files.flatMap((file) => "source" in file ? file.source : [])] }
 })
 
@@ -68,6 +68,6 @@ export const run = Effect.fnUntraced(function*(path: string) {
     : yield* Effect.forEach(project.functions, (member) => build(bundler, member.path, member), { concurrency })
 
   const inputs = [...new Set(results.flatMap((each) => each.inputs))].filter((file) => !Packages.isInstalled(file))
-  const result: Build.Result = { functions: results.map(({ built }) => built), inputs }
+  const result: BuildReport = { functions: results.map(({ built }) => built), inputs }
   yield* Effect.callback<void>((resume) => void process.send?.(result, () => resume(Effect.void)))
 })

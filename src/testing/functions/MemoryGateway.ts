@@ -57,7 +57,7 @@ const makeRefuse = (visit: Parameters<typeof ErrorPage.render>[0], isDeployed: b
 }
 
 const dispatch = (instance: Instance, { body, headers, target, url, ...head }: Incoming): MemoryCall => {
-  const keepPrefix = instance.version.options?.keepPrefix === true
+  const keepPrefix = Mount.keepsPrefix(instance.version.options, target)
   const mount = { match: target, url, origin: head.origin, keepPrefix, proxyPrefix: undefined }
   return instance.call({ ...head, ...Mount.apply(mount, headers) }, body)
 }

@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
+import type { Built, Files } from "../../platform/declaration/BuildReport.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Members from "../../platform/declaration/Members.ts"
 import * as Project from "../../platform/declaration/Project.ts"
@@ -34,7 +35,7 @@ export interface Version extends JobPolicy.Settings {
   readonly deployed?: {
     readonly manifest: Manifest.Manifest
     readonly domains: ReadonlyArray<string>
-    readonly files: Build.Files | undefined
+    readonly files: Files | undefined
   }
 }
 
@@ -152,7 +153,7 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
 
 /** Gives a function the test's values for the variables and secrets that it declares, and no others. */
 const variablesOf = (
-  { domains = [], env = {}, name, options }: Build.Built["declared"],
+  { domains = [], env = {}, name, options }: Built["declared"],
   given: Options["env"] = {}
 ) => {
   const values = new Map(Object.entries(given))
@@ -167,7 +168,7 @@ const variablesOf = (
   return Object.fromEntries(variables)
 }
 
-const fromBuilt = ({ declared, outcome }: Build.Built, handler: object | undefined, given: Options["env"]) => {
+const fromBuilt = ({ declared, outcome }: Built, handler: object | undefined, given: Options["env"]) => {
   const { domains = [], options } = declared
   const manifest: Manifest.Manifest = {
     ...declared,

@@ -7,43 +7,21 @@ import * as Fs from "node:fs"
 import process from "node:process"
 import { text } from "node:stream/consumers"
 import * as Bounded from "../../../os/Bounded.ts"
-import * as EntryPoint from "../../../os/EntryPoint.ts"
-import type * as ProjectSchemas from "../../../platform/api/ProjectSchemas.ts"
-import type { Recipe } from "../../../platform/bundler/AssetPack.ts"
-
-export type Files = Pick<Recipe, "entry" | "files">
-
-export type Outcome =
-  | Files & { readonly _tag: "Bundled" }
-  /** A deploy would fail. */
-  | { readonly _tag: "Failed"; readonly message: string }
-  /** The function needs another program. */
-  | { readonly _tag: "Unsupported"; readonly setting: string }
-
-export interface Built {
-  /** The settings that a deploy would send. */
-  readonly declared: ProjectSchemas.Declared
-  readonly outcome: Outcome
-}
-
-/** The CLI's only message. */
-export interface Result {
-  readonly functions: ReadonlyArray<Built>
-  /** The project's own files that the functions were built from. */
-  readonly inputs: ReadonlyArray<string>
-}
+import * as PackageFile from "../../../os/PackageFile.ts"
+import type { BuildReport, Built } from "../../../platform/declaration/BuildReport.ts"
 
 const maxProjects = 8
 const timeoutMs = 600_000
 
-const known = new Map<string, Promise<Result & { readonly stamp: string }>>()
+const known = new Map<string, Promise<BuildReport & { readonly stamp: string }>>()
 
-const stampOf = ({ inputs }: Result): string =>
+const stampOf = ({ inputs }: BuildReport): string =>
   inputs.map((path) => Fs.statSync(path, { throwIfNoEntry: false })).map((stats) => [stats?.ctimeMs, stats?.size])
     .join()
 
-const runCli = async (path: string): Promise<Result> => {
-  const child = fork(EntryPoint.path(new URL("../../../cli/main.ts", import.meta.url)), ["_bundle", path], {
+const runCli = async (path: string): Promise<BuildReport> => {
+  const main = PackageFile.find("cli/main", () => new URL("../../../cli/main.ts", import.meta.url))
+  const child = fork(main, ["_bundle", path], {
     // A test runner's loaders, debugger and coverage do not apply to the CLI.
     execArgv: [],
     env: { ...process.env, NODE_OPTIONS: "", NODE_V8_COVERAGE: "" },
@@ -51,8 +29,8 @@ const runCli = async (path: string): Promise<Result> => {
     serialization: "advanced",
     timeout: timeoutMs
   })
-  const results: Array<Result> = []
-  child.on("message", (result: Result) => results.push(result))
+  const results: Array<BuildReport> = []
+  child.on("message", (result: BuildReport) => results.push(result))
 
   const [errors, [code, signal]] = await Promise.all([child.stderr && text(child.stderr), once(child, "close")])
   if (results[0] !== undefined) return results[0]

@@ -2,11 +2,12 @@
 import type { IncomingHttpHeaders } from "node:http"
 import * as Path from "node:path"
 import { Writable } from "node:stream"
+import type { Files } from "../../../platform/declaration/BuildReport.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as CallError from "../../../runtime/gateway/dispatch/CallError.ts"
+import { keepsPrefix } from "../../../runtime/gateway/ingress/Mount.ts"
 import type { Match } from "../../../runtime/gateway/ingress/RouteTable.ts"
 import { type FileExchange, StaticSites } from "../../../runtime/gateway/ingress/StaticSites.ts"
-import type { Files } from "./Build.ts"
 import { Workspace } from "./Workspace.ts"
 
 export interface Visit {
@@ -63,7 +64,7 @@ export class MemorySite {
   }
 
   /** Resolves to undefined if the function must handle the request. */
-  async serve(visit: Visit, { base, url }: Match): Promise<Response | undefined> {
+  async serve(visit: Visit, match: Match): Promise<Response | undefined> {
     const response = new Recorder()
     let refusal: Response | undefined
     const exchange: FileExchange = {
@@ -71,7 +72,7 @@ export class MemorySite {
       response,
       finishHead: () => {},
       error: (reason, detail) => void (refusal = visit.refuse(reason, detail)),
-      answer: (status, type, body, fields = []) => {
+      answer: (status, type, body, fields) => {
         const length = String(Buffer.byteLength(body))
         response.writeHead(status, [
           "Content-Type",
@@ -80,7 +81,7 @@ export class MemorySite {
           length,
           "X-Call-Id",
           visit.callId,
-          ...fields
+          ...fields ?? []
         ])
         response.end(body)
       }
@@ -90,8 +91,9 @@ export class MemorySite {
       ...rollout,
       exchange,
       manifest: this.#manifest,
-      url,
-      base: () => base,
+      url: match.url,
+      keepsPrefix: keepsPrefix(this.#manifest.options, match),
+      base: () => match.base,
       arrivedAt: 0,
       call: () => {}
     })

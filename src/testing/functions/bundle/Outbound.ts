@@ -1,11 +1,12 @@
 /** Keeps a bundled function's requests inside its test. `node:http` and `node:https` reach the same servers as `fetch`,
  * over a connection in memory. Any other socket needs the test's permission. */
-import * as Http from "node:http"
+import type * as Http from "node:http"
 import * as Net from "node:net"
 import process from "node:process"
 import { type Duplex, duplexPair } from "node:stream"
 import { buffer } from "node:stream/consumers"
 import { pipeline } from "node:stream/promises"
+import { NodeHttp } from "../../../os/NodeHttp.ts"
 import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
 import * as Globals from "../Globals.ts"
 import { VirtualTimer } from "../VirtualTimer.ts"
@@ -59,7 +60,7 @@ const connect = (ambient: Globals.Ambient, origin: string): Duplex => {
     far.destroy()
   })
 
-  const server = Http.createServer({ maxHeaderSize, requireHostHeader: false }, (incoming, outgoing) => {
+  const server = NodeHttp.createServer({ maxHeaderSize, requireHostHeader: false }, (incoming, outgoing) => {
     outgoing.shouldKeepAlive = false
     toRequest(incoming, origin, closed.signal)
       .then(ambient.send)
@@ -111,6 +112,6 @@ const guardSocket: Globals.RealmMethod = ({ ambient, original, realm, self, valu
 }
 
 export const intercept = (): ReadonlyArray<Globals.Restore> => [
-  Globals.overrideInRealm(Http.Agent.prototype, "addRequest", addRequest),
+  Globals.overrideInRealm(NodeHttp.Agent.prototype, "addRequest", addRequest),
   Globals.overrideInRealm(Net.Socket.prototype, "connect", guardSocket)
 ]

@@ -2,12 +2,12 @@
 import * as Module from "node:module"
 import * as Path from "node:path"
 import { pathToFileURL } from "node:url"
+import type { Files } from "../../../platform/declaration/BuildReport.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as LaunchFile from "../../../runtime/executor/process/LaunchFile.ts"
 import * as ModuleHooks from "../../../runtime/executor/process/ModuleHooks.ts"
 import { addLinks } from "../../../runtime/executor/process/WorkDirectories.ts"
 import * as StackTraces from "../../../runtime/executor/StackTraces.ts"
-import type { Files } from "./Build.ts"
 import { Workspace } from "./Workspace.ts"
 
 /** A named import of `env` would otherwise get the test's variables. */

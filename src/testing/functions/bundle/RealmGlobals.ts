@@ -1,9 +1,9 @@
 /** Makes globals, relative paths, stack traces, `listen` and `process` act for the running instance's `Realm`. */
-import * as Http from "node:http"
 import * as Module from "node:module"
 import * as Net from "node:net"
 import * as Path from "node:path"
 import process from "node:process"
+import { NodeHttp } from "../../../os/NodeHttp.ts"
 import * as ListenInterceptor from "../../../runtime/executor/guest/ListenInterceptor.ts"
 import * as Globals from "../Globals.ts"
 import * as Outbound from "./Outbound.ts"
@@ -85,7 +85,7 @@ const overrideAll = (): ReadonlyArray<Restore> => {
   const restores = [
     separateNewGlobals(),
     Globals.overrideInRealm(Net.Server.prototype, "listen", ({ self, values }) => Reflect.apply(listen, self, values)),
-    separate(Http.Server.prototype, "listen"),
+    separate(NodeHttp.Server.prototype, "listen"),
     ...["fetch", "Headers", "Request", "Response"].map((name) => separate(globalThis, name)),
     ...resolvePaths(fs),
     ...resolvePaths(fs.promises),

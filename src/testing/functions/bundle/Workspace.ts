@@ -3,7 +3,7 @@ import * as Fs from "node:fs"
 import * as Module from "node:module"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import type { Files } from "./Build.ts"
+import type { Files } from "../../../platform/declaration/BuildReport.ts"
 
 /** Test runners rewrite the `import` calls in the modules that they load, but not in this file. */
 const importer = "import.cjs"
