@@ -68,6 +68,12 @@ export class SimNet {
   /** Observes each datagram and stream segment that a host sends.
    * @internal */
   onSend: ((from: string, to: string, bytes: Uint8Array, kind: "datagram" | "segment") => void) | undefined = undefined
+  /** The IP addresses of each host name.
+   * @internal */
+  readonly names = new Map<string, ReadonlyArray<string>>()
+  /** The ports on which every host's firewall blocks new connections.
+   * @internal */
+  readonly closedPorts = new Map<number, "drop" | "reject">()
   private readonly hosts = new Map<string, Host>()
   private readonly cuts = new Set<string>()
   private readonly rejections = new Set<string>()
@@ -85,8 +91,19 @@ export class SimNet {
     return Transport.Transport.of({
       datagrams: (bind) => openDatagrams(this, host, bind),
       listen: (bind) => openListener(this, host, bind),
-      dial: (to, options) => Effect.succeed(dial(this, host, to, options?.openTimeoutMs ?? 1000))
+      dial: (to, options) => {
+        const [target = to.host] = this.lookUp(to.host)
+        return Effect.succeed(dial(this, host, { host: target, port: to.port }, options?.openTimeoutMs ?? 1000))
+      }
     })
+  }
+
+  /** Returns a name's addresses, starting at a random one. */
+  private lookUp(name: string): ReadonlyArray<string> {
+    const found = this.names.get(name)
+    if (found === undefined) return []
+    const start = Math.floor(this.world.random() * found.length)
+    return [...found.slice(start), ...found.slice(0, start)]
   }
 
   /** Like `transport`, but returns a layer. A new simulated process starts each time the layer is built. */
@@ -326,8 +343,9 @@ const dial = (net: SimNet, host: Host, to: Address, openTimeoutMs: number): Sock
     const cancelTimeout = net.world.after(openTimeoutMs, () => settle("Timeout"))
     const refuse = () => net.world.after(net.latency(), () => net.at(host, () => settle("Refused")))
     net.world.after(net.latency(), () => {
-      if (net.isRejected(host.ip, to.host)) return void refuse()
-      if (host.state === "down" || net.isCut(host.ip, to.host)) return
+      const rule = net.closedPorts.get(to.port)
+      if (rule === "reject" || net.isRejected(host.ip, to.host)) return void refuse()
+      if (rule === "drop" || host.state === "down" || net.isCut(host.ip, to.host)) return
       const remote = net.hostOf(to.host)
       if (remote === undefined) return // an unknown host never responds
       if (remote.state === "down") return void refuse()

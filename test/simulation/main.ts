@@ -29,6 +29,11 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/election/main.ts",
     nodeFlags
   },
+  network: {
+    summary: "Library members behind one DNS name, a firewall, a flapping link or a small MTU, and after losing a map",
+    file: "simulation/network/main.ts",
+    nodeFlags
+  },
   mutants: {
     summary: "Known bugs, each replayed with the seed that detects it; --record finds new seeds",
     file: "simulation/mutants/main.ts"

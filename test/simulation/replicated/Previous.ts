@@ -7,7 +7,7 @@ import type { Library } from "./Trial.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
 
-export const load = async (release: Exclude<Library["release"], "current">): Promise<Library> => {
+export const load = async <Exports = Library>(release: string): Promise<Exports> => {
   const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), `shoal-${release}-`))
   try {
     execFileSync("tar", ["-xzf", Path.join(root, `test/compat/${release}/recorded/shoal-${release}.tgz`), "-C", folder])

@@ -15,7 +15,7 @@ export class Violation extends Schema.TaggedError<Violation>()("Violation", {
 }) {}
 
 export interface Library {
-  readonly release: "0.4.0" | "0.5.0" | "0.6.0" | "0.7.0" | "0.8.0" | "current"
+  readonly release: "0.4.0" | "0.5.0" | "0.6.0" | "0.7.0" | "0.8.0" | "0.9.0" | "current"
   readonly Handover: typeof Handover
   readonly Roles: typeof Roles
   readonly SharedStores: typeof SharedStores

@@ -1,0 +1,168 @@
+/** The conditions of a real network, each with the checks that library members must pass under it. The member `x` is the
+ * one whose behavior decides the outcome, so a mixed cluster runs it on the current release. */
+import { Effect, Option, Schema, type Scope, Stream } from "effect"
+import { TestClock } from "effect/testing"
+import { Broadcast, Member, Membership } from "../../../src/index.ts"
+import * as Prng from "../../../src/library/swim/Prng.ts"
+import * as Releases from "./Releases.ts"
+import * as Trial from "./Trial.ts"
+
+export type Property = "joins" | "accurate" | "waits" | "resets" | "explains" | "delivers"
+
+type Check = (property: Property, holds: boolean, violation: string) => void
+type Condition = (run: Trial.Run, check: Check) => Effect.Effect<void, Error, Scope.Scope>
+
+const membership = Membership.Membership
+const write = Trial.Prices.use(({ set }) => set("k", 1))
+const read = Trial.Prices.use(({ get }) => get("k"))
+
+/** The seed's name lists a running member and the newcomer, and for some seeds a machine that is gone. */
+const sharedName: Condition = Effect.fnUntraced(function*(run, check) {
+  const { cluster, start } = yield* Trial.make(run)
+  const first = yield* start("a")
+  yield* first.run(membership.use(({ ready }) => ready))
+  yield* TestClock.adjust("10 seconds")
+  yield* first.run(write)
+  if (run.seed % 2 === 0) cluster.net.names.set(Trial.seedName, [first.ip, "10.9.9.9"])
+
+  const newcomer = yield* start("x")
+  const known = yield* newcomer.run(membership.use(({ members, ready }) => Effect.andThen(ready, members)))
+  check("joins", known.length === 2, "the newcomer was ready alone")
+  check("joins", Option.isSome(yield* newcomer.run(read)), "the newcomer reported a key as absent")
+})
+
+/** One of five members loses its link again and again for a minute. */
+const flapping: Condition = Effect.fnUntraced(function*(run, check) {
+  const random = Prng.make(run.seed)
+  const { down, up } = run.seed % 2 === 0 ? { down: 400, up: 100 } : { down: 6000, up: 300 }
+  const jitter = Prng.below(random, 2) / 2
+  const { cluster, start, startAll } = yield* Trial.make(run, {
+    isBare: run.seed % 3 === 0,
+    membership: run.seed % 3 === 1 ? { minorityTimeout: "10 seconds" } : {}
+  })
+  const healthy = yield* startAll("abcd")
+  const flapper = yield* start("x")
+  yield* TestClock.adjust(5000 + Prng.below(random, 1000))
+
+  for (const { fork, name } of healthy) {
+    yield* fork(membership.use(({ changes }) =>
+      Stream.runForEach(changes, (change) =>
+        Effect.sync(() => {
+          if (change._tag !== "Failed") return
+          check("accurate", change.member.id === flapper.name, `${name} reported ${change.member.id} as failed`)
+        }))
+    ))
+  }
+  for (let elapsed = 0; elapsed < 60_000; elapsed += down + up) {
+    yield* cluster.partition(healthy, [flapper])
+    yield* TestClock.adjust(Math.round(Prng.jitter(random, down, jitter)))
+    yield* cluster.heal
+    yield* TestClock.adjust(Math.round(Prng.jitter(random, up, jitter)))
+  }
+  yield* TestClock.adjust("10 seconds")
+})
+
+/** The master and its replicas fail together. The seed picks one of the three documented ways to end the wait. */
+const lostHolders: Condition = Effect.fnUntraced(function*(run, check) {
+  const remedy = (["option", "forget", "restart"] as const)[run.seed % 3]
+  const { cluster, logged, losses, startAll } = yield* Trial.make(run, {
+    membership: { minorityTimeout: "10 seconds" },
+    startEmptyAfter: remedy === "option" ? 70_000 : undefined
+  })
+  const holders = yield* startAll("abcd")
+  const survivors = yield* startAll("xyz")
+  yield* Effect.forEach(survivors, (member) => member.run(write))
+  yield* TestClock.adjust("2 seconds")
+
+  yield* Effect.forEach(holders, ({ kill, vanish }) => run.seed % 2 === 0 ? kill : vanish)
+  cluster.net.names.set(Trial.seedName, survivors.map(({ ip }) => ip))
+  const waiting = [...survivors, ...yield* startAll("efgh")]
+  yield* Effect.forEach(waiting, ({ fork }) => fork(Trial.Prices.use(({ ready }) => ready)))
+  yield* TestClock.adjust("60 seconds")
+  check("waits", !losses.includes("reset"), "the map started empty too early")
+  for (const member of waiting.filter(({ name }) => run.releaseOf(name) === run.releaseOf("x"))) {
+    const advice = logged(member, "Membership.forget", "startEmptyAfter")
+    check("explains", advice.length > 0, `the log of ${member.name} names no remedy`)
+  }
+
+  if (remedy === "forget") {
+    const forgetAll = membership.use(({ forget }) => Effect.forEach(holders, ({ name }) => forget(Member.id(name))))
+    yield* Effect.forEach(waiting.slice(-1), (member) => member.run(forgetAll))
+  } else if (remedy === "restart") {
+    yield* Effect.forEach(waiting, ({ stop }) => stop)
+    yield* startAll(waiting.map(({ name }) => name))
+  }
+  yield* TestClock.adjust(remedy === "option" ? "45 seconds" : "5 seconds")
+  for (const member of waiting) {
+    check("resets", yield* member.run(Effect.isSuccess(write)), `${member.name} cannot write after the ${remedy}`)
+  }
+  check("resets", remedy === "restart" || losses.includes("reset"), `no reset was reported after the ${remedy}`)
+})
+
+/** Firewalls allow only the gossip port. */
+const firewall: Condition = Effect.fnUntraced(function*(run, check) {
+  const { cluster, logged, start } = yield* Trial.make(run)
+  const isRejected = run.seed % 2 === 0
+  cluster.net.closedPorts.set(Trial.rpcPort, isRejected ? "reject" : "drop")
+  const master = yield* start("a")
+  yield* TestClock.adjust("10 seconds")
+  const member = yield* start("x")
+  yield* TestClock.adjust("20 seconds")
+
+  const facts = [`${master.ip}:${Trial.rpcPort}`, isRejected ? "refused" : "timed out", "SHOAL_RPC"]
+  check("explains", logged(member, ...facts).length > 0, `no log line has ${facts.join(", ")}`)
+  for (const error of [yield* member.run(Effect.result(read)), yield* member.run(Effect.result(write))]) {
+    const message = error._tag === "Failure" ? error.failure.message : "success"
+    check("explains", facts.every((fact) => message.includes(fact)), `a call ended with: ${message}`)
+  }
+})
+
+const Note = Broadcast.define({ name: "note", schema: Schema.String })
+
+/** A member sends a burst of broadcasts, and for some seeds leaves at once. Every fourth path only loses packets at random,
+ * which must cause no warning. */
+const smallMtu: Condition = Effect.fnUntraced(function*(run, check) {
+  const { cluster, logged, start, startAll } = yield* Trial.make(run, { isBare: true })
+  const peers = yield* startAll("abcd")
+  const sender = yield* start("x")
+  yield* TestClock.adjust("5 seconds")
+  const isNarrow = run.seed % 4 > 0
+  Object.assign(cluster.net.conditions, isNarrow ? { mtu: 1252 } : { loss: 0.1 })
+
+  const notes = Array.from({ length: 100 }, (_, index) => String(index).padStart(47, "0"))
+  let received = 0
+  for (const { fork } of peers) {
+    yield* fork(membership.use(({ messages }) => Stream.runForEach(messages(Note), () => Effect.sync(() => received++))))
+  }
+  yield* TestClock.adjust("1 second")
+  yield* sender.run(membership.use(({ broadcast }) => Effect.forEach(notes, (note) => broadcast(Note, note))))
+  if (run.seed % 4 === 3) yield* sender.stop
+  yield* TestClock.adjust("5 seconds")
+
+  check("delivers", received === notes.length * peers.length, `only ${received} broadcasts arrived in 5 s`)
+  const warnings = [sender, ...peers].map((member) => logged(member, "datagramBudget").length)
+  check("explains", Math.max(...warnings) === Number(isNarrow), `the members warned ${warnings.join(", ")} times`)
+})
+
+const conditions = { "shared-name": sharedName, flapping, "lost-holders": lostHolders, firewall, "small-mtu": smallMtu }
+
+export type Name = keyof typeof conditions
+
+export const names = Object.keys(conditions) as ReadonlyArray<Name>
+
+/** Returns the violations, each of which names its property in brackets. */
+export const run = (
+  name: Name,
+  options: Pick<Trial.Run, "seed"> & Partial<Trial.Run>
+): Promise<ReadonlyArray<string>> => {
+  const violations: Array<string> = []
+  const report = (violation: string) => void violations.push(`${name}, seed ${options.seed}: ${violation}`)
+  const check: Check = (property, holds, violation) => holds ? undefined : report(`[${property}] ${violation}`)
+  return conditions[name]({ releaseOf: () => Releases.current, ...options }, check).pipe(
+    Effect.catch(({ message }) => Effect.sync(() => report(`[completes] ${message}`))),
+    Effect.map(() => [...violations]),
+    Effect.scoped,
+    Effect.provide(TestClock.layer()),
+    Effect.runPromise
+  )
+}
