@@ -1,7 +1,7 @@
 /** Resolves host names, and rotates the list of addresses so that a random address comes first.
  *
- * The system resolver lists the host's own address first. If several members use the same DNS name as their seed, each
- * would connect only to itself without this rotation. */
+ * The system resolver returns them in a fixed order. Without the rotation, members that use the name as their seed would
+ * always reach the same peer, and two clusters behind one name would never meet. */
 import * as Crypto from "node:crypto"
 import * as Dns from "node:dns"
 import type * as Net from "node:net"
@@ -30,3 +30,11 @@ const notFound = (name: string): NodeJS.ErrnoException =>
   Object.assign(new Error(`no address found for host name ${name}`), { code: "ENOTFOUND" })
 
 export const lookup: Net.LookupFunction = lookupWith(Dns.lookup, (count) => Crypto.randomInt(count))
+
+/** Lists the addresses that a connection to `name` could use. The list is empty if that connection would fail to find any. */
+export const addressesOf = (name: string): Promise<ReadonlyArray<string>> =>
+  new Promise((resolve) => {
+    lookup(name, { all: true, hints: Dns.ADDRCONFIG }, (_error, found) => {
+      resolve(Array.isArray(found) ? found.map(({ address }) => address) : [])
+    })
+  })

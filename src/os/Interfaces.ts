@@ -15,6 +15,9 @@ export const find = (place: string, interfaces: Interfaces = Os.networkInterface
   return (fit.find(({ family }) => family === "IPv4") ?? fit[0])?.address
 }
 
+export const has = (host: string): boolean =>
+  Object.values(Os.networkInterfaces()).some((own) => own?.some(({ address }) => address === host))
+
 const familyOf = (address: string) => Net.isIPv6(address) ? "ipv6" : "ipv4"
 
 const within = (network: string) => {

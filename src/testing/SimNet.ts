@@ -91,6 +91,10 @@ export class SimNet {
     return Transport.Transport.of({
       datagrams: (bind) => openDatagrams(this, host, bind),
       listen: (bind) => openListener(this, host, bind),
+      resolve: ({ host: name, port }) =>
+        Effect.sync(() =>
+          this.lookUp(name).map((found) => ({ address: { host: found, port }, isLocal: found === ip }))
+        ),
       dial: (to, options) => {
         const [target = to.host] = this.lookUp(to.host)
         return Effect.succeed(dial(this, host, { host: target, port: to.port }, options?.openTimeoutMs ?? 1000))

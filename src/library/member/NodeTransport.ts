@@ -4,12 +4,16 @@ import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Layer from "effect/Layer"
+import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Socket from "effect/socket/Socket"
 import type * as Net from "node:net"
 import process from "node:process"
+import * as Dns from "../../os/Dns.ts"
+import * as Interfaces from "../../os/Interfaces.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Tcp from "../../os/Tcp.ts"
+import { isLoopback } from "../membership/Loopback.ts"
 import {
   type Compression,
   datagramOnly,
@@ -19,6 +23,7 @@ import {
   HandshakeFailed,
   type Listener,
   type ListenOptions,
+  type ResolvedAddress,
   Transport,
   TransportError
 } from "../membership/Transport.ts"
@@ -233,6 +238,16 @@ const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
   )
 }
 
+/** A sandbox may forbid listing the interfaces. The address then counts as a peer's, which is the safe assumption. */
+const isLocal = (host: string): boolean =>
+  isLoopback(host) || Result.getOrElse(Result.try(() => Interfaces.has(host)), () => false)
+
+const resolve = ({ host: name, port }: Address): Effect.Effect<ReadonlyArray<ResolvedAddress>> =>
+  Effect.map(
+    Effect.promise(() => Dns.addressesOf(name)),
+    Arr.map((host) => ({ address: { host, port }, isLocal: isLocal(host) }))
+  )
+
 /** Classifies a connection error, so that callers can tell whether the peer is down or has the wrong key.
  * @internal */
 export const openFailure = (error: NodeJS.ErrnoException): Error => {
@@ -266,7 +281,8 @@ export const make = (tcp: Tcp.Tcp): Transport["Service"] =>
     compression,
     datagrams,
     listen: listen(tcp),
-    dial: dial(tcp)
+    dial: dial(tcp),
+    resolve
   })
 
 /** An unencrypted UDP and TCP transport for `Membership.layer`. */

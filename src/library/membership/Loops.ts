@@ -13,6 +13,7 @@ import * as Scope from "effect/Scope"
 import type { Inbox } from "../actor/Inbox.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import type * as Member from "../swim/Member.ts"
+import * as Recovery from "../swim/Recovery.ts"
 import * as WallClock from "../swim/WallClock.ts"
 import type { Actor, Mail } from "./Actor.ts"
 import * as Alarm from "./Alarm.ts"
@@ -192,7 +193,10 @@ const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void
   }
   if (dials.length > 0) {
     actor.dials = []
-    for (const { stream, to } of dials) streams.dial(stream, to)
+    for (const { stream, to } of dials) {
+      const isSeedName = Recovery.isUnresolved(actor.swim, stream) && !Discovery.isIp(to.host)
+      streams.dial(stream, to, isSeedName)
+    }
   }
   if (events.length + refused.length === 0) return alarm.arm(actor.timerAt)
   actor.events = []

@@ -18,12 +18,13 @@ import type { StreamFrame } from "../wire/StreamFrame.ts"
 import { monotonicMillis } from "./Alarm.ts"
 import type { Counters } from "./Metrics.ts"
 import { isRefusal } from "./Refusal.ts"
-import { HandshakeFailed, type Transport } from "./Transport.ts"
+import { HandshakeFailed, type ResolvedAddress, type Transport } from "./Transport.ts"
 
 export type StreamInput =
   | { readonly _tag: "StreamOpened"; readonly stream: number; readonly remote: Address; readonly initiator: boolean }
   | { readonly _tag: "StreamReceived"; readonly stream: number; readonly messages: ReadonlyArray<Message> }
   | { readonly _tag: "StreamClosed"; readonly stream: number; readonly error?: string; readonly refused?: boolean }
+  | { readonly _tag: "StreamClosed"; readonly stream: number; readonly resolved: ReadonlyArray<ResolvedAddress> }
 
 interface Connection {
   readonly id: number
@@ -51,7 +52,7 @@ interface Connection {
 }
 
 export interface Options {
-  readonly transport: Pick<Transport["Service"], "dial">
+  readonly transport: Pick<Transport["Service"], "dial" | "resolve">
   /** The name of the compression algorithm that `framing` supports. */
   readonly compression?: string | undefined
   readonly framing: StreamFrame
@@ -116,8 +117,9 @@ export class Streams {
       )
     })
 
-  /** Opens a connection for the core, and reports the result through the mailbox. */
-  dial(id: number, to: Address): void {
+  /** Opens a connection for the core, and reports the result through the mailbox. With `isSeedName`, it reports the
+   * name's addresses instead, if the transport can list them. */
+  dial(id: number, to: Address, isSeedName = false): void {
     const { counters, fork, maxStreams, openTimeoutMs, post, transport } = this.options
     if (this.dialed >= maxStreams) {
       counters.reject("too-many-streams")
@@ -129,7 +131,19 @@ export class Streams {
     const released = Effect.sync(() => {
       this.dialed--
     })
-    fork(Effect.ensuring(this.serve(id, true, to, transport.dial(to, { openTimeoutMs })), released))
+    const connect = this.serve(id, true, to, transport.dial(to, { openTimeoutMs }))
+    fork(Effect.ensuring(isSeedName ? this.resolve(id, to, connect) : connect, released))
+  }
+
+  /** If the lookup finds nothing, `connect` dials the name and reports why. */
+  private resolve(stream: number, seed: Address, connect: Effect.Effect<void>): Effect.Effect<void> {
+    const { post, timeoutMs, transport } = this.options
+    if (transport.resolve === undefined) return connect
+
+    return Effect.flatMap(Effect.timeoutOption(transport.resolve(seed), timeoutMs), (found) => {
+      if (found._tag === "None") return post({ _tag: "StreamClosed", stream, error: "open-timeout" })
+      return found.value.length === 0 ? connect : post({ _tag: "StreamClosed", stream, resolved: found.value })
+    })
   }
 
   /** Queues messages. `end` marks the last batch, and the connection closes once both sides have sent their last

@@ -11,8 +11,10 @@ import type * as Scope from "effect/Scope"
 import type * as DatagramSocket from "effect/socket/DatagramSocket"
 import * as Socket from "effect/socket/Socket"
 import type { Address } from "../swim/Member.ts"
+import type { ResolvedAddress } from "../swim/Signal.ts"
 import type { Compression } from "../wire/Compression.ts"
 
+export type { ResolvedAddress } from "../swim/Signal.ts"
 export type { Compression } from "../wire/Compression.ts"
 
 /** A local socket could not be opened or failed permanently, so it is not listening. Fix the OS error in `cause`
@@ -121,6 +123,9 @@ export class Transport extends Context.Service<Transport, {
   readonly listen: (bind: Address, options?: ListenOptions) => Effect.Effect<Listener, TransportError, Scope.Scope>
   /** Creates a stream that connects when its reader is acquired. Host names are resolved on every attempt. */
   readonly dial: (to: Address, options?: DialOptions) => Effect.Effect<Socket.Socket>
+  /** Lists the addresses of a seed's host name, in the order to try them. Without this function, or if it finds none, the
+   * member dials the name, and takes the one address that it reaches for the whole seed. */
+  readonly resolve?: ((seed: Address) => Effect.Effect<ReadonlyArray<ResolvedAddress>>) | undefined
 }>()("shoal/membership/Transport") {}
 
 /** Creates a transport without streams. It supports every `Membership` feature, but not RPC. If one member of a

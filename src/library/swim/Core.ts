@@ -11,6 +11,7 @@ import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import type * as Params from "./Params.ts"
 import * as Prng from "./Prng.ts"
+import type * as SeedRound from "./SeedRound.ts"
 import type * as Signal from "./Signal.ts"
 import * as Timers from "./Timers.ts"
 import * as WallClock from "./WallClock.ts"
@@ -162,6 +163,8 @@ export interface Seed {
   readonly address: Member.Address
   /** The member that last responded at this address. May be the local member. */
   member: Member.MemberId | undefined
+  /** Set only while the addresses of the seed's host name are being tried. */
+  round: SeedRound.SeedRound | undefined
   attempts: number
   /** Since when the seed has been unreachable or out of the cluster, or `Infinity`. */
   missingSince: number
@@ -343,7 +346,7 @@ export interface Core {
   /** Another process that has our name, outranks us and is reportedly alive. `since` is when we first heard of it. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   contacted: number
-  /** Whether this member's own address was given as a seed. */
+  /** Whether this member's own address was given as a seed, or is among a seed's addresses. */
   isSeed: boolean
   recoveryTimer: number
   recoveryRound: number

@@ -9,6 +9,8 @@ import * as Outgoing from "./Outgoing.ts"
 import * as Params from "./Params.ts"
 import * as Prng from "./Prng.ts"
 import * as Rumor from "./Rumor.ts"
+import * as SeedRound from "./SeedRound.ts"
+import type * as Signal from "./Signal.ts"
 import * as Suspicion from "./Suspicion.ts"
 import * as Sync from "./Sync.ts"
 import * as WallClock from "./WallClock.ts"
@@ -45,6 +47,17 @@ export const join = (core: Core.Core, addresses: ReadonlyArray<Member.Address>, 
   contact(core)
 }
 
+const makeSeed = (core: Core.Core, address: Member.Address, until: number): Core.Seed => ({
+  address,
+  member: undefined,
+  round: undefined,
+  attempts: 0,
+  missingSince: Infinity,
+  nextAt: core.now,
+  busy: false,
+  until
+})
+
 /** Merges `addresses` into a copy of the seed list. Returns `undefined` if they do not fit. */
 const withSeeds = (
   core: Core.Core,
@@ -60,7 +73,7 @@ const withSeeds = (
     if (place < 0) return undefined
     const seed = known >= 0 ? seeds[known] : undefined
     seeds[place] = seed === undefined
-      ? { address, member: undefined, attempts: 0, missingSince: Infinity, nextAt: core.now, busy: false, until }
+      ? makeSeed(core, address, until)
       : { ...seed, until: Math.max(seed.until, until) }
     named.add(place)
   }
@@ -107,7 +120,8 @@ export const contact = (core: Core.Core): void => {
         seed.nextAt = core.now + core.params.pushPullInterval
       } else if (busy < maxConcurrentJoins) {
         const purpose = core.announced ? "seed" : "join"
-        if (Sync.open(core, { purpose, address: seed.address, argument: index }) !== undefined) {
+        const address = SeedRound.next(seed.round) ?? seed.address
+        if (Sync.open(core, { purpose, address, argument: index }) !== undefined) {
           seed.busy = true
           busy++
           continue
@@ -137,21 +151,35 @@ const regularDelay = (core: Core.Core): number =>
 export const isSearchable = (core: Core.Core, seed: Core.Seed): boolean =>
   core.joined && seed.until === Infinity && seed.member !== core.self.id
 
+const seedOf = (core: Core.Core, { argument, purpose }: Core.Stream): Core.Seed | undefined =>
+  purpose === "join" || purpose === "seed" ? core.seeds[argument] : undefined
+
+/** Whether a stream goes to a seed as it was given, rather than to a member or to an address that a lookup returned. */
+export const isUnresolved = (core: Core.Core, id: number): boolean => {
+  const stream = core.streams.get(id)
+  const seed = stream && seedOf(core, stream)
+  return seed !== undefined && seed.round === undefined
+}
+
+/** Starts a round through the addresses of a seed's host name. */
+export const onResolved = (
+  core: Core.Core,
+  stream: Core.Stream,
+  addresses: ReadonlyArray<Signal.ResolvedAddress>
+): void => {
+  const seed = seedOf(core, stream)
+  if (seed === undefined) return
+
+  seed.busy = false
+  continueRound(core, seed, SeedRound.start(addresses, core.self.address))
+  contact(core)
+}
+
 /** Handles the result of an exchange that we initiated. */
 export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | undefined): void => {
-  if (stream.purpose === "join" || stream.purpose === "seed") {
-    const seed = core.seeds[stream.argument]
-    if (seed === undefined) return
-    seed.busy = false
-    if (error === undefined) onSeedResponse(core, seed, stream)
-    else {
-      seed.missingSince = Math.min(seed.missingSince, core.now)
-      seed.nextAt = core.now + (isSearchable(core, seed) ? regularDelay(core) : backoff(core, seed.attempts++))
-      // A seed that has only just gone is probably restarting.
-      const isExpected = seed.member !== undefined && isSearchable(core, seed) &&
-        core.now - seed.missingSince < core.params.pushPullInterval
-      if (!isExpected) Core.notify(core, { _tag: "JoinRetry", seed: seed.address, error })
-    }
+  const seed = seedOf(core, stream)
+  if (seed !== undefined) {
+    onSeedOutcome(core, seed, stream, error)
     contact(core)
   }
   if (core.params.settleInterval === 0) return
@@ -161,13 +189,44 @@ export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | 
   if (error === undefined && !stream.equal && stream.changed > 0) schedulePushPull(core, resyncDelay(core))
 }
 
-const onSeedResponse = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): void => {
-  if (stream.ourselves) {
-    // The host name may also resolve to other members, so keep trying.
-    seed.member = core.self.id
-    seed.nextAt = core.now + backoff(core, seed.attempts++)
+const onSeedOutcome = (core: Core.Core, seed: Core.Seed, stream: Core.Stream, error: string | undefined): void => {
+  // A seed that was dialed without a lookup has no further addresses.
+  const round = seed.round ?? SeedRound.start([], core.self.address)
+  seed.round = undefined
+  seed.busy = false
+
+  if (error !== undefined) continueRound(core, seed, SeedRound.afterFailure(round, error, stream.opened))
+  else if (stream.ourselves) continueRound(core, seed, SeedRound.afterSelf(round))
+  else onSeedResponse(core, seed, stream)
+}
+
+/** Leaves the seed due while it has untried addresses, and draws a conclusion only after the last one. */
+const continueRound = (core: Core.Core, seed: Core.Seed, round: SeedRound.SeedRound): void => {
+  if (SeedRound.next(round) !== undefined) {
+    seed.round = round
     return
   }
+
+  core.isSeed ||= round.includesSelf
+  const error = SeedRound.failure(round)
+  if (error !== undefined) return onSeedFailure(core, seed, error)
+
+  // The host name may gain other addresses, so keep trying.
+  seed.member = core.self.id
+  seed.nextAt = core.now + backoff(core, seed.attempts++)
+}
+
+const onSeedFailure = (core: Core.Core, seed: Core.Seed, error: string): void => {
+  seed.missingSince = Math.min(seed.missingSince, core.now)
+  seed.nextAt = core.now + (isSearchable(core, seed) ? regularDelay(core) : backoff(core, seed.attempts++))
+
+  // A seed that has only just gone is probably restarting.
+  const isExpected = seed.member !== undefined && isSearchable(core, seed) &&
+    core.now - seed.missingSince < core.params.pushPullInterval
+  if (!isExpected) Core.notify(core, { _tag: "JoinRetry", seed: seed.address, error })
+}
+
+const onSeedResponse = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): void => {
   seed.attempts = 0
   // Reaching another process that has our name does not count as joining the cluster.
   seed.member = stream.peer === core.self.id ? undefined : stream.peer

@@ -38,6 +38,13 @@ export type Command =
   /** Restores members saved before a restart, skipping any that are already known. */
   | { readonly _tag: "Restore"; readonly states: ReadonlyArray<Message.State> }
 
+/** One of the addresses of a host name. */
+export interface ResolvedAddress {
+  readonly address: Member.Address
+  /** Whether the address belongs to this machine. */
+  readonly isLocal: boolean
+}
+
 /** An input to `step`. `now` is monotonic time in milliseconds. */
 export type Input =
   /** A datagram arrived. */
@@ -74,6 +81,8 @@ export type Input =
     readonly error?: string
     /** Whether the peer's machine refused the connection, which means that no process listens there. */
     readonly refused?: boolean
+    /** A seed's addresses, if the caller resolved its host name instead of connecting. Each gets a stream in turn. */
+    readonly resolved?: ReadonlyArray<ResolvedAddress>
   }
   | { readonly _tag: "Command"; readonly now: number; readonly command: Command }
 

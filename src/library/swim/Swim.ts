@@ -161,9 +161,7 @@ export const health = (core: Swim): Health => ({
 })
 
 /** Whether this member has yet to reach any of its seeds, and is not a seed itself. */
-export const isStranded = (core: Swim): boolean =>
-  !core.joined && !core.alone && !core.isSeed && core.seeds.length > 0 &&
-  !core.seeds.some(({ member }) => member === core.self.id)
+export const isStranded = (core: Swim): boolean => !core.joined && !core.alone && !core.isSeed && core.seeds.length > 0
 
 /** Returns a snapshot of all peers, to pass to `Restore` after a restart. */
 export const saved = (core: Swim): Array<Message.State> => {
@@ -485,10 +483,11 @@ const onStream = (core: Core.Core, stream: Core.Stream, message: Message.Message
 }
 
 const onStreamClosed = (core: Core.Core, input: Extract<Input, { readonly _tag: "StreamClosed" }>): void => {
-  const { error, refused, stream: id } = input
+  const { error, refused, resolved = [], stream: id } = input
   const stream = core.streams.get(id)
   if (stream === undefined) return
   core.streams.delete(id)
+  if (resolved.length > 0) return Recovery.onResolved(core, stream, resolved)
   if (refused === true && stream.purpose === "ping") {
     Probe.onRefused(core, stream.argument)
     RollCall.onRefused(core, stream.argument)

@@ -132,7 +132,9 @@ const smallMtu: Condition = Effect.fnUntraced(function*(run, check) {
   const notes = Array.from({ length: 100 }, (_, index) => String(index).padStart(47, "0"))
   let received = 0
   for (const { fork } of peers) {
-    yield* fork(membership.use(({ messages }) => Stream.runForEach(messages(Note), () => Effect.sync(() => received++))))
+    yield* fork(
+      membership.use(({ messages }) => Stream.runForEach(messages(Note), () => Effect.sync(() => received++)))
+    )
   }
   yield* TestClock.adjust("1 second")
   yield* sender.run(membership.use(({ broadcast }) => Effect.forEach(notes, (note) => broadcast(Note, note))))

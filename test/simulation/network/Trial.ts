@@ -55,13 +55,18 @@ export const make = Effect.fnUntraced(function*(
     })
     const options = { schema: Schema.Finite, onLoss, startEmptyAfter }
     const roles = Layer.orDie(release.Roles.layerWith({ bind: `${ip}:${rpcPort}` }))
-    const map = isBare === true ? Layer.mock(Prices, {}) : Layer.provide(release.Handover.layerMap(Prices, options), roles)
+    const map = isBare === true
+      ? Layer.mock(Prices, {})
+      : Layer.provide(release.Handover.layerMap(Prices, options), roles)
     const member = Releases.member(release, ip, { name, join: [`${seedName}:${Releases.port}`], ...membership })
     return Layer.provide(Layer.provideMerge(map, member), Logger.layer([logger]))
   }
 
   yield* TestClock.setTime(Date.UTC(2030, 0))
-  const cluster: Trial["cluster"] = yield* Effect.provide(TestCluster.make({ seed, seeds: [], layer }), Logger.layer([]))
+  const cluster: Trial["cluster"] = yield* Effect.provide(
+    TestCluster.make({ seed, seeds: [], layer }),
+    Logger.layer([])
+  )
   const start: Trial["start"] = (name) => Effect.orDie(cluster.start(name))
   return {
     cluster,
