@@ -14,6 +14,7 @@ import * as Prng from "./Prng.ts"
 import type * as SeedRound from "./SeedRound.ts"
 import type * as Signal from "./Signal.ts"
 import * as Timers from "./Timers.ts"
+import * as Verdicts from "./Verdicts.ts"
 import * as WallClock from "./WallClock.ts"
 
 /** Timer kinds. Each kind interprets the timer's `a` and `b` arguments differently. */
@@ -295,6 +296,7 @@ export interface Core {
   // suspicion
   readonly suspicions: Map<number, Suspicion>
   readonly verdicts: Array<Suspicion>
+  readonly ownVerdicts: Verdicts.Verdicts
   generation: number
   judgeSet: boolean
   // dissemination
@@ -476,6 +478,7 @@ const makeProbingState = () => ({
   replicas: new Map(),
   unchecked: new Map(),
   exitChecks: new Map(),
+  ownVerdicts: Verdicts.make(),
   rollCall: undefined
 })
 

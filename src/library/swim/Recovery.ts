@@ -422,7 +422,7 @@ export const pingAbsent = (core: Core.Core, row: number): void => {
   const { bootId, id: from } = core.self
   Outgoing.send(core, address, [
     { _tag: "Ping", seq: Core.nextSeq(core), target: id, from, bootId, digest: Core.digest(core) },
-    Rumor.stateOf(core, row)
+    Rumor.noticeTo(core, row)
   ])
 }
 

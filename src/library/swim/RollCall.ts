@@ -205,9 +205,9 @@ const conclude = (core: Core.Core, self: Core.RollCall): void => {
   core.rollCall = undefined
   // With no peer to tell, the verdict would only wait to do harm after a partition heals.
   const isAlone = !self.called.values().some(({ acked }) => acked)
-  for (const { peer } of silent(core, self)) {
+  for (const { peer, row } of silent(core, self)) {
     if (isLeader(self, peer) && !isAlone) announce(core, self, peer, "dead")
-    else Rumor.claim(core, peer, "dead", { spread: false })
+    else Rumor.presumeDead(core, row, peer)
   }
   // The failed probes are explained, so they say nothing about this member's health.
   Awareness.apply(core.awareness, -core.awareness.score)

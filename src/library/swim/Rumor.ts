@@ -14,6 +14,7 @@ import * as Outgoing from "./Outgoing.ts"
 import * as Params from "./Params.ts"
 import * as Spread from "./Spread.ts"
 import * as Suspicion from "./Suspicion.ts"
+import * as Verdicts from "./Verdicts.ts"
 import * as WallClock from "./WallClock.ts"
 
 /** Where a claim came from and how to forward it. */
@@ -120,7 +121,12 @@ const isFuture = (core: Core.Core, startedAt: number): boolean => WallClock.isFu
 const isForged = (core: Core.Core, incarnation: number): boolean => WallClock.isForged(core.wall, core.now, incarnation)
 
 /** Builds the gossip message for a member's current state. */
-export const stateOf = (core: Core.Core, row: number): Message.Message => {
+export const stateOf = (core: Core.Core, row: number): Message.Message =>
+  Verdicts.substitute(core, row) ?? noticeTo(core, row)
+
+/** Builds the message that tells a member its own state. It must hear even a withheld verdict, because it has missed our
+ * gossip since then. */
+export const noticeTo = (core: Core.Core, row: number): Message.Message => {
   const status = Members.status(core.table, row)
   if (status === "alive") return Members.introduction(core.table, row)
   const { bootId, id } = Members.identity(core.table, row)
@@ -310,6 +316,12 @@ export const claim = (
         : { _tag: "Dead", ...toClaim(about), from: accuser }
     )
   }
+}
+
+/** Declares an active member dead in our own table only. Peers that ask about it hear a suspicion. */
+export const presumeDead = (core: Core.Core, row: number, about: Claim): void => {
+  Verdicts.withhold(core.ownVerdicts, row, { _tag: "Suspect", ...toClaim(about), from: Suspicion.accuser(core, row) })
+  claim(core, about, "dead", { spread: false })
 }
 
 /** Marks a failed member as having left, so that peers stop contacting it. A member that is still running will

@@ -33,6 +33,7 @@ import * as Spread from "./Spread.ts"
 import * as Suspicion from "./Suspicion.ts"
 import * as Sync from "./Sync.ts"
 import * as Timers from "./Timers.ts"
+import * as Verdicts from "./Verdicts.ts"
 
 export type { Quarantined } from "./Flaps.ts"
 export type { Route } from "./Routes.ts"
@@ -335,12 +336,23 @@ const judge = (core: Core.Core): void => {
     // Skip suspicions that have since ended or restarted. If we have left the cluster, suspicions wait until we rejoin.
     if (core.suspicions.get(suspicion.row) !== suspicion || !suspicion.due || core.status === "left") continue
     if (!postponed.includes(suspicion) && RollCall.postpone(core, suspicion)) continue
-    const { id } = Members.identity(core.table, suspicion.row)
-    const { bootId, incarnation } = suspicion
-    Rumor.claim(core, { id, bootId, incarnation }, "dead", { spread: true })
-    Outgoing.sendToAll(core, { _tag: "Dead", id, bootId, incarnation, from: core.self.id })
-    Recovery.scheduleDead(core, true)
+    expire(core, suspicion)
   }
+}
+
+/** Declares a suspect dead, and sends peers either that verdict or the suspicion. */
+const expire = (core: Core.Core, suspicion: Core.Suspicion): void => {
+  const { row } = suspicion
+  const accusation = Suspicion.message(core, suspicion)
+  if (!core.params.askFirst || Verdicts.isReliable(core, suspicion)) {
+    Rumor.claim(core, accusation, "dead", { spread: true })
+  } else {
+    Rumor.presumeDead(core, row, accusation)
+    Spread.update(core, accusation.id, accusation)
+  }
+
+  Outgoing.sendToAll(core, Rumor.stateOf(core, row))
+  Recovery.scheduleDead(core, true)
 }
 
 const streamPing = (core: Core.Core, probe: Core.Probe): void => {
@@ -427,7 +439,7 @@ const onPing = (core: Core.Core, message: Message.Ping, from: Member.Address): v
   const known = row >= 0 && Members.identity(core.table, row).bootId === message.bootId
   if (known && Members.status(core.table, row) === "alive") return Recovery.compare(core, message.digest, row)
   if ((!known && !core.params.corrections) || !Outgoing.mayRespond(core, from)) return
-  Outgoing.reply(core, known ? Rumor.stateOf(core, row) : { _tag: "Who" })
+  Outgoing.reply(core, known ? Rumor.noticeTo(core, row) : { _tag: "Who" })
 }
 
 const onSuspect = (core: Core.Core, message: Message.Suspect, from: Member.Address): void => {
