@@ -158,6 +158,7 @@ const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void>
       yield* Reports.logClockJump(jumped)
     }
     const { gaps } = actor.swim
+    const known = actor.swim.datagramSize.finding
     actor.take(mails, now)
     if (actor.fire(now) && actor.awaitsDrain()) {
       yield* perform(loop, reports)
@@ -165,6 +166,8 @@ const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void>
     }
     if (actor.swim.gaps > gaps) loop.changes.reportGap()
     yield* perform(loop, reports)
+    const { finding } = actor.swim.datagramSize
+    if (finding !== undefined && finding !== known) yield* Reports.logSizeLimit(finding)
   }
 })
 

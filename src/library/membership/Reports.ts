@@ -4,6 +4,7 @@ import * as DateTime from "effect/DateTime"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as DatagramSize from "../swim/DatagramSize.ts"
 import type * as Member from "../swim/Member.ts"
 import type * as Swim from "../swim/Swim.ts"
 import type { Changes } from "./Changes.ts"
@@ -171,6 +172,14 @@ const logMisconfiguration = (
       )
   }
 }
+
+export const logSizeLimit = ({ budget, peer }: DatagramSize.Finding): Effect.Effect<void> =>
+  Effect.annotateLogs(
+    Effect.logWarning(
+      "the network drops large datagrams, so this member now sends smaller ones; lower datagramBudget (SHOAL_DATAGRAM_SIZE) on every member"
+    ),
+    { member: peer.id, address: formatAddress(peer.address), droppedBytes: budget, usedBytes: DatagramSize.safe }
+  )
 
 export const logClockJump = (byMillis: number): Effect.Effect<void> =>
   Effect.annotateLogs(

@@ -17,6 +17,7 @@ import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
+import * as Probe from "./Probe.ts"
 import * as Spread from "./Spread.ts"
 
 /** How many sequence numbers one repair request covers. */
@@ -328,7 +329,9 @@ export const onWant = (core: Core.Core, message: Message.Want): void => {
   core.answersLeft--
   const { have, low } = message
   const answer = retained(core, lane, low, Math.min(lane.head, low + have.length * 8), have)
-  Outgoing.send(core, Members.identity(core.table, row).address, [...answer, haveOf(core, lane)])
+  const messages = [...answer, haveOf(core, lane)]
+  Outgoing.send(core, Members.identity(core.table, row).address, messages)
+  Probe.checkPath(core, row, messages)
 }
 
 /** Returns as many of the broadcasts from `low` up to `until` as fit in one response, except those in the bit set

@@ -4,6 +4,7 @@
  * Invariants: M7 (deterministic). */
 import * as Awareness from "./Awareness.ts"
 import * as BroadcastLog from "./BroadcastLog.ts"
+import * as DatagramSize from "./DatagramSize.ts"
 import * as Gossip from "./Gossip.ts"
 import * as Identities from "./Identities.ts"
 import type * as Member from "./Member.ts"
@@ -311,6 +312,7 @@ export interface Core {
   // user messages
   readonly log: BroadcastLog.Log
   readonly burst: Burst
+  readonly datagramSize: DatagramSize.DatagramSize
   /** How many times this member may have missed messages. Counts lost broadcasts and times it was declared dead. */
   gaps: number
   /** The highest incarnation at which peers declared this member dead, or -1. */
@@ -448,7 +450,7 @@ export const make = (options: {
     recentTargets: [],
     items: new Map(),
     itemSum: 0,
-    ...makeMessagingState(params),
+    ...makeMessagingState(params, now),
     ...makeJoinState(),
     changedAt: now,
     changedTo: 0,
@@ -482,13 +484,14 @@ const makeProbingState = () => ({
   rollCall: undefined
 })
 
-const makeMessagingState = (params: Params.Params) => {
+const makeMessagingState = (params: Params.Params, now: number) => {
   const { broadcastAge: maxAge, broadcastBytes: maxBytes, maxMembers } = params
   return {
     broadcasts: Gossip.make({ maxEntries: 1_000_000, maxBytes, maxAge }),
     urgent: Gossip.make({ maxEntries: 65_536, maxBytes: maxBytes / 4, maxAge }),
     log: BroadcastLog.make({ maxBytes, maxAge, maxLanes: 2 * maxMembers }),
     burst: { queue: [], bytes: 0, count: 0, countedAt: -Infinity, nextAt: -Infinity },
+    datagramSize: DatagramSize.make(now),
     gaps: 0,
     declaredDead: -1,
     ageBytes: 0,

@@ -8,6 +8,7 @@ import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
+import * as Probe from "./Probe.ts"
 import * as Runs from "./Runs.ts"
 import * as Spread from "./Spread.ts"
 
@@ -159,6 +160,7 @@ const retransmit = (core: Core.Core, outbox: Core.Outbox, row: number): void => 
   if (again.length === 0) return
   Outgoing.send(core, Members.identity(core.table, row).address, again)
   sendThroughRelay(core, row, again)
+  Probe.checkPath(core, row, again)
 }
 
 export const onAck = (core: Core.Core, message: Message.DirectAck): void => {

@@ -11,6 +11,7 @@ import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
+import * as Probe from "./Probe.ts"
 import { isJoining } from "./Recovery.ts"
 import type * as Signal from "./Signal.ts"
 
@@ -80,7 +81,9 @@ const send = (
   const have = new Uint8Array(0)
   const want: Message.Want = { _tag: "Want", from: id, origin: id, bootId, lane: lane.lane, low: lane.next, have }
   const { address } = Members.identity(core.table, peer.row)
-  Outgoing.sendOnly(core, address, [Broadcasts.haveOf(core, lane), ...broadcasts, want])
+  const messages = [Broadcasts.haveOf(core, lane), ...broadcasts, want]
+  Outgoing.sendOnly(core, address, messages)
+  Probe.checkPath(core, peer.row, messages)
 }
 
 /** Records a peer's progress in one of our lanes, and sends it the next broadcasts. */

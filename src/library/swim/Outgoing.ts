@@ -1,8 +1,9 @@
 /** Packs outgoing messages into datagrams, and fills the remaining space with gossip. PURE.
  *
- * Invariants: M6 (every datagram is assembled here). */
+ * Invariants: M6 (every datagram is assembled here, except the pings of `DatagramSize`). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
+import * as DatagramSize from "./DatagramSize.ts"
 import * as Gossip from "./Gossip.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
@@ -46,7 +47,10 @@ const fillBroadcasts = (core: Core.Core, fill: Gossip.Fill): number => {
 
 export const broadcastsQueued = (core: Core.Core): number => Gossip.length(core.broadcasts) + Gossip.length(core.urgent)
 
-const room = (core: Core.Core): number => core.params.datagramBudget - core.overhead
+const room = (core: Core.Core): number => DatagramSize.current(core) - core.overhead
+
+/** A message cannot be split, so it may use the whole budget even after the size of datagrams has been lowered. */
+const maxRoom = (core: Core.Core): number => core.params.datagramBudget - core.overhead
 
 /** Packs messages into datagrams and sends all but the last, which is returned so that the caller can add to it. */
 const pack = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
@@ -54,11 +58,11 @@ const pack = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Messa
   let left = room(core)
   for (const message of messages) {
     const size = core.sizeOf(message)
-    if (size > room(core)) {
+    if (size > maxRoom(core)) {
       Core.reject(core, "oversized-message")
       continue
     }
-    if (size > left) {
+    if (size > left && packet.length > 0) {
       core.out.push({ _tag: "Send", to, messages: packet })
       packet = []
       left = room(core)
@@ -69,10 +73,12 @@ const pack = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Messa
   return { packet, left }
 }
 
-/** Sends messages in as few datagrams as the budget allows and fills the last one with gossip. */
+/** Sends messages in as few datagrams as the budget allows and fills the last one with gossip. The gossip stays within
+ * the safe size, so that it cannot cause the loss of a ping, an ack or a repair request. */
 export const send = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
   const { left, packet } = pack(core, to, messages)
-  piggyback(core, packet, left, Infinity)
+  const safeRoom = left - (DatagramSize.current(core) - DatagramSize.safe)
+  if (safeRoom > 0) piggyback(core, packet, safeRoom, Infinity)
   if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
 }
 
@@ -99,6 +105,7 @@ export const sendToAll = (core: Core.Core, message: Message.Message): void => {
 export const sendGossip = (core: Core.Core, to: Member.Address, below: number): boolean => {
   const packet: Array<Message.Message> = []
   piggyback(core, packet, room(core), below)
+  if (packet.length === 0 && room(core) < maxRoom(core)) piggyback(core, packet, maxRoom(core), below)
   if (packet.length === 0) return false
   core.out.push({ _tag: "Send", to, messages: packet })
   return true

@@ -4,6 +4,7 @@
  * Invariants: M3 (one regular probe per interval, in shuffled round-robin order). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
+import * as DatagramSize from "./DatagramSize.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
@@ -36,6 +37,15 @@ export const ping = (core: Core.Core, seq: number, target: Member.MemberId): Mes
   bootId: core.self.bootId,
   digest: Core.digest(core)
 })
+
+/** Call with each retransmission. If it needs a large datagram, that may be why the original was lost. */
+export const checkPath = (core: Core.Core, row: number, resent: ReadonlyArray<Message.Message>): void => {
+  const bytes = resent.reduce((sum, message) => sum + core.sizeOf(message), core.overhead)
+  if (bytes <= DatagramSize.safe) return
+
+  const peer = Members.identity(core.table, row)
+  DatagramSize.verify(core, peer, () => ping(core, Core.nextSeq(core), peer.id))
+}
 
 const begin = (core: Core.Core, row: number, regular: boolean): Core.Probe => {
   const target = Members.identity(core.table, row)

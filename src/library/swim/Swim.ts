@@ -7,6 +7,7 @@ import * as Awareness from "./Awareness.ts"
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Burst from "./Burst.ts"
 import * as Core from "./Core.ts"
+import * as DatagramSize from "./DatagramSize.ts"
 import * as Direct from "./Direct.ts"
 import * as ExitCheck from "./ExitCheck.ts"
 import * as Flaps from "./Flaps.ts"
@@ -371,6 +372,7 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
       Probe.onAck(core, message.seq, "datagram")
       RollCall.onAck(core, message.seq)
       ExitCheck.onAck(core, message.seq)
+      DatagramSize.onAck(core, message.seq)
       if (row !== undefined) Recovery.compare(core, message.digest, row)
       return
     }
