@@ -20,6 +20,8 @@ export class Follower {
   cacheSource: Run | undefined
   /** Why the first-choice source last failed. */
   failure: string | undefined
+  /** Whether the last source that answered had no copy either. */
+  private isSourceEmpty = false
   private readonly holder: Holder
 
   constructor(holder: Holder) {
@@ -31,6 +33,18 @@ export class Follower {
     const { holder } = this
     return holder.now() - holder.table.confirmedAt > Math.min(holder.settings.maxStaleness, defaults.maxStaleness)
   }
+
+  /** Whether the master says that it has yet to find a copy. An empty replica does not prove that, because it may only be
+   * cut off from the master. */
+  readonly isMasterWaiting: Effect.Effect<boolean> = Effect.suspend(() => {
+    const { reign } = this.holder
+    if (!this.isSourceEmpty || reign === undefined) return Effect.succeed(false)
+
+    return Effect.map(
+      Inquiry.ask(this.holder, reign),
+      (reply) => reply._tag === "Answer" && reply.isMaster && reply.version === null
+    )
+  })
 
   /** Keeps a full copy. Until the copy has loaded, a cache serves the reads. */
   readonly follow: Effect.Effect<never> = Effect.suspend(() => {
@@ -80,6 +94,7 @@ export class Follower {
   private subscribe(source: Run, isCache: boolean): Effect.Effect<void, PartUnavailable> {
     const { holder } = this
     return Effect.flatMap(Inquiry.ask(holder, source), (reply) => {
+      if (reply._tag === "Answer") this.isSourceEmpty = reply.version === null
       if (reply._tag === "Answer") return isCache ? this.fillCache(reply) : this.fillCopy(reply)
       const problem = reply._tag === "Without" ? "is not provided by the release on" : "cannot be reached on"
       return Effect.fail(holder.fail(`${problem} ${source.id}`, true))

@@ -45,6 +45,8 @@ export interface Settings extends Outlook.Placement {
   readonly interval: number
   /** How long a copy stays readable, beyond `interval`, after it was last known to be current. */
   readonly maxStaleness: number
+  /** How long a master without a copy waits for the members that had one. */
+  readonly startEmptyAfter?: number | undefined
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
 
@@ -275,7 +277,7 @@ export class Holder {
 
   /** Reports an ongoing problem of the given kind, or that it is over. */
   track(
-    kind: "unavailable" | "undecodable" | "stale" | "untagged",
+    kind: "unavailable" | "undecodable" | "stale" | "waiting" | "untagged",
     report?: { readonly problem: string; readonly remedy: string }
   ): Effect.Effect<void> {
     const key = `state/${this.name}/${this.actor.self.bootId}/${kind}`
@@ -283,7 +285,7 @@ export class Holder {
       check: "handover",
       message: this.describe(report.problem),
       remedy: report.remedy,
-      isWarning: kind === "stale" || kind === "untagged"
+      isWarning: kind === "stale" || kind === "waiting" || kind === "untagged"
     })
   }
 

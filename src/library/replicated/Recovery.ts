@@ -94,6 +94,7 @@ export class Recovery {
         (replaced !== undefined &&
           !replies.some((reply) => reply.member.bootId === replaced && Survey.hasResponded(reply)))
       if (isInDoubt) yield* holder.lose("failover", "lost its master, whose last updates may not have been copied")
+      let hasAbandoned = false
       while (true) {
         const verdict = Survey.recover(replies, {
           epoch: duty.reign.epoch,
@@ -101,7 +102,8 @@ export class Recovery {
           hasCopy: holder.table.entries !== undefined,
           keepers: new Set(this.keepers.map(({ bootId }) => bootId)),
           isStranded: this.isStranded(),
-          minMembers: holder.settings.minMembers
+          minMembers: holder.settings.minMembers,
+          startEmptyAfter: holder.settings.startEmptyAfter
         })
         const isEarly = mayBeFound && holder.now() < this.startedAt + discoveryTime
         yield* holder.track("unavailable", verdict._tag === "Blocked" && !isEarly ? verdict : undefined)
@@ -109,12 +111,13 @@ export class Recovery {
         // Copy even if it is too early to serve, because the members that hold the state may be stopping.
         const isLoaded = verdict._tag === "Load" &&
           (yield* Effect.isSuccess(Effect.forEach(verdict.copies, (copy) => this.take(copy, duty.hasServed))))
+        hasAbandoned = verdict._tag === "StartEmpty" && verdict.abandons === true
         if (!isEarly && (isLoaded || verdict._tag === "StartEmpty")) break
         if (!(yield* Grace.sleep(verdict._tag === "Blocked" && !isEarly ? 500 : 100))) mayBeFound = false
         replies = yield* this.askAll
       }
       this.restoration.expect(replies)
-      yield* this.finish(duty, isInDoubt)
+      yield* this.finish(duty, isInDoubt || hasAbandoned)
     }).pipe(Effect.ensuring(holder.track("unavailable")), Effect.annotateLogs({ epoch: duty.reign.epoch }))
   }
 

@@ -117,6 +117,9 @@ export interface ReplicationOptions {
   /** The name of a member tag, such as `zone`. Workers hold further copies, until the copies cover every value of the tag,
    * or as many values as there are replicas plus one. Default: only the oldest members hold copies. */
   readonly spreadBy?: string | undefined
+  /** How long a new master without a copy waits for unreachable members that may hold one, with a minimum of 4 seconds. It
+   * then starts empty, and reports a `reset` loss. Set it on every member. `minMembers` still applies. Default: no limit. */
+  readonly startEmptyAfter?: Duration.Input | undefined
   /** Runs for each loss, for up to 10 seconds. Unlike a consumer of `losses`, it also sees a loss during shutdown. */
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
@@ -152,7 +155,7 @@ const withActor = <A>(
 const minStaleness = 1000
 
 const settingsOf = Effect.fnUntraced(function*(
-  { maxStaleness = defaults.maxStaleness, minMembers, onLoss, spreadBy }: ReplicationOptions,
+  { maxStaleness = defaults.maxStaleness, minMembers, onLoss, spreadBy, startEmptyAfter }: ReplicationOptions,
   interval: Duration.Input
 ): Effect.fn.Return<Settings> {
   if (minMembers !== undefined && !(Number.isInteger(minMembers) && minMembers >= 1)) {
@@ -166,6 +169,7 @@ const settingsOf = Effect.fnUntraced(function*(
     maxStaleness: Duration.toMillis(maxStaleness),
     minMembers,
     spreadBy,
+    startEmptyAfter: startEmptyAfter === undefined ? undefined : Duration.toMillis(startEmptyAfter),
     onLoss: onLoss &&
       ((loss) =>
         Effect.catchDefect(

@@ -27,6 +27,7 @@ import * as Metrics from "./Metrics.ts"
 import { Reader } from "./Reader.ts"
 import { Recovery } from "./Recovery.ts"
 import { Restoration } from "./Restoration.ts"
+import * as Survey from "./Survey.ts"
 import { Writer } from "./Writer.ts"
 
 /** A handover message carries at most 16 marks, and one belongs to a node's catalog. */
@@ -93,8 +94,29 @@ const checkTag = (holder: Holder): Effect.Effect<void> => {
   )
 }
 
+/** A problem is logged only when it begins, so a master's wait is one of its own: it often follows a network failure. */
+const reportStale = Effect.fnUntraced(function*({ follower, holder, master }: StatePart): Effect.fn.Return<void> {
+  if (!master.hasRole && (yield* follower.isMasterWaiting)) {
+    return yield* holder.track("waiting", {
+      problem: `has no copy on its master ${holder.reign?.id}, whose log says which members it is waiting for`,
+      remedy: Survey.lostKeepersRemedy
+    })
+  }
+
+  const cause = master.hasRole ? master.obstacle : follower.failure
+  yield* holder.track("waiting")
+  yield* holder.track("stale", {
+    problem: `is out of date on this member: ${cause ?? "no master confirms it"}`,
+    remedy: "Check the network between this member, the master and the replicas. Reads here fail after `maxStaleness`."
+  })
+})
+
+const resolveStale = (holder: Holder): Effect.Effect<void> =>
+  Effect.andThen(holder.track("stale"), holder.track("waiting"))
+
 /** Advances the duty, updates the metrics and reports a table that is out of date. */
-const tick = ({ follower, holder, master }: StatePart): Effect.Effect<never> => {
+const tick = (part: StatePart): Effect.Effect<never> => {
+  const { holder } = part
   const { table } = holder
   const labeled = (gauge: Metric.Gauge<number>) => Metric.withAttributes(gauge, { state: holder.label })
   const entries = labeled(Metrics.entries)
@@ -115,16 +137,7 @@ const tick = ({ follower, holder, master }: StatePart): Effect.Effect<never> => 
     yield* Metric.update(size, table.entries?.size ?? 0)
     yield* Metric.update(lag, Math.round(lagged))
     const isStale = lagged > 4 * freshTime && holder.transfers.loading === 0 && holder.state.duty._tag !== "Recovering"
-    yield* holder.track(
-      "stale",
-      !isStale ? undefined : {
-        problem: `is out of date on this member: ${
-          (master.hasRole ? master.obstacle : follower.failure) ?? "no master confirms it"
-        }`,
-        remedy:
-          "Check the network between this member, the master and the replicas. Reads here fail after `maxStaleness`."
-      }
-    )
+    yield* isStale ? reportStale(part) : resolveStale(holder)
     if (now - startedAt > tagTime) yield* checkTag(holder)
     if (table.confirmedAt - (holder.behindSince ?? Infinity) > 0) {
       holder.writeOff()
@@ -141,7 +154,7 @@ const run = Effect.fnUntraced(function*(part: StatePart, left: Effect.Effect<voi
     recovery.observe()
     holder.dispatch()
   })
-  yield* Effect.addFinalizer(() => Effect.andThen(holder.track("stale"), holder.track("untagged")))
+  yield* Effect.addFinalizer(() => Effect.andThen(resolveStale(holder), holder.track("untagged")))
   yield* Background.fork(`roles of ${holder.label}`, Stream.runForEach(holder.actor.views, () => observe))
   yield* Background.fork(`batching of ${holder.label}`, writer.publish)
   yield* Background.fork(`upkeep of ${holder.label}`, tick(part))

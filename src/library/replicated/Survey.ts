@@ -68,18 +68,26 @@ export interface Recovery {
   /** Whether this member has yet to reach its seeds, and is not one of them. */
   readonly isStranded: boolean
   readonly minMembers: number | undefined
+  /** How long to wait for silent keepers. Without it, the wait has no limit. */
+  readonly startEmptyAfter?: number | undefined
 }
 
 export type Verdict =
   | { readonly _tag: "Wait" }
   /** Serve once these copies are loaded. */
   | { readonly _tag: "Load"; readonly copies: ReadonlyArray<Copy> }
-  | { readonly _tag: "StartEmpty" }
+  /** `abandons` is set if a member that may hold a copy is still silent. */
+  | { readonly _tag: "StartEmpty"; readonly abandons?: true }
   /** The state may exist out of reach, so an empty one would report its keys as absent. */
   | { readonly _tag: "Blocked"; readonly problem: string; readonly remedy: string }
 
+/** Restarting only the master would not help, because its successor remembers the same keepers. */
+export const lostKeepersRemedy: string =
+  "Bring back the members that held the state. If they are gone for good, start empty: call `Membership.forget` for them " +
+  "on any member, or stop all remaining members before starting them again. `startEmptyAfter` limits this wait."
+
 export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verdict => {
-  const { epoch, hasCopy, isStranded, keepers, minMembers, waited } = recovery
+  const { epoch, hasCopy, isStranded, keepers, minMembers, startEmptyAfter, waited } = recovery
   const copies = copiesOf(replies)
   const isEmpty = copies.length === 0 && !hasCopy
   const silent = replies.filter(({ _tag }) => _tag === "Silent").map(({ member }) => member)
@@ -87,11 +95,12 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
   if (waited < patience && (hasRival || (isEmpty && silent.length > 0))) return { _tag: "Wait" }
   if (!isEmpty) return { _tag: "Load", copies }
   const missing = silent.filter(({ bootId }) => keepers.has(bootId)).map(({ id }) => id).sort()
-  if (missing.length > 0) {
+  const isOverdue = startEmptyAfter !== undefined && waited >= startEmptyAfter
+  if (missing.length > 0 && !isOverdue) {
     return {
       _tag: "Blocked",
       problem: `may be held by members that cannot be reached (${missing.join(", ")})`,
-      remedy: "Restore the network. If those members are gone for good, forget them or restart this one to start empty."
+      remedy: lostKeepersRemedy
     }
   }
   if (minMembers === undefined && isStranded) {
@@ -102,7 +111,8 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
     }
   }
   const count = 1 + replies.filter(hasResponded).length
-  return count >= (minMembers ?? 1) ? { _tag: "StartEmpty" } : {
+  if (count >= (minMembers ?? 1)) return { _tag: "StartEmpty", ...(missing.length > 0 && { abandons: true }) }
+  return {
     _tag: "Blocked",
     problem: `needs ${minMembers} members to start, and has ${count}`,
     remedy: "Start more members, or lower `minMembers`."

@@ -57,6 +57,7 @@ const settingsOf = (options: ReadOptions): Readonly<Record<string, unknown>> => 
   reads: options.reads ?? "latest",
   minMembers: options.minMembers,
   spreadBy: options.spreadBy,
+  startEmptyAfter: Duration.toMillis(options.startEmptyAfter ?? Duration.infinity),
   maxStaleness: Duration.toMillis(options.maxStaleness ?? defaults.maxStaleness),
   replicateEvery: Duration.toMillis(options.replicateEvery ?? defaults.interval)
 })
