@@ -10,7 +10,8 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Peers from "../peers/Peers.ts"
-import type { Run } from "../swim/Member.ts"
+import * as RpcAddress from "../peers/RpcAddress.ts"
+import type { Address, Run } from "../swim/Member.ts"
 import type { NotMaster } from "./ClusterError.ts"
 import type { Beat, LocalEvent } from "./ClusterMailbox.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
@@ -106,14 +107,10 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
     Effect.suspend(() => {
       const peer = directory.peerOf(to)
       if (peer === undefined) return unreachable(to, "NoAddress", "no known address")
-      return Effect.catchCause(clients.call(peer, use), (cause) => mapFailure(to, cause))
+      return Effect.catchCause(clients.call(peer, use), (cause) => mapFailure(to, peer.rpc, cause))
     })
   const call: PeerCalls["call"] = (to, within, use) =>
-    peers.deadlines.raceAfter(
-      reach(to, use),
-      Duration.toMillis(within),
-      () => unreachable(to, "Timeout", "the request timed out")
-    )
+    peers.deadlines.raceAfter(reach(to, use), Duration.toMillis(within), () => timedOut(to, directory.peerOf(to)))
   const execute = (output: Message): Effect.Effect<void> => {
     switch (output._tag) {
       case "SendHandover":
@@ -180,16 +177,25 @@ const dialReasons: Partial<Record<Peers.PeerUnavailable["reason"], Unreachable["
 const unreachable = ({ id }: Run, reason: Unreachable["reason"], detail: string): Effect.Effect<never, Unreachable> =>
   Effect.fail(new Unreachable({ id, reason, detail }))
 
+/** A short call times out before its connection attempt does, so it gives the same advice. */
+const timedOut = (to: Run, peer: Peers.Peer | undefined): Effect.Effect<never, Unreachable> => {
+  const failure = { reason: "Timeout", detail: "the request timed out" } as const
+  return unreachable(to, "Timeout", peer === undefined ? failure.detail : RpcAddress.explain(peer.rpc, failure))
+}
+
 /** Maps transport failures and defects to `Unreachable`. */
 const mapFailure = <E>(
   to: Run,
+  rpc: Address,
   cause: Cause.Cause<E | Peers.PeerUnavailable | RpcClientError.RpcClientError>
 ): Effect.Effect<never, E | Unreachable> => {
   // A server interrupts pending calls when it shuts down.
   if (Cause.hasInterruptsOnly(cause)) return unreachable(to, "Interrupted", "the call was interrupted")
   if (Cause.hasDies(cause)) return Effect.andThen(logDefect(to, cause), unreachable(to, "Defect", "an internal error"))
   return Effect.catch(Effect.failCause(cause), (error): Effect.Effect<never, E | Unreachable> => {
-    if (isPeerUnavailable(error)) return unreachable(to, dialReasons[error.reason] ?? "Dial", error.detail)
+    if (isPeerUnavailable(error)) {
+      return unreachable(to, dialReasons[error.reason] ?? "Dial", RpcAddress.explain(rpc, error))
+    }
     return isClientError(error) ? unreachable(to, "Closed", "the connection was closed") : Effect.fail(error)
   })
 }

@@ -114,10 +114,11 @@ const security = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secr
 export const layer = (options: Options): Layer.Layer<Services, InvalidConfig | TransportError> =>
   Layer.effectContext(make(options))
 
-const settings = { rows: MemberTable.rows, resolve: MemberConfig.resolve }
+const settings = { rows: MemberTable.rows, otherVariables: ["SHOAL_RPC"], resolve: MemberConfig.resolve }
 
 /** Like `layer`, but reads the same environment variables as `shoal agent`, such as SHOAL_NAME, SHOAL_BIND,
- * SHOAL_JOIN, SHOAL_KEY and SHOAL_TAG. Variables that only a node uses, such as SHOAL_DATA_DIR, are ignored. Values from the program's `ConfigProvider` take
+ * SHOAL_JOIN, SHOAL_KEY and SHOAL_TAG. SHOAL_RPC sets the default address of the listener that `Roles` and `PeerRpc` open.
+ * Variables that only a node uses, such as SHOAL_DATA_DIR, are ignored. Values from the program's `ConfigProvider` take
  * precedence. */
 export const layerFromEnv: Layer.Layer<Services, InvalidConfig | TransportError> = Layer.effectContext(
   Environment.use(
@@ -143,7 +144,8 @@ export const layerFromEnv: Layer.Layer<Services, InvalidConfig | TransportError>
         yield* MembersFile.write(member, membersFile)
         yield* Background.fork("members file", MembersFile.keep(member, membersFile))
       }
-      return context
+      if (Result.isFailure(config.rpc)) yield* PeerNetwork.warnOfIgnoredBind(config.rpc.failure)
+      return Context.add(context, PeerNetwork.PreferredBind, Result.getOrUndefined(config.rpc))
     })
   ).pipe(
     Effect.catchTag(

@@ -23,8 +23,13 @@ import { HandshakeFailed, type ResolvedAddress, type Transport } from "./Transpo
 export type StreamInput =
   | { readonly _tag: "StreamOpened"; readonly stream: number; readonly remote: Address; readonly initiator: boolean }
   | { readonly _tag: "StreamReceived"; readonly stream: number; readonly messages: ReadonlyArray<Message> }
-  | { readonly _tag: "StreamClosed"; readonly stream: number; readonly error?: string; readonly refused?: boolean }
-  | { readonly _tag: "StreamClosed"; readonly stream: number; readonly resolved: ReadonlyArray<ResolvedAddress> }
+  | {
+    readonly _tag: "StreamClosed"
+    readonly stream: number
+    readonly error?: string
+    readonly refused?: boolean
+    readonly resolved?: ReadonlyArray<ResolvedAddress>
+  }
 
 interface Connection {
   readonly id: number

@@ -10,6 +10,7 @@ import * as FrameLimit from "./FrameLimit.ts"
 import { type Failure, NoPeer, OtherSchema, PeerLost, TooLarge } from "./PeerFailure.ts"
 import type { Server } from "./PeerNetwork.ts"
 import * as Peers from "./Peers.ts"
+import * as RpcAddress from "./RpcAddress.ts"
 
 export interface Target {
   readonly service: string
@@ -78,14 +79,14 @@ const ended = (error: Failure): Verdict => ({ _tag: "Ended", cause: Cause.fail(e
 
 const classify = (
   target: Target,
-  { peer, schema }: Server,
+  { peer, rpc, schema }: Server,
   cause: Cause.Cause<CallError>,
   midStream: boolean
 ): Verdict => {
   const { isIdempotent, procedure, service } = target
   const about = { service, procedure, member: peer.id }
   const error = Result.getOrUndefined(Cause.findError(cause))
-  if (isUnavailable(error)) return { _tag: "Next", reason: error.detail === "" ? error.reason : error.detail }
+  if (isUnavailable(error)) return { _tag: "Next", reason: RpcAddress.explain(rpc, error) }
   // A server interrupts its running calls when it shuts down.
   if (isBroken(error) || Cause.hasInterruptsOnly(cause)) {
     if (midStream) return ended(new PeerLost({ ...about, midStream }))

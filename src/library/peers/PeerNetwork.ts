@@ -288,8 +288,8 @@ export interface Options {
   /** Tags that clients can filter on, such as `{ zone: "eu" }`. Tags and service names together are limited to about
    * 400 bytes. Default: none. */
   readonly tags?: Readonly<Record<string, string>> | undefined
-  /** The "host:port" to listen on for RPCs. Set it if your firewall needs a fixed port. Default: a free port on the
-   * host that the member binds. */
+  /** The "host:port" to listen on for RPCs. Set it if your firewall needs a fixed port. Default: SHOAL_RPC under
+   * `NodeMember.layerFromEnv`, or else a free port on the host that the member binds. */
   readonly bind?: string | undefined
   /** The "host:port" at which other members reach the RPC listener, if NAT or a container's port mapping changes it.
    * Default: the member's advertised host and the listener's port. */
@@ -302,6 +302,18 @@ export const BindHost: Context.Reference<string | undefined> = Context.Reference
   { defaultValue: () => undefined }
 )
 
+/** The address in SHOAL_RPC. */
+export const PreferredBind: Context.Reference<Address | undefined> = Context.Reference<Address | undefined>(
+  "shoal/peers/PreferredBind",
+  { defaultValue: () => undefined }
+)
+
+/** A member may have inherited the variable from a node, so a value that it cannot use is not an error. */
+export const warnOfIgnoredBind = (cause: string): Effect.Effect<void> =>
+  Effect.annotateLogs(Effect.logWarning("ignored SHOAL_RPC, so calls use a random port; correct or unset it"), {
+    cause
+  })
+
 const parse = (address: string): Effect.Effect<Address, Discovery.InvalidAddress> =>
   Effect.fromResult(Discovery.parseAddress(address, { anyPort: true }))
 
@@ -312,8 +324,16 @@ const open = Effect.fnUntraced(function*(given: Listener) {
   const bind = given.bind === undefined
     ? { host: (yield* BindHost) ?? address.host, port: 0 }
     : yield* parse(given.bind)
+  const preferred = given.bind === undefined ? yield* PreferredBind : undefined
   const advertise = given.advertise === undefined ? undefined : yield* parse(given.advertise)
-  const built = yield* Layer.build(Layer.merge(Peers.layer(self), PeerServer.layer({ self, bind })))
+
+  const fallback = PeerServer.layer({ self, bind })
+  const listener = preferred === undefined ? fallback : Layer.catchTag(
+    PeerServer.layer({ self, bind: preferred }),
+    "TransportError",
+    ({ message }) => Layer.unwrap(Effect.as(warnOfIgnoredBind(message), fallback))
+  )
+  const built = yield* Layer.build(Layer.merge(Peers.layer(self), listener))
   const server = Context.get(built, PeerServer.PeerServer)
   const network = yield* make({ connections: Context.get(built, Peers.Peers), server, isNode: false, advertise })
   return { network, server, given }

@@ -96,8 +96,10 @@ export class Follower {
     return Effect.flatMap(Inquiry.ask(holder, source), (reply) => {
       if (reply._tag === "Answer") this.isSourceEmpty = reply.version === null
       if (reply._tag === "Answer") return isCache ? this.fillCache(reply) : this.fillCopy(reply)
-      const problem = reply._tag === "Without" ? "is not provided by the release on" : "cannot be reached on"
-      return Effect.fail(holder.fail(`${problem} ${source.id}`, true))
+      const problem = reply._tag === "Without"
+        ? `is not provided by the release on ${source.id}`
+        : `cannot be reached on ${source.id} (${reply.cause})`
+      return Effect.fail(holder.fail(problem, true))
     })
   }
 
@@ -163,7 +165,7 @@ export class Follower {
       if (final === undefined || !has(final)) {
         const reply = yield* Inquiry.ask(holder, from)
         if (reply._tag === "Without") return
-        if (reply._tag !== "Answer") return yield* holder.fail(`is unavailable on ${from.id}`, true)
+        if (reply._tag !== "Answer") return yield* holder.fail(`is unavailable on ${from.id} (${reply.cause})`, true)
         if (reply.problem !== null) return yield* holder.fail(reply.problem)
         if (reply.protocol === "0.4.0") yield* WholeValue.copy(holder, from, reign?.epoch ?? 0)
         const needed = final ?? reply.version ?? undefined

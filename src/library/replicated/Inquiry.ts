@@ -87,7 +87,8 @@ export const ask = Effect.fnUntraced(
     Effect.catch(reply, (error) => {
       holder.actor.membership.check?.(member)
       const hasExited = error._tag === "Unreachable" && error.reason === "Refused"
-      return Effect.succeed<Reply>({ _tag: hasExited ? "Exited" : "Silent", member })
+      const cause = error._tag === "RpcClientError" ? error.message : error.detail
+      return Effect.succeed<Reply>({ _tag: hasExited ? "Exited" : "Silent", member, cause })
     })
 )
 

@@ -75,7 +75,7 @@ export class Recovery {
     if (_tag !== "Exited" || !this.keepers.some(({ bootId }) => bootId === member.bootId)) return Effect.succeed(reply)
 
     const mayBeRunning = waitsAsMinority || answers === undefined ? Effect.succeed(waitsAsMinority) : answers(member)
-    return Effect.map(mayBeRunning, (yes) => yes ? { _tag: "Silent", member } : reply)
+    return Effect.map(mayBeRunning, (yes) => yes ? { ...reply, _tag: "Silent" } : reply)
   }
 
   /** Copies from the other members until none has anything that this one lacks, and then starts to serve. */

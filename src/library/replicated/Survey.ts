@@ -28,8 +28,15 @@ export interface Answer {
   readonly reign: { readonly epoch: number; readonly bootId: BootId } | null | undefined
 }
 
-/** `Without` means that the member cannot hold the state, and `Exited` that its address refuses connections. */
-export type Reply = { readonly member: Run } & (Answer | { readonly _tag: "Without" | "Exited" | "Silent" })
+/** `Exited` means that the member's address refuses connections. */
+export interface NoAnswer {
+  readonly _tag: "Exited" | "Silent"
+  /** Why the request failed, for people. */
+  readonly cause: string
+}
+
+/** `Without` means that the member cannot hold the state. */
+export type Reply = { readonly member: Run } & (Answer | NoAnswer | { readonly _tag: "Without" })
 
 export type Answered = Extract<Reply, Answer>
 export type Copy = Answered & { readonly version: Version.Version }
@@ -90,16 +97,20 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
   const { epoch, hasCopy, isStranded, keepers, minMembers, startEmptyAfter, waited } = recovery
   const copies = copiesOf(replies)
   const isEmpty = copies.length === 0 && !hasCopy
-  const silent = replies.filter(({ _tag }) => _tag === "Silent").map(({ member }) => member)
+  const silent = replies.flatMap((reply) => reply._tag === "Silent" ? [reply] : [])
   const hasRival = answersOf(replies).some(({ isMaster, reign }) => isMaster || (reign?.epoch ?? 0) > epoch)
   if (waited < patience && (hasRival || (isEmpty && silent.length > 0))) return { _tag: "Wait" }
   if (!isEmpty) return { _tag: "Load", copies }
-  const missing = silent.filter(({ bootId }) => keepers.has(bootId)).map(({ id }) => id).sort()
+  const missing = silent.filter(({ member }) => keepers.has(member.bootId))
+  const [first] = missing
   const isOverdue = startEmptyAfter !== undefined && waited >= startEmptyAfter
-  if (missing.length > 0 && !isOverdue) {
+  if (first !== undefined && !isOverdue) {
+    const names = missing.map(({ member }) => member.id).sort()
     return {
       _tag: "Blocked",
-      problem: `may be held by members that cannot be reached (${missing.join(", ")})`,
+      problem: `may be held by members that cannot be reached (${
+        names.join(", ")
+      }); for ${first.member.id}, ${first.cause}`,
       remedy: lostKeepersRemedy
     }
   }

@@ -2,6 +2,7 @@
 import * as Result from "effect/Result"
 import type * as Handler from "../hooks/Handler.ts"
 import type { Endpoint } from "./Endpoint.ts"
+import * as MemberSettings from "./MemberSettings.ts"
 import { type logLevels, rows } from "./MemberTable.ts"
 import * as SettingReader from "./SettingReader.ts"
 
@@ -28,6 +29,8 @@ export interface MemberConfig extends Fields {
   readonly name: string
   readonly release: string
   readonly handlers?: Handler.Settings
+  /** The address in SHOAL_RPC, or why this member cannot use it. */
+  readonly rpc: Result.Result<Endpoint | undefined, string>
 }
 
 const { nonEmptyTexts, read, readFields, sourceOf } = SettingReader.make(rows)
@@ -40,14 +43,31 @@ export const resolve = (input: Input): Result.Result<MemberConfig, string> =>
       ...fields,
       name: fields.name ?? (yield* defaultName(input, fields.bind)),
       release: fields.release ?? input.version,
+      rpc: readRpc(input, fields),
       ...yield* readHandlers(input)
     }
   })
 
+const isWildcard = (host: string): boolean => host === "0.0.0.0" || /^[0:]+$/.test(host)
+
+/** Reads only the variable. A configuration file may be shared with a node, whose port the member must not take. */
+const readRpc = (input: Input, { advertise, bind }: Fields): MemberConfig["rpc"] => {
+  const text = input.env["SHOAL_RPC"]?.trim() ?? ""
+  if (text === "") return Result.succeed(undefined)
+
+  const { host: advertised } = advertise ?? bind
+  const anyHost = advertised.includes(":") ? ["::"] : ["::", "0.0.0.0"]
+  return Result.filterOrFail(
+    MemberSettings.listener(text, { ...input, from: "SHOAL_RPC" }),
+    ({ host }) => [advertised, bind.host, ...anyHost].includes(host),
+    ({ host }) => `peers call this member at ${advertised}, not at ${host}; use the host of SHOAL_BIND`
+  )
+}
+
 /** Rejects a wildcard address, which can be bound but not advertised. */
 export const checkAdvertise = (input: Input, { advertise, bind }: Fields): Result.Result<void, string> => {
   const { host } = advertise ?? bind
-  if (host !== "0.0.0.0" && !/^[0:]+$/.test(host)) return Result.void
+  if (!isWildcard(host)) return Result.void
   const example = `such as eth0:${bind.port || 7946} or 10.0.0.0/8:${bind.port || 7946}`
   return Result.fail(
     advertise === undefined
