@@ -61,6 +61,8 @@ describe("Program.conclude", () => {
 describe("invalid usage", () => {
   const wrong: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
     [["memebrs"], /unknown command "memebrs" \(did you mean members\?\)/],
+    [["agent", "--identity", "127.0.0.1:1"], /did you mean --advertise\?/],
+    [["agent", "-a", "127.0.0.1:1"], /did you mean --join\?/],
     [["members", "--jsno"], /unknown flag --jsno for "shoal members" \(did you mean --json\?\)/],
     [
       ["up", "--key", "abc"],

@@ -113,8 +113,11 @@ const usageError = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<strin
 const describe = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<string>): string => {
   const command = path.join(" ")
   switch (error._tag) {
-    case "UnrecognizedOption":
-      return `unknown flag ${error.option} for "${command}"${formatSuggestion(error.suggestions)}`
+    case "UnrecognizedOption": {
+      const synonym = path[1] === "agent" ? Shorthands.agentSynonyms.get(error.option) : undefined
+      const suggestions = synonym === undefined ? error.suggestions : [synonym]
+      return `unknown flag ${error.option} for "${command}"${formatSuggestion(suggestions)}`
+    }
     case "UnknownSubcommand": {
       const synonym = path.length === 1 ? Shorthands.synonyms.get(error.subcommand) : undefined
       const suggestions = synonym === undefined ? error.suggestions : [synonym]

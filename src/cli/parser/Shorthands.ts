@@ -37,3 +37,13 @@ export const synonyms: ReadonlyMap<string, string> = new Map([
   ["config", "env"],
   ["new", "init"]
 ])
+
+/** Maps the flags of foca's example agent to the flag of `shoal agent` to suggest. */
+export const agentSynonyms: ReadonlyMap<string, string> = new Map([
+  ["--announce", "--join"],
+  ["-a", "--join"],
+  ["--identity", "--advertise"],
+  ["-i", "--advertise"],
+  ["--filename", "--members-file"],
+  ["-f", "--members-file"]
+])

@@ -195,6 +195,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
   const recover = rebuild(shell).pipe(Effect.flatMap(consumer.handle), Effect.andThen(follow), Effect.asVoid)
   yield* Effect.addFinalizer(() => Effect.sync(() => shell.membership.follow?.(tiers.itemKey, undefined)))
+  yield* Metrics.registerRoutes(() => RouteLookup.routes(shell.state))
   yield* follow
   yield* mailbox.serve({ ...consumer, recover })
   return ClusterActor.of({
@@ -508,8 +509,5 @@ const publishView = (shell: Shell): Effect.Effect<void> =>
     const replicas = view.role === "master" ? topology.assignment.replicas : Topology.replicasOf(topology, view.self)
     shell.membership.follow?.(shell.tiers.itemKey, view.reign, replicas)
     shell.published = { view, at: Alarm.monotonicMillis(shell.clock), isWaiting: false }
-    return PubSub.publish(shell.viewHub, view).pipe(
-      Effect.andThen(Metric.update(Metrics.role, roleNumber[view.role])),
-      Effect.andThen(Metric.update(Metrics.routes, RouteLookup.routes(shell.state)))
-    )
+    return Effect.andThen(PubSub.publish(shell.viewHub, view), Metric.update(Metrics.role, roleNumber[view.role]))
   })

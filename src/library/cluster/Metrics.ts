@@ -1,5 +1,8 @@
 /** Control plane metrics. None of them has a per-member label. */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Metric from "effect/Metric"
+import type * as Scope from "effect/Scope"
 
 export const inputs = Metric.counter("shoal_cluster_inputs_total", {
   description: "Messages processed by the cluster manager",
@@ -38,6 +41,15 @@ export const batchEntries = Metric.counter("shoal_cluster_batch_entries_total", 
 export const routes = Metric.gauge("shoal_cluster_routes", {
   description: "Live routing entries in this node's table"
 })
+
+/** Counts the routes whenever the metrics are read, because doing so after every change would cost a pass over all nodes. */
+export const registerRoutes = Effect.fnUntraced(
+  function*(count: () => number): Effect.fn.Return<void, never, Scope.Scope> {
+    const hooks = { get: () => ({ value: count() }), update: constVoid, modify: constVoid }
+    const registration = Metric.registerUnsafe(routes, yield* Effect.context<never>(), hooks)
+    yield* Effect.addFinalizer(() => Effect.sync(() => registration.remove()))
+  }
+)
 
 export const epoch = Metric.gauge("shoal_cluster_epoch", {
   description: "Epoch of the current master, as seen by this node"

@@ -205,8 +205,12 @@ const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void
   actor.events = []
   actor.refused = []
   return Effect.gen(function*() {
-    const state = { now: Alarm.monotonicMillis(loop.clock), peers: actor.swim.table.active }
-    for (const event of events) yield* Reports.report(event, loop.signals, reports, state)
+    const { self, table } = actor.swim
+    const state = { now: Alarm.monotonicMillis(loop.clock), peers: table.active, address: self.address }
+    for (const event of events) {
+      yield* Reports.report(event, loop.signals, reports, state)
+      yield* Reports.checkAddress(event, reports, state)
+    }
     for (const { from, reason } of refused) yield* loop.complain(reason, from)
     yield* alarm.arm(actor.timerAt)
   })

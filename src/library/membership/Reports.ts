@@ -5,7 +5,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as DatagramSize from "../swim/DatagramSize.ts"
-import type * as Member from "../swim/Member.ts"
+import * as Member from "../swim/Member.ts"
 import type * as Swim from "../swim/Swim.ts"
 import type { Changes } from "./Changes.ts"
 import type { SeedReports } from "./Discovery.ts"
@@ -171,6 +171,23 @@ const logMisconfiguration = (
         { clock: iso(event.own), lastMemberStarted: iso(event.cluster) }
       )
   }
+}
+
+/** A member that refutes a suspicion is running, so it cannot be an earlier process that had this member's address. */
+export const checkAddress = (
+  event: Swim.Event,
+  reports: SeedReports,
+  { address, now }: { readonly address: Member.Address; readonly now: number }
+): Effect.Effect<void> => {
+  const isShared = event._tag === "Refuted" && Member.sameAddress(event.member.address, address)
+  if (!isShared || !reports.due(formatAddress(address), now)) return Effect.void
+
+  return Effect.annotateLogs(
+    Effect.logWarning(
+      "another member advertises this member's address; give each its own `advertise` (SHOAL_ADVERTISE)"
+    ),
+    describe(event.member)
+  )
 }
 
 export const logSizeLimit = ({ budget, peer }: DatagramSize.Finding): Effect.Effect<void> =>

@@ -264,7 +264,9 @@ export class Holder {
     const loss: Loss = { reason, message: this.describe(problem), ...conflict }
     const onLoss = Effect.suspend(() => this.own?.onLoss?.(loss) ?? Effect.void)
     const callback = Effect.timeoutOption(Effect.interruptible(onLoss), callbackTimeout)
-    const log = reason === "failover" ? Effect.logWarning : Effect.logError
+    // The state is expected to end with the cluster's last member.
+    const isLast = reason === "shutdown" && this.actor.peek(Outlook.isLast)
+    const log = reason === "failover" || isLast ? Effect.logWarning : Effect.logError
     return Effect.all([
       // Keys may be secrets, such as session IDs, so they stay out of the log.
       Effect.annotateLogs(log("state updates may be lost"), { reason, cause: loss.message }),

@@ -76,6 +76,10 @@ export const others = ({ self, topology }: ClusterState, also: ReadonlySet<BootI
   )
 }
 
+/** Whether every other member has left. One that has failed may only be cut off. */
+export const isLast = ({ self, topology }: ClusterState): boolean =>
+  topology.nodes.values().every(({ id, member }) => id === self.id || member.status === "left")
+
 /** The members that could take over a stopping member's copy, best first: eligible ones, on a newer release, by rank. */
 export const heirs = ({ self, topology }: ClusterState): ReadonlyArray<Topology.Node> => {
   const own = topology.nodes.get(self.id)

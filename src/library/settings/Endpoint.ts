@@ -16,6 +16,11 @@ export const parse = (text: string): Result.Result<Endpoint, string> => {
   const { host } = parsed
   if (/\s/.test(host)) return Result.fail(`"${text}" ${explain(text)}`)
   if (text.startsWith("[")) {
+    if (host.includes("%")) {
+      return Result.fail(
+        `"${text}" has a zone, which other machines cannot use; choose an address that is not link-local`
+      )
+    }
     return isIPv6(host) ? Result.succeed(parsed) : Result.fail(`"${text}" is not an IPv6 address in brackets`)
   }
   if (isIPv4(host) || isHostName(host)) return Result.succeed(parsed)

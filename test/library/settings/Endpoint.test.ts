@@ -36,6 +36,7 @@ describe("Endpoint", () => {
     ["::1:7946", /needs brackets/],
     ["[::1", /needs brackets/],
     ["[1::2::3]:1", /not an IPv6 address/],
+    ["[fe80::1%eth0]:7946", /has a zone, .* not link-local/],
     ["[1:2:3]:1", /not an IPv6 address/],
     ["http://10.0.0.1:7946", /is a URL; write only HOST:PORT, such as 10\.0\.0\.1:7946$/],
     ["10.0.0.1:7946/", /is a URL; .* such as 10\.0\.0\.1:7946$/],
