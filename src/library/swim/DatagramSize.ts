@@ -5,9 +5,10 @@
  * loss or an outage affects both kinds, so only a size limit lets the plain pings through again and again.
  *
  * Invariants: M5 (one check at a time, with a bounded number of rounds and no timer), M6. */
-import type * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
+import type * as Params from "./Params.ts"
+import type * as Signal from "./Signal.ts"
 
 /** Fits the smallest MTU that IPv6 allows, 1,280 bytes. It is also the lowest `datagramBudget`. */
 export const safe = 1200
@@ -42,14 +43,24 @@ export interface DatagramSize {
   finding: Finding | undefined
 }
 
+/** The parts of the protocol state that this module uses. */
+interface Context {
+  readonly datagramSize: DatagramSize
+  readonly params: Params.Params
+  readonly now: number
+  readonly overhead: number
+  readonly sizeOf: (message: Message.Message) => number
+  readonly out: Array<Signal.Output>
+}
+
 export const make = (now: number): DatagramSize => ({ check: undefined, nextAt: now, finding: undefined })
 
 /** The size up to which datagrams are filled. */
-export const current = ({ datagramSize: { finding }, params }: Core.Core): number =>
+export const current = ({ datagramSize: { finding }, params }: Context): number =>
   finding !== undefined && params.datagramBudget >= finding.budget ? safe : params.datagramBudget
 
 /** Starts a check if one is due, or resumes one that has lost a plain ping. */
-export const verify = (core: Core.Core, peer: Member.Identity, makePing: () => Message.Ping): void => {
+export const verify = (core: Context, peer: Member.Identity, makePing: () => Message.Ping): void => {
   const { datagramSize: self, now, params } = core
   if (current(core) <= safe) return
 
@@ -74,7 +85,7 @@ export const verify = (core: Core.Core, peer: Member.Identity, makePing: () => M
   sendRound(core, self.check)
 }
 
-export const onAck = (core: Core.Core, seq: number): void => {
+export const onAck = (core: Context, seq: number): void => {
   const self = core.datagramSize
   const { check } = self
   if (seq === check?.paddedSeq) self.check = undefined
@@ -88,7 +99,7 @@ export const onAck = (core: Core.Core, seq: number): void => {
 }
 
 /** Abandons a check whose budget has been reconfigured. */
-const sendRound = (core: Core.Core, check: Check): void => {
+const sendRound = (core: Context, check: Check): void => {
   if (check.budget !== core.params.datagramBudget) {
     core.datagramSize.check = undefined
     return
@@ -100,7 +111,7 @@ const sendRound = (core: Core.Core, check: Check): void => {
 
 /** Fills the rest of a ping's datagram with a broadcast in the recipient's own name, which every release ignores. Its size
  * depends on the codec, so this searches for the largest payload that fits. */
-const padding = (core: Core.Core, ping: Message.Ping): Message.Broadcast => {
+const padding = (core: Context, ping: Message.Ping): Message.Broadcast => {
   const { bootId, target: origin } = ping
   const room = core.params.datagramBudget - core.overhead - core.sizeOf(ping)
   const withPayload = (bytes: number): Message.Broadcast => (

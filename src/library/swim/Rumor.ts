@@ -122,7 +122,7 @@ const isForged = (core: Core.Core, incarnation: number): boolean => WallClock.is
 
 /** Builds the gossip message for a member's current state. */
 export const stateOf = (core: Core.Core, row: number): Message.Message =>
-  Verdicts.substitute(core, row) ?? noticeTo(core, row)
+  Verdicts.substitute(core.ownVerdicts, core.table, row) ?? noticeTo(core, row)
 
 /** Builds the message that tells a member its own state. It must hear even a withheld verdict, because it has missed our
  * gossip since then. */

@@ -345,7 +345,7 @@ const judge = (core: Core.Core): void => {
 const expire = (core: Core.Core, suspicion: Core.Suspicion): void => {
   const { row } = suspicion
   const accusation = Suspicion.message(core, suspicion)
-  if (!core.params.askFirst || Verdicts.isReliable(core, suspicion)) {
+  if (!core.params.askFirst || Verdicts.isReliable(core.awareness, suspicion.accusers.length)) {
     Rumor.claim(core, accusation, "dead", { spread: true })
   } else {
     Rumor.presumeDead(core, row, accusation)

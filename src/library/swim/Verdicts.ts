@@ -6,7 +6,6 @@
  *
  * Invariants: M5 (at most one entry per table row). */
 import * as Awareness from "./Awareness.ts"
-import type * as Core from "./Core.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 
@@ -19,8 +18,8 @@ export interface Verdicts {
 export const make = (): Verdicts => ({ withheld: new Map() })
 
 /** A single good probe can clear the health score, so a lone accuser must also have lost few of its recent probes. */
-export const isReliable = ({ awareness }: Core.Core, suspicion: Core.Suspicion): boolean => {
-  const isConfirmed = suspicion.accusers.length > 1
+export const isReliable = (awareness: Awareness.Awareness, accusers: number): boolean => {
+  const isConfirmed = accusers > 1
   return awareness.score === 0 && (isConfirmed || !Awareness.isLossy(awareness))
 }
 
@@ -29,8 +28,8 @@ export const withhold = (self: Verdicts, row: number, suspicion: Message.Suspect
 }
 
 /** The suspicion to send about a dead member, if its verdict is withheld. */
-export const substitute = ({ table, ownVerdicts }: Core.Core, row: number): Message.Suspect | undefined => {
-  const suspicion = ownVerdicts.withheld.get(row)
+export const substitute = (self: Verdicts, table: Members.Members, row: number): Message.Suspect | undefined => {
+  const suspicion = self.withheld.get(row)
   if (suspicion === undefined || Members.status(table, row) !== "dead") return undefined
 
   const isCurrent = suspicion.bootId === Members.identity(table, row).bootId &&

@@ -36,6 +36,15 @@ describe("Metrics", () => {
     assert.strictEqual(valueOf(world, Metrics.hasMaster).value, 1)
   })
 
+  it("count the routes that were registered since the last change of members", () => {
+    const world = new ControlWorld(1)
+    world.start("n1")
+    world.world.runFor(5000)
+    for (let i = 0; i < 13; i++) world.run("n1", (manager) => manager.register(`function-${i}`))
+    world.world.runFor(500)
+    assert.strictEqual(valueOf(world, Metrics.routes).value, 13)
+  })
+
   it("record snapshots, replica lag and handover duration", () => {
     const world = cluster(new ControlWorld(2))
     for (let i = 0; i < 20; i++) world.run("n3", (manager) => manager.register(`function-${i}`))

@@ -18,6 +18,8 @@ import process from "node:process"
 import * as NodeMember from "../../../src/library/member/NodeMember.ts"
 import { Membership } from "../../../src/library/membership/Membership.ts"
 import { formatAddress, Transport } from "../../../src/library/membership/Transport.ts"
+import * as PeerMeta from "../../../src/library/peers/PeerMeta.ts"
+import * as PeerNetwork from "../../../src/library/peers/PeerNetwork.ts"
 import * as Tags from "../../../src/library/peers/Tags.ts"
 import * as NodeSettings from "../../../src/platform/config/NodeSettings.ts"
 
@@ -181,6 +183,27 @@ describe("The variables of NodeMember.layerFromEnv", () => {
       const onNode = NodeSettings.resolve({ flags: {}, env, hostname: "h", home: "/h", version: "0", keyed: true })
       const { message } = yield* Effect.flip(start({ [name]: value }))
       assert.include(message, yield* Effect.flip(Effect.fromResult(onNode)))
+    }))
+
+  const rpcOf = (SHOAL_RPC: string, bind?: string) =>
+    Effect.gen(function*() {
+      const member = yield* start({ SHOAL_RPC })
+      yield* Effect.provideContext(Layer.build(PeerNetwork.layer({ bind, tags: {} })), member)
+      return PeerMeta.read((yield* Context.get(member, Membership).self).meta).rpc ?? assert.fail("no RPC address")
+    })
+
+  it.live("set the RPC address, unless a layer has its own", () =>
+    Effect.gen(function*() {
+      const free = yield* Effect.scoped(rpcOf(""))
+      assert.strictEqual(yield* rpcOf(free), free)
+      assert.notInclude((yield* logged(rpcOf(free, "127.0.0.1:0"))).join(), "SHOAL_RPC")
+    }))
+
+  it.live("only warn of an RPC address that is malformed, taken or out of the peers' reach", () =>
+    Effect.gen(function*() {
+      for (const value of ["7947", yield* rpcOf(""), "127.0.0.2:0"]) {
+        assert.include((yield* logged(rpcOf(value))).join(), "ignored SHOAL_RPC", value)
+      }
     }))
 
   it.live("may come from a node's configuration file, which may not have unknown settings", () =>

@@ -230,15 +230,15 @@ describe("losses", () => {
       assert.deepStrictEqual((yield* on("d").run(losses)).map(({ reason }) => reason), ["failover", "reset"])
     }).pipe(quiet))
 
-  it.effect("the last member logs an error when it discards the state", () => {
-    const errors: Array<string> = []
-    const logger = Logger.map(Logger.formatLogFmt, (line) => line.includes("level=ERROR") && errors.push(line))
+  it.effect("the last member logs a warning when it discards the state", () => {
+    const warnings: Array<string> = []
+    const logger = Logger.map(Logger.formatLogFmt, (line) => line.includes("level=WARN") && warnings.push(line))
     return Effect.gen(function*() {
       const { on } = yield* start("a", layer)
       yield* on("a").run(setCount(42))
       yield* on("a").stop
-      assert.lengthOf(errors, 1)
-      assert.match(errors[0] ?? "", /reason=shutdown.*Count.*is discarded/)
+      assert.lengthOf(warnings, 1)
+      assert.match(warnings[0] ?? "", /reason=shutdown.*Count.*is discarded/)
     }).pipe(Effect.provide(Logger.layer([logger])))
   })
 

@@ -113,6 +113,24 @@ describe("Recovery", () => {
     assert.deepStrictEqual(machine.eventsOf("JoinDone").at(-1), { _tag: "JoinDone", contacted: 1 })
   })
 
+  it.each([
+    { others: [], isAlone: true },
+    { others: [{ address: address(2), isLocal: true }], isAlone: true },
+    { others: [{ address: address(2), isLocal: false }], isAlone: false }
+  ])("is alone only if no address of a host name can be a peer's: %j", ({ isAlone, others }) => {
+    const machine = new Machine()
+    machine.command({ _tag: "Join", seeds: [named] })
+    const resolved = [{ address: address(1), isLocal: false }, ...others]
+    for (const stream of dials(machine)) machine.step({ _tag: "StreamClosed", now: 0, stream, resolved })
+    for (const stream of dials(machine)) answer(machine, stream, { id: "n0", bootId: 1000 })
+    assert.strictEqual(Swim.isStranded(machine.swim), others.length > 0)
+
+    assert.lengthOf(refusing(machine, 50), others.length)
+    assert.lengthOf(machine.eventsOf("JoinDone"), isAlone ? 1 : 0)
+    assert.lengthOf(machine.eventsOf("JoinRetry"), isAlone ? 0 : 1)
+    assert.isFalse(Swim.isStranded(machine.swim), "it is a seed, as if the addresses had been listed")
+  })
+
   it("retries a seed after a malformed response without blocking the others", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [1, 2, 3, 4].map(address) })
