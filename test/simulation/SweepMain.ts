@@ -11,10 +11,12 @@ import type * as Plan from "../../src/testing/simulator/Plan.ts"
 import * as Regression from "../../src/testing/simulator/Regression.ts"
 import * as Report from "../../src/testing/simulator/Report.ts"
 import * as Scenarios from "../../src/testing/simulator/Scenarios.ts"
+import type { Step } from "../../src/testing/simulator/Simulation.ts"
 import { UpgradeTrial } from "../platform/upgrade/UpgradeTrial.ts"
 import * as ControlTrial from "./control/ControlTrial.ts"
 import * as Parallel from "./control/Parallel.ts"
 import * as Sweep from "./control/Sweep.ts"
+import * as Releases from "./network/Releases.ts"
 
 const usage = `npm run sim -- sweep [FLAGS]
 
@@ -23,6 +25,7 @@ const usage = `npm run sim -- sweep [FLAGS]
   --releases N   seeds of releases of the platform (default 1000, or --seeds with --only releases)
   --seeds N      seeds of the membership, shared by its scenarios (default 2000)
   --from S       the first seed (default 1)
+  --mixed V      in the membership scenarios, run about half of the members on release V (0.9.0 or later)
   --trace        with --only control: one seed, and everything that happened
 `
 
@@ -33,6 +36,7 @@ const { values } = parseArgs({
     releases: { type: "string" },
     from: { type: "string", default: "1" },
     only: { type: "string" },
+    mixed: { type: "string" },
     trace: { type: "boolean", default: false },
     help: { type: "boolean", default: false }
   }
@@ -137,6 +141,14 @@ const sweepReleases = (): void => {
   process.stdout.write(`${line}${failures.length} failed\n${failures.slice(0, 10).join("")}`)
 }
 
+/** The old state machine runs on this release's state, which works as long as that keeps the old fields. */
+const mixWith = (old: Releases.Release): Step => (swim, input, out) => {
+  const { Swim } = swim.self.bootId % 2 === 0 ? old : Releases.current
+  Swim.step(swim, input, out)
+}
+
+const step = values.mixed === undefined ? undefined : mixWith(await Releases.load(values.mixed))
+
 if (wanted("control") && controls > 0) {
   if (values.trace) showControl(from)
   else await sweepControl()
@@ -148,6 +160,7 @@ for (const scenario of scenarios) {
     plan: (seed) => planOf(scenario, seed),
     seed: from,
     runs,
+    step,
     bytes: scenario.name === "chaos"
   })
   const began = performance.now()

@@ -271,7 +271,7 @@ const checkHistory = Effect.fnUntraced(function*({ terms }: Trial.Trial, strateg
   }
 })
 
-export interface Options {
+export interface Options extends Pick<Trial.Options, "beside"> {
   readonly seed: number
   readonly only?: ReadonlyArray<Name> | undefined
   readonly verbose?: boolean | undefined
@@ -284,14 +284,14 @@ const stepsPerSeed = 3
 const needsCalm: ReadonlySet<Name> = new Set(["vanish", "pause", "stop-after-pause", "crash-after-pause"])
 
 /** Returns the violation, if there is one. */
-export const run = ({ onTime = () => {}, only, seed, verbose }: Options): Effect.Effect<string | undefined> => {
+export const run = ({ beside, onTime = () => {}, only, seed, verbose }: Options): Effect.Effect<string | undefined> => {
   const random = Prng.make(seed)
   const strategy = Trial.strategies[seed % Trial.strategies.length] ?? "gossip"
   const size = pick({ random }, [3, 3, 4, 5, 7, 10])
   const usesHeartbeats = strategy === "roles" || strategy === "nodes"
   const taken: Array<Name> = []
   return Effect.gen(function*() {
-    const trial = yield* Trial.make({ seed, strategy, size, verbose })
+    const trial = yield* Trial.make({ seed, strategy, size, beside, verbose })
     let leader = yield* recover(trial)
     while (taken.length < (only?.length ?? stepsPerSeed)) {
       const name = only?.[taken.length] ?? pick({ random }, Object.keys(steps) as Array<Name>)

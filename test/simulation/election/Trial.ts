@@ -1,8 +1,9 @@
 /** A simulated cluster whose members all campaign for one job, with a record of the job's terms. */
 import { Clock, Effect, Latch, Layer, Logger, type Scope } from "effect"
 import { TestClock } from "effect/testing"
-import { Leader, Membership, Roles } from "../../../src/index.ts"
+import { Leader, Membership } from "../../../src/index.ts"
 import { TestCluster } from "../../../src/testing/index.ts"
+import * as Releases from "../network/Releases.ts"
 
 /** `roles` and `nodes` are `Leader.layerNode`, on `Roles.layer` and on the control plane of function nodes. */
 export const strategies = ["gossip", "voters", "roles", "nodes"] as const
@@ -23,6 +24,8 @@ export interface Options {
   readonly seed: number
   readonly strategy: Strategy
   readonly size: number
+  /** The release of every other member. It does not apply to `nodes`, whose control plane is the host's. */
+  readonly beside?: Releases.Release | undefined
   readonly verbose?: boolean | undefined
 }
 
@@ -66,7 +69,7 @@ export const until = Effect.fnUntraced(function*(holds: () => boolean, limit: nu
 const health = Membership.Membership.use(({ health }) => health)
 
 const makeCluster = (
-  { seed, strategy }: Options,
+  { beside, seed, strategy }: Options,
   job: (name: string) => Layer.Layer<never, never, Leader.Leader>,
   failures: ReadonlyMap<string, Latch.Latch>
 ): Effect.Effect<Trial["cluster"], never, Scope.Scope> => {
@@ -74,19 +77,30 @@ const makeCluster = (
   if (strategy === "nodes") {
     return TestCluster.makeNodes({ ...common, layer: ({ name }) => Layer.provide(job(name), Leader.layerNode) })
   }
-  const secondJob = (name: string) =>
+  const secondJob = ({ Leader }: Releases.Release, name: string) =>
     Layer.provide(
       Leader.layerRun("second job", () =>
         Effect.andThen(failures.get(name)?.await ?? Effect.never, Effect.fail("broken"))),
       Leader.layerNodeWith({ moveFailingWork: true })
     )
-  const leader = (name: string) =>
-    ({
+  const work = (release: Releases.Release, name: string) => {
+    const { Leader, Roles } = release
+    const leaders = {
       gossip: Leader.layer(),
       voters: Layer.orDie(Leader.layerVoters({ voters })),
-      roles: Layer.provide(Layer.merge(Leader.layerNode, secondJob(name)), Layer.orDie(Roles.layer))
-    })[strategy]
-  return TestCluster.make({ ...common, layer: ({ name }) => Layer.provide(job(name), leader(name)) })
+      roles: Layer.provide(Layer.merge(Leader.layerNode, secondJob(release, name)), Layer.orDie(Roles.layer))
+    }
+    return Layer.provide(job(name), leaders[strategy])
+  }
+  if (beside === undefined) return TestCluster.make({ ...common, layer: ({ name }) => work(Releases.current, name) })
+
+  const join = [1, 2].map((host) => `10.0.0.${host}:${Releases.port}`)
+  const layer = ({ ip, name }: TestCluster.Self) => {
+    const isOld = (Number(name.slice(1)) + Math.floor(seed / strategies.length)) % 2 === 0
+    const release = isOld ? beside : Releases.current
+    return Layer.provideMerge(work(release, name), Releases.member(release, ip, { name, join }))
+  }
+  return TestCluster.make({ seed, seeds: [], layer })
 }
 
 /** Starts the members in order, and waits until they have settled. */

@@ -1,11 +1,12 @@
 /** Checks the guarantees of `Leader` and `Roles` over many seeds, and prints the times that it measured.
  *
- * Usage: npm run sim -- election [--seeds 1000] [--from 1] [--only STEP,...] [--verbose]
+ * Usage: npm run sim -- election [--seeds 1000] [--from 1] [--only STEP,...] [--mixed VERSION] [--verbose]
  *
  * `--survivors 1/3,1/10,5/100` instead measures an election by the youngest members, over 5 seeds by default. */
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import { parseArgs } from "node:util"
+import * as Releases from "../network/Releases.ts"
 import * as Contract from "./Contract.ts"
 import * as Survivors from "./Survivors.ts"
 
@@ -14,6 +15,7 @@ const { values } = parseArgs({
     seeds: { type: "string" },
     from: { type: "string", default: "1" },
     only: { type: "string" },
+    mixed: { type: "string" },
     survivors: { type: "string" },
     verbose: { type: "boolean" }
   }
@@ -55,9 +57,10 @@ const check = async (): Promise<number> => {
   const times = new Map<string, Array<number>>()
   const onTime = (event: string, seconds: number) => void times.set(event, [...times.get(event) ?? [], seconds])
   const only = values.only?.split(",") as Array<Contract.Name> | undefined
+  const beside = values.mixed === undefined ? undefined : await Releases.load(values.mixed)
   let violations = 0
   for (const seed of seeds) {
-    const found = await Effect.runPromise(Contract.run({ seed, only, verbose, onTime }))
+    const found = await Effect.runPromise(Contract.run({ seed, only, beside, verbose, onTime }))
     if (found === undefined) continue
     violations++
     console.log(found)

@@ -4,10 +4,17 @@ import * as Path from "node:path"
 import * as Election from "../election/Mutants.ts"
 import * as Kv from "../kv/Mutants.ts"
 import * as Lifecycle from "../lifecycle/Mutants.ts"
+import * as Network from "../network/Mutants.ts"
 import * as Replicated from "../replicated/Mutants.ts"
 import type { Mutant } from "./Mutant.ts"
 
-export const all: ReadonlyArray<Mutant> = [...Replicated.all, ...Election.all, ...Kv.all, ...Lifecycle.all]
+export const all: ReadonlyArray<Mutant> = [
+  ...Replicated.all,
+  ...Election.all,
+  ...Network.all,
+  ...Kv.all,
+  ...Lifecycle.all
+]
 
 const seedsFile = Path.join(import.meta.dirname, "seeds.json")
 

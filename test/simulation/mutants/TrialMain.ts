@@ -34,6 +34,7 @@ const simulate = async ({ only, seed, simulation, size }: Run): Promise<Readonly
     const failure = await Sweep.play(generate(seed), { makeDriver: SimDriver.make })
     return failure === undefined ? [] : [`[${failure.violation.property}] ${failure.violation.message}`]
   }
+  if (simulation === "network") return (await import("../network/Conditions.ts")).run(only as never, { seed })
   const options = { seed, size, only: [only] as Array<never> }
   if (simulation === "kv") return (await import("../kv/Histories.ts")).run(options)
   if (simulation === "maps") return Effect.runPromise((await import("../replicated/history/Schedules.ts")).run(options))

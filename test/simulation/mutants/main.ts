@@ -10,7 +10,7 @@ import * as Trials from "./Trials.ts"
 const usage = `Usage: npm run sim -- mutants [NAME...] [--record] [--from S] [--seeds N]
 
 Replays each mutant's recorded seed. A name selects a mutant, or those of a simulation: contract, maps, election,
-kv, lifecycle or real. The default is all but real, which runs a fixed scenario on real processes and needs root.
+network, kv, lifecycle or real. The default is all but real, which runs a fixed scenario on real processes and needs root.
 
   --record   search for a seed if the recorded one does not detect its mutant, and save it in seeds.json
   --from S   the first seed to search (default: 1)

@@ -30,7 +30,7 @@ describe.concurrent("the contract of replicated state", () => {
 })
 
 describe.concurrent("the histories of a replicated map", () => {
-  for (const old of ["0.5.0", "0.6.0", "0.7.0", "0.8.0"]) {
+  for (const old of ["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"]) {
     it(`hold through a deploy from ${old}, and back`, () => holds(`--maps --seeds 100 --release upgrade --old ${old}`))
   }
 

@@ -237,6 +237,9 @@ const slowest = [
   sim("fleet:nodes", "large 1000 100", sweep),
   sim("fleet:functions", "large 100 10000", sweep),
   sim("sweeps:warm-set", "warm", sweep),
+  sim("sweeps:network", "network", sweep),
+  sim("sweeps:network-mixed", "network --seeds=50 --mixed=0.9.0", sweep),
+  sim("sweeps:election-mixed", "election --seeds=200 --mixed=0.9.0", sweep),
   sim("sweeps:kv-histories", "kv", sweep),
   sim("sweeps:replicated-contract", "replicated --seeds=2000", sweep),
   sim("sweeps:replicated-maps", "replicated --maps --seeds=2000", sweep)

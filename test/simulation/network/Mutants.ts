@@ -1,0 +1,86 @@
+/** Known bugs that only a real network exposes, each of which the checks must detect. `npm run sim -- mutants` runs them. */
+import type { Mutant } from "../mutants/Mutant.ts"
+import type * as Conditions from "./Conditions.ts"
+
+interface Bug {
+  readonly only: Conditions.Name
+  readonly violates: Conditions.Property
+  /** Relative to `src/library`. */
+  readonly file: string
+  readonly original: string
+  readonly replacement: string
+}
+
+const bugs: Readonly<Record<string, Bug>> = {
+  "one-seed-address": {
+    only: "shared-name",
+    violates: "joins",
+    file: "swim/SeedRound.ts",
+    original: "others.slice(0, maxAddresses)",
+    replacement: "others.filter((other) => other === addresses[0])"
+  },
+  "unreliable-verdict": {
+    only: "flapping",
+    violates: "accurate",
+    file: "swim/Swim.ts",
+    original: "Verdicts.isReliable(core.awareness, suspicion.accusers.length)",
+    replacement: "true"
+  },
+  "verdict-in-correction": {
+    only: "flapping",
+    violates: "accurate",
+    file: "swim/Rumor.ts",
+    original: "Outgoing.reply(core, stateOf(core, row))",
+    replacement: "Outgoing.reply(core, noticeTo(core, row))"
+  },
+  "endless-wait": {
+    only: "lost-holders",
+    violates: "resets",
+    file: "replicated/Survey.ts",
+    original: "waited >= startEmptyAfter",
+    replacement: "false"
+  },
+  "hasty-reset": {
+    only: "lost-holders",
+    violates: "waits",
+    file: "replicated/Survey.ts",
+    original: "waited >= startEmptyAfter",
+    replacement: "true"
+  },
+  "remedy-only-on-master": {
+    only: "lost-holders",
+    violates: "explains",
+    file: "replicated/StatePart.ts",
+    original: "(yield* follower.isMasterWaiting)",
+    replacement: "false"
+  },
+  "cause-dropped": {
+    only: "firewall",
+    violates: "explains",
+    file: "replicated/Inquiry.ts",
+    original: ": error.detail",
+    replacement: ": \"\""
+  },
+  "unchecked-path": {
+    only: "small-mtu",
+    violates: "delivers",
+    file: "swim/Probe.ts",
+    original: "bytes <= DatagramSize.safe",
+    replacement: "true"
+  },
+  "loss-blamed-on-size": {
+    only: "small-mtu",
+    violates: "explains",
+    file: "swim/DatagramSize.ts",
+    original: "check.acked < rounds",
+    replacement: "false"
+  }
+}
+
+export const all: ReadonlyArray<Mutant> = Object.entries(bugs).map(([name, { file, only, violates, ...edit }]) => ({
+  name,
+  simulation: "network",
+  only,
+  violates,
+  edits: [{ ...edit, file: `src/library/${file}` }]
+}))
