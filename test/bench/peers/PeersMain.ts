@@ -1,8 +1,11 @@
-/** Compares membership with memberlist and foca: `npm run bench -- peers [--rounds N]`.
+/** Compares membership with memberlist and foca: `npm run bench -- peers [--rounds N] [--flapping]`.
  *
  * Each round runs one program per library. Members carry a name, an address, 30 bytes of metadata and, where
  * supported, a boot ID. Rates are per CPU second, without sockets or timers. A library is skipped if its toolchain
- * (Go or Rust) is missing. */
+ * (Go or Rust) is missing.
+ *
+ * `--flapping` instead counts the runs, of 200, in which one member's flapping link makes a healthy member report another
+ * as failed. Each library follows the schedule in `test/simulation/network/Conditions.ts`. */
 import { execFileSync, spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -14,13 +17,14 @@ import { machine, median } from "../Row.ts"
 interface Contestant {
   readonly name: string
   readonly core: ReadonlyArray<string>
+  readonly flapping: ReadonlyArray<string>
   readonly sockets: ReadonlyArray<string> | undefined
 }
 
-const { values } = parseArgs({ options: { rounds: { type: "string", default: "3" } } })
+const { values } = parseArgs({ options: { rounds: { type: "string", default: "3" }, flapping: { type: "boolean" } } })
 const rounds = Number(values.rounds)
 const here = import.meta.dirname
-const patienceMs = 200_000
+const patienceMs = 400_000
 const note = (line: string): void => void process.stderr.write(`${line}\n`)
 
 /** Returns whether the build succeeded, and prints the reason if it did not. */
@@ -34,17 +38,28 @@ const build = (name: string, tool: string, options: { readonly args: ReadonlyArr
 
 const contestants = (folder: string): ReadonlyArray<Contestant> => {
   const own = (file: string) => [process.execPath, "--expose-gc", Path.join(here, file)]
-  const found: Array<Contestant> = [{ name: "Shoal", core: own("core.js"), sockets: own("sockets.js") }]
+  const found: Array<Contestant> = [{
+    name: "Shoal",
+    core: own("core.js"),
+    flapping: own("FlappingMain.ts"),
+    sockets: own("sockets.js")
+  }]
   const memberlist = Path.join(folder, "memberlist")
   const cwd = Path.join(here, "memberlist")
   if (build("memberlist", "go", { args: ["build", "-mod=readonly", "-o", memberlist, "."], cwd })) {
-    found.push({ name: "memberlist", core: [memberlist, "core"], sockets: [memberlist, "sockets"] })
+    found.push({
+      name: "memberlist",
+      core: [memberlist, "core"],
+      flapping: [memberlist, "flapping"],
+      sockets: [memberlist, "sockets"]
+    })
   }
   // Cargo writes files next to its manifest.
   const foca = Path.join(folder, "foca")
   Fs.cpSync(Path.join(here, "foca"), foca, { recursive: true })
   if (build("foca", "cargo", { args: ["build", "--quiet", "--release", "--target-dir", folder], cwd: foca })) {
-    found.push({ name: "foca", core: [Path.join(folder, "release/peers"), "core"], sockets: undefined })
+    const program = Path.join(folder, "release/peers")
+    found.push({ name: "foca", core: [program, "core"], flapping: [program, "flapping"], sockets: undefined })
   }
   return found
 }
@@ -88,6 +103,10 @@ try {
   const all = contestants(folder)
   for (let round = 1; round <= rounds; round++) {
     note(`round ${round} of ${rounds}`)
+    if (values.flapping) {
+      for (const { flapping, name } of all) measure(name, flapping)
+      continue
+    }
     // Go's garbage collector uses more CPU time with multiple threads.
     for (const { core, name } of all) measure(name, core, { ...process.env, GOMAXPROCS: "1" })
     for (const { name, sockets } of all) if (sockets !== undefined) measure(name, sockets)
