@@ -43,6 +43,12 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     ["too many seeds", "Shorten the seed list. A few seeds are enough."],
     ["member name is already in use by another member", "Give this member a different name."],
+    ["another member advertises", "Give each member its own `--advertise` address."],
+    [
+      "the network drops large datagrams",
+      "The member has adapted. Set `--datagram-size 1200` on all members to avoid the delay."
+    ],
+    ["ignored SHOAL_RPC", "Set it to the host of `SHOAL_BIND` and a free port, or unset it."],
     ["member is only reachable over TCP", "Allow UDP in both directions on the gossip port."],
     [
       "another cluster has joined this one",
