@@ -251,6 +251,19 @@ const filesIn = (output: string, paths: ReadonlyArray<string>, { domains = [] }:
   }
 })
 
+/** Adds the files of a framework's server, which stay private whatever refers to them. */
+export const withServerBuild = (
+  output: string,
+  paths: ReadonlyArray<string>,
+  inferred: ReadonlyArray<Decision>
+): ReadonlyArray<Decision> => {
+  const built = new Set(Frameworks.serverFilesIn(output, paths))
+  return [
+    ...inferred.filter(({ path }) => !built.has(path)),
+    ...built.values().map((path): Decision => ({ path, rule: "server" }))
+  ]
+}
+
 /** Finds the server code in a published directory, including the modules that only the project's other functions use. */
 export const findIn = (output: string, content: Content, options: Options): ReadonlyArray<Decision> => {
   const others = new Set(Neighbors.below(output, options.directory ?? output, options.neighbors))
@@ -258,12 +271,7 @@ export const findIn = (output: string, content: Content, options: Options): Read
     Publication.ancestorsOf(path).some((each) => others.has(Path.join(output, each)))
   const code = [...content.code ?? [], ...content.unlisted.filter(ServerSource.isScript).filter(isOthers)]
   const inferred = find(filesIn(output, [...content.paths, ...content.unlisted], options), { ...content, code })
-
-  const built = new Set(Frameworks.serverFilesIn(output, content.paths))
-  return [
-    ...inferred.filter(({ path }) => !built.has(path)),
-    ...built.values().map((path): Decision => ({ path, rule: "server" }))
-  ]
+  return withServerBuild(output, content.paths, inferred)
 }
 
 const attribute = /<\w[^<>]{0,500}?\s(?:src|href)=\\?["']?\.?\/?([^\s"'\\?#>]+)/g

@@ -94,6 +94,14 @@ const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | `cloudfl
     ...plant("functions/"),
     "functions/a.js": `export const onRequest = () => new Response() ${mark}`
   },
+  "cloudflare-build": {
+    "package.json": json({ devDependencies: { astro: "*" } }),
+    "wrangler.json": json({ name: "a", compatibility_date: "2025-06-01", main: "a.js", assets: { directory: "dist" } }),
+    "a.js": "export default { fetch: () => new Response() }",
+    "dist/robots.txt": "public",
+    "dist/server/entry.mjs": mark,
+    "dist/server/pages/index.mjs": mark
+  },
   "cloudflare-dashboard": {
     ...plant("", "public/"),
     "package.json": json({ scripts: { deploy: "wrangler pages deploy build" } }),

@@ -113,7 +113,8 @@ export const select = (index: Index, options: Options): Selection => {
   const listed = all.filter((path) => !credentials.has(path) && !lists.omits(path, false))
   for (const path of listed) checkLink(Path.join(site, path), options)
 
-  const inferred = findCode(output, listed, options).filter(({ path }) => !lists.isNamed(path))
+  const inferred = SiteBackend.withServerBuild(output, listed, findCode(output, listed, options))
+    .filter(({ path }) => !lists.isNamed(path))
   const code = new Set(inferred.filter(Decisions.withholds).map(({ path }) => path))
   const files = listed.filter((path) => !code.has(path))
   const decisions = [...credentials].map((path): Decision => ({ path, rule: "credentials" })).concat(
