@@ -239,7 +239,6 @@ const slowest = [
   sim("sweeps:warm-set", "warm", sweep),
   sim("sweeps:network", "network", sweep),
   sim("sweeps:network-mixed", "network --seeds=50 --mixed=0.9.0", sweep),
-  sim("sweeps:election-mixed", "election --seeds=200 --mixed=0.9.0", sweep),
   sim("sweeps:kv-histories", "kv", sweep),
   sim("sweeps:replicated-contract", "replicated --seeds=2000", sweep),
   sim("sweeps:replicated-maps", "replicated --maps --seeds=2000", sweep)

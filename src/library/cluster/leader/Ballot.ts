@@ -106,6 +106,9 @@ export const recordVote = (self: Ballot, voter: MemberId, answer: LeaseResponse)
     freeAt: self.time + Math.min(left, self.lease),
     holder
   })
+
+  // A request can arrive just before the previous lease expires. Unless it is repeated, the next candidate splits the vote.
+  if (self.state === "asks" && left > 0) self.next = Math.min(self.next, self.time + left)
 }
 
 /** Records that a voter uses a different voter list or lease. */

@@ -3,6 +3,19 @@ import { Member } from "../../../../src/index.ts"
 import * as Ballot from "../../../../src/library/cluster/leader/Ballot.ts"
 
 describe("Ballot", () => {
+  it("asks again as soon as the lease that made a voter refuse has expired", () => {
+    const voters = ["a", "b", "c"].map((name) => Member.id(name))
+    const ballot = Ballot.make({ candidate: 7, voters, lease: 5000, now: 0, wall: 0 })
+    const step = (now: number) => Ballot.step(ballot, { now, wall: now, older: 0 })
+    const free = { candidate: 7, at: 0, granted: false, fence: 1, left: 0 }
+    for (const voter of voters) Ballot.recordVote(ballot, voter, free)
+    assert.strictEqual(step(0), "hold")
+
+    Ballot.recordVote(ballot, Member.id("a"), { ...free, granted: true })
+    Ballot.recordVote(ballot, Member.id("b"), { ...free, holder: Member.id("c"), left: 2 })
+    assert.deepStrictEqual([step(1), step(2), step(3)], [undefined, "hold", undefined])
+  })
+
   it("takes its turn by age once another member has led, however often it has lost", () => {
     const voters = ["a", "b", "c"].map((name) => Member.id(name))
     const ballot = Ballot.make({ candidate: 7, voters, lease: 5000, now: 0, wall: 0 })
