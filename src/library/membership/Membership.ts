@@ -19,7 +19,7 @@ import { maxItems } from "../swim/Items.ts"
 import { copy, maxMeta, type Member, type MemberId, type Run, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
-import { maxSeeds } from "../swim/Recovery.ts"
+import { isExploring, maxSeeds } from "../swim/Recovery.ts"
 import * as RollCall from "../swim/RollCall.ts"
 import * as Swim from "../swim/Swim.ts"
 import { isValid } from "../wire/Codec.ts"
@@ -152,6 +152,9 @@ export interface Service extends Added<Merging> {
   /** Whether this member has yet to reach any of its seeds, and is not a seed itself.
    * @internal */
   readonly isStranded?: () => boolean
+  /** Whether this member has met peers, but has yet to try all addresses of a seed's host name.
+   * @internal */
+  readonly isExploring?: () => boolean
   /** Sets the leader that this member follows in the election `key`. If that leader or one of the `replicas` that
    * this member needs fails along with most members, it checks all its peers at once. Pass undefined when the election ends.
    * @internal */
@@ -269,6 +272,7 @@ const make = Effect.fnUntraced(function*(
     setItem: setItem(shell),
     roundTrips: shell.counters.roundTrips,
     isStranded: () => Swim.isStranded(swim),
+    isExploring: () => isExploring(swim),
     follow: (key, leader, replicas) => RollCall.follow(swim, key, leader, replicas),
     check: (peer) => RollCall.check(swim, peer),
     answers: yield* ExitChecks.make(shell),

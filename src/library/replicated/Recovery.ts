@@ -102,6 +102,7 @@ export class Recovery {
           hasCopy: holder.table.entries !== undefined,
           keepers: new Set(this.keepers.map(({ bootId }) => bootId)),
           isStranded: this.isStranded(),
+          isExploring: holder.actor.membership.isExploring?.() === true,
           minMembers: holder.settings.minMembers,
           startEmptyAfter: holder.settings.startEmptyAfter
         })

@@ -167,6 +167,9 @@ export interface Seed {
   member: Member.MemberId | undefined
   /** Set only while the addresses of the seed's host name are being tried. */
   round: SeedRound.SeedRound | undefined
+  /** Whether a round has tried all of the addresses, and ended with this member in a cluster. Later rounds end at the first
+   * response. */
+  isExplored: boolean
   attempts: number
   /** Since when the seed has been unreachable or out of the cluster, or `Infinity`. */
   missingSince: number

@@ -51,6 +51,7 @@ const makeSeed = (core: Core.Core, address: Member.Address, until: number): Core
   address,
   member: undefined,
   round: undefined,
+  isExplored: false,
   attempts: 0,
   missingSince: Infinity,
   nextAt: core.now,
@@ -115,7 +116,7 @@ export const contact = (core: Core.Core): void => {
     if (seed.busy) continue
     if (core.now >= seed.until) continue
     if (seed.nextAt <= core.now) {
-      if (isSatisfied(core, seed)) {
+      if (seed.round === undefined && isSatisfied(core, seed)) {
         seed.missingSince = Infinity
         seed.nextAt = core.now + core.params.pushPullInterval
       } else if (busy < maxConcurrentJoins) {
@@ -197,17 +198,43 @@ const onSeedOutcome = (core: Core.Core, seed: Core.Seed, stream: Core.Stream, er
 
   if (error !== undefined) continueRound(core, seed, SeedRound.afterFailure(round, error, stream.opened))
   else if (stream.ourselves) continueRound(core, seed, SeedRound.afterSelf(round))
-  else onSeedResponse(core, seed, stream)
+  else {
+    onSeedResponse(core, seed, stream)
+    // The peer may be another newcomer. If both stopped here, they would run apart from the cluster at the other addresses.
+    const hasMore = !seed.isExplored && round.untried.length > 1
+    if (hasMore) continueRound(core, seed, SeedRound.afterResponse(round, activeAddresses(core)))
+    else seed.isExplored = core.joined
+  }
 }
+
+const activeAddresses = ({ table }: Core.Core): ReadonlyArray<Member.Address> => {
+  const addresses: Array<Member.Address> = []
+  Members.forEach(table, (row) => {
+    if (Members.isActive(table, row)) addresses.push(Members.identity(table, row).address)
+  })
+  return addresses
+}
+
+/** Whether this member has met peers, but has yet to try addresses of a seed's host name that may lead to an older cluster. */
+export const isExploring = (core: Core.Core): boolean =>
+  core.joined && !core.alone &&
+  core.seeds.some(({ isExplored, round, until }) => round !== undefined && !isExplored && core.now < until)
 
 /** Leaves the seed due while it has untried addresses, and draws a conclusion only after the last one. */
 const continueRound = (core: Core.Core, seed: Core.Seed, round: SeedRound.SeedRound): void => {
   if (SeedRound.next(round) !== undefined) {
     seed.round = round
+    seed.nextAt = core.now
     return
   }
 
   core.isSeed ||= round.includesSelf
+  seed.isExplored = core.joined
+  if (round.hasResponse) {
+    seed.nextAt = core.now + regularDelay(core)
+    return
+  }
+
   const error = SeedRound.failure(round)
   if (error !== undefined) return onSeedFailure(core, seed, error)
 

@@ -1,5 +1,5 @@
-/** One attempt to reach a seed whose host name has several addresses. The round tries them in turn until a peer responds,
- * because any one of them may be this member's own, or belong to a machine that is gone. PURE.
+/** One attempt to reach a seed whose host name has several addresses. The round tries them in turn, because any one of
+ * them may be this member's own, belong to a machine that is gone, or lead to another newcomer. PURE.
  *
  * Invariants: M5 (a round has a bounded number of addresses). */
 import * as Member from "./Member.ts"
@@ -7,12 +7,14 @@ import type * as Signal from "./Signal.ts"
 
 const maxAddresses = 64
 
-/** Immutable. Each address of the name is either still `untried`, or has turned out not to be a peer. */
+/** Immutable. Each address of the name is either still `untried`, or accounted for by the other fields. */
 export interface SeedRound {
   /** The first one is the next to try, or is being tried. */
   readonly untried: ReadonlyArray<Signal.ResolvedAddress>
   /** Whether one of the addresses leads to this member. */
   readonly includesSelf: boolean
+  /** Whether a peer has responded at one of the addresses. */
+  readonly hasResponse: boolean
   /** The last failure at an address that may be a peer's. */
   readonly peerError: string | undefined
   /** The last failure to connect to an address of this machine. */
@@ -25,6 +27,7 @@ export const start = (addresses: ReadonlyArray<Signal.ResolvedAddress>, self: Me
   return {
     untried: others.slice(0, maxAddresses),
     includesSelf: others.length < addresses.length,
+    hasResponse: false,
     peerError: undefined,
     localError: undefined
   }
@@ -38,13 +41,20 @@ export const afterSelf = (round: SeedRound): SeedRound => ({
   includesSelf: true
 })
 
+/** Skips the addresses of the `known` members, whose cluster this member has now met. */
+export const afterResponse = (round: SeedRound, known: ReadonlyArray<Member.Address>): SeedRound => ({
+  ...round,
+  untried: round.untried.slice(1).filter(({ address }) => !known.some((other) => Member.sameAddress(other, address))),
+  hasResponse: true
+})
+
 export const afterFailure = (round: SeedRound, error: string, hasConnected: boolean): SeedRound => {
   const [tried, ...untried] = round.untried
   const isVacant = tried?.isLocal === true && !hasConnected
   return isVacant ? { ...round, untried, localError: error } : { ...round, untried, peerError: error }
 }
 
-/** Why a finished round has failed, or `undefined` if every address is this member's own. That includes the other addresses
+/** Why a round has ended without a response, or `undefined` if every address is this member's own. That includes the other addresses
  * of its machine on which nothing listens, as `localhost` has `::1` for a member that is bound to 127.0.0.1. */
 export const failure = ({ includesSelf, localError, peerError }: SeedRound): string | undefined =>
   includesSelf ? peerError : peerError ?? localError

@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Core from "../../../src/library/swim/Core.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 import type * as Message from "../../../src/library/swim/Message.ts"
+import * as Recovery from "../../../src/library/swim/Recovery.ts"
 import * as Swim from "../../../src/library/swim/Swim.ts"
 import { accuse, address, alive, among, id, left, Machine, start } from "./Machine.ts"
 
@@ -129,6 +130,32 @@ describe("Recovery", () => {
     assert.lengthOf(machine.eventsOf("JoinDone"), isAlone ? 1 : 0)
     assert.lengthOf(machine.eventsOf("JoinRetry"), isAlone ? 0 : 1)
     assert.isFalse(Swim.isStranded(machine.swim), "it is a seed, as if the addresses had been listed")
+  })
+
+  it("tries a host name's unknown addresses after the first response, but only once", () => {
+    const machine = among(2)
+    machine.answers = true
+    machine.clear()
+    const resolved = [1, 8, 2, 9].map((host) => ({ address: address(host), isLocal: false }))
+    const round = (): ReadonlyArray<Member.Address> => {
+      machine.command({ _tag: "Join", seeds: [named] })
+      for (const stream of dials(machine)) machine.step({ _tag: "StreamClosed", now: machine.now, stream, resolved })
+      for (const stream of dials(machine)) answer(machine, stream, { id: "n1", bootId: 1001 })
+
+      const tried: Array<Member.Address> = []
+      for (let output = machine.outputs.shift(); output !== undefined; output = machine.outputs.shift()) {
+        if (output._tag !== "OpenStream") continue
+        assert.isTrue(Recovery.isExploring(machine.swim))
+        tried.push(output.to)
+        machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, error: "refused" })
+      }
+      assert.isFalse(Recovery.isExploring(machine.swim))
+      return tried
+    }
+
+    assert.deepStrictEqual(round(), [address(8), address(9)])
+    assert.deepStrictEqual(round(), [])
+    assert.isEmpty(machine.eventsOf("JoinRetry"))
   })
 
   it("retries a seed after a malformed response without blocking the others", () => {

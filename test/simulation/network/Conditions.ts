@@ -31,6 +31,27 @@ const sharedName: Condition = Effect.fnUntraced(function*(run, check) {
   check("joins", Option.isSome(yield* newcomer.run(read)), "the newcomer reported a key as absent")
 })
 
+/** Two newcomers start together, and may meet each other before the running member. For some seeds, the name also lists
+ * machines that are gone, each of which takes a timeout. */
+const scaleUp: Condition = Effect.fnUntraced(function*(run, check) {
+  const { cluster, start } = yield* Trial.make(run, { isUnlisted: true })
+  const first = yield* start("a")
+  cluster.net.names.set(Trial.seedName, [first.ip])
+  yield* TestClock.adjust("10 seconds")
+  yield* first.run(write)
+
+  // The name does not resolve until both newcomers are listening.
+  cluster.net.names.delete(Trial.seedName)
+  const newcomers = yield* Effect.forEach(["x", "z"], (name) => start(name))
+  const gone = Array.from({ length: run.seed % 2 === 0 ? 5 : 0 }, (_, index) => `10.9.9.${index + 1}`)
+  cluster.net.names.set(Trial.seedName, [...newcomers.map(({ ip }) => ip), ...gone, first.ip])
+  for (const newcomer of newcomers) {
+    yield* newcomer.run(membership.use(({ ready }) => ready))
+    const value = yield* newcomer.run(Effect.retry(read, { times: 5 }))
+    check("joins", Option.isSome(value), `${newcomer.name} reported a key as absent`)
+  }
+})
+
 /** One of five members loses its link again and again for a minute. */
 const flapping: Condition = Effect.fnUntraced(function*(run, check) {
   const random = Prng.make(run.seed)
@@ -146,7 +167,14 @@ const smallMtu: Condition = Effect.fnUntraced(function*(run, check) {
   check("explains", Math.max(...warnings) === Number(isNarrow), `the members warned ${warnings.join(", ")} times`)
 })
 
-const conditions = { "shared-name": sharedName, flapping, "lost-holders": lostHolders, firewall, "small-mtu": smallMtu }
+const conditions = {
+  "shared-name": sharedName,
+  "scale-up": scaleUp,
+  flapping,
+  "lost-holders": lostHolders,
+  firewall,
+  "small-mtu": smallMtu
+}
 
 export type Name = keyof typeof conditions
 

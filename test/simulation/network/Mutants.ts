@@ -19,6 +19,20 @@ const bugs: Readonly<Record<string, Bug>> = {
     original: "others.slice(0, maxAddresses)",
     replacement: "others.filter((other) => other === addresses[0])"
   },
+  "first-response-only": {
+    only: "scale-up",
+    violates: "joins",
+    file: "swim/Recovery.ts",
+    original: "!seed.isExplored && round.untried.length > 1",
+    replacement: "false"
+  },
+  "empty-while-exploring": {
+    only: "scale-up",
+    violates: "joins",
+    file: "replicated/Survey.ts",
+    original: "isExploring === true",
+    replacement: "false"
+  },
   "unreliable-verdict": {
     only: "flapping",
     violates: "accurate",

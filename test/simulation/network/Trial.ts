@@ -20,6 +20,8 @@ export interface Options {
   readonly startEmptyAfter?: number | undefined
   /** Runs only the membership. */
   readonly isBare?: boolean
+  /** Leaves the addresses of the seed's name to the caller. */
+  readonly isUnlisted?: boolean
 }
 
 export interface Trial {
@@ -38,7 +40,7 @@ export const rpcPort = 7001
 
 export const make = Effect.fnUntraced(function*(
   { releaseOf, seed, verbose }: Run,
-  { isBare, membership, startEmptyAfter }: Options = {}
+  { isBare, isUnlisted, membership, startEmptyAfter }: Options = {}
 ): Effect.fn.Return<Trial, never, Scope.Scope> {
   const lines: Array<{ readonly name: string; readonly line: string }> = []
   const losses: Array<Handover.Loss["reason"]> = []
@@ -46,7 +48,7 @@ export const make = Effect.fnUntraced(function*(
 
   const layer = ({ ip, name }: TestCluster.Self): Layer.Layer<Prices, never, TestCluster.Services> => {
     const { names } = cluster.net
-    names.set(seedName, [...new Set(names.get(seedName)).add(ip)])
+    if (isUnlisted !== true) names.set(seedName, [...new Set(names.get(seedName)).add(ip)])
 
     const release = releaseOf(name)
     const logger = Logger.map(Logger.formatLogFmt, (line) => {
