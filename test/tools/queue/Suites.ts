@@ -77,6 +77,7 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/Features.test.ts": online,
   "test/system/e2e/GuideApps.test.ts": online,
   "test/system/e2e/Histories.test.ts": online,
+  "test/system/e2e/LibraryNetwork.test.ts": needing("ip", "iptables"),
   "test/system/e2e/PublicFiles.test.ts": online,
   "test/system/e2e/Rebuilds.test.ts": online,
   // It needs an address other than loopback.
