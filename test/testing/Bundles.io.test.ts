@@ -57,10 +57,14 @@ describe("the option bundle", () => {
       `let calls = 0
       process.on("SIGTERM", () => {})
       globalThis.Headers = class extends Headers {}
-      export default () => Response.json([calls += ${step}, globalThis.total = (globalThis.total ?? 0) + 1, process.cwd()])`
+      Object.defineProperty(globalThis, "Response", { value: class extends Response {} })
+      Object.defineProperty(globalThis, "step", { value: ${step} })
+      export default () => Response.json([calls += step, globalThis.total = (globalThis.total ?? 0) + 1, process.cwd()])`
     const observe = () => [
       process.listenerCount("SIGTERM"),
       Headers,
+      Response,
+      Object.defineProperty,
       fetch,
       Fs.readFileSync,
       Object.getPrototypeOf(globalThis),
@@ -133,6 +137,10 @@ describe("a bundled function's request", () => {
         https: (url) => read(https.get(url.href.replace("http", "https"), { agent: new https.Agent() })),
         timeout: (url) => once(http.get(url, { timeout: 3000 }), "timeout").then(() => new Date().toISOString()),
         net: ({ hostname, port }) => text(net.connect(port, hostname).end("GET /raw HTTP/1.0\\r\\n\\r\\n")),
+        named: ({ hostname, port }) => {
+          const lookup = (_, __, done) => done(null, [{ address: hostname, family: 4 }])
+          return text(net.connect({ host: "api.example.test", port, lookup }).end("GET /named HTTP/1.0\\r\\n\\r\\n"))
+        },
         tls: ({ hostname, port }) => once(tls.connect(Number(port), hostname), "secureConnect"),
         http2: (url) => once(http2.connect(url), "connect"),
         agentless: (url) => read(http.get(url, { createConnection: net.connect }))
@@ -164,6 +172,22 @@ describe("a bundled function's request", () => {
     await using functions = await start(path, { fetch: ({ url }) => new Response(url) })
     expect(await read(functions, `out/${client}/${host}`)).toBe(`${client.replace("fetch", "http")}://${host}/a?b`)
   })
+
+  it("is stopped if only a remote API's URL names its host", async () => {
+    const functions = await start(path, { env: { DATABASE: "https://api.example.test/v1" } })
+    await read(functions, `out/named/${host}`)
+    await expect(functions.close()).rejects.toThrow(/api\.example\.test:\d+ was stopped/)
+    expect(received).toEqual([])
+  })
+
+  it.each([["named", "db://api.example.test/a"], ["net", "http://user:key@127.0.0.1:9200"]])(
+    "connects with %s to the host in %s",
+    async (client, DATABASE) => {
+      await using functions = await start(path, { env: { DATABASE } })
+      expect(await read(functions, `out/${client}/${host}`)).toContain("200 OK")
+      expect(received.splice(0)).toHaveLength(1)
+    }
+  )
 
   it("times out in virtual time", async () => {
     const slow = () => new Promise<Response>((done) => setTimeout(done, 60_000, new Response()))

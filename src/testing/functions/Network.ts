@@ -13,6 +13,7 @@ export interface Client {
 }
 
 const maxRefusals = 10
+const remoteWebUrl = /\bhttps?:\/\/(?!(?:[^\s/@]*@)?(?:localhost|127(?:\.\d+){3}|\[::1\])(?![\w.@-]))[^\s,"']*/gi
 
 /** Like a real `fetch`, this fails as soon as the request is aborted. A `Request` follows a signal only until it is
  * collected, so this listens to the caller's own. */
@@ -63,12 +64,17 @@ export class Network {
     return { send, fetch: this.#options.bundle === true ? FetchClient.make(send) : send }
   }
 
-  /** Returns an error unless the test names the host in a variable, as it does for its own database. */
+  /** Returns an error unless the test names the host in a variable, as it does for its own database. The URL of a
+   * remote API or a webhook does not count, because the test expects its mock to answer there. */
   readonly checkSocket: Globals.Ambient["checkSocket"] = ({ host, port }) => {
-    const values = Object.values(this.#options.env ?? {})
+    const values = Object.values(this.#options.env ?? {}).map((value) => value.replace(remoteWebUrl, ""))
     const named = values.flatMap((value) => value.toLowerCase().split(host.includes(":") ? /[^\w:]+/ : /[^\w.-]+/))
     if (named.includes(host.toLowerCase())) return undefined
-    return this.#refuse(`a connection to ${host}:${port}`, `To allow it, name that host in a value of the option "env"`)
+    return this.#refuse(
+      `a connection to ${host}:${port}`,
+      `To allow it, name that host in a value of the option "env", outside an HTTP URL. ` +
+        `The option "fetch" answers only the global \`fetch\`, node:http and node:https`
+    )
   }
 
   readonly #fetchReal: typeof fetch = (input, init) =>

@@ -11,6 +11,9 @@ import type { Realm } from "./Realm.ts"
 
 type Restore = Globals.Restore
 
+/** The built-in globals that each instance may replace. */
+const replaceable: ReadonlyArray<string> = ["fetch", "Headers", "Request", "Response"]
+
 const current = (): Realm | undefined => Globals.current()?.realm
 
 /** An assignment to a missing property reaches the prototype, which keeps the value for the running instance. */
@@ -53,6 +56,18 @@ const separate = (owner: object, name: string): Restore => {
   }
 }
 
+/** Turns the definition of a global into an assignment, which only the running instance sees. `@hono/node-server`
+ * defines its own `Request` and `Response`, which would otherwise reach every later function and test. */
+const defineProperty: Globals.RealmMethod = ({ original, values }) => {
+  const [owner, key, descriptor] = values
+  if (owner !== globalThis || !("value" in Object(descriptor))) return original(...values)
+
+  const name = typeof key === "symbol" ? key : String(key)
+  if (Object.hasOwn(globalThis, name) && !replaceable.includes(String(name))) return original(...values)
+  Reflect.set(globalThis, name, Object(descriptor).value)
+  return owner
+}
+
 /** Returns the positions of the paths among the arguments of a function in `node:fs`. */
 const pathsOf = (name: string): ReadonlyArray<number> => {
   if (name.startsWith("symlink")) return [1]
@@ -86,7 +101,8 @@ const overrideAll = (): ReadonlyArray<Restore> => {
     separateNewGlobals(),
     Globals.overrideInRealm(Net.Server.prototype, "listen", ({ self, values }) => Reflect.apply(listen, self, values)),
     separate(NodeHttp.Server.prototype, "listen"),
-    ...["fetch", "Headers", "Request", "Response"].map((name) => separate(globalThis, name)),
+    ...replaceable.map((name) => separate(globalThis, name)),
+    Globals.overrideInRealm(Object, "defineProperty", defineProperty),
     ...resolvePaths(fs),
     ...resolvePaths(fs.promises),
     Globals.overrideInRealm(process, "cwd", ({ realm }) => realm.cwd),
