@@ -129,6 +129,8 @@ const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): bo
   const { hasEsExports, names, text } = Code.read(source)
   // In a bundled script, `module.exports` belongs to the modules inside it.
   if (!hasEsExports && text.includes("addEventListener(")) return true
+  // Beside a listener, named exports are only helpers, such as a `handler` for the tests.
+  if (!names.includes("default") && /\baddEventListener\(\s*["'`](?:fetch|scheduled)\b/.test(text)) return true
   return !names.some((each) => ["default", "*", "fetch", "handler", "scheduled"].includes(each))
 }
 

@@ -120,6 +120,8 @@ describe("A project with routes", () => {
   it.each([
     ["worker", `addEventListener("fetch", (event) => event.respondWith(respond()))`, "200 x"],
     ["process", `addEventListener("fetch", (event) => event.respondWith(respond()))`, "200 x"],
+    ["worker", `export { respond as handler }; addEventListener("fetch", (e) => e.respondWith(respond()))`, "200 x"],
+    ["worker", `export * from "./settings.js"; addEventListener("fetch", (e) => e.respondWith(respond()))`, "200 x"],
     ["worker", "export default { fetch: respond }", "200 unset"]
   ])("defines globals before the first line only in the older format: %s, %s", async (runtime, code, expected) => {
     const app = await start({ type: "cloudflare", runtime, env: { PASSWORD: "x" } }, {
