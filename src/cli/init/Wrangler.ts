@@ -251,7 +251,14 @@ const declareSite = (draft: Draft, file: string, root: Setting): void => {
   if (paths.length === 0 || paths.includes("index.html")) return
   // The static runtime withholds nothing.
   const decisions = SiteBackend.findIn(draft.path(site), { paths, unlisted: [], isBuilt: true }, {})
-  if (!decisions.some(Decisions.withholds)) draft.fields.runtime = "static"
+  if (decisions.some(Decisions.withholds)) return
+  draft.fields.runtime = "static"
+  draft.note(
+    "changed",
+    "function.json",
+    `"runtime" is "static", because ${site} has no index.html. That also publishes any server code that you add ` +
+      `there, so remove the field once the site has a home page`
+  )
 }
 
 export const open = (draft: Draft, file: string) => {

@@ -77,10 +77,13 @@ export const readPages = (draft: Draft): ReadonlyArray<Command> =>
 export const findMain = (draft: Draft, config: string): string | undefined => {
   const calls = findCommands(draft, /\bwrangler\b/).flatMap(({ cwd, words }) => {
     const at = words.findIndex((word) => /(?:^|\/)wrangler(?:@.*)?$/.test(word))
-    const [action = "", ...rest] = words.slice(at + 1)
+    const [action = "", ...rest] = words.slice(words[at + 1] === "versions" ? at + 2 : at + 1)
     const [, named = config] = parse(rest).flags.find(([name]) => name === "--config" || name === "-c") ?? []
-    if (at === -1 || !actions.includes(action) || Path.resolve(cwd, named) !== draft.path(config)) return []
-    return { isDeploy: action !== "dev", main: rest.find((word) => /^[\w.][^:=$]*\.[mc]?[jt]sx?$/.test(word)) }
+    const takesEntry = actions.includes(action) || action === "upload"
+    if (at === -1 || !takesEntry || Path.resolve(cwd, named) !== draft.path(config)) return []
+
+    const inputs = rest.filter((_, index) => rest[index - 1] !== "--outfile")
+    return { isDeploy: action !== "dev", main: inputs.find((word) => /^[\w.][^:=$]*\.[mc]?[jt]sx?$/.test(word)) }
   })
 
   const deploys = calls.filter(({ isDeploy }) => isDeploy)

@@ -68,11 +68,18 @@ it("runs the entry file that a script passes to Wrangler", async () => {
   expect((await projects.init(projects.write(files), { runtime: "workerd" })).settings.workerd.main).toBe("src/api.js")
 })
 
-it("deploys assets that have no home page", async () => {
-  expect((await initAndBundle(assets)).bundle).toMatchObject({
-    runtime: "static",
-    plan: { public: { files: ["a.txt"] } }
-  })
+it.each(["wrangler versions upload src/api.js", "wrangler deploy --outfile out.js src/api.js"])(
+  "finds the entry file in `%s`",
+  async (deploy) => {
+    const files = { ...assets, "package.json": { scripts: { deploy } }, "src/api.js": handler }
+    expect((await projects.init(projects.write(files))).settings.routes).toMatchObject([{ file: "src/api.js" }])
+  }
+)
+
+it("deploys assets that have no home page, and says that their server code would be public", async () => {
+  const { bundle, printed } = await initAndBundle(assets)
+  expect(bundle).toMatchObject({ runtime: "static", plan: { public: { files: ["a.txt"] } } })
+  expect(printed).toContain("publishes any server code")
 })
 
 it.each(["handler", "workerd"])("plans a %s without running its build", async (runtime) => {
