@@ -59,7 +59,12 @@ describe("the option bundle", () => {
       globalThis.Headers = class extends Headers {}
       Object.defineProperty(globalThis, "Response", { value: class extends Response {} })
       Object.defineProperty(globalThis, "step", { value: ${step} })
-      export default () => Response.json([calls += step, globalThis.total = (globalThis.total ?? 0) + 1, process.cwd()])`
+      Reflect.defineProperty(globalThis, "reflected", { value: 1 })
+      Object.defineProperties(globalThis, { lazy: { get: () => 1 }, crypto: { value: {} } })
+      Object.defineProperty(globalThis, Symbol.for("undici.globalDispatcher.1"), { value: {} })
+      globalThis.WebSocket = class {}
+      process.env = { ...process.env, STEP: step }
+      export default () => Response.json([calls += process.env.STEP, globalThis.total = (globalThis.total ?? 0) + 1, process.cwd()])`
     const observe = () => [
       process.listenerCount("SIGTERM"),
       Headers,
@@ -68,7 +73,11 @@ describe("the option bundle", () => {
       fetch,
       Fs.readFileSync,
       Object.getPrototypeOf(globalThis),
-      "total" in globalThis
+      process.env,
+      crypto,
+      WebSocket,
+      Reflect.get(globalThis, Symbol.for("undici.globalDispatcher.1")),
+      ["total", "reflected", "lazy"].some((name) => name in globalThis)
     ]
     const before = observe()
 
@@ -141,6 +150,10 @@ describe("a bundled function's request", () => {
           const lookup = (_, __, done) => done(null, [{ address: hostname, family: 4 }])
           return text(net.connect({ host: "api.example.test", port, lookup }).end("GET /named HTTP/1.0\\r\\n\\r\\n"))
         },
+        pooled: ({ origin }) => new Promise((onComplete, onError) => {
+          const handler = { onComplete, onError, onConnect() {}, onHeaders() {}, onData() {} }
+          globalThis[Symbol.for("undici.globalDispatcher.1")].dispatch({ origin, path: "/", method: "GET" }, handler)
+        }),
         tls: ({ hostname, port }) => once(tls.connect(Number(port), hostname), "secureConnect"),
         http2: (url) => once(http2.connect(url), "connect"),
         agentless: (url) => read(http.get(url, { createConnection: net.connect }))
@@ -171,6 +184,15 @@ describe("a bundled function's request", () => {
   it.each(["fetch", "http", "https"])("reaches the mock with %s", async (client) => {
     await using functions = await start(path, { fetch: ({ url }) => new Response(url) })
     expect(await read(functions, `out/${client}/${host}`)).toBe(`${client.replace("fetch", "http")}://${host}/a?b`)
+  })
+
+  it("is stopped on a connection that the test's fetch has left in Undici's pool", async () => {
+    const functions = await start(path)
+    const dispatcher = Reflect.get(globalThis, Symbol.for("undici.globalDispatcher.1"))
+    await (await fetch(`http://${host}/own`, { dispatcher })).text()
+    const body = await read(functions, `out/pooled/${host}`)
+    await expect(functions.close()).rejects.toThrow(`${host} was stopped`)
+    expect([body, received.splice(0)]).toEqual([expect.stringContaining("was stopped"), ["/own"]])
   })
 
   it("is stopped if only a remote API's URL names its host", async () => {

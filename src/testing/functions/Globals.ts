@@ -113,7 +113,18 @@ const overrideDate = (): ReadonlyArray<Restore> => {
 
 const overrideEnv = (): Restore => {
   let real = process.env
-  Object.defineProperty(process, "env", { get: () => storage.getStore()?.env ?? real, set: (env) => real = env })
+  const assigned = new WeakMap<Realm, NodeJS.ProcessEnv>()
+  const get = (): NodeJS.ProcessEnv => {
+    const ambient = storage.getStore()
+    return (ambient?.realm && assigned.get(ambient.realm)) ?? ambient?.env ?? real
+  }
+  const set = (env: NodeJS.ProcessEnv): void => {
+    const realm = storage.getStore()?.realm
+    if (realm === undefined) real = env
+    else assigned.set(realm, env)
+  }
+
+  Object.defineProperty(process, "env", { get, set })
   return () => void Object.defineProperty(process, "env", { value: real, writable: true })
 }
 

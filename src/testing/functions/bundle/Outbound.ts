@@ -1,5 +1,6 @@
 /** Keeps a bundled function's requests inside its test. `node:http` and `node:https` reach the same servers as `fetch`,
  * over a connection in memory. Any other socket needs the test's permission. */
+import * as Diagnostics from "node:diagnostics_channel"
 import type * as Http from "node:http"
 import * as Net from "node:net"
 import process from "node:process"
@@ -111,7 +112,36 @@ const guardSocket: Globals.RealmMethod = ({ ambient, original, realm, self, valu
   return original({ ...address, host: "refused.invalid", lookup })
 }
 
+/** Undici shares its global pool with the test's `fetch`, so a request may leave without a new connection. It is
+ * created in its caller's scope, but may be sent in another. */
+const guardUndici = (): Globals.Restore => {
+  const callers = new WeakMap<object, Globals.Ambient>()
+  const onCreate = (message: unknown): void => {
+    const ambient = Globals.current()
+    if (ambient?.realm !== undefined) callers.set(Object(message).request, ambient)
+  }
+  const onSend = (message: unknown): void => {
+    const request: { readonly origin: string } = Object(message).request
+    const socket: Net.Socket = Object(message).socket
+    const ambient = callers.get(request)
+    const port = socket.remotePort
+    if (ambient === undefined || port === undefined) return
+
+    const host = URL.parse(request.origin)?.hostname.replace(/^\[|\]$/g, "") ?? String(socket.remoteAddress)
+    const refusal = Globals.run(ambient, () => ambient.checkSocket({ host, port }))
+    if (refusal !== undefined) socket.destroy(refusal)
+  }
+
+  Diagnostics.subscribe("undici:request:create", onCreate)
+  Diagnostics.subscribe("undici:client:sendHeaders", onSend)
+  return () => {
+    Diagnostics.unsubscribe("undici:request:create", onCreate)
+    Diagnostics.unsubscribe("undici:client:sendHeaders", onSend)
+  }
+}
+
 export const intercept = (): ReadonlyArray<Globals.Restore> => [
   Globals.overrideInRealm(NodeHttp.Agent.prototype, "addRequest", addRequest),
-  Globals.overrideInRealm(Net.Socket.prototype, "connect", guardSocket)
+  Globals.overrideInRealm(Net.Socket.prototype, "connect", guardSocket),
+  guardUndici()
 ]

@@ -12,7 +12,7 @@ import type { Realm } from "./Realm.ts"
 type Restore = Globals.Restore
 
 /** The built-in globals that each instance may replace. */
-const replaceable: ReadonlyArray<string> = ["fetch", "Headers", "Request", "Response"]
+const replaceable: ReadonlyArray<string> = ["fetch", "File", "FormData", "Headers", "Request", "Response", "WebSocket"]
 
 const current = (): Realm | undefined => Globals.current()?.realm
 
@@ -57,15 +57,45 @@ const separate = (owner: object, name: string): Restore => {
 }
 
 /** Turns the definition of a global into an assignment, which only the running instance sees. `@hono/node-server`
- * defines its own `Request` and `Response`, which would otherwise reach every later function and test. */
-const defineProperty: Globals.RealmMethod = ({ original, values }) => {
-  const [owner, key, descriptor] = values
-  if (owner !== globalThis || !("value" in Object(descriptor))) return original(...values)
+ * defines its own `Request` and `Response`, which would otherwise reach every later function and test. A getter or
+ * another built-in global, such as Undici's dispatcher, cannot be separated, so it is restored afterward. */
+const separateDefinitions = (): ReadonlyArray<Restore> => {
+  const originals = new Map<PropertyKey, PropertyDescriptor | undefined>()
+  const define = (key: unknown, descriptor: PropertyDescriptor): void => {
+    const name = typeof key === "symbol" ? key : String(key)
+    const original = Object.getOwnPropertyDescriptor(globalThis, name)
+    if ("value" in descriptor && (original === undefined || replaceable.includes(String(name)))) {
+      return void Reflect.set(globalThis, name, descriptor.value)
+    }
 
-  const name = typeof key === "symbol" ? key : String(key)
-  if (Object.hasOwn(globalThis, name) && !replaceable.includes(String(name))) return original(...values)
-  Reflect.set(globalThis, name, Object(descriptor).value)
-  return owner
+    if (!originals.has(name)) originals.set(name, original)
+    const removable = { ...descriptor, configurable: original?.configurable ?? true }
+    Globals.run(undefined, () => Object.defineProperty(globalThis, name, removable))
+  }
+  const defineOne = (result: unknown): Globals.RealmMethod => ({ original, values }) => {
+    if (values[0] !== globalThis) return original(...values)
+    define(values[1], Object(values[2]))
+    return result
+  }
+  const defineMany: Globals.RealmMethod = ({ original, values }) => {
+    if (values[0] !== globalThis) return original(...values)
+    const descriptors: Record<PropertyKey, PropertyDescriptor> = Object(values[1])
+    for (const name of Reflect.ownKeys(descriptors)) define(name, Object(descriptors[name]))
+    return globalThis
+  }
+  const restore = (): void => {
+    for (const [name, original] of originals) {
+      if (original === undefined) Reflect.deleteProperty(globalThis, name)
+      else Reflect.defineProperty(globalThis, name, original)
+    }
+  }
+
+  return [
+    Globals.overrideInRealm(Object, "defineProperty", defineOne(globalThis)),
+    Globals.overrideInRealm(Reflect, "defineProperty", defineOne(true)),
+    Globals.overrideInRealm(Object, "defineProperties", defineMany),
+    restore
+  ]
 }
 
 /** Returns the positions of the paths among the arguments of a function in `node:fs`. */
@@ -101,8 +131,8 @@ const overrideAll = (): ReadonlyArray<Restore> => {
     separateNewGlobals(),
     Globals.overrideInRealm(Net.Server.prototype, "listen", ({ self, values }) => Reflect.apply(listen, self, values)),
     separate(NodeHttp.Server.prototype, "listen"),
+    ...separateDefinitions(),
     ...replaceable.map((name) => separate(globalThis, name)),
-    Globals.overrideInRealm(Object, "defineProperty", defineProperty),
     ...resolvePaths(fs),
     ...resolvePaths(fs.promises),
     Globals.overrideInRealm(process, "cwd", ({ realm }) => realm.cwd),
