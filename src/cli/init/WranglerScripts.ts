@@ -72,20 +72,33 @@ export const readPages = (draft: Draft): ReadonlyArray<Command> =>
     return { file, flags, isDeploy: action !== "dev", site: path === "." && file !== "package.json" ? undefined : path }
   })
 
+/** The flags that may come before a command, or whose value may look like an entry file. */
+const valued = /^(?:--(?:config|env|env-file|name|outfile)|-[ce])$/
+
+/** Returns the items that pass the test, or else all of them. */
+const prefer = <A>(items: ReadonlyArray<A>, test: (item: A) => boolean): ReadonlyArray<A> =>
+  items.some(test) ? items.filter(test) : items
+
 /** Finds the entry file that a script passes to Wrangler with the configuration in `config`. A development server
- * counts only if no script deploys. */
+ * counts only if no script deploys, and another name or environment only if no script uses the Worker's own. */
 export const findMain = (draft: Draft, config: string): string | undefined => {
   const calls = findCommands(draft, /\bwrangler\b/).flatMap(({ cwd, words }) => {
     const at = words.findIndex((word) => /(?:^|\/)wrangler(?:@.*)?$/.test(word))
-    const [action = "", ...rest] = words.slice(words[at + 1] === "versions" ? at + 2 : at + 1)
-    const [, named = config] = parse(rest).flags.find(([name]) => name === "--config" || name === "-c") ?? []
-    const takesEntry = actions.includes(action) || action === "upload"
-    if (at === -1 || !takesEntry || Path.resolve(cwd, named) !== draft.path(config)) return []
+    const rest = words.slice(at + 1)
+    const { flags } = parse(rest)
+    const valueOf = (...names: ReadonlyArray<string>) => flags.find(([name]) => names.includes(name))?.[1]
+    if (at === -1 || Path.resolve(cwd, valueOf("--config", "-c") ?? config) !== draft.path(config)) return []
 
-    const inputs = rest.filter((_, index) => rest[index - 1] !== "--outfile")
-    return { isDeploy: action !== "dev", main: inputs.find((word) => /^[\w.][^:=$]*\.[mc]?[jt]sx?$/.test(word)) }
+    const operands = rest.filter((word, index) => !word.startsWith("-") && !valued.test(rest[index - 1] ?? ""))
+    const [action = "", ...inputs] = operands.slice(operands[0] === "versions" ? 1 : 0)
+    if (!actions.includes(action) && action !== "upload") return []
+    return {
+      isDeploy: action !== "dev",
+      isOwn: valueOf("--name") === undefined && valueOf("--env", "-e") === draft.stage,
+      main: valueOf("--script") ?? inputs.find((word) => /^[\w.][^:=$]*\.[mc]?[jt]sx?$/.test(word))
+    }
   })
 
-  const deploys = calls.filter(({ isDeploy }) => isDeploy)
-  return (deploys.length > 0 ? deploys : calls).find(({ main }) => main !== undefined)?.main
+  const deploys = prefer(calls, ({ isDeploy }) => isDeploy)
+  return prefer(deploys, ({ isOwn }) => isOwn).find(({ main }) => main !== undefined)?.main
 }

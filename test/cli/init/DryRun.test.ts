@@ -68,7 +68,14 @@ it("runs the entry file that a script passes to Wrangler", async () => {
   expect((await projects.init(projects.write(files), { runtime: "workerd" })).settings.workerd.main).toBe("src/api.js")
 })
 
-it.each(["wrangler versions upload src/api.js", "wrangler deploy --outfile out.js src/api.js"])(
+it.each([
+  "wrangler versions upload src/api.js",
+  "wrangler deploy --outfile out.js src/api.js",
+  "wrangler --env production deploy src/api.js",
+  "wrangler deploy --name chart.js --script=src/api.js",
+  "wrangler deploy src/admin.js --name admin && wrangler deploy src/api.js",
+  "wrangler deploy src/admin.js -e admin && wrangler deploy src/api.js"
+])(
   "finds the entry file in `%s`",
   async (deploy) => {
     const files = { ...assets, "package.json": { scripts: { deploy } }, "src/api.js": handler }
