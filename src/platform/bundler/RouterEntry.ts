@@ -123,15 +123,19 @@ const guardOf = (route: Resolved, { guard, guardRoutes, independent }: Routing.R
   return guard.loaded.includes(key) ? { key, requirement: "it loads in the version that this one replaces" } : { key }
 }
 
+const workerListener = /\baddEventListener\(\s*["'`](?:fetch|scheduled)\b/
+
 /** As for Wrangler, a Worker that exports no handler is in the service worker format. */
 const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): boolean => {
   if (type !== "cloudflare" || source === undefined || (blocked ?? name) !== undefined) return false
   const { hasEsExports, names, text } = Code.read(source)
   // In a bundled script, `module.exports` belongs to the modules inside it.
   if (!hasEsExports && text.includes("addEventListener(")) return true
+  if (names.includes("default")) return false
+
   // Beside a listener, named exports are only helpers, such as a `handler` for the tests.
-  if (!names.includes("default") && /\baddEventListener\(\s*["'`](?:fetch|scheduled)\b/.test(text)) return true
-  return !names.some((each) => ["default", "*", "fetch", "handler", "scheduled"].includes(each))
+  const hasHandler = names.some((each) => ["*", "fetch", "handler", "scheduled"].includes(each))
+  return !hasHandler || Code.reachedFrom([source]).some((module) => workerListener.test(module.text))
 }
 
 const entryCode = (

@@ -122,10 +122,13 @@ describe("A project with routes", () => {
     ["process", `addEventListener("fetch", (event) => event.respondWith(respond()))`, "200 x"],
     ["worker", `export { respond as handler }; addEventListener("fetch", (e) => e.respondWith(respond()))`, "200 x"],
     ["worker", `export * from "./settings.js"; addEventListener("fetch", (e) => e.respondWith(respond()))`, "200 x"],
+    ["worker", `export * from "./listener.js"`, "200 x"],
     ["worker", "export default { fetch: respond }", "200 unset"]
   ])("defines globals before the first line only in the older format: %s, %s", async (runtime, code, expected) => {
     const app = await start({ type: "cloudflare", runtime, env: { PASSWORD: "x" } }, {
       "settings.js": `export default typeof PASSWORD === "undefined" ? "unset" : PASSWORD`,
+      "listener.js":
+        `import text from "./settings.js"; addEventListener("fetch", (e) => e.respondWith(new Response(text)))`,
       "index.js": `import password from "./settings.js"; const respond = () => new Response(password); ${code}`
     })
     assert.strictEqual(await app.text("/"), expected)
