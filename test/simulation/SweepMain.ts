@@ -16,6 +16,7 @@ import { UpgradeTrial } from "../platform/upgrade/UpgradeTrial.ts"
 import * as ControlTrial from "./control/ControlTrial.ts"
 import * as Parallel from "./control/Parallel.ts"
 import * as Sweep from "./control/Sweep.ts"
+import * as FlatState from "./network/FlatState.ts"
 import * as Releases from "./network/Releases.ts"
 
 const usage = `npm run sim -- sweep [FLAGS]
@@ -25,7 +26,7 @@ const usage = `npm run sim -- sweep [FLAGS]
   --releases N   seeds of releases of the platform (default 1000, or --seeds with --only releases)
   --seeds N      seeds of the membership, shared by its scenarios (default 2000)
   --from S       the first seed (default 1)
-  --mixed V      in the membership scenarios, run about half of the members on release V (0.9.0 or later)
+  --mixed V      in the membership scenarios, run about half of the members on release V, which must be 0.9.0
   --trace        with --only control: one seed, and everything that happened
 `
 
@@ -141,10 +142,9 @@ const sweepReleases = (): void => {
   process.stdout.write(`${line}${failures.length} failed\n${failures.slice(0, 10).join("")}`)
 }
 
-/** The old state machine runs on this release's state, which works as long as that keeps the old fields. */
 const mixWith = (old: Releases.Release): Step => (swim, input, out) => {
-  const { Swim } = swim.self.bootId % 2 === 0 ? old : Releases.current
-  Swim.step(swim, input, out)
+  if (swim.self.bootId % 2 === 0) old.Swim.step(FlatState.of(swim), input, out)
+  else Releases.current.Swim.step(swim, input, out)
 }
 
 const step = values.mixed === undefined ? undefined : mixWith(await Releases.load(values.mixed))

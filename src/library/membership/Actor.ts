@@ -4,6 +4,7 @@
  * to send, streams to open, events to log and the next timer deadline. `Loops` performs these actions when the turn
  * ends. Invariants: M5, M6. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
+import * as Judge from "../swim/Judge.ts"
 import { type Address, sameBytes } from "../swim/Member.ts"
 import type { Message } from "../swim/Message.ts"
 import * as Swim from "../swim/Swim.ts"
@@ -119,8 +120,7 @@ export class Actor {
 
   /** Whether the core waits for `drained` before it acts on a timeout or resumes after a pause. */
   awaitsDrain(): boolean {
-    const { judging, pause, verdicts } = this.swim
-    return pause !== undefined || verdicts.length + judging.length > 0
+    return this.swim.pause !== undefined || Judge.hasPendingVerdicts(this.swim)
   }
 
   /** Tells the core that everything received so far has been processed. */

@@ -12,8 +12,8 @@ import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import type { Inbox } from "../actor/Inbox.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
+import * as Join from "../swim/Join.ts"
 import type * as Member from "../swim/Member.ts"
-import * as Recovery from "../swim/Recovery.ts"
 import * as WallClock from "../swim/WallClock.ts"
 import type { Actor, Mail } from "./Actor.ts"
 import * as Alarm from "./Alarm.ts"
@@ -197,7 +197,7 @@ const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void
   if (dials.length > 0) {
     actor.dials = []
     for (const { stream, to } of dials) {
-      const isSeedName = Recovery.isUnresolved(actor.swim, stream) && !Discovery.isIp(to.host)
+      const isSeedName = Join.isUnresolved(actor.swim, stream) && !Discovery.isIp(to.host)
       streams.dial(stream, to, isSeedName)
     }
   }

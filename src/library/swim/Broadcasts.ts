@@ -6,7 +6,8 @@
  * lane has advanced (its head). Broadcasts can be recovered until they are older than `broadcastAge`. A new member
  * starts at the current head of each lane. The peer that it joins may be behind, so it also checks each broadcast's age.
  *
- * Invariants: M5 (the queue, log and repair responses are bounded), M8 (the delivery contract). */
+ * Invariants: M5 (the queue, log and repair responses are bounded), M8 (no broadcast is lost, repeated or reordered
+ * silently). */
 import * as Age from "./Age.ts"
 import * as Log from "./BroadcastLog.ts"
 import * as Burst from "./Burst.ts"
@@ -60,20 +61,27 @@ export interface PublishOptions {
  * and nothing changes. */
 export const publish = (core: Core.Core, options: PublishOptions): void => {
   if (core.status === "left" || core.flush !== undefined) return Core.reject(core, "left")
+
   const { bootId, id: origin } = core.self
   const at = { origin, bootId, lane: options.urgent === true ? 1 : 0 }
   const { key, kind, payload } = options
   const seq = Log.find(core.log, at)?.next ?? 0
   const plain: Message.Broadcast = { _tag: "Broadcast", ...at, seq, kind, key, payload }
+
+  // The mark for a burst takes a little room, which a broadcast at the size limit does not have.
   const marked = Burst.includes(core, plain) ? { ...plain, toAll: true } : plain
   const message = Spread.isSendable(core, marked) ? marked : plain
   if (!Spread.isSendable(core, message)) return Core.reject(core, "oversized-broadcast")
+
   const lane = isBusy(core, at.lane, payload.length) ? undefined : Log.open(core.log, at)
   if (lane === undefined) return Core.reject(core, "broadcast-queue-full")
+
   for (const key of options.invalidates ?? []) invalidate(core, kind, key)
   Log.store(core.log, lane, message, core.now)
   Log.advanceHead(core.log, lane, message.seq, core.now)
-  lane.done = ++lane.next
+  lane.next++
+  lane.done = lane.next
+
   Burst.count(core)
   if (message.toAll === true) Burst.add(core, message)
   else if (core.table.active > 0) Spread.broadcast(core, queueOf(core, at.lane), queueKey(message), message)
@@ -83,12 +91,15 @@ export const publish = (core: Core.Core, options: PublishOptions): void => {
 /** Whether to reject a new local broadcast. Rejecting early keeps a quarter of the queue free for forwarding other
  * members' broadcasts. It also avoids evicting log entries that peers may still request. */
 const isBusy = (core: Core.Core, lane: number, size: number): boolean => {
+  if (core.table.active === 0) return false
+
   const { log } = core
   const queue = queueOf(core, lane)
   const queued = queue.bytes + (lane === 0 ? core.burst.bytes : 0)
-  if (core.table.active > 0 && queued + size > 0.75 * queue.maxBytes) return true
-  return log.bytes + size > 0.75 * log.maxBytes && core.table.active > 0 &&
-    Log.oldestAge(log, core.now) < 25 * core.params.gossipInterval
+  if (queued + size > 0.75 * queue.maxBytes) return true
+
+  const isLogFull = log.bytes + size > 0.75 * log.maxBytes
+  return isLogFull && Log.oldestAge(log, core.now) < 25 * core.params.gossipInterval
 }
 
 const invalidate = (core: Core.Core, kind: string, key: string): void => {
@@ -115,37 +126,46 @@ const startOf = ({ table }: Core.Core, at: Log.LaneId): number | undefined => {
 const laneOf = (core: Core.Core, at: Message.Broadcast | Message.Have, start: number): Log.Lane | undefined => {
   const known = Log.find(core.log, at)
   if (known !== undefined) return known
+
   const startedAt = startOf(core, at) ?? (at._tag === "Have" ? at.startedAt : undefined)
   if (startedAt === undefined) {
     Core.reject(core, "unknown-origin")
     return undefined
   }
-  const isNewer = core.announced && Member.compareRun({ startedAt, bootId: at.bootId }, core.self) > 0
-  const lane = Log.open(core.log, at, core.joined || core.synced || isNewer ? 0 : start)
+
+  const { joining, standing } = core
+  const isNewer = standing.isAnnounced && Member.compareRun({ startedAt, bootId: at.bootId }, core.self) > 0
+  const lane = Log.open(core.log, at, joining.hasJoined || joining.isSynced || isNewer ? 0 : start)
   if (lane === undefined) {
     Core.reject(core, "too-many-origins")
     return undefined
   }
+
   lane.startedAt = startedAt
   lane.newsAt = core.now
   lane.horizon = Math.max(core.createdAt, core.now - memory(core))
   // A member that started without a peer has been ready all along, so it may have been meant to receive these.
-  if (lane.next > 0 && (core.seeds.length === 0 || core.alone)) core.gaps++
+  if (lane.next > 0 && (joining.seeds.length === 0 || joining.isAlone)) Core.recordGap(core)
   return lane
 }
 
 export const receive = (core: Core.Core, received: Message.Broadcast): void => {
   if (received.origin === core.self.id) return
+
+  // After a pause, the broadcast has also aged in our own socket.
   const { now, pause } = core
   const message = pause !== undefined && now <= pause.readBy
     ? Age.raise(received, Age.of(received) + now - pause.from)
     : received
+
   const { seq } = message
   const lane = laneOf(core, message, seq)
   if (lane === undefined) return
+
   if (seq >= lane.done && seq < lane.next) resume(core, lane)
   if (seq < lane.next || lane.entries.has(seq)) return
   if (seq >= lane.next + maxAhead && !trySkipAhead(core, lane, seq)) return
+
   Log.advanceHead(core.log, lane, seq, core.now)
   const superseded = Log.store(core.log, lane, message, core.now)
   if (superseded !== seq && message.toAll !== true) {
@@ -180,11 +200,12 @@ const resume = (core: Core.Core, lane: Log.Lane): void => {
 const release = (core: Core.Core, lane: Log.Lane, seq: number): void => {
   const broadcast = lane.entries.get(seq)
   if (broadcast === undefined) return
+
   if (!lane.isSpeaking) {
     lane.startedAt = startOf(core, lane) ?? lane.startedAt
     const isOld = (lane.publishedAt.get(seq) ?? core.now) < lane.horizon
     if (isOld || !Log.trySpeak(core.log, lane)) {
-      core.gaps++
+      Core.recordGap(core)
       if (!isOld) core.log.missed++
       return
     }
@@ -201,14 +222,15 @@ const deliver = (core: Core.Core, lane: Log.Lane): void => {
     lane.stuckAt = -1
     lane.asks = 0
   }
+
   if (lane.next >= lane.head) return
   if (lane.stuckAt < 0) lane.stuckAt = core.now
   scheduleRepair(core)
 }
 
 const scheduleRepair = (core: Core.Core): void => {
-  if (core.repairSet) return
-  core.repairSet = true
+  if (core.repairs.isScheduled) return
+  core.repairs.isScheduled = true
   Core.timer(core, Math.max(1, core.params.gossipInterval / 8), Core.Kind.repair)
 }
 
@@ -227,25 +249,28 @@ const skipTo = (core: Core.Core, lane: Log.Lane, to: number): void => {
       break
     }
   }
+
   lane.next = Math.max(lane.next, to)
   lane.head = Math.max(lane.head, lane.next)
   lane.stuckAt = -1
   lane.asks = 0
+
   if (missed === 0) return
   core.log.missed += missed
-  core.gaps++
+  Core.recordGap(core)
   Core.reject(core, "broadcasts-missed")
 }
 
 /** Requests retransmission for gaps that gossip should have filled by now. */
 export const onRepair = (core: Core.Core): void => {
-  core.repairSet = false
+  core.repairs.isScheduled = false
   let open = 0
   for (const lane of core.log.recent) {
     if (lane.next >= lane.head) continue
     open++
     if (open <= maxConcurrentRepairs) repairLane(core, lane)
   }
+
   // Rotate the list so that every lane is eventually repaired.
   const first = core.log.recent[0]
   if (open > maxConcurrentRepairs && first !== undefined) {
@@ -260,9 +285,10 @@ const repairLane = (core: Core.Core, lane: Log.Lane): void => {
   const stuck = core.now - lane.stuckAt
   if (lane.stuckAt < 0 || stuck < gossipInterval / 2) return
   if (lane.askedAt >= 0 && core.now - lane.askedAt < gossipInterval * Math.min(5, 1 + lane.asks / 4)) return
-  const origin = Members.find(core.table, lane.origin)
-  const isOriginActive = origin >= 0 && Members.isActive(core.table, origin) &&
-    Members.identity(core.table, origin).bootId === lane.bootId
+
+  // Give up on a gap sooner if its sender is gone, because then probably no member can fill it.
+  const origin = Members.findActive(core.table, { id: lane.origin, bootId: lane.bootId })
+  const isOriginActive = origin >= 0
   const limit = isOriginActive ? broadcastAge / 4 : gossipInterval * 10
   if (lane.asks >= minRepairAttempts && stuck > limit) {
     let to = lane.head
@@ -270,23 +296,12 @@ const repairLane = (core: Core.Core, lane: Log.Lane): void => {
     skipTo(core, lane, to)
     return deliver(core, lane)
   }
-  const row = isOriginActive && lane.asks % 2 === 1 ? origin : pickPeer(core)
+
+  const row = isOriginActive && lane.asks % 2 === 1 ? origin : Members.pickAlive(core.table, core.random)
   if (row < 0) return
   lane.asks++
   lane.askedAt = core.now
   Outgoing.send(core, Members.identity(core.table, row).address, [want(core, lane)])
-}
-
-const sampled: Array<number> = []
-
-const pickPeer = (core: Core.Core): number => {
-  sampled.length = 0
-  Members.sample(core.table, core.random, {
-    count: 1,
-    accept: (row) => Members.status(core.table, row) === "alive",
-    into: sampled
-  })
-  return sampled[0] ?? -1
 }
 
 const want = (core: Core.Core, lane: Log.Lane): Message.Want => {
@@ -321,12 +336,14 @@ export const onWant = (core: Core.Core, message: Message.Want): void => {
   if (row < 0 || !Members.isActive(core.table, row)) return Core.reject(core, "want-from-stranger")
   const lane = Log.find(core.log, message)
   if (lane === undefined) return
-  if (core.now >= core.answersRefill) {
-    core.answersLeft = maxResponses
-    core.answersRefill = core.now + core.params.gossipInterval
+
+  if (core.now >= core.repairs.refillAt) {
+    core.repairs.answersLeft = maxResponses
+    core.repairs.refillAt = core.now + core.params.gossipInterval
   }
-  if (core.answersLeft <= 0) return
-  core.answersLeft--
+  if (core.repairs.answersLeft <= 0) return
+  core.repairs.answersLeft--
+
   const { have, low } = message
   const answer = retained(core, lane, low, Math.min(lane.head, low + have.length * 8), have)
   const messages = [...answer, haveOf(core, lane)]
@@ -348,6 +365,7 @@ export const retained = (
   for (let seq = low; seq < until && bytes > 0; seq++) {
     const bit = seq - low
     if (((have?.[bit >> 3] ?? 0) & (1 << (bit & 7))) !== 0 || !lane.entries.has(seq)) continue
+
     const stored = lane.entries.get(seq)
     const kept = stored === undefined
       ? skipFrom(lane, seq, until)
@@ -382,8 +400,10 @@ export const onHave = (core: Core.Core, message: Message.Have): void => {
   const lane = laneOf(core, message, message.head)
   if (lane === undefined) return
   lane.askedAt = -1
+
   // A peer's report is not enough evidence for a jump this large. See `trySkipAhead`.
   if (message.head > lane.next + maxAhead) return Core.reject(core, "broadcast-too-far-ahead")
+
   if (message.head > 0) Log.advanceHead(core.log, lane, message.head - 1, core.now)
   if (message.from === message.origin) {
     lane.head = Math.max(message.head, lane.seen, lane.next)
@@ -402,6 +422,7 @@ const nothing: ReadonlyArray<Message.Have> = []
 export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const { recent } = core.log
   if (recent.length === 0) return nothing
+
   const messages: Array<Message.Have> = []
   const start = recent.length <= headsPerAck ? 0 : Prng.below(core.random, recent.length)
   for (let i = 0; i < Math.min(headsPerAck, recent.length); i++) {
@@ -433,8 +454,8 @@ const mayReturn = ({ table }: Core.Core, lane: Log.Lane): boolean => {
   return row >= 0 && Members.status(table, row) === "dead" && Members.identity(table, row).bootId === lane.bootId
 }
 
+/** Whether a lane's sender has failed, left or restarted. */
 const isOver = (core: Core.Core, lane: Log.Lane): boolean => {
   if (lane.origin === core.self.id) return lane.bootId !== core.self.bootId
-  const row = Members.find(core.table, lane.origin)
-  return row < 0 || !Members.isActive(core.table, row) || Members.identity(core.table, row).bootId !== lane.bootId
+  return Members.findActive(core.table, { id: lane.origin, bootId: lane.bootId }) < 0
 }

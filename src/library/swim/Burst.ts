@@ -34,8 +34,10 @@ export const includes = (core: Core.Core, { key, lane }: Message.Broadcast): boo
 export const add = (core: Core.Core, message: Message.Broadcast): void => {
   const { burst, now, params } = core
   burst.bytes += core.sizeOf(message)
-  if (burst.queue.push({ message, at: now }) > 1) return
-  Core.timer(core, Math.max(params.eagerDelay, burst.nextAt - now), Core.Kind.burst)
+  burst.queue.push({ message, at: now })
+
+  const hasTimer = burst.queue.length > 1
+  if (!hasTimer) Core.timer(core, Math.max(params.eagerDelay, burst.nextAt - now), Core.Kind.burst)
 }
 
 /** Sends the next round. */
@@ -44,16 +46,19 @@ export const onTimer = (core: Core.Core): void => {
   const messages: Array<Message.Message> = []
   const packets = Math.max(1, Math.floor(2 * params.eagerBudget / Math.max(params.gossipFanout, table.active)))
   let room = packets * (params.datagramBudget - core.overhead)
+
   for (const { at, message } of burst.queue) {
     const size = core.sizeOf(message)
-    room -= size + core.ageBytes
+    room -= size + core.spread.ageBytes
     if (room < 0 && messages.length > 0) break
     burst.bytes -= size
     messages.push(Age.raise(message, now - at))
   }
+
   burst.queue.splice(0, messages.length)
   burst.nextAt = now + params.gossipInterval / roundsPerInterval
   if (burst.queue.length > 0) Core.timer(core, burst.nextAt - now, Core.Kind.burst)
+
   Members.forEach(table, (row) => {
     if (Members.isActive(table, row)) Outgoing.sendOnly(core, Members.identity(table, row).address, messages)
   })

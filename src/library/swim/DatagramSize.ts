@@ -4,7 +4,7 @@
  * `datagramBudget`, and then a plain one, whose ack starts the next round. An ack for a padded ping clears the path. Random
  * loss or an outage affects both kinds, so only a size limit lets the plain pings through again and again.
  *
- * Invariants: M5 (one check at a time, with a bounded number of rounds and no timer), M6. */
+ * Invariants: M5 (one check at a time, with a bounded number of rounds and no timer), M6 (a padded ping fits the budget). */
 import type * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
 import type * as Params from "./Params.ts"

@@ -11,6 +11,7 @@ import * as Outgoing from "./Outgoing.ts"
 import * as Probe from "./Probe.ts"
 import * as Runs from "./Runs.ts"
 import * as Spread from "./Spread.ts"
+import type { Inbox, Outbox } from "./state/DirectState.ts"
 
 const maxWaiting = 256
 const maxPeers = 4096
@@ -45,20 +46,25 @@ export const send = (core: Core.Core, options: SendOptions): void => {
     Core.notify(core, { _tag: "Received", message })
     return complete(core, token)
   }
+
   const row = target(core, to)
   if (row < 0) return complete(core, token, "unknown-member")
   const { bootId } = Members.identity(core.table, row)
-  const known = core.outboxes.get(to)
+
+  const known = core.direct.outboxes.get(to)
   const current = known?.bootId === bootId ? known : undefined
-  const seq = current?.next ?? core.directNext
+  const seq = current?.next ?? core.direct.nextSeq
   const base = current === undefined ? seq : lowest(current)
   const message = create(core, to, { bootId, seq, base, kind, payload })
   if (!Spread.isSendable(core, message)) return complete(core, token, "oversized")
+
   const outbox = current ?? outboxFor(core, to, bootId)
   if (outbox === undefined || outbox.waiting.size >= maxWaiting) return complete(core, token, "queue-full")
+
   outbox.next++
-  core.directNext = Math.max(core.directNext, outbox.next)
+  core.direct.nextSeq = Math.max(core.direct.nextSeq, outbox.next)
   outbox.waiting.set(message.seq, { message, token, since: core.now, sentAt: core.now })
+
   Outgoing.send(core, Members.identity(core.table, row).address, [message])
   if (core.routes.get(to)?.relayed === true) sendThroughRelay(core, row, [message])
   scheduleRetransmit(core)
@@ -66,16 +72,12 @@ export const send = (core: Core.Core, options: SendOptions): void => {
 
 const sendThroughRelay = (core: Core.Core, recipient: number, messages: ReadonlyArray<Message.Direct>): void => {
   const { routes, table } = core
-  const relays: Array<number> = []
   const accept = (row: number): boolean =>
     row !== recipient && Members.status(table, row) === "alive" && !routes.has(Members.identity(table, row).id)
-  Members.sample(table, core.random, { count: Math.min(1, core.params.relays), accept, into: relays })
-  for (const row of relays) {
-    Outgoing.sendOnly(
-      core,
-      Members.identity(table, row).address,
-      messages.map((message) => ({ ...message, relay: true }))
-    )
+
+  for (const row of Members.sample(table, core.random, Math.min(1, core.params.relays), accept)) {
+    const relayed = messages.map((message) => ({ ...message, relay: true }))
+    Outgoing.sendOnly(core, Members.identity(table, row).address, relayed)
   }
 }
 
@@ -99,41 +101,43 @@ const create = (
 }
 
 /** The lowest unacknowledged sequence number. Relies on the map's insertion order. */
-const lowest = (outbox: Core.Outbox): number => {
+const lowest = (outbox: Outbox): number => {
   for (const seq of outbox.waiting.keys()) return seq
   return outbox.next
 }
 
 /** Creates an outbox for a member. If the member has restarted, messages still addressed to its old process fail. */
-const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Core.Outbox | undefined => {
-  const known = core.outboxes.get(to)
+const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Outbox | undefined => {
+  const known = core.direct.outboxes.get(to)
   if (known !== undefined) abandon(core, known, "member-gone")
-  else if (core.outboxes.size >= maxPeers) return undefined
+  else if (core.direct.outboxes.size >= maxPeers) return undefined
+
   // Start above any sequence number the recipient may have seen from us.
-  const outbox: Core.Outbox = { bootId, next: core.directNext, waiting: new Map() }
-  core.outboxes.set(to, outbox)
+  const outbox: Outbox = { bootId, next: core.direct.nextSeq, waiting: new Map() }
+  core.direct.outboxes.set(to, outbox)
   return outbox
 }
 
-const abandon = (core: Core.Core, outbox: Core.Outbox, error: Failure): void => {
+const abandon = (core: Core.Core, outbox: Outbox, error: Failure): void => {
   for (const { token } of outbox.waiting.values()) complete(core, token, error)
   outbox.waiting.clear()
 }
 
 const scheduleRetransmit = (core: Core.Core): void => {
-  if (core.directSet) return
-  core.directSet = true
+  if (core.direct.isScheduled) return
+  core.direct.isScheduled = true
   Core.timer(core, core.params.probeTimeout / 4, Core.Kind.direct)
 }
 
 /** Retransmits unacknowledged messages. */
 export const onTimer = (core: Core.Core): void => {
-  core.directSet = false
+  core.direct.isScheduled = false
   let open = false
-  for (const [to, outbox] of core.outboxes) {
+  for (const [to, outbox] of core.direct.outboxes) {
     if (outbox.waiting.size === 0) continue
-    const row = target(core, to)
-    if (row < 0 || Members.identity(core.table, row).bootId !== outbox.bootId) {
+
+    const row = Members.findActive(core.table, { id: to, bootId: outbox.bootId })
+    if (row < 0) {
       abandon(core, outbox, "member-gone")
       continue
     }
@@ -143,13 +147,14 @@ export const onTimer = (core: Core.Core): void => {
   if (open) scheduleRetransmit(core)
 }
 
-const retransmit = (core: Core.Core, outbox: Core.Outbox, row: number): void => {
+const retransmit = (core: Core.Core, outbox: Outbox, row: number): void => {
   for (const [seq, waiting] of outbox.waiting) {
     if (core.now - waiting.since > core.params.broadcastAge) {
       outbox.waiting.delete(seq)
       complete(core, waiting.token, "expired")
     }
   }
+
   const again: Array<Message.Direct> = []
   const base = lowest(outbox)
   for (const waiting of outbox.waiting.values()) {
@@ -157,6 +162,7 @@ const retransmit = (core: Core.Core, outbox: Core.Outbox, row: number): void => 
     waiting.sentAt = core.now
     again.push(waiting.message.base === base ? waiting.message : { ...waiting.message, base })
   }
+
   if (again.length === 0) return
   Outgoing.send(core, Members.identity(core.table, row).address, again)
   sendThroughRelay(core, row, again)
@@ -171,9 +177,11 @@ export const onAck = (core: Core.Core, message: Message.DirectAck): void => {
     }
     return
   }
-  const outbox = core.outboxes.get(message.from)
+
+  const outbox = core.direct.outboxes.get(message.from)
   const waiting = outbox?.waiting.get(message.seq)
   if (outbox === undefined || waiting === undefined) return
+
   outbox.waiting.delete(message.seq)
   const isUnsupported = waiting.message.kind === compressionProbe && message.compression !== core.compression
   complete(core, waiting.token, isUnsupported ? "oversized" : undefined)
@@ -186,27 +194,30 @@ export const receive = (core: Core.Core, message: Message.Direct, from: Member.A
   if (message.to !== core.self.id || message.toBoot !== core.self.bootId) {
     return Core.reject(core, "message-for-another", from)
   }
-  let inbox = core.inboxes.get(message.from)
+
+  let inbox = core.direct.inboxes.get(message.from)
   if (inbox === undefined || inbox.bootId !== message.bootId) {
-    if (inbox === undefined && core.inboxes.size >= maxPeers && !forgetOne(core)) {
+    if (inbox === undefined && core.direct.inboxes.size >= maxPeers && !forgetOne(core)) {
       return Core.reject(core, "too-many-senders", from)
     }
     inbox = { bootId: message.bootId, next: message.base, held: new Map() }
-    core.inboxes.set(message.from, inbox)
+    core.direct.inboxes.set(message.from, inbox)
   }
   if (message.seq >= Math.max(inbox.next, message.base) + maxWaiting) {
     return Core.reject(core, "message-too-far-ahead", from)
   }
+
   const { compression } = core
   const ack = { _tag: "DirectAck", from: core.self.id, bootId: message.bootId, seq: message.seq } as const
   Outgoing.reply(core, message.kind === compressionProbe && compression !== undefined ? { ...ack, compression } : ack)
+
   if (message.seq >= inbox.next) inbox.held.set(message.seq, message)
   deliver(core, inbox, message.base)
 }
 
 /** Delivers messages in order, skipping gaps below `base`. A peer could send a huge `base`, so this iterates over
  * the buffered messages instead of over sequence numbers. */
-const deliver = (core: Core.Core, inbox: Core.Inbox, base: number): void => {
+const deliver = (core: Core.Core, inbox: Inbox, base: number): void => {
   if (inbox.next < base) {
     const below = [...inbox.held.keys()].filter((seq) => seq < base)
     for (const seq of below.toSorted((a, b) => a - b)) take(core, inbox, seq)
@@ -215,7 +226,7 @@ const deliver = (core: Core.Core, inbox: Core.Inbox, base: number): void => {
   while (inbox.held.has(inbox.next)) take(core, inbox, inbox.next++)
 }
 
-const take = (core: Core.Core, inbox: Core.Inbox, seq: number): void => {
+const take = (core: Core.Core, inbox: Inbox, seq: number): void => {
   const message = inbox.held.get(seq)
   inbox.held.delete(seq)
   if (message !== undefined) Core.notify(core, { _tag: "Received", message })
@@ -223,9 +234,9 @@ const take = (core: Core.Core, inbox: Core.Inbox, seq: number): void => {
 
 /** Evicts the inbox of one inactive member. */
 const forgetOne = (core: Core.Core): boolean => {
-  for (const id of core.inboxes.keys()) {
+  for (const id of core.direct.inboxes.keys()) {
     if (target(core, id) >= 0) continue
-    core.inboxes.delete(id)
+    core.direct.inboxes.delete(id)
     return true
   }
   return false
@@ -233,8 +244,8 @@ const forgetOne = (core: Core.Core): boolean => {
 
 /** Removes the inboxes and empty outboxes of inactive members. */
 export const reap = (core: Core.Core): void => {
-  for (const [id, outbox] of core.outboxes) {
-    if (outbox.waiting.size === 0 && target(core, id) < 0) core.outboxes.delete(id)
+  for (const [id, outbox] of core.direct.outboxes) {
+    if (outbox.waiting.size === 0 && target(core, id) < 0) core.direct.outboxes.delete(id)
   }
-  for (const id of core.inboxes.keys()) if (target(core, id) < 0) core.inboxes.delete(id)
+  for (const id of core.direct.inboxes.keys()) if (target(core, id) < 0) core.direct.inboxes.delete(id)
 }

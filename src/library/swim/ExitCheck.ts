@@ -20,6 +20,7 @@ const rowOf = ({ table }: Core.Core, { bootId, id }: Member.Run): number => {
 /** Has the next step ping the peer. Returns false if it is known to have ended. */
 export const request = (core: Core.Core, peer: Member.Run): boolean => {
   if (rowOf(core, peer) < 0) return false
+
   const known = core.exitChecks.get(peer.bootId) ?? { peer, seq: 0, pingedAt: core.now, ackedAt: -Infinity }
   core.exitChecks.set(peer.bootId, { ...known, isDue: true })
   return true

@@ -22,6 +22,7 @@ export const recordFailure = (core: Core.Core, id: Member.MemberId): void => {
   const { flaps, now } = core
   const known = flaps.get(id)
   flaps.delete(id) // reinsert to keep the map ordered by time
+
   if (known === undefined || now - Math.max(known.diedAt, known.until) > window) {
     for (const [oldest] of flaps) {
       if (flaps.size < maxEntries) break
@@ -30,6 +31,7 @@ export const recordFailure = (core: Core.Core, id: Member.MemberId): void => {
     flaps.set(id, { diedAt: now, length: 0, until: -Infinity })
     return
   }
+
   known.diedAt = now
   known.length = known.length === 0 ? minQuarantine : Math.min(maxQuarantine, 2 * known.length)
   known.until = now + known.length

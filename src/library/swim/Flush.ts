@@ -12,8 +12,9 @@ import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
 import * as Probe from "./Probe.ts"
-import { isJoining } from "./Recovery.ts"
 import type * as Signal from "./Signal.ts"
+import type { Flush, FlushPeer } from "./state/Departure.ts"
+import * as JoinState from "./state/JoinState.ts"
 
 /** A flush ends after `leaveTimeout` without progress, and after this many times `leaveTimeout` at the latest. */
 export const maxTimeouts = 4
@@ -42,6 +43,10 @@ export const start = (core: Core.Core): void => {
   if (lanes.length > 0) onTimer(core)
 }
 
+export const end = (core: Core.Core): void => {
+  core.flush = undefined
+}
+
 /** Asks every peer that is behind for its position. */
 export const onTimer = (core: Core.Core): void => {
   const { flush } = core
@@ -53,27 +58,26 @@ export const onTimer = (core: Core.Core): void => {
 }
 
 /** Drops the peers that are gone, and adds others up to the size of a small cluster. */
-const peersOf = (core: Core.Core, { peers }: Core.Flush): ReadonlyArray<Core.FlushPeer> => {
+const peersOf = (core: Core.Core, { peers }: Flush): ReadonlyArray<FlushPeer> => {
   const { table } = core
   for (const [id, { bootId, row }] of peers) {
     if (!Members.isActive(table, row) || Members.identity(table, row).bootId !== bootId) peers.delete(id)
   }
-  const rows: Array<number> = []
+
   const count = Math.min(table.active, Outgoing.smallCluster) - peers.size
   const accept = (row: number): boolean => !peers.has(Members.identity(table, row).id)
-  if (count > 0) Members.sample(table, core.random, { count, accept, into: rows })
-  for (const row of rows) {
+  for (const row of Members.sample(table, core.random, count, accept)) {
     const { bootId, id } = Members.identity(table, row)
     peers.set(id, { row, bootId, positions: [], heardAt: core.now, sentAt: -Infinity, trustedAt: Infinity })
   }
   return [...peers.values()]
 }
 
-const behind = (peer: Core.FlushPeer, lane: Log.Lane): number => lane.next - (peer.positions[lane.lane] ?? 0)
+const behind = (peer: FlushPeer, lane: Log.Lane): number => lane.next - (peer.positions[lane.lane] ?? 0)
 
 const send = (
   core: Core.Core,
-  peer: Core.FlushPeer,
+  peer: FlushPeer,
   lane: Log.Lane,
   broadcasts: ReadonlyArray<Message.Message>
 ): void => {
@@ -87,23 +91,30 @@ const send = (
 }
 
 /** Records a peer's progress in one of our lanes, and sends it the next broadcasts. */
-export const onReport = (core: Core.Core, flush: Core.Flush, message: Message.Have | Message.Want): void => {
+export const onReport = (core: Core.Core, message: Message.Have | Message.Want): void => {
+  const { flush } = core
+  if (flush === undefined) return
+
   const peer = flush.peers.get(message.from)
   const lane = Log.find(core.log, message)
   if (peer === undefined || lane === undefined || !flush.lanes.includes(lane)) return
+
   const { gossipInterval } = core.params
   const position = Math.min(lane.next, message._tag === "Want" ? message.low : message.next ?? message.head)
   const hasAdvanced = position > (peer.positions[lane.lane] ?? -1)
+
   peer.heardAt = core.now
   if (message._tag === "Have" && message.next !== undefined) peer.trustedAt = -Infinity
   else if (peer.trustedAt > -Infinity && (hasAdvanced || message._tag === "Want")) {
     peer.trustedAt = core.now + 3 * gossipInterval
   }
+
   if (message._tag === "Want") return
   if (hasAdvanced) {
     peer.positions[lane.lane] = position
     flush.progressAt = core.now
   }
+
   if (behind(peer, lane) === 0 || (!hasAdvanced && core.now - peer.sentAt < gossipInterval / 2)) return
   peer.sentAt = core.now
   send(core, peer, lane, Broadcasts.retained(core, lane, position, Math.min(lane.next, position + Broadcasts.window)))
@@ -112,28 +123,35 @@ export const onReport = (core: Core.Core, flush: Core.Flush, message: Message.Ha
 /** Returns `undefined` while the flush is in progress, and otherwise its result. */
 export const outcome = (
   core: Core.Core,
-  flush: Core.Flush
+  flush: Flush
 ): { readonly unconfirmed?: Signal.Unconfirmed } | undefined => {
   const { lanes, progressAt, startedAt } = flush
   if (lanes.length === 0) return {}
+
   const { now, params: { leaveTimeout, probeTimeout } } = core
-  const missing = (peer?: Core.FlushPeer): number =>
+  const missing = (peer?: FlushPeer): number =>
     lanes.reduce((sum, lane) => sum + (peer === undefined ? lane.next : behind(peer, lane)), 0)
   const isLate = now >= Math.min(progressAt + leaveTimeout, startedAt + maxTimeouts * leaveTimeout)
+
   const peers = peersOf(core, flush)
   if (peers.length === 0) {
-    if (isJoining(core) && !isLate) return undefined
+    const isJoining = JoinState.isWaiting(core.joining)
+    if (isJoining && !isLate) return undefined
+
     const members = cutOff(core, lanes)
-    if (!isJoining(core) && members.length === 0) return {}
-    const cause = isJoining(core) ? "not-joined" : "unreachable"
+    if (!isJoining && members.length === 0) return {}
+    const cause = isJoining ? "not-joined" : "unreachable"
     return { unconfirmed: { broadcasts: missing(), members, holders: 0, cause } }
   }
+
   const pending = peers.filter((peer) => missing(peer) > 0 || now < peer.trustedAt)
   if (pending.length === 0) return {}
+
   const holders = peers.length - pending.length
   const areSilent = pending.every((peer) => missing(peer) > 0 && now - peer.heardAt >= probeTimeout)
   // Do not wait long for a crashed peer if another peer can take over.
   if (!isLate && !(areSilent && holders > 0)) return undefined
+
   const members = pending.map(({ row }) => Members.identity(core.table, row).id)
   const broadcasts = Math.max(1, ...pending.map(missing))
   return { unconfirmed: { broadcasts, members, holders, cause: areSilent ? "unreachable" : "timeout" } }

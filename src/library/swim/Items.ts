@@ -18,21 +18,19 @@ export const compare = (a: Uint8Array, b: Uint8Array): number => {
   return a.length - b.length
 }
 
-/** Stores the item if its value is higher than the current value. Returns true if the item was stored. */
-export const learn = (core: Core.Core, item: Message.Item, spread: boolean): boolean => {
-  if (item.value.length > Message.maxItemBytes || item.key.length > Message.maxKeyBytes) {
-    Core.reject(core, "oversized-item")
-    return false
-  }
+/** Stores the item if its value is higher than the current value. */
+export const learn = (core: Core.Core, item: Message.Item, spread: boolean): void => {
+  const isOversized = item.value.length > Message.maxItemBytes || item.key.length > Message.maxKeyBytes
+  if (isOversized) return Core.reject(core, "oversized-item")
+
   const known = core.items.get(item.key)
-  if (known === undefined && core.items.size >= maxItems) {
-    Core.reject(core, "too-many-items")
-    return false
-  }
-  if (known !== undefined && compare(item.value, known.value) <= 0) return false
+  if (known === undefined && core.items.size >= maxItems) return Core.reject(core, "too-many-items")
+  if (known !== undefined && compare(item.value, known.value) <= 0) return
+
   core.itemSum = (core.itemSum + Core.itemHash(item) - (known === undefined ? 0 : Core.itemHash(known))) >>> 0
   core.items.set(item.key, item)
+
   Core.notify(core, { _tag: "ItemChanged", key: item.key, value: item.value })
+  // The prefix keeps the key apart from the member names in the same queue.
   if (spread) Spread.update(core, `\u0000${item.key}`, item)
-  return true
 }

@@ -29,6 +29,7 @@ export interface Members {
   high: number
   /** The part of `sum` that comes from tombstones (members that failed or left). */
   gone: number
+  /** The number of members that are alive, suspect, dead and left. */
   readonly counts: [number, number, number, number]
   readonly base: number
   /** Changed rows, recorded for the simulator's invariant checker, which clears the list. */
@@ -122,6 +123,19 @@ export const incarnation = (self: Members, row: number): number =>
 export const status = (self: Members, row: number): Member.Status => Member.statusOf(rank(self, row))
 
 export const isActive = (self: Members, row: number): boolean => has(self, row) && rank(self, row) < 2
+
+/** The row of a process that is alive or suspect, or -1. */
+export const findActive = (self: Members, { bootId, id }: Member.Run): number => {
+  const row = find(self, id)
+  return row >= 0 && isActive(self, row) && identity(self, row).bootId === bootId ? row : -1
+}
+
+export const isAlive = (self: Members, id: Member.MemberId): boolean => {
+  const row = find(self, id)
+  return row >= 0 && status(self, row) === "alive"
+}
+
+export const deadCount = (self: Members): number => self.counts[2]
 
 /** Hashes an entry for the digest. Suspicion is short-lived, so a suspect member gets the same hash as a live one. */
 export const hashOf = (hash: number, incarnation: number, status: Member.Status): number => {
@@ -285,28 +299,35 @@ export const nextProbe = (self: Members, random: Prng.Prng): number => {
   return row
 }
 
-/** Picks up to `count` distinct active rows at random and appends them to `into`. Skips rows that `accept` rejects. */
+/** Picks up to `count` distinct active rows at random. Skips rows that `accept` rejects. */
 export const sample = (
   self: Members,
   random: Prng.Prng,
-  options: { readonly count: number; readonly accept?: (row: number) => boolean; readonly into: Array<number> }
-): void => {
-  const { accept, count, into } = options
-  const start = into.length
+  count: number,
+  accept?: (row: number) => boolean
+): ReadonlyArray<number> => {
+  const rows: Array<number> = []
   const take = (row: number): void => {
-    if (into.indexOf(row, start) < 0 && (accept === undefined || accept(row))) into.push(row)
+    if (!rows.includes(row) && (accept === undefined || accept(row))) rows.push(row)
   }
+
   if (self.active > 4 * count) {
-    for (let tries = 4 * count; tries > 0 && into.length - start < count; tries--) {
+    for (let tries = 4 * count; tries > 0 && rows.length < count; tries--) {
       take(self.order[Prng.below(random, self.active)] ?? 0)
     }
-    if (into.length - start >= count) return
   }
+  if (rows.length >= count) return rows
+
   // There are too few candidates for repeated random picks, so sample without replacement.
   const rest = self.order.slice(0, self.active)
-  for (let left = rest.length; left > 0 && into.length - start < count; left--) {
+  for (let left = rest.length; left > 0 && rows.length < count; left--) {
     const place = Prng.below(random, left)
     take(rest[place] ?? 0)
     rest[place] = rest[left - 1] ?? 0
   }
+  return rows
 }
+
+/** Picks the row of a member that is alive, and not suspect, at random. Returns -1 if there is none. */
+export const pickAlive = (self: Members, random: Prng.Prng): number =>
+  sample(self, random, 1, (row) => status(self, row) === "alive")[0] ?? -1

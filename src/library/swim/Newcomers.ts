@@ -7,6 +7,7 @@ import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
+import type { NewcomersState } from "./state/NewcomersState.ts"
 
 const limit = Outgoing.smallCluster
 /** Milliseconds between batches. Each batch costs one packet per member. */
@@ -24,39 +25,49 @@ export const areIntroduced = (core: Core.Core): boolean => isEnabled(core, limit
  * higher. */
 const introduces = (core: Core.Core): boolean => isEnabled(core, 2 * limit)
 
-/** Queues the announcement of a new member. `before` is the value of `core.letIn` at the time we sent that member our
- * table. */
+/** Queues the announcement of a new member. `before` is how many had been admitted when we sent that member our table. */
 export const admit = (core: Core.Core, member: Message.State, before: number): void => {
   if (!introduces(core) || member.status !== "alive") return
+
+  const { newcomers } = core
   const { address, bootId, id, incarnation, meta, startedAt } = member
-  if (core.newcomers.length >= limit) core.newcomers.shift()
-  core.newcomers.push({ alive: { _tag: "Alive", id, bootId, startedAt, address, incarnation, meta }, before })
-  core.letIn++
+  if (newcomers.recent.length >= limit) newcomers.recent.shift()
+  newcomers.recent.push({ alive: { _tag: "Alive", id, bootId, startedAt, address, incarnation, meta }, before })
+  newcomers.admitted++
   schedule(core)
 }
 
 const schedule = (core: Core.Core): void => {
-  if (core.introducing) return
-  core.introducing = true
-  Core.timer(core, Math.max(0, core.introducedAt + batchInterval - core.now), Core.Kind.newcomers)
+  const { newcomers } = core
+  if (newcomers.isScheduled) return
+
+  newcomers.isScheduled = true
+  Core.timer(core, Math.max(0, newcomers.sentAt + batchInterval - core.now), Core.Kind.newcomers)
 }
+
+/** The recent newcomers, except for the first `count` that were ever admitted. */
+const admittedAfter = ({ admitted, recent }: NewcomersState, count: number): NewcomersState["recent"] =>
+  recent.slice(Math.max(0, recent.length - (admitted - count)))
 
 /** Announces the latest joins to all members, repeating the previous batch in case it was lost. */
 export const introduce = (core: Core.Core): void => {
-  const { newcomers } = core
-  const since = (count: number) => newcomers.slice(Math.max(0, newcomers.length - core.letIn + count))
-  const last = since(core.introducedTwice)
-  core.introducing = false
-  core.introducedTwice = core.introduced
-  core.introduced = core.letIn
-  core.introducedAt = core.now
-  if (core.introducedTwice < core.letIn) schedule(core)
+  const { newcomers, table } = core
+  const batch = admittedAfter(newcomers, newcomers.repeated)
+
+  newcomers.isScheduled = false
+  newcomers.repeated = newcomers.announced
+  newcomers.announced = newcomers.admitted
+  newcomers.sentAt = core.now
+  if (newcomers.repeated < newcomers.admitted) schedule(core)
+
   if (!introduces(core)) return
-  Members.forEach(core.table, (row) => {
-    if (!Members.isActive(core.table, row)) return
-    const { address } = Members.identity(core.table, row)
-    const own = last.find(({ alive }) => Member.sameAddress(alive.address, address))
-    const news = own === undefined ? last : since(own.before).filter((one) => one !== own)
+  Members.forEach(table, (row) => {
+    if (!Members.isActive(table, row)) return
+
+    // A member that is itself in the batch needs every join that its copy of our table lacks.
+    const { address } = Members.identity(table, row)
+    const own = batch.find(({ alive }) => Member.sameAddress(alive.address, address))
+    const news = own === undefined ? batch : admittedAfter(newcomers, own.before).filter((other) => other !== own)
     Outgoing.sendOnly(core, address, news.map(({ alive }) => alive))
   })
 }

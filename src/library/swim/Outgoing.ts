@@ -1,6 +1,6 @@
 /** Packs outgoing messages into datagrams, and fills the remaining space with gossip. PURE.
  *
- * Invariants: M6 (every datagram is assembled here, except the pings of `DatagramSize`). */
+ * Invariants: M6 (no datagram exceeds its budget; all but the pings of `DatagramSize` are assembled here). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import * as DatagramSize from "./DatagramSize.ts"
@@ -14,18 +14,17 @@ import * as Params from "./Params.ts"
  * traffic. */
 export const transmitLimit = (core: Core.Core): number => {
   const { retransmit, tunedGossip } = core.params
-  const lossy = tunedGossip && retransmit > 3 && Core.clusterSize(core) > 300 && Awareness.isLossy(core.awareness)
-  return Math.max(
-    1,
-    Params.transmitLimit(lossy ? { ...core.params, retransmit: 3 } : core.params, Core.clusterSize(core))
-  )
+  const size = Core.clusterSize(core)
+  const isLowered = tunedGossip && retransmit > 3 && size > 300 && Awareness.isLossy(core.awareness)
+  return Math.max(1, Params.transmitLimit(isLowered ? { ...core.params, retransmit: 3 } : core.params, size))
 }
 
 /** Fills the rest of a packet with gossip, reserving `broadcastShare` for broadcasts. Membership updates go first
  * because receivers reject broadcasts from unknown members. */
 const piggyback = (core: Core.Core, messages: Array<Message.Message>, room: number, below: number): void => {
   // If no gossip tick is scheduled, there is nothing to send.
-  if (!core.tickSet) return
+  if (!core.spread.isTickScheduled) return
+
   const limit = transmitLimit(core)
   const fill = { limit, below, now: core.now, into: messages }
   const share = Math.min(Math.floor(room * core.params.broadcastShare), core.broadcasts.bytes + core.urgent.bytes)
@@ -62,11 +61,13 @@ const pack = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Messa
       Core.reject(core, "oversized-message")
       continue
     }
+
     if (size > left && packet.length > 0) {
       core.out.push({ _tag: "Send", to, messages: packet })
       packet = []
       left = room(core)
     }
+
     packet.push(message)
     left -= size
   }
@@ -105,35 +106,40 @@ export const sendToAll = (core: Core.Core, message: Message.Message): void => {
 export const sendGossip = (core: Core.Core, to: Member.Address, below: number): boolean => {
   const packet: Array<Message.Message> = []
   piggyback(core, packet, room(core), below)
+  // An entry that exceeds the lowered size would otherwise never be sent.
   if (packet.length === 0 && room(core) < maxRoom(core)) piggyback(core, packet, maxRoom(core), below)
   if (packet.length === 0) return false
+
   core.out.push({ _tag: "Send", to, messages: packet })
   return true
 }
 
 /** Adds a message to the reply for the packet being processed. */
 export const reply = (core: Core.Core, message: Message.Message): void => {
-  core.reply.push(message)
+  core.outgoing.reply.push(message)
 }
 
 export const flushReply = (core: Core.Core, to: Member.Address): void => {
-  if (core.reply.length === 0) return
-  send(core, to, core.reply)
-  core.reply.length = 0
+  if (core.outgoing.reply.length === 0) return
+
+  send(core, to, core.outgoing.reply)
+  discardReply(core)
 }
 
+export const discardReply = (core: Core.Core): void => {
+  core.outgoing.reply.length = 0
+}
+
+const maxAnswered = 4096
+
 /** Limits responses to one per second per address, to bound the traffic that unknown or dead peers can trigger. */
-export const mayRespond = (core: Core.Core, to: Member.Address): boolean => {
+export const mayRespond = ({ now, outgoing: { answeredAt } }: Core.Core, to: Member.Address): boolean => {
   const key = `${to.host}:${to.port}`
-  const last = core.answered.get(key)
-  if (last !== undefined && core.now - last < 1000) return false
-  if (last === undefined && core.answered.size >= 4096) {
-    for (const oldest of core.answered.keys()) {
-      core.answered.delete(oldest)
-      break
-    }
-  }
-  core.answered.delete(key)
-  core.answered.set(key, core.now)
+  if (now - (answeredAt.get(key) ?? -Infinity) < 1000) return false
+
+  // Reinsert the address, so that the first entry is always the oldest.
+  answeredAt.delete(key)
+  answeredAt.set(key, now)
+  if (answeredAt.size > maxAnswered) answeredAt.delete(answeredAt.keys().next().value ?? key)
   return true
 }

@@ -12,6 +12,8 @@ import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
 import * as Routes from "./Routes.ts"
 import * as Rumor from "./Rumor.ts"
+import type { Probe } from "./state/ProbeState.ts"
+import type * as SuspicionState from "./state/SuspicionState.ts"
 import * as Suspicion from "./Suspicion.ts"
 
 const maxRelays = 1024
@@ -22,12 +24,10 @@ const nackAt = 0.8
 const interval = (core: Core.Core): number => core.params.probeInterval * Awareness.factor(core.awareness)
 const timeout = (core: Core.Core): number => core.params.probeTimeout * Awareness.factor(core.awareness)
 
-/** Adds a `Suspect` message to a ping if the target is a suspect, so that the target can refute the suspicion
- * quickly. */
-export const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): ReadonlyArray<Message.Message> => {
-  const suspicion = core.params.buddy ? core.suspicions.get(row) : undefined
-  return suspicion === undefined ? [ping] : [ping, Suspicion.message(core, suspicion)]
-}
+const relayCount = (core: Core.Core): number =>
+  Awareness.isLossy(core.awareness) ? core.params.relaysUnderLoss : core.params.relays
+
+// Pings
 
 export const ping = (core: Core.Core, seq: number, target: Member.MemberId): Message.Ping => ({
   _tag: "Ping",
@@ -38,6 +38,13 @@ export const ping = (core: Core.Core, seq: number, target: Member.MemberId): Mes
   digest: Core.digest(core)
 })
 
+/** Adds a `Suspect` message to a ping if the target is a suspect, so that the target can refute the suspicion
+ * quickly. */
+export const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): ReadonlyArray<Message.Message> => {
+  const suspicion = core.params.buddy ? core.suspicions.byRow.get(row) : undefined
+  return suspicion === undefined ? [ping] : [ping, Suspicion.message(core, suspicion)]
+}
+
 /** Call with each retransmission. If it needs a large datagram, that may be why the original was lost. */
 export const checkPath = (core: Core.Core, row: number, resent: ReadonlyArray<Message.Message>): void => {
   const bytes = resent.reduce((sum, message) => sum + core.sizeOf(message), core.overhead)
@@ -47,9 +54,21 @@ export const checkPath = (core: Core.Core, row: number, resent: ReadonlyArray<Me
   DatagramSize.verify(core, peer, () => ping(core, Core.nextSeq(core), peer.id))
 }
 
-const begin = (core: Core.Core, row: number, regular: boolean): Core.Probe => {
+// The steps of a probe
+
+/** Finishes the current probe and starts the next. */
+export const onTick = (core: Core.Core): void => {
+  const { probing } = core
+  if (probing.current !== undefined) finish(core, probing.current)
+
+  const row = core.status === "alive" ? Members.nextProbe(core.table, core.random) : -1
+  probing.current = row >= 0 ? begin(core, row, true) : undefined
+  Core.timer(core, probing.current?.interval ?? interval(core), Core.Kind.probe)
+}
+
+const begin = (core: Core.Core, row: number, regular: boolean): Probe => {
   const target = Members.identity(core.table, row)
-  const probe: Core.Probe = {
+  const probe: Probe = {
     seq: Core.nextSeq(core),
     row,
     bootId: target.bootId,
@@ -67,218 +86,213 @@ const begin = (core: Core.Core, row: number, regular: boolean): Core.Probe => {
     streamed: false,
     relays: [],
     relaySeq: 0,
-    nacks: 0,
-    stream: 0
+    nacks: 0
   }
-  core.probes.set(probe.seq, probe)
+  core.probing.running.set(probe.seq, probe)
+
   Outgoing.send(core, target.address, withAccusation(core, row, ping(core, probe.seq, target.id)))
   Core.timer(core, probe.timeout, Core.Kind.probeTimeout, probe.seq)
   return probe
 }
 
-/** Finishes the current probe and starts the next. */
-export const onTick = (core: Core.Core): void => {
-  finish(core)
-  if (core.status === "alive") {
-    const row = Members.nextProbe(core.table, core.random)
-    if (row >= 0) core.current = begin(core, row, true)
+/** Retries a timed-out ping through relays and over a stream. */
+export const onTimeout = (core: Core.Core, seq: number, openStream: (core: Core.Core, probe: Probe) => void): void => {
+  const probe = core.probing.running.get(seq)
+  if (probe === undefined || probe.acked || !isCurrent(core, probe)) return
+
+  const accept = (row: number): boolean => row !== probe.row && !core.suspicions.byRow.has(row)
+  probe.relays = Members.sample(core.table, core.random, relayCount(core), accept)
+  // Relays get their own sequence number, so we can tell relayed acks from late direct acks whatever their source.
+  if (probe.relays.length > 0) probe.relaySeq = Core.nextSeq(core)
+
+  const { address, id: target } = Members.identity(core.table, probe.row)
+  const left = Math.max(1, Math.round(probe.sentAt + probe.interval - core.now))
+  for (const row of probe.relays) {
+    const request: Message.PingReq = { _tag: "PingReq", seq: probe.relaySeq, target, address, from: core.self.id, left }
+    Outgoing.send(core, Members.identity(core.table, row).address, [request])
   }
-  Core.timer(core, core.current?.interval ?? interval(core), Core.Kind.probe)
+
+  if (core.params.streamPing) openStream(core, probe)
 }
 
-const finish = (core: Core.Core): void => {
-  const probe = core.current
-  core.current = undefined
+/** Handles an ack for one of our probes, or for a ping we are relaying. */
+export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): void => {
+  if (core.probing.relays.has(seq)) return relayAck(core, seq)
+
+  const probe = core.probing.running.get(seq) ?? findRelayed(core, seq)
   if (probe === undefined) return
-  if (probe.acked) succeed(core, probe)
-  else core.judging.push(probe)
+
+  const isInTime = core.now - probe.sentAt <= probe.timeout
+  if (probe.relaySeq === seq) probe.relayed = true
+  else if (by === "stream") probe.streamed = true
+  else if (!isInTime) probe.late = true
+
+  // Relays are used only after the timeout, so an earlier ack must be direct.
+  if (!probe.acked) probe.direct = isInTime
+  probe.acked = true
 }
 
-const succeed = (core: Core.Core, probe: Core.Probe): void => {
-  core.probes.delete(probe.seq)
+export const onNack = (core: Core.Core, seq: number): void => {
+  const probe = findRelayed(core, seq)
+  if (probe !== undefined && probe.nacks < probe.relays.length) probe.nacks++
+}
+
+export const onRefused = (core: Core.Core, seq: number): void => {
+  const probe = core.probing.running.get(seq)
+  if (probe !== undefined) probe.refused = true
+}
+
+const findRelayed = (core: Core.Core, relaySeq: number): Probe | undefined =>
+  relaySeq === 0 ? undefined : core.probing.running.values().find((probe) => probe.relaySeq === relaySeq)
+
+/** Ends a probe's interval. One without an ack is judged only after the waiting packets have been read. */
+const finish = (core: Core.Core, probe: Probe): void => {
+  if (probe.acked) succeed(core, probe)
+  else core.probing.overdue.push(probe)
+}
+
+/** Suspects the targets of failed probes. Call after processing all received packets. `onFailure` gets the target if a
+ * call depends on it. */
+export const judge = (core: Core.Core, onFailure: (core: Core.Core, needed?: Member.Run) => void): void => {
+  for (const probe of core.probing.overdue.splice(0)) {
+    if (probe.acked) succeed(core, probe)
+    else fail(core, probe, onFailure)
+  }
+}
+
+const succeed = (core: Core.Core, probe: Probe): void => {
+  core.probing.running.delete(probe.seq)
+  // Extra probes go to peers that are in doubt, so they say little about our own health.
   if (!probe.regular) return
+
   Routes.record(core, probe)
   Awareness.apply(core.awareness, -1)
   Awareness.record(core.awareness, !probe.direct)
 }
 
-/** Probes a member outside the regular order, unless too many probes are running. Returns that member's probe. */
-export const startExtra = (core: Core.Core, row: number): Core.Probe | undefined => {
-  let running = 0
-  for (const probe of core.probes.values()) {
-    if (probe.row === row) return probe
-    if (!probe.regular) running++
+const fail = (core: Core.Core, probe: Probe, onFailure: (core: Core.Core, needed?: Member.Run) => void): void => {
+  core.probing.running.delete(probe.seq)
+  if (core.status !== "alive" || !isCurrent(core, probe)) return
+
+  if (probe.regular) {
+    Routes.record(core, probe)
+    Awareness.record(core.awareness, true)
+    Awareness.apply(core.awareness, penalty(core, probe))
   }
-  if (running >= maxExtra) return undefined
+
+  // The target raised its incarnation during the probe, so it is alive and this result is outdated.
+  if (Members.incarnation(core.table, probe.row) > probe.incarnation) return
+
+  // A failed call, a refused connection and silence together leave no need to wait for a refutation.
+  const hasExited = probe.requested && probe.refused
+  const peer = { id: Members.identity(core.table, probe.row).id, bootId: probe.bootId, incarnation: probe.incarnation }
+  Rumor.claim(core, peer, hasExited ? "dead" : "suspect", { spread: true })
+
+  if (probe.requested) onFailure(core, peer)
+  else if (probe.regular) onFailure(core)
+}
+
+/** Whether the probe's target is still active and has not restarted. */
+const isCurrent = (core: Core.Core, probe: Probe): boolean =>
+  Members.isActive(core.table, probe.row) && Members.identity(core.table, probe.row).bootId === probe.bootId
+
+/** How much a failed probe worsens our health score. */
+const penalty = (core: Core.Core, probe: Probe): number => {
+  if (!core.params.nacks || probe.relays.length === 0) return 1
+  // A single nack proves that our network works.
+  if (probe.nacks > 0) return 0
+
+  // No relay responded, so the problem is probably local. A relay that has become suspect is no evidence of that.
+  return probe.relays.filter((row) => Members.isActive(core.table, row) && !core.suspicions.byRow.has(row)).length
+}
+
+/** Adjusts the probes' send times so that a process pause does not count toward their timeouts. */
+export const shift = (core: Core.Core, by: number): void => {
+  for (const probe of core.probing.running.values()) probe.sentAt += by
+}
+
+// Extra probes
+
+/** Probes a member outside the regular order, unless too many probes are running. Returns that member's probe. */
+const startExtra = (core: Core.Core, row: number): Probe | undefined => {
+  let extras = 0
+  for (const probe of core.probing.running.values()) {
+    if (probe.row === row) return probe
+    if (!probe.regular) extras++
+  }
+  if (extras >= maxExtra) return undefined
+
   const probe = begin(core, row, false)
   Core.timer(core, probe.interval, Core.Kind.extraEnd, probe.seq)
   return probe
 }
 
 export const onExtraEnd = (core: Core.Core, seq: number): void => {
-  const probe = core.probes.get(seq)
-  if (probe === undefined) return
-  if (probe.acked) succeed(core, probe)
-  else core.judging.push(probe)
+  const probe = core.probing.running.get(seq)
+  if (probe !== undefined) finish(core, probe)
 }
 
-const relays = (core: Core.Core): number =>
-  Awareness.isLossy(core.awareness) ? core.params.relaysUnderLoss : core.params.relays
-
-const relayed: Array<number> = []
-
-/** Retries a timed-out ping through relays and over a stream. */
-export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core.Probe) => void): void => {
-  const probe = core.probes.get(seq)
-  if (probe === undefined || probe.acked || !isCurrent(core, probe)) return
-  const target = Members.identity(core.table, probe.row)
-  relayed.length = 0
-  Members.sample(core.table, core.random, {
-    count: relays(core),
-    accept: (row) => row !== probe.row && !core.suspicions.has(row),
-    into: relayed
-  })
-  const left = Math.max(1, Math.round(probe.sentAt + probe.interval - core.now))
-  // Relays get their own sequence number, so we can tell relayed acks from late direct acks whatever their source.
-  if (relayed.length > 0) probe.relaySeq = Core.nextSeq(core)
-  for (const row of relayed) {
-    probe.relays.push(row)
-    Outgoing.send(core, Members.identity(core.table, row).address, [{
-      _tag: "PingReq",
-      seq: probe.relaySeq,
-      target: target.id,
-      address: target.address,
-      from: core.self.id,
-      left
-    }])
-  }
-  if (core.params.streamPing) openStream(probe)
-}
-
-/** Whether the probe's target is still active and has not restarted. */
-const isCurrent = (core: Core.Core, probe: Core.Probe): boolean =>
-  Members.isActive(core.table, probe.row) && Members.identity(core.table, probe.row).bootId === probe.bootId
-
-/** Suspects the targets of failed probes. Call after processing all received packets. */
-export const judge = (core: Core.Core, onFailure: (core: Core.Core, needed?: Member.Run) => void): void => {
-  if (core.judging.length === 0) return
-  const judging = core.judging.splice(0)
-  for (const probe of judging) {
-    if (probe.acked) {
-      succeed(core, probe)
-      continue
-    }
-    core.probes.delete(probe.seq)
-    if (core.status !== "alive" || !isCurrent(core, probe)) continue
-    if (probe.regular) {
-      Routes.record(core, probe)
-      Awareness.record(core.awareness, true)
-      Awareness.apply(core.awareness, penalty(core, probe))
-    }
-    const target = Members.identity(core.table, probe.row)
-    const incarnation = Math.max(probe.incarnation, Members.incarnation(core.table, probe.row))
-    // The target raised its incarnation during the probe, so it is alive and this result is outdated.
-    if (incarnation > probe.incarnation) continue
-    const peer = { id: target.id, bootId: probe.bootId, incarnation }
-    const hasExited = probe.requested && probe.refused
-    Rumor.claim(core, peer, hasExited ? "dead" : "suspect", { spread: true })
-    if (probe.requested) onFailure(core, peer)
-    else if (probe.regular) onFailure(core)
-  }
-}
-
-/** How much a failed probe worsens our health score. If no relay responded, the problem is probably local. A single
- * nack proves that our network works, so in that case there is no penalty. */
-const penalty = (core: Core.Core, probe: Core.Probe): number => {
-  if (!core.params.nacks || probe.relays.length === 0) return 1
-  let expected = 0
-  for (const row of probe.relays) if (Members.isActive(core.table, row) && !core.suspicions.has(row)) expected++
-  return probe.nacks > 0 ? 0 : expected
-}
-
-const relayedProbe = (core: Core.Core, seq: number): Core.Probe | undefined => {
-  for (const probe of core.probes.values()) if (probe.relaySeq === seq && seq !== 0) return probe
-  return undefined
-}
-
-/** Handles an ack for one of our probes, or for a ping we are relaying. */
-export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): void => {
-  const relay = core.relays.get(seq)
-  if (relay !== undefined) {
-    if (relay.acked) return
-    relay.acked = true
-    return Outgoing.send(core, relay.origin, [{ _tag: "Ack", seq: relay.originSeq, digest: Core.digest(core) }])
-  }
-  const probe = core.probes.get(seq) ?? relayedProbe(core, seq)
-  if (probe === undefined) return
-  if (probe.relaySeq === seq) probe.relayed = true
-  else if (by === "stream") probe.streamed = true
-  else if (core.now - probe.sentAt > probe.timeout) probe.late = true
-  if (probe.acked) return
-  probe.acked = true
-  // Relays are used only after the timeout, so an earlier ack must be direct.
-  probe.direct = core.now - probe.sentAt <= probe.timeout
-}
-
-/** Adjusts the probes' send times so that a process pause does not count toward their timeouts. */
-export const shift = (core: Core.Core, by: number): void => {
-  for (const probe of core.probes.values()) probe.sentAt += by
-}
-
-export const onRefused = (core: Core.Core, seq: number): void => {
-  const probe = core.probes.get(seq)
-  if (probe !== undefined) probe.refused = true
-}
-
-export const onNack = (core: Core.Core, seq: number): void => {
-  const probe = relayedProbe(core, seq)
-  if (probe !== undefined && probe.nacks < probe.relays.length) probe.nacks++
-}
-
-export const onPingReq = (core: Core.Core, message: Message.PingReq, from: Member.Address): void => {
-  if (core.relays.size >= maxRelays) return Core.reject(core, "too-many-relays", from)
-  const seq = Core.nextSeq(core)
-  core.relays.set(seq, { origin: from, originSeq: message.seq, acked: false })
-  const row = Members.find(core.table, message.target)
-  Outgoing.send(core, message.address, withAccusation(core, row, ping(core, seq, message.target)))
-  // Cap the lifetime so that a forged request cannot tie up a relay slot.
-  const left = Math.min(message.left, core.params.probeInterval * (core.params.awarenessMax + 1))
-  if (core.params.nacks) Core.timer(core, left * nackAt, Core.Kind.nack, seq)
-  Core.timer(core, left * 2, Core.Kind.relayEnd, seq)
-}
-
-export const onNackTimer = (core: Core.Core, seq: number): void => {
-  const relay = core.relays.get(seq)
-  if (relay !== undefined && !relay.acked) Outgoing.send(core, relay.origin, [{ _tag: "Nack", seq: relay.originSeq }])
-}
-
-const askTargets: Array<number> = []
-
-/** Shortly before a suspicion expires, pings the suspect again and asks a few peers for newer state. */
-export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
-  const { row } = suspicion
-  const suspect = Members.identity(core.table, row)
-  Outgoing.send(core, suspect.address, withAccusation(core, row, ping(core, Core.nextSeq(core), suspect.id)))
-  askTargets.length = 0
-  const count = Math.max(1, relays(core))
-  Members.sample(core.table, core.random, { count, accept: (other) => other !== row, into: askTargets })
-  for (const other of askTargets) {
-    Outgoing.send(core, Members.identity(core.table, other).address, [{
-      _tag: "Ask",
-      id: suspect.id,
-      bootId: suspicion.bootId,
-      incarnation: suspicion.incarnation,
-      from: core.self.id
-    }])
-  }
+/** Probes a peer that has failed a call. */
+export const request = (core: Core.Core, row: number): void => {
+  const probe = startExtra(core, row)
+  if (probe !== undefined) probe.requested = true
 }
 
 /** Decides at random whether to probe a new suspect. The odds are set so that about `needed + 1` members across the
  * cluster do so. */
 export const maybeConfirm = (core: Core.Core, row: number): void => {
   if (!core.params.confirmProbes || core.status !== "alive") return
-  const suspicion = core.suspicions.get(row)
-  const others = Core.clusterSize(core) - 2
-  if (suspicion === undefined || suspicion.needed === 0 || others < 1) return
-  if (Prng.float(core.random) * others < suspicion.needed + 1) startExtra(core, row)
+
+  const suspicion = core.suspicions.byRow.get(row)
+  // Neither the suspect nor its accuser can confirm the suspicion.
+  const candidates = Core.clusterSize(core) - 2
+  if (suspicion === undefined || suspicion.needed === 0 || candidates < 1) return
+
+  if (Prng.float(core.random) * candidates < suspicion.needed + 1) startExtra(core, row)
+}
+
+/** Shortly before a suspicion expires, pings the suspect again and asks a few peers for newer state. */
+export const ask = (core: Core.Core, { bootId, incarnation, row }: SuspicionState.Suspicion): void => {
+  const { address, id } = Members.identity(core.table, row)
+  Outgoing.send(core, address, withAccusation(core, row, ping(core, Core.nextSeq(core), id)))
+
+  const count = Math.max(1, relayCount(core))
+  for (const peer of Members.sample(core.table, core.random, count, (other) => other !== row)) {
+    const question: Message.Ask = { _tag: "Ask", id, bootId, incarnation, from: core.self.id }
+    Outgoing.send(core, Members.identity(core.table, peer).address, [question])
+  }
+}
+
+// Relaying for other members
+
+export const onPingReq = (core: Core.Core, message: Message.PingReq, from: Member.Address): void => {
+  const { relays } = core.probing
+  if (relays.size >= maxRelays) return Core.reject(core, "too-many-relays", from)
+
+  const seq = Core.nextSeq(core)
+  relays.set(seq, { origin: from, originSeq: message.seq, acked: false })
+  const row = Members.find(core.table, message.target)
+  Outgoing.send(core, message.address, withAccusation(core, row, ping(core, seq, message.target)))
+
+  // Cap the lifetime so that a forged request cannot tie up a relay slot.
+  const left = Math.min(message.left, core.params.probeInterval * (core.params.awarenessMax + 1))
+  if (core.params.nacks) Core.timer(core, left * nackAt, Core.Kind.nack, seq)
+  Core.timer(core, left * 2, Core.Kind.relayEnd, seq)
+}
+
+const relayAck = (core: Core.Core, seq: number): void => {
+  const relay = core.probing.relays.get(seq)
+  if (relay === undefined || relay.acked) return
+
+  relay.acked = true
+  Outgoing.send(core, relay.origin, [{ _tag: "Ack", seq: relay.originSeq, digest: Core.digest(core) }])
+}
+
+export const onNackTimer = (core: Core.Core, seq: number): void => {
+  const relay = core.probing.relays.get(seq)
+  if (relay !== undefined && !relay.acked) Outgoing.send(core, relay.origin, [{ _tag: "Nack", seq: relay.originSeq }])
+}
+
+export const onRelayEnd = (core: Core.Core, seq: number): void => {
+  core.probing.relays.delete(seq)
 }

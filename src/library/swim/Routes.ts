@@ -5,6 +5,7 @@
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
+import type { Probe } from "./state/ProbeState.ts"
 
 /** An active peer that did not respond to the last direct ping. */
 export interface Route {
@@ -26,9 +27,10 @@ const report = (core: Core.Core, row: number, back: boolean): void =>
   Core.notify(core, { _tag: "DatagramsLost", member: Members.member(core.table, row), back })
 
 /** Records the result of a regular probe. */
-export const record = (core: Core.Core, probe: Core.Probe): void => {
+export const record = (core: Core.Core, probe: Probe): void => {
   if (probe.direct && core.routes.size === 0) return
   if (!Members.has(core.table, probe.row)) return
+
   const { id } = Members.identity(core.table, probe.row)
   const known = core.routes.get(id)
   if (probe.direct || probe.late) {
@@ -36,11 +38,13 @@ export const record = (core: Core.Core, probe: Core.Probe): void => {
     core.routes.delete(id)
     return
   }
+
   const entry = known ?? { failed: 0, relayed: false, stream: false, since: probe.sentAt, reported: false }
   entry.failed++
   entry.relayed = probe.relayed
   entry.stream = probe.streamed
   if (known === undefined) core.routes.set(id, entry)
+
   if (entry.reported || !entry.stream || entry.failed < blockedAfter) return
   entry.reported = true
   report(core, probe.row, false)

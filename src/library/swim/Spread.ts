@@ -11,7 +11,8 @@ import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
 
-const targets: Array<number> = []
+/** How many of the latest gossip targets the next rounds avoid. */
+const maxRecentTargets = 24
 
 /** An entry is forwarded eagerly while its transmit count is below this value. This allows up to four eager rounds, and
  * leaves two transmissions for periodic gossip. With only three rounds, one update in 40 would miss at least one member
@@ -24,8 +25,9 @@ const eagerBelow = (core: Core.Core): number => {
 
 /** Starts the gossip timer at a random offset, so that members do not gossip in lockstep. */
 const wakeTick = (core: Core.Core): void => {
-  if (core.tickSet) return
-  core.tickSet = true
+  if (core.spread.isTickScheduled) return
+
+  core.spread.isTickScheduled = true
   Core.timer(core, Prng.float(core.random) * core.params.gossipInterval, Core.Kind.gossip)
 }
 
@@ -35,8 +37,9 @@ export const resume = (core: Core.Core): void => {
 }
 
 const wakeEager = (core: Core.Core): void => {
-  if (core.eagerSet || core.params.eagerDelay === 0) return
-  core.eagerSet = true
+  if (core.spread.isEagerScheduled || core.params.eagerDelay === 0) return
+
+  core.spread.isEagerScheduled = true
   Core.timer(core, core.params.eagerDelay * (Awareness.isLossy(core.awareness) ? 5 : 1), Core.Kind.eager)
 }
 
@@ -49,6 +52,7 @@ export const update = (core: Core.Core, subject: string, message: Message.Messag
   if (!Gossip.add(core.updates, { key: subject, message, size, limit, now: core.now, sent })) {
     return Core.reject(core, "oversized-update")
   }
+
   wakeTick(core)
   if (!sentToAll) wakeEager(core)
 }
@@ -69,31 +73,33 @@ export const broadcast = (
   message: Message.Broadcast
 ): void => {
   // Reserve room for the age, which grows in the queue. The length prefix may grow with it.
-  core.ageBytes ||= sizeOfAge(core, message)
-  const size = core.sizeOf(message) + core.ageBytes
-  if (!Gossip.add(queue, { key, message, size, limit: userLimit(core) + 2 * core.ageBytes, now: core.now })) {
-    return Core.reject(core, "oversized-broadcast")
-  }
+  core.spread.ageBytes ||= sizeOfAge(core, message)
+  const size = core.sizeOf(message) + core.spread.ageBytes
+  const limit = userLimit(core) + 2 * core.spread.ageBytes
+  if (!Gossip.add(queue, { key, message, size, limit, now: core.now })) return Core.reject(core, "oversized-broadcast")
+
   wakeTick(core)
   wakeEager(core)
 }
 
-/** Remembers a gossip target, so that the next few rounds prefer other members. */
-const remember = (core: Core.Core, row: number): void => {
-  core.recentTargets.push(row)
-  if (core.recentTargets.length > 24) core.recentTargets.shift()
+/** Picks a round's targets at random, avoiding as many of the latest ones as the cluster's size allows. */
+const pickTargets = ({ params, random, spread: { recentTargets }, table }: Core.Core): ReadonlyArray<number> => {
+  const count = params.gossipFanout
+  const avoided = params.tunedGossip ? Math.max(0, Math.min(recentTargets.length, table.active - count)) : 0
+  const accept = (row: number): boolean => !recentTargets.includes(row, recentTargets.length - avoided)
+
+  const targets = Members.sample(table, random, count, accept)
+  for (const row of targets) {
+    recentTargets.push(row)
+    if (recentTargets.length > maxRecentTargets) recentTargets.shift()
+  }
+  return targets
 }
 
+/** Gossips the entries that have been sent fewer than `below` times. Returns the number of packets. */
 const round = (core: Core.Core, below: number): number => {
-  const { gossipFanout: count } = core.params
-  const skip = core.params.tunedGossip ? Math.min(core.recentTargets.length, core.table.active - count) : 0
-  const from = core.recentTargets.length - Math.max(0, skip)
-  targets.length = 0
-  const accept = (row: number): boolean => core.recentTargets.indexOf(row, from) < 0
-  Members.sample(core.table, core.random, { count, accept, into: targets })
-  for (const row of targets) remember(core, row)
   let sent = 0
-  for (const row of targets) {
+  for (const row of pickTargets(core)) {
     // Each send increments the transmit counts, so raise the threshold to give every target the same entries.
     if (Outgoing.sendGossip(core, Members.identity(core.table, row).address, below + sent)) sent++
   }
@@ -104,14 +110,16 @@ export const onTick = (core: Core.Core): void => {
   const isQuiet = Gossip.length(core.updates) === 0 && Outgoing.broadcastsQueued(core) === 0
   // Stop the timer until there is a new update or peer.
   if (isQuiet || core.table.active === 0) {
-    core.tickSet = false
+    core.spread.isTickScheduled = false
     return
   }
+
   round(core, Infinity)
   if (core.table.active > 0 && isFresh(core)) wakeEager(core)
   Core.timer(core, core.params.gossipInterval, Core.Kind.gossip)
 }
 
+/** Whether any queued entry is still due for eager forwarding. */
 const isFresh = (core: Core.Core): boolean => {
   const below = eagerBelow(core)
   return Gossip.hasFresh(core.updates, below) || Gossip.hasFresh(core.broadcasts, below) ||
@@ -119,12 +127,14 @@ const isFresh = (core: Core.Core): boolean => {
 }
 
 export const onEager = (core: Core.Core): void => {
-  core.eagerSet = false
-  if (core.now >= core.eagerRefill) {
-    core.eagerLeft = core.params.eagerBudget
-    core.eagerRefill = core.now + core.params.gossipInterval
+  const { now, params, spread } = core
+  spread.isEagerScheduled = false
+  if (now >= spread.eagerRefillAt) {
+    spread.eagerLeft = params.eagerBudget
+    spread.eagerRefillAt = now + params.gossipInterval
   }
-  if (core.eagerLeft <= 0 || core.table.active === 0) return
-  core.eagerLeft -= round(core, eagerBelow(core))
-  if (isFresh(core) && core.eagerLeft > 0) wakeEager(core)
+  if (spread.eagerLeft <= 0 || core.table.active === 0) return
+
+  spread.eagerLeft -= round(core, eagerBelow(core))
+  if (isFresh(core) && spread.eagerLeft > 0) wakeEager(core)
 }

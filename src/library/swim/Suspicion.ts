@@ -1,5 +1,5 @@
 /** Suspicion timers. Each member runs its own timer for a suspect. Confirmations from other members shorten the
- * timer, and a refutation from the suspect cancels it. PURE.
+ * timer, and a refutation from the suspect cancels it. If it expires, `Judge` declares the suspect dead. PURE.
  *
  * The timeout is `max(min, max - (max - min) * log(c + 1) / log(k + 1))` (Lifeguard, section IV), where `c` is the
  * number of confirmations received and `k` is the number needed to reach the minimum. */
@@ -9,58 +9,25 @@ import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Params from "./Params.ts"
-
-const timeout = (self: Core.Suspicion): number => {
-  const confirmed = Math.min(self.needed, self.accusers.length - 1)
-  if (self.needed === 0 || confirmed >= self.needed) return self.min
-  const share = Math.log(confirmed + 1) / Math.log(self.needed + 1)
-  return Math.max(self.min, self.max - (self.max - self.min) * share)
-}
-
-const fireAt = (core: Core.Core, self: Core.Suspicion): number =>
-  core.params.askFirst && self.asked >= 0
-    ? Math.max(self.deadline, self.asked + core.params.probeInterval)
-    : self.deadline
-
-/** Whether we are the only accuser and are unhealthy ourselves. If so, the fault may be ours and not the suspect's. */
-const isDoubtful = ({ awareness, self: { id } }: Core.Core, self: Core.Suspicion): boolean =>
-  self.accusers.length === 1 && self.accusers[0] === id && (awareness.score > 0 || Awareness.isLossy(awareness))
-
-const schedule = (core: Core.Core, self: Core.Suspicion): void => {
-  const ask = core.params.askFirst && self.asked < 0
-  const end = ask ? self.deadline - core.params.probeInterval : fireAt(core, self)
-  const again = core.params.askFirst && !ask && isDoubtful(core, self)
-  const at = again ? Math.min(end, core.now + core.params.probeInterval / 4) : end
-  self.timer = ++core.generation
-  Core.timer(core, Math.max(0, at - core.now), Core.Kind.suspicion, self.row, self.timer)
-}
-
-/** Returns the original accuser. A forwarded suspicion must name that member, or it would count as a confirmation from
- * us. */
-export const accuser = (core: Core.Core, row: number): Member.MemberId =>
-  core.suspicions.get(row)?.accusers[0] ?? core.self.id
-
-export const message = (core: Core.Core, self: Core.Suspicion): Message.Suspect => ({
-  _tag: "Suspect",
-  id: Members.identity(core.table, self.row).id,
-  bootId: self.bootId,
-  incarnation: self.incarnation,
-  from: self.accusers[0] ?? core.self.id
-})
+import type { Suspicion } from "./state/SuspicionState.ts"
 
 /** Starts a suspicion, replacing any existing one for the member. */
 export const start = (core: Core.Core, row: number, accuser: Member.MemberId): void => {
   end(core, row)
-  const n = Core.clusterSize(core)
-  const min = Params.suspicionMin(core.params, n)
-  const needed = Params.confirmations(core.params, n)
-  const self: Core.Suspicion = {
+
+  const size = Core.clusterSize(core)
+  const min = Params.suspicionMin(core.params, size)
+  const needed = Params.confirmations(core.params, size)
+  // In a cluster too small to confirm anything, the longer timeout would always apply.
+  const max = needed === 0 ? min : min * core.params.suspicionBeta
+
+  const self: Suspicion = {
     row,
     bootId: Members.identity(core.table, row).bootId,
     incarnation: Members.incarnation(core.table, row),
     start: core.now,
     min,
-    max: needed === 0 ? min : min * core.params.suspicionBeta,
+    max,
     needed,
     accusers: [accuser],
     deadline: 0,
@@ -69,70 +36,126 @@ export const start = (core: Core.Core, row: number, accuser: Member.MemberId): v
     due: false
   }
   self.deadline = self.start + timeout(self)
-  core.suspicions.set(row, self)
+  core.suspicions.byRow.set(row, self)
   schedule(core, self)
 }
 
 /** Records that another member confirms the suspicion. Returns true if the confirmation shortened the timeout and
  * should be gossiped. */
 export const confirm = (core: Core.Core, row: number, accuser: Member.MemberId): boolean => {
-  const self = core.suspicions.get(row)
+  const self = core.suspicions.byRow.get(row)
   if (self === undefined || self.accusers.length > self.needed || self.accusers.includes(accuser)) return false
+
   self.accusers.push(accuser)
   self.deadline = self.start + timeout(self)
   if (!self.due) schedule(core, self)
   return true
 }
 
+/** Ends a suspicion. Its timer then goes stale. */
 export const end = (core: Core.Core, row: number): void => {
-  core.suspicions.delete(row)
+  core.suspicions.byRow.delete(row)
+}
+
+const timeout = ({ accusers, max, min, needed }: Suspicion): number => {
+  const confirmations = accusers.length - 1
+  if (confirmations >= needed) return min
+
+  const share = Math.log(confirmations + 1) / Math.log(needed + 1)
+  return Math.max(min, max - (max - min) * share)
+}
+
+/** Once peers have been asked, they get a full probe interval to respond, even if a confirmation has moved the deadline. */
+const expiresAt = ({ params }: Core.Core, self: Suspicion): number =>
+  params.askFirst && self.asked >= 0 ? Math.max(self.deadline, self.asked + params.probeInterval) : self.deadline
+
+/** Whether we are the only accuser and are unhealthy ourselves. If so, the fault may be ours and not the suspect's. */
+const isDoubtful = ({ awareness, self: { id } }: Core.Core, { accusers }: Suspicion): boolean =>
+  accusers.length === 1 && accusers[0] === id && (awareness.score > 0 || Awareness.isLossy(awareness))
+
+const nextStepAt = (core: Core.Core, self: Suspicion): number => {
+  const { askFirst, probeInterval } = core.params
+  if (!askFirst) return self.deadline
+  if (self.asked < 0) return self.deadline - probeInterval
+
+  // A doubtful accuser repeats its question, which its own link may have lost.
+  const expiry = expiresAt(core, self)
+  return isDoubtful(core, self) ? Math.min(expiry, core.now + probeInterval / 4) : expiry
+}
+
+const schedule = (core: Core.Core, self: Suspicion): void => {
+  core.suspicions.lastTimer++
+  self.timer = core.suspicions.lastTimer
+  Core.timer(core, Math.max(0, nextStepAt(core, self) - core.now), Core.Kind.suspicion, self.row, self.timer)
+}
+
+/** Calls `ask` shortly before the deadline, to find out whether a refutation has passed us by. After the deadline,
+ * queues the suspect to be declared dead. */
+export const onTimer = (
+  core: Core.Core,
+  row: number,
+  timer: number,
+  ask: (core: Core.Core, self: Suspicion) => void
+): void => {
+  const self = core.suspicions.byRow.get(row)
+  if (self === undefined || self.timer !== timer || self.due) return
+
+  if (core.params.askFirst && (self.asked < 0 || core.now < expiresAt(core, self))) {
+    if (self.asked < 0) self.asked = core.now
+    ask(core, self)
+    return schedule(core, self)
+  }
+
+  self.due = true
+  core.suspicions.expired.push(self)
+}
+
+export const takeExpired = (core: Core.Core): ReadonlyArray<Suspicion> => core.suspicions.expired.splice(0)
+
+/** Whether an expired suspicion has neither ended nor restarted since. */
+export const isStillExpired = (core: Core.Core, self: Suspicion): boolean =>
+  self.due && core.suspicions.byRow.get(self.row) === self
+
+const reopen = (core: Core.Core, self: Suspicion): void => {
+  self.due = false
+  self.asked = -1
+  schedule(core, self)
 }
 
 /** Restarts suspicions that expired while we were out of the cluster. */
 export const resume = (core: Core.Core): void => {
-  for (const self of core.suspicions.values()) {
-    if (!self.due) continue
-    self.due = false
-    self.asked = -1
-    schedule(core, self)
+  for (const self of core.suspicions.byRow.values()) {
+    if (self.due) reopen(core, self)
   }
 }
 
 /** Gives every suspect its full time again, because it could not refute the suspicion while this member was cut off. */
 export const restartAll = (core: Core.Core): void => {
-  for (const self of core.suspicions.values()) {
+  for (const self of core.suspicions.byRow.values()) {
     self.start = core.now
     self.deadline = self.start + timeout(self)
-    self.due = false
-    self.asked = -1
-    schedule(core, self)
+    reopen(core, self)
   }
-}
-
-export interface TimerOptions {
-  /** Pings the suspect and asks a few peers about it, before it is declared dead. */
-  readonly ask: (self: Core.Suspicion) => void
-}
-
-/** Asks peers about the suspect shortly before the deadline. After the deadline, queues the suspect to be declared
- * dead. */
-export const onTimer = (core: Core.Core, row: number, timer: number, options: TimerOptions): void => {
-  const self = core.suspicions.get(row)
-  if (self === undefined || self.timer !== timer || self.due) return
-  if (core.params.askFirst && (self.asked < 0 || core.now < fireAt(core, self))) {
-    if (self.asked < 0) self.asked = core.now
-    options.ask(self)
-    return schedule(core, self)
-  }
-  self.due = true
-  core.verdicts.push(self)
 }
 
 /** Postpones all suspicion deadlines after a process pause. */
 export const shift = (core: Core.Core, by: number): void => {
-  for (const self of core.suspicions.values()) {
+  for (const self of core.suspicions.byRow.values()) {
     self.start += by
     self.deadline += by
     if (self.asked >= 0) self.asked += by
   }
 }
+
+/** Returns the original accuser, or this member if there is no suspicion. A forwarded suspicion must name that member,
+ * or it would count as a confirmation from us. */
+export const accuser = (core: Core.Core, row: number): Member.MemberId =>
+  core.suspicions.byRow.get(row)?.accusers[0] ?? core.self.id
+
+export const message = (core: Core.Core, self: Suspicion): Message.Suspect => ({
+  _tag: "Suspect",
+  id: Members.identity(core.table, self.row).id,
+  bootId: self.bootId,
+  incarnation: self.incarnation,
+  from: self.accusers[0] ?? core.self.id
+})

@@ -5,7 +5,7 @@
  * sides send those buckets' states and items, followed by `SyncEnd`. A joining member instead receives the full
  * table and then announces itself.
  *
- * Invariants: M1 (enforced by `Rumor`), M5 (streams, chunks and buckets are bounded). */
+ * Invariants: M5 (streams, chunks and buckets are bounded). */
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Identities from "./Identities.ts"
@@ -14,7 +14,10 @@ import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Newcomers from "./Newcomers.ts"
+import * as Probe from "./Probe.ts"
 import * as Rumor from "./Rumor.ts"
+import * as JoinState from "./state/JoinState.ts"
+import { isToSeed, type Stream } from "./state/SyncState.ts"
 import * as WallClock from "./WallClock.ts"
 
 /** The target size of a chunk. Sizes are estimated to avoid encoding each entry twice, so this value stays well below
@@ -42,11 +45,7 @@ const forEach = (core: Core.Core, each: Visitor): void => {
     const name = Identities.nameHash(identities, Members.record(core.table, row))
     each.member(name, Members.hash(core.table, row), row)
   })
-  each.member(
-    Identities.hashName(core.self.id),
-    Core.selfHash(core),
-    -1
-  )
+  each.member(Identities.hashName(core.self.id), Core.selfHash(core), -1)
   for (const item of core.items.values()) {
     each.item(Identities.hashName(item.key), Core.itemHash(item), item)
   }
@@ -63,6 +62,7 @@ const wholeDigest = (core: Core.Core): { readonly count: number; readonly hash: 
     high = (high + sign * Members.highOf(hash)) & 0x1fffff
     count += sign
   }
+
   add(Core.selfHash(core), 1)
   for (const item of core.items.values()) add(Core.itemHash(item), 1)
   if (table.counts[2] + table.counts[3] > 0) {
@@ -70,7 +70,8 @@ const wholeDigest = (core: Core.Core): { readonly count: number; readonly hash: 
       if (!isExchanged(core, row)) add(Members.hash(table, row), -1)
     })
   }
-  return { count, hash: high * 4294967296 + low }
+
+  return { count, hash: high * 2 ** 32 + low }
 }
 
 const buckets = (core: Core.Core, count: number): Uint32Array => {
@@ -107,7 +108,7 @@ const stateOfSelf = (core: Core.Core): Message.State => {
 /** Sends `head`, the requested buckets, the broadcast positions and `SyncEnd`, in bounded chunks. */
 const sendStates = (
   core: Core.Core,
-  stream: Core.Stream,
+  stream: Stream,
   options: {
     readonly head: ReadonlyArray<Message.Message>
     readonly wanted?: (name: number) => boolean
@@ -119,12 +120,13 @@ const sendStates = (
   const push = (message: Message.Message): void => {
     bytes += otherBytes + (message._tag === "State" ? message.meta.length : 0)
     if (bytes > chunkBytes) {
-      core.out.push({ _tag: "StreamSend", stream: stream.id, messages: chunk, end: false })
+      send(core, stream, chunk, false)
       chunk = []
       bytes = 0
     }
     chunk.push(message)
   }
+
   const { wanted } = options
   if (wanted !== undefined) {
     forEach(core, {
@@ -137,29 +139,29 @@ const sendStates = (
     })
   }
   for (const have of Broadcasts.positions(core)) push(have)
+
   chunk.push({ _tag: "SyncEnd" })
   stream.sent = true
-  core.out.push({ _tag: "StreamSend", stream: stream.id, messages: chunk, end: options.close })
+  send(core, stream, chunk, options.close)
 }
 
-const send = (core: Core.Core, stream: Core.Stream, messages: ReadonlyArray<Message.Message>, end: boolean): void => {
+const send = (core: Core.Core, stream: Stream, messages: ReadonlyArray<Message.Message>, end: boolean): void => {
   core.out.push({ _tag: "StreamSend", stream: stream.id, messages, end })
 }
 
 const countOpen = (core: Core.Core, initiator: boolean): number => {
   let count = 0
-  for (const stream of core.streams.values()) if (stream.initiator === initiator) count++
+  for (const stream of core.streams.open.values()) if (stream.initiator === initiator) count++
   return count
 }
 
 const make = (
   core: Core.Core,
-  options: Pick<Core.Stream, "id" | "initiator" | "purpose" | "address" | "argument">
-): Core.Stream => {
-  const stream: Core.Stream = {
+  options: Pick<Stream, "id" | "initiator" | "purpose" | "address" | "argument">
+): Stream => {
+  const stream: Stream = {
     ...options,
     sent: false,
-    received: false,
     equal: false,
     // If follow-up exchanges are disabled, a joining member gossips everything it receives, in case peers missed an
     // update.
@@ -173,69 +175,92 @@ const make = (
     changed: 0,
     strangers: 0
   }
-  core.streams.set(stream.id, stream)
+  core.streams.open.set(stream.id, stream)
   Core.timer(core, core.params.streamTimeout, Core.Kind.stream, stream.id)
   return stream
 }
 
-/** Opens a stream for an exchange or a ping. Returns `undefined` if too many are open. */
-export const open = (
-  core: Core.Core,
-  options: Pick<Core.Stream, "purpose" | "address" | "argument">
-): Core.Stream | undefined => {
-  if (countOpen(core, true) >= core.params.maxStreams) return undefined
-  core.stream += 2
-  const stream = make(core, { ...options, id: core.stream, initiator: true })
+/** Opens a stream for an exchange or a ping. Returns false if too many are open. */
+export const open = (core: Core.Core, options: Pick<Stream, "purpose" | "address" | "argument">): boolean => {
+  if (countOpen(core, true) >= core.params.maxStreams) return false
+
+  core.streams.lastId += 2
+  const stream = make(core, { ...options, id: core.streams.lastId, initiator: true })
   core.out.push({ _tag: "OpenStream", stream: stream.id, to: options.address })
-  return stream
+  return true
 }
 
+/** Sends the first message on a stream that we opened, or accepts a peer's stream. */
 export const onOpened = (core: Core.Core, id: number, remote: Member.Address, initiator: boolean): void => {
-  if (!initiator) {
-    if (countOpen(core, false) >= core.params.maxStreams) {
-      core.out.push({ _tag: "CloseStream", stream: id })
-      return Core.reject(core, "too-many-streams", remote)
-    }
-    make(core, { id, initiator: false, purpose: "accepted", address: remote, argument: 0 }).opened = true
-    return
-  }
-  const stream = core.streams.get(id)
-  if (stream === undefined) {
-    core.out.push({ _tag: "CloseStream", stream: id })
-    return
-  }
+  if (!initiator) return accept(core, id, remote)
+
+  // The stream may have timed out while it was connecting.
+  const stream = core.streams.open.get(id)
+  if (stream === undefined) return void core.out.push({ _tag: "CloseStream", stream: id })
+
   stream.opened = true
-  if (stream.purpose === "ping") {
-    const probe = core.probes.get(stream.argument)
-    const target = probe !== undefined && Members.has(core.table, probe.row)
-      ? Members.identity(core.table, probe.row).id
-      : core.rollCall?.called.get(stream.argument)?.id
-    if (target === undefined) return close(core, stream)
-    const { bootId, id: from } = core.self
-    const digest = Core.digest(core)
-    return send(core, stream, [{ _tag: "Ping", seq: stream.argument, target, from, bootId, digest }], false)
-  }
+  if (stream.purpose === "ping") return sendPing(core, stream)
+
   const { count, hash } = wholeDigest(core)
   const join = stream.purpose === "join"
   send(core, stream, [{ _tag: "SyncDigest", from: core.self.id, bootId: core.self.bootId, join, count, hash }], false)
 }
 
-export const close = (core: Core.Core, stream: Core.Stream): void => {
-  core.streams.delete(stream.id)
+const accept = (core: Core.Core, id: number, remote: Member.Address): void => {
+  if (countOpen(core, false) >= core.params.maxStreams) {
+    core.out.push({ _tag: "CloseStream", stream: id })
+    return Core.reject(core, "too-many-streams", remote)
+  }
+
+  const stream = make(core, { id, initiator: false, purpose: "accepted", address: remote, argument: 0 })
+  stream.opened = true
+}
+
+/** Sends the ping of a probe or a roll call, unless that has ended meanwhile. */
+const sendPing = (core: Core.Core, stream: Stream): void => {
+  const seq = stream.argument
+  const probe = core.probing.running.get(seq)
+  const target = probe !== undefined && Members.has(core.table, probe.row)
+    ? Members.identity(core.table, probe.row).id
+    : core.rollCalls.current?.called.get(seq)?.id
+
+  if (target === undefined) close(core, stream)
+  else send(core, stream, [Probe.ping(core, seq, target)], false)
+}
+
+export const close = (core: Core.Core, stream: Stream): void => {
+  forget(core, stream)
   core.out.push({ _tag: "CloseStream", stream: stream.id })
 }
 
-const onDigest = (core: Core.Core, stream: Core.Stream, message: Message.SyncDigest): void => {
+/** Removes a stream that has closed. */
+export const forget = (core: Core.Core, stream: Stream): void => {
+  core.streams.open.delete(stream.id)
+}
+
+export const markReported = (stream: Stream): void => {
+  stream.reported = true
+}
+
+/** Responds to the initiator's digest with our full table, with nothing, or with our bucket hashes. */
+const onDigest = (core: Core.Core, stream: Stream, message: Message.SyncDigest): void => {
+  if (stream.initiator || stream.sent) return reject(core, stream, "unexpected-digest")
+
+  stream.peer = message.from
+  stream.joiner = message.join ? core.newcomers.admitted : undefined
+
   const { bootId, id: from } = core.self
   const head = (hashes: Uint8Array): Message.Message => ({ _tag: "SyncBuckets", from, bootId, hashes })
   if (message.join) {
     return sendStates(core, stream, { head: [head(new Uint8Array(0))], wanted: () => true, close: true })
   }
+
   const own = wholeDigest(core)
   if (own.hash === message.hash && own.count === message.count) {
     stream.equal = true
     return sendStates(core, stream, { head: [head(new Uint8Array(0))], close: true })
   }
+
   const sums = buckets(core, bucketCount(Math.max(own.count, Math.min(message.count, core.params.maxMembers))))
   const hashes = new Uint8Array(sums.length * 4)
   const view = new DataView(hashes.buffer)
@@ -251,19 +276,32 @@ const isWanted = (bits: Uint8Array, count: number) => (name: number): boolean =>
 }
 
 /** Compares bucket hashes, then sends and requests the buckets that differ. */
-const onBuckets = (core: Core.Core, stream: Core.Stream, hashes: Uint8Array): void => {
+const onBuckets = (
+  core: Core.Core,
+  stream: Stream,
+  { bootId, from, hashes }: typeof Message.SyncBuckets.Type
+): void => {
+  if (!stream.initiator || stream.sent) return reject(core, stream, "unexpected-buckets")
+
+  stream.peer = from
+  stream.ourselves = isToSeed(stream) && from === core.self.id && bootId === core.self.bootId
+  if (stream.ourselves) return close(core, stream)
+
+  // Without hashes, the peer either agrees with our digest or is about to send its full table.
   const count = hashes.length / 4
   if (count === 0) {
     stream.equal = stream.purpose !== "join"
     return
   }
   if (!isPowerOfTwo(count)) return reject(core, stream, "malformed-buckets")
+
   const own = buckets(core, count)
   const view = new DataView(hashes.buffer, hashes.byteOffset, hashes.byteLength)
   const bits = new Uint8Array(count >> 3)
   for (let i = 0; i < count; i++) {
     if (view.getUint32(i * 4) !== own[i]) bits[i >> 3] = (bits[i >> 3] ?? 0) | (1 << (i & 7))
   }
+
   sendStates(core, stream, {
     head: [{ _tag: "SyncWant", buckets: bits, count }],
     wanted: isWanted(bits, count),
@@ -271,41 +309,23 @@ const onBuckets = (core: Core.Core, stream: Core.Stream, hashes: Uint8Array): vo
   })
 }
 
-const reject = (core: Core.Core, stream: Core.Stream, reason: string): void => {
+const reject = (core: Core.Core, stream: Stream, reason: string): void => {
   Core.reject(core, reason, stream.address)
   stream.refused = reason
   close(core, stream)
 }
 
 /** Handles one message in an exchange. Returns true once the peer has sent everything. */
-export const receive = (core: Core.Core, stream: Core.Stream, message: Message.Message): boolean => {
+export const receive = (core: Core.Core, stream: Stream, message: Message.Message): boolean => {
   switch (message._tag) {
     case "SyncDigest":
-      if (stream.initiator || stream.sent) reject(core, stream, "unexpected-digest")
-      else {
-        stream.peer = message.from
-        stream.joiner = message.join ? core.letIn : undefined
-        onDigest(core, stream, message)
-      }
+      onDigest(core, stream, message)
       return false
     case "SyncBuckets":
-      if (!stream.initiator || stream.sent) reject(core, stream, "unexpected-buckets")
-      else {
-        stream.peer = message.from
-        stream.ourselves = (stream.purpose === "join" || stream.purpose === "seed") &&
-          message.from === core.self.id && message.bootId === core.self.bootId
-        if (stream.ourselves) close(core, stream)
-        else onBuckets(core, stream, message.hashes)
-      }
+      onBuckets(core, stream, message)
       return false
     case "SyncWant":
-      if (stream.initiator || stream.sent) reject(core, stream, "unexpected-want")
-      else if (!isPowerOfTwo(message.count) || message.buckets.length !== message.count >> 3) {
-        reject(core, stream, "malformed-want")
-      } else {
-        const wanted = isWanted(message.buckets, message.count)
-        sendStates(core, stream, { head: [], wanted, close: true })
-      }
+      onWant(core, stream, message)
       return false
     case "State":
       onState(core, stream, message)
@@ -317,23 +337,35 @@ export const receive = (core: Core.Core, stream: Core.Stream, message: Message.M
       Broadcasts.onHave(core, message)
       return false
     case "SyncEnd":
-      if (stream.peer === undefined) {
-        reject(core, stream, "unexpected-end")
-        return false
-      }
-      stream.received = true
-      if (stream.strangers > 1 && core.table.active > stream.strangers) {
-        Core.notify(core, { _tag: "ClustersMet", members: stream.strangers, through: stream.address })
-      }
-      return true
+      return onEnd(core, stream)
     default:
       Core.reject(core, "unexpected-on-stream", stream.address)
       return false
   }
 }
 
+const onWant = (core: Core.Core, stream: Stream, { buckets, count }: typeof Message.SyncWant.Type): void => {
+  if (stream.initiator || stream.sent) return reject(core, stream, "unexpected-want")
+  if (!isPowerOfTwo(count) || buckets.length !== count >> 3) return reject(core, stream, "malformed-want")
+
+  sendStates(core, stream, { head: [], wanted: isWanted(buckets, count), close: true })
+}
+
+const onEnd = (core: Core.Core, stream: Stream): boolean => {
+  if (stream.peer === undefined) {
+    reject(core, stream, "unexpected-end")
+    return false
+  }
+
+  // Each side had members of its own, so this was more than one member's late join.
+  if (stream.strangers > 1 && core.table.active > stream.strangers) {
+    Core.notify(core, { _tag: "ClustersMet", members: stream.strangers, through: stream.address })
+  }
+  return true
+}
+
 /** A joining member ends the exchange by introducing itself. */
-export const introduceSelf = (core: Core.Core, stream: Core.Stream): void => {
+export const introduceSelf = (core: Core.Core, stream: Stream): void => {
   stream.sent = true
   send(core, stream, [stateOfSelf(core), { _tag: "SyncEnd" }], true)
 }
@@ -344,27 +376,28 @@ const newcomerFor = 60_000
 /** Whether a live member has been running for so long that we should know it by now. If we do not, it must come from
  * another cluster. */
 const isStranger = (core: Core.Core, { id, startedAt, status }: Message.State): boolean =>
-  (core.joined || core.alone) && id !== core.self.id && Member.isActive(status) &&
-  core.now + core.wall.offset - startedAt > newcomerFor
+  JoinState.isSettled(core.joining) && id !== core.self.id && Member.isActive(status) &&
+  Core.wallTime(core) - startedAt > newcomerFor
 
 const compareClocks = (core: Core.Core, startedAt: number): void => {
-  const own = core.now + core.wall.offset
+  const own = Core.wallTime(core)
   if (WallClock.learn(core.wall, core.now, startedAt)) {
     Core.notify(core, { _tag: "ClockDiffers", own, cluster: startedAt })
   }
 }
 
 /** Applies a state from an exchange. */
-export const onState = (core: Core.Core, stream: Core.Stream, message: Message.State): void => {
-  const since = core.now - message.age
-  if (stream.purpose === "join" || stream.purpose === "seed") compareClocks(core, message.startedAt)
-  if (message.status === "dead" || message.status === "left") {
-    if (message.age >= core.params.tombstoneRetention) return
-  }
-  const before = core.out.length
-  const source: Rumor.Source = { spread: !stream.quiet, since, accuser: message.from }
+const onState = (core: Core.Core, stream: Stream, message: Message.State): void => {
+  if (isToSeed(stream)) compareClocks(core, message.startedAt)
+  // The peer keeps tombstones for longer than we do.
+  if (!Member.isActive(message.status) && message.age >= core.params.tombstoneRetention) return
   if (isStranger(core, message) && Members.find(core.table, message.id) < 0) stream.strangers++
+
+  const outputsBefore = core.out.length
+  const source: Rumor.Source = { spread: !stream.quiet, since: core.now - message.age, accuser: message.from }
   Rumor.merge(core, message, source, stream.peer ?? core.self.id)
   if (stream.joiner !== undefined && message.id === stream.peer) Newcomers.admit(core, message, stream.joiner)
-  if (core.out.length > before) stream.changed++
+
+  // Every change that matters emits an event.
+  if (core.out.length > outputsBefore) stream.changed++
 }

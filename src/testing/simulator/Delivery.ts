@@ -3,7 +3,7 @@
 import * as Member from "../../library/swim/Member.ts"
 import type * as Message from "../../library/swim/Message.ts"
 import * as Outgoing from "../../library/swim/Outgoing.ts"
-import { isJoining } from "../../library/swim/Recovery.ts"
+import * as JoinState from "../../library/swim/state/JoinState.ts"
 import * as Swim from "../../library/swim/Swim.ts"
 import type { Action } from "./Plan.ts"
 import type { SimNode } from "./SimNode.ts"
@@ -71,7 +71,7 @@ export class Delivery implements Observer {
     if (swim.gaps > member.gaps) member.gapAt = this.world.now
     member.gaps = swim.gaps
     if (swim.status === "left") member.peers ??= this.peersOf(member)
-    const isWaiting = swim.status === "left" || isJoining(swim)
+    const isWaiting = swim.status === "left" || JoinState.isWaiting(swim.joining)
     member.joinedAt = isWaiting ? Infinity : Math.min(member.joinedAt, this.world.now)
   }
 
@@ -124,7 +124,7 @@ export class Delivery implements Observer {
   private onFlushed(sender: Process): void {
     const { node, swim } = sender
     const known = sender.peers ?? this.peersOf(sender)
-    const peers = isJoining(swim) ? [...this.processes.values()] : known
+    const peers = JoinState.isWaiting(swim.joining) ? [...this.processes.values()] : known
     if (known.length > Outgoing.smallCluster) return
     for (const event of this.published.values()) {
       if (event.sender !== sender || this.world.now - event.at > swim.params.broadcastAge / 2) continue

@@ -1,6 +1,6 @@
 /** Applies plan actions to a simulation. Impossible actions, such as crashing a stopped member, are ignored, so a
  * plan remains valid when `Shrink` removes actions from it. PURE. */
-import { maxSeeds } from "../../library/swim/Recovery.ts"
+import { maxSeeds } from "../../library/swim/Join.ts"
 import type { Command } from "../../library/swim/Swim.ts"
 import * as Pipes from "./Pipes.ts"
 import type * as Plan from "./Plan.ts"

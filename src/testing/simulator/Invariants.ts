@@ -5,6 +5,7 @@ import * as Members from "../../library/swim/Members.ts"
 import type * as Swim from "../../library/swim/Swim.ts"
 import type * as SimNode from "./SimNode.ts"
 import type { Observer } from "./Simulation.ts"
+import * as StateInvariants from "./StateInvariants.ts"
 
 /** Identifies a membership invariant. */
 export type Id = "M1" | "M2" | "M3" | "M4" | "M5" | "M6" | "M7" | "M8"
@@ -31,6 +32,7 @@ interface ProcessState {
   readonly swim: Swim.Swim
   readonly held: Map<Member.MemberId, ObservedState>
   incarnation: number
+  now: number
   /** Maps each active peer's table row to the period of its last probe, oldest first. Undefined for all but the first
    * `maxProbers` members. */
   readonly probed: Map<number, { period: number; readonly bootId: number }> | undefined
@@ -78,6 +80,7 @@ export class Invariants implements Observer {
       swim,
       held: new Map(),
       incarnation: 0,
+      now: swim.now,
       probed: node.index < maxProbers ? new Map() : undefined,
       period: 0,
       maxPeers: 0,
@@ -93,12 +96,17 @@ export class Invariants implements Observer {
       this.violate("M2", `${node.id} lowered its own incarnation from ${watch.incarnation} to ${swim.incarnation}`)
     }
     watch.incarnation = swim.incarnation
+
+    const broken = swim.now < watch.now ? "has gone back in time" : StateInvariants.findViolation(swim)
+    if (broken !== undefined) this.violate("M5", `${node.id} ${broken}`)
+    watch.now = swim.now
+
     const { journal } = swim.table
     if (journal !== undefined && journal.length > 0) {
       for (const row of journal) this.onChange(watch, row)
       journal.length = 0
     }
-    if (watch.probed !== undefined && swim.current !== watch.current) this.onPeriod(watch)
+    if (watch.probed !== undefined && swim.probing.current !== watch.current) this.onPeriod(watch)
     if ((watch.steps++ & 15) === 0) this.checkBounds(watch)
   }
 
@@ -148,7 +156,7 @@ export class Invariants implements Observer {
   /** At the start of a probe period, checks that no peer has gone too long without being probed (M3). */
   private onPeriod(watch: ProcessState): void {
     const { probed, swim } = watch
-    const { current } = swim
+    const { current } = swim.probing
     watch.current = current
     if (current === undefined || probed === undefined) return
     // The initial members never appear as changes, so start tracking them in the first period.
@@ -173,20 +181,20 @@ export class Invariants implements Observer {
   private checkBounds({ node, swim }: ProcessState): void {
     const { params, table } = swim
     const bounds: ReadonlyArray<readonly [string, number, number]> = [
-      ["probes", swim.probes.size, probes],
-      ["relays", swim.relays.size, relays],
-      ["suspicions", swim.suspicions.size, table.size],
-      ["streams", swim.streams.size, 2 * params.maxStreams],
+      ["probes", swim.probing.running.size, probes],
+      ["relays", swim.probing.relays.size, relays],
+      ["suspicions", swim.suspicions.byRow.size, table.size],
+      ["streams", swim.streams.open.size, 2 * params.maxStreams],
       ["timers", swim.timers.size, 2048 + 64 * table.size],
       ["members", table.size, params.maxMembers],
       ["updates", swim.updates.byKey.size, params.maxMembers + 64],
       ["broadcast bytes", swim.broadcasts.bytes, params.broadcastBytes],
       ["burst bytes", swim.burst.bytes, params.broadcastBytes],
-      ["answered peers", swim.answered.size, answered],
+      ["answered peers", swim.outgoing.answeredAt.size, answered],
       ["items", swim.items.size, items],
       ["lanes", swim.log.lanes.size, swim.log.maxLanes],
-      ["outboxes", swim.outboxes.size, pairs],
-      ["inboxes", swim.inboxes.size, pairs]
+      ["outboxes", swim.direct.outboxes.size, pairs],
+      ["inboxes", swim.direct.inboxes.size, pairs]
     ]
     for (const { entries, keys, origin } of swim.log.recent) {
       if (keys.size > entries.size) {

@@ -35,10 +35,10 @@ export const fill = (machines: ReadonlyArray<Swim.Swim>): void => {
 
 /** Puts a member in steady state and schedules its next state exchange at a random point in the push-pull interval. */
 const settle = (machine: Swim.Swim): void => {
-  machine.joined = true
-  machine.changedTo = machine.table.version
-  machine.changedAt = machine.now - 60_000
-  machine.pushPullAt = Infinity
+  machine.joining.hasJoined = true
+  machine.recovery.tableVersion = machine.table.version
+  machine.recovery.changedAt = machine.now - 60_000
+  machine.recovery.pushPullAt = Infinity
   const every = Params.pushPullEvery(machine.params, machine.table.active + 1)
   Recovery.schedulePushPull(machine, every * Prng.float(machine.random))
 }

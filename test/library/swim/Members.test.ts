@@ -112,11 +112,10 @@ describe("Members", () => {
     const random = Prng.make(3)
     for (let i = 0; i < 40; i++) put(table, random, i, i % 4 === 0 ? "dead" : "alive")
     for (const count of [1, 3, 20, 100]) {
-      const into: Array<number> = []
-      Members.sample(table, random, { count, accept: (row) => row % 2 === 1, into })
-      assert.strictEqual(new Set(into).size, into.length)
-      assert.strictEqual(into.length, Math.min(count, 20))
-      assert.isTrue(into.every((row) => row % 2 === 1 && Members.isActive(table, row)))
+      const picked = Members.sample(table, random, count, (row) => row % 2 === 1)
+      assert.strictEqual(new Set(picked).size, picked.length)
+      assert.strictEqual(picked.length, Math.min(count, 20))
+      assert.isTrue(picked.every((row) => row % 2 === 1 && Members.isActive(table, row)))
     }
   })
 

@@ -32,7 +32,7 @@ describe("Probe", () => {
       const before = pings[i - 1]
       if (before !== undefined) assert.closeTo(ping.at - before.at, 1000, 1)
     }
-    assert.strictEqual(machine.swim.suspicions.size, 0)
+    assert.strictEqual(machine.swim.suspicions.byRow.size, 0)
   })
 
   it("tries relays after the timeout and suspects at the end of the interval", () => {
@@ -227,7 +227,7 @@ describe("Probe", () => {
     machine.receive(3, accuse("Suspect", 2, 0, 3))
     assert.isTrue(machine.sentOf("Ping").some(({ message }) => message.target === id(2)))
     machine.advance(1100)
-    const suspicion = [...machine.swim.suspicions.values()][0]
+    const suspicion = [...machine.swim.suspicions.byRow.values()][0]
     assert.deepStrictEqual(suspicion?.accusers, [id(3), id(0)])
   })
 })

@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Core from "../../../src/library/swim/Core.ts"
+import * as Join from "../../../src/library/swim/Join.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 import type * as Message from "../../../src/library/swim/Message.ts"
-import * as Recovery from "../../../src/library/swim/Recovery.ts"
 import * as Swim from "../../../src/library/swim/Swim.ts"
 import { accuse, address, alive, among, id, left, Machine, start } from "./Machine.ts"
 
@@ -145,11 +145,11 @@ describe("Recovery", () => {
       const tried: Array<Member.Address> = []
       for (let output = machine.outputs.shift(); output !== undefined; output = machine.outputs.shift()) {
         if (output._tag !== "OpenStream") continue
-        assert.isTrue(Recovery.isExploring(machine.swim))
+        assert.isTrue(Join.isExploring(machine.swim))
         tried.push(output.to)
         machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, error: "refused" })
       }
-      assert.isFalse(Recovery.isExploring(machine.swim))
+      assert.isFalse(Join.isExploring(machine.swim))
       return tried
     }
 

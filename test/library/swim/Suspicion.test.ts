@@ -31,7 +31,7 @@ describe("Suspicion", () => {
     const machine = suspected(9)
     machine.receive(3, accuse("Suspect", 1, 0, 3))
     machine.receive(3, accuse("Suspect", 1, 0, 3))
-    const suspicion = [...machine.swim.suspicions.values()][0]
+    const suspicion = [...machine.swim.suspicions.byRow.values()][0]
     assert.isDefined(suspicion)
     assert.strictEqual(suspicion.accusers.length, 2)
     assert.closeTo(suspicion.deadline - suspicion.start, 24_000 - 20_000 * Math.log(2) / Math.log(3), 1)
@@ -89,7 +89,7 @@ describe("Suspicion", () => {
     machine.receive(1, alive(1, 1))
     machine.advance(3900)
     machine.receive(2, accuse("Suspect", 1, 1, 2))
-    assert.strictEqual(machine.swim.suspicions.size, 1)
+    assert.strictEqual(machine.swim.suspicions.byRow.size, 1)
     machine.receive(3, accuse("Suspect", 1, 1, 3))
     machine.receive(4, accuse("Suspect", 1, 1, 4))
     const took = deadAfter(machine, 30_000)
@@ -121,10 +121,10 @@ describe("Suspicion", () => {
     assert.isAtLeast(deadAfter(machine, 60_000), 22_000)
     const punctual = suspected(2)
     punctual.advance(1000)
-    const before = [...punctual.swim.suspicions.values()][0]?.deadline
+    const before = [...punctual.swim.suspicions.byRow.values()][0]?.deadline
     punctual.stall(90)
     punctual.advance(10)
-    assert.strictEqual([...punctual.swim.suspicions.values()][0]?.deadline, before)
+    assert.strictEqual([...punctual.swim.suspicions.byRow.values()][0]?.deadline, before)
   })
 
   it("asks the suspect and others one interval before it fires", () => {

@@ -41,8 +41,8 @@ describe("Swim", () => {
       assert.isAtMost(swim.table.size, 64)
       assert.isAtMost(swim.items.size, 32)
       assert.isAtMost(swim.updates.byKey.size, 128)
-      assert.isAtMost(swim.relays.size, 1024)
-      assert.isAtMost(swim.streams.size, 2 * Params.lan.maxStreams)
+      assert.isAtMost(swim.probing.relays.size, 1024)
+      assert.isAtMost(swim.streams.open.size, 2 * Params.lan.maxStreams)
       assert.isAtMost(swim.timers.size, 4000)
     }
   })

@@ -133,7 +133,7 @@ describe("Sync", () => {
       new Set(machine.sentOf("Suspect").map(({ message }) => `${message.id} by ${message.from}`)),
       new Set(["n1 by n2", "n4 by n5", "n20 by n6"])
     )
-    assert.deepStrictEqual([...machine.swim.suspicions.values()].map(({ accusers }) => accusers), [
+    assert.deepStrictEqual([...machine.swim.suspicions.byRow.values()].map(({ accusers }) => accusers), [
       [id(2)],
       [id(5)],
       [id(6)]

@@ -22,7 +22,7 @@ const bugs: Readonly<Record<string, Bug>> = {
   "first-response-only": {
     only: "scale-up",
     violates: "joins",
-    file: "swim/Recovery.ts",
+    file: "swim/Join.ts",
     original: "!seed.isExplored && round.untried.length > 1",
     replacement: "false"
   },
@@ -36,7 +36,7 @@ const bugs: Readonly<Record<string, Bug>> = {
   "unreliable-verdict": {
     only: "flapping",
     violates: "accurate",
-    file: "swim/Swim.ts",
+    file: "swim/Judge.ts",
     original: "Verdicts.isReliable(core.awareness, suspicion.accusers.length)",
     replacement: "true"
   },

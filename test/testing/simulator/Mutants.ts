@@ -130,13 +130,13 @@ export const mutants: ReadonlyArray<Mutant> = [
     scenario: "steady",
     seeds: 2,
     step: () => {
-      const kept = new Map<Swim.Swim, Swim.Swim["probes"]>()
+      const kept = new Map<Swim.Swim, Swim.Swim["probing"]["running"]>()
       return (swim, input, out) => {
         const probes = kept.get(swim) ?? new Map()
         kept.set(swim, probes)
         Swim.step(swim, input, out)
-        for (const [seq, probe] of swim.probes) probes.set(seq, probe)
-        for (const [seq, probe] of probes) swim.probes.set(seq, probe)
+        for (const [seq, probe] of swim.probing.running) probes.set(seq, probe)
+        for (const [seq, probe] of probes) swim.probing.running.set(seq, probe)
       }
     }
   },
@@ -148,6 +148,26 @@ export const mutants: ReadonlyArray<Mutant> = [
     step: () => (swim, input, out) => {
       Swim.step(swim, input, out)
       for (const lane of swim.log.recent) lane.keys.set(`${swim.now}`, 0)
+    }
+  },
+  {
+    breaks: "M5",
+    how: "drops a suspicion's timer, but keeps the suspect",
+    scenario: "crash",
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      Swim.step(swim, input, out)
+      swim.suspicions.byRow.clear()
+    }
+  },
+  {
+    breaks: "M5",
+    how: "never frees a seed for another attempt",
+    scenario: "join",
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      Swim.step(swim, input, out)
+      for (const seed of swim.joining.seeds) seed.busy = true
     }
   },
   {
