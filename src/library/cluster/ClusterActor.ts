@@ -24,10 +24,10 @@ import type { Run } from "../swim/Member.ts"
 import type { Busy } from "./ClusterError.ts"
 import * as ClusterMailbox from "./ClusterMailbox.ts"
 import type { LocalEvent, Notification, Request } from "./ClusterMailbox.ts"
-import * as ElectionState from "./election/ElectionState.ts"
 import * as Reign from "./election/Reign.ts"
 import * as ReignStore from "./election/ReignStore.ts"
 import * as Topology from "./election/Topology.ts"
+import * as Witness from "./election/Witness.ts"
 import * as HandoverParts from "./handover/HandoverParts.ts"
 import * as Metrics from "./Metrics.ts"
 import * as PeerAddress from "./PeerAddress.ts"
@@ -167,8 +167,8 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
 /** Among several witnesses, a refusal only brings forward the verdict of a short silence. Where it would also skip a
  * safeguard against a second master, the master must not be answering pings. */
 const reportRefusal = Effect.fnUntraced(function*({ mailbox, membership, state }: Shell, target: Run) {
-  const { minTimeout, needsMajority, witnesses } = state.election
-  const isDecisive = witnesses.length <= 1 || needsMajority || minTimeout > 0
+  const { minTimeout, needsMajority, witnessing } = state.election
+  const isDecisive = witnessing.ids.length <= 1 || needsMajority || minTimeout > 0
   if (isDecisive && membership.answers !== undefined && (yield* membership.answers(target))) return
   yield* mailbox.post({ _tag: "WatchEnded", target, refused: true })
 })
@@ -269,10 +269,10 @@ const urgent: ReadonlySet<Output["_tag"]> = new Set<Output["_tag"]>([
 const observe = (shell: Shell, context: Context.Context<never>): void => {
   const { election, replica, topology } = shell.state
   const now = Alarm.monotonicMillis(shell.clock)
-  const since = ElectionState.masterlessSince(election, topology, now)
+  const since = Witness.masterlessSince(election, topology, now)
   const before = shell.masterlessSince
   shell.masterlessSince = since === undefined ? undefined : before ?? since
-  Metrics.replicaLag.updateUnsafe(Replica.lag(replica, now, election.watch?.lastBeat), context)
+  Metrics.replicaLag.updateUnsafe(Replica.lag(replica, now, election.witnessing.watch?.lastBeat), context)
   Metrics.hasMaster.updateUnsafe(election.reign !== undefined && since === undefined ? 1 : 0, context)
   if (before !== undefined && since === undefined) Metrics.withoutMaster.updateUnsafe(now - before, context)
 }
@@ -303,7 +303,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell): Effect.fn.Return<Loca
     joining: false,
     needsMajority: shell.membership.waitsAsMinority,
     masterTimeoutMs: shell.options.masterTimeoutMs,
-    floor: election.floor,
+    floor: election.epochs.highest,
     reign: election.reign,
     registrations,
     succession,

@@ -1,5 +1,6 @@
 /** Reads what a state needs to know from the cluster manager's state. PURE. */
-import * as ElectionState from "../cluster/election/ElectionState.ts"
+import * as BeatSender from "../cluster/election/BeatSender.ts"
+import * as Timing from "../cluster/election/Timing.ts"
 import * as Topology from "../cluster/election/Topology.ts"
 import * as HandoverDriver from "../cluster/handover/HandoverDriver.ts"
 import type { ClusterState } from "../cluster/state/ClusterState.ts"
@@ -48,10 +49,10 @@ const extraHolders = (
 /** How long a write may be held up before its master could have been replaced, in milliseconds. It ignores a raised
  * timeout, because gossip can replace a master sooner than that. */
 export const maxDelay = ({ topology: { active } }: ClusterState): number =>
-  ElectionState.baseTimeout(0, active.length) - ElectionState.beatInterval(active.length)
+  Timing.baseTimeout(0, active.length) - Timing.beatInterval(active.length)
 
 export const lapses = ({ election, topology }: ClusterState, now: number): number =>
-  ElectionState.countLapses(election, topology, now)
+  BeatSender.countLapses(election, topology, now)
 
 export const viewOf = (
   { election, role, self, succession, topology }: ClusterState,
@@ -62,7 +63,7 @@ export const viewOf = (
   reign: election.reign,
   tenure: election.masterSince,
   rival: election.rival,
-  lapses: ElectionState.countLapses(election, topology, now),
+  lapses: BeatSender.countLapses(election, topology, now),
   followsMaster: role === "replica" || HandoverDriver.isFollowing(succession),
   isStandby: isStandby(topology, self) || extraHolders(topology, placement).some(({ id }) => id === self.id),
   replicas: Topology.replicasOf(topology, self.id)

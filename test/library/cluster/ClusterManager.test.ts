@@ -339,7 +339,7 @@ describe("calls to the master", () => {
     sim.peek()
     for (const other of ["n1", "n5"]) {
       const election = sim.state(sim.node(other))?.election
-      assert.deepStrictEqual([election?.reign?.epoch, election?.floor], [1, 9], other)
+      assert.deepStrictEqual([election?.reign?.epoch, election?.epochs.highest], [1, 9], other)
     }
   })
 

@@ -7,6 +7,7 @@ import * as ClusterState from "../../../src/library/cluster/state/ClusterState.t
 import * as NodeMeta from "../../../src/library/cluster/state/NodeMeta.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 import { controlReign, type Disk, fingerprint, judge, type SimNode, type SimOptions } from "./ControlNode.ts"
+import * as Invariants from "./election/Invariants.ts"
 
 type Input = ClusterMessage.Input
 type Output = ClusterMessage.Output
@@ -327,6 +328,9 @@ export class ControlSim {
       this.reigns.push({ at: this.now, node: node.id, reign })
     }
     node.known = reign
+    for (const broken of Invariants.violations(node.state.election)) {
+      this.violations.push(`R6 ${this.now} ${node.id}: not true that ${broken}`)
+    }
     for (const output of out) {
       if (output._tag !== "SetItem" || !Reign.isHeldBy(output.reign, node)) continue
       const before = this.claimed.get(node.id) ?? 0

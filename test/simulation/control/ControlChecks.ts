@@ -1,9 +1,10 @@
-/** Checks R1, R2, R3, H1 and route filtering while the control plane runs, and R4 and R5 once it has settled. */
+/** Checks R1, R2, R3, R6, H1 and route filtering while the control plane runs, and R4 and R5 once it has settled. */
 import * as Reign from "../../../src/library/cluster/election/Reign.ts"
 import type * as ReignStore from "../../../src/library/cluster/election/ReignStore.ts"
 import * as RoutingTable from "../../../src/library/cluster/routing/RoutingTable.ts"
 import type * as ClusterState from "../../../src/library/cluster/state/ClusterState.ts"
 import type { Run } from "../../../src/library/swim/Member.ts"
+import * as Invariants from "../../library/cluster/election/Invariants.ts"
 import type { ControlCluster, Process } from "./ControlCluster.ts"
 import type { Watcher } from "./Doors.ts"
 
@@ -82,6 +83,18 @@ export class ControlChecks implements Watcher {
       set: (next: Reign.Reign | undefined) => {
         current = next
         if (process.alive && next !== undefined) this.obeyed(process, watch, next)
+      }
+    })
+
+    // Every step of the election ends by setting this field.
+    let due = state.election.expected
+    Object.defineProperty(state.election, "expected", {
+      get: () => due,
+      set: (next: number) => {
+        due = next
+        for (const broken of Invariants.violations(state.election)) {
+          this.violate("R6", process, `not true that ${broken}`)
+        }
       }
     })
   }
@@ -176,7 +189,8 @@ export class ControlChecks implements Watcher {
     }
     this.support.set(key, runKey(claim))
     const election = this.watches.get(process)?.state.election
-    const { reign, watch } = election ?? { reign: undefined, watch: undefined }
+    const reign = election?.reign
+    const watch = election?.witnessing.watch
     if (watch?.heard !== true || watch.lost || watch.refused || !Reign.isHeldBy(reign, watch.target)) return
     const silent = this.now * process.skew.rate - watch.lastBeat
     if (silent > recentBeat || Reign.isHeldBy(reign, { id: claim.id, bootId: claim.bootId })) return

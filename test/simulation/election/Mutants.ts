@@ -29,7 +29,7 @@ const bugs: Readonly<Record<string, Bug>> = {
   "refusal-ignored": {
     only: "all-exit",
     violates: "prompt",
-    file: "swim/Swim.ts",
+    file: "swim/StreamEvents.ts",
     original: "refused === true &&",
     replacement: "false &&"
   },
@@ -57,7 +57,7 @@ const bugs: Readonly<Record<string, Bug>> = {
   "replaced-master-not-watching": {
     only: "crash-after-pause",
     violates: "prompt",
-    file: "cluster/election/Election.ts",
+    file: "cluster/election/Witness.ts",
     original: "isShunned ||",
     replacement: ""
   },
@@ -71,8 +71,8 @@ const bugs: Readonly<Record<string, Bug>> = {
   "higher-vote-ignored": {
     only: "second-crash",
     violates: "prompt",
-    file: "cluster/election/Election.ts",
-    original: "observeEpoch(self, message.vote - 1)",
+    file: "cluster/election/Witness.ts",
+    original: "Epochs.observe(self, vote - 1)",
     replacement: "void 0"
   }
 }

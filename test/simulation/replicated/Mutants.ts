@@ -286,7 +286,7 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     edits: [
       {
         file: "src/library/cluster/election/Claim.ts",
-        original: "watch.lostAt + State.supportTimeout",
+        original: "watch.lostAt + Timing.supportTimeout",
         replacement: "Infinity"
       },
       {

@@ -3,8 +3,10 @@
  *
  * Invariants: H1 (no write starts or is acknowledged while it is queued). */
 import type { MemberId, Run } from "../../swim/Member.ts"
+import * as Claim from "../election/Claim.ts"
 import * as Election from "../election/Election.ts"
 import * as ElectionState from "../election/ElectionState.ts"
+import * as Epochs from "../election/Epochs.ts"
 import * as Reign from "../election/Reign.ts"
 import * as Topology from "../election/Topology.ts"
 import type * as Replica from "../routing/Replica.ts"
@@ -97,19 +99,8 @@ export const apply = (
   const { election, succession } = parts
   const { now } = input
   switch (input._tag) {
-    case "HandoverAsked": {
-      if (!ElectionState.isMaster(election)) {
-        return reply(out, input.ask, { _tag: "NotMaster", reign: election.reign })
-      }
-      const target = validateTarget(parts, input.to)
-      const refused = isRefused(target) ? target : succession.asked === undefined ? undefined : busy
-      if (refused !== undefined || isRefused(target)) {
-        return reply(out, input.ask, { _tag: "HandoverEnded", reign: undefined, closedMs: 0, refused })
-      }
-      succession.asked = { attempt: succession.hand.attempts + 1, ask: input.ask }
-      const need = { sequence: parts.replica.sequence, marks: {} }
-      return feed(parts, { _tag: "Start", target, need }, now, out)
-    }
+    case "HandoverAsked":
+      return start(parts, input, out)
     case "HandoverReceived":
       return receive(parts, input, out)
     case "HandoverLost":
@@ -126,22 +117,39 @@ export const apply = (
     }
     case "Retiring":
       succession.retiring = true
-      election.retiring = true
+      election.handover.isRetiring = true
       return
   }
 }
 
-const busy: Refused = { reason: "busy", detail: "another handover is in progress" }
+/** Starts a handover on the master, or responds with the reason that it cannot. */
+const start = (parts: Parts, { ask, now, to }: Of<"HandoverAsked">, out: Array<Output>): void => {
+  const { election, replica, succession } = parts
+  if (!ElectionState.isMaster(election)) return reply(out, ask, { _tag: "NotMaster", reign: election.reign })
+
+  const refuse = (refused: Refused) =>
+    reply(out, ask, { _tag: "HandoverEnded", reign: undefined, closedMs: 0, refused })
+  const target = validateTarget(parts, to)
+  if (isRefused(target)) return refuse(target)
+  if (succession.asked !== undefined) return refuse({ reason: "busy", detail: "another handover is in progress" })
+
+  succession.asked = { attempt: succession.hand.attempts + 1, ask }
+  feed(parts, { _tag: "Start", target, need: { sequence: replica.sequence, marks: {} } }, now, out)
+}
 
 const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
   if (!HandoverMessage.isValid(message)) {
     return void out.push({ _tag: "Rejected", reason: "malformed handover" })
   }
+
   if (HandoverMessage.isFromLeaver(message)) parts.succession.leaver = from
   // A master that passes its role straight on may not have announced its reign yet.
   if (message._tag === "Prepare") Election.hear(parts.election, parts.topology, message.reign, from, now, out)
+
+  // A node that is shutting down declines a new handover, but finishes one that it has begun.
   const refuses = message._tag === "Prepare" && parts.succession.retiring && !isFollowing(parts.succession)
   if (!refuses) return feed(parts, { _tag: "Received", from, message }, now, out)
+
   const { attempt, reign } = message
   out.push({
     _tag: "SendHandover",
@@ -164,27 +172,38 @@ export const settle = (parts: Parts, now: number, out: Array<Output>): void => {
   const { succession, topology } = parts
   if (succession.hand.phase._tag === "Idle") return
   feed(parts, settleEvent, now, out)
-  const { phase } = succession.hand
-  const other = phase._tag === "Following" ? phase.from : "target" in phase ? phase.target : undefined
+
+  const other = counterpart(succession.hand)
   if (other !== undefined && !Topology.isActive(topology, other)) feed(parts, { _tag: "Gone", run: other }, now, out)
+
   checkLoaded(parts, now, out)
   checkDrained(parts, now, out)
 }
 
+/** The node at the other end of the handover in progress. */
+const counterpart = ({ phase }: HandoverState.Handover): Run | undefined => {
+  if (phase._tag === "Following") return phase.from
+  return "target" in phase ? phase.target : undefined
+}
+
+/** On the target, reports that both the routing table and the other state have caught up with the master. */
 const checkLoaded = (parts: Parts, now: number, out: Array<Output>): void => {
   const { replica, succession } = parts
   const { loading } = succession
   if (loading === undefined || !loading.parts || replica.applied === undefined) return
   if (!isFollowing(succession) || !Reign.equals(replica.reign, parts.election.reign)) return
   if (replica.applied < loading.need.sequence) return
+
   succession.loading = undefined
   feed(parts, { _tag: "Loaded", attempt: loading.attempt, sealed: loading.sealed }, now, out)
 }
 
+/** On the master, reports that running writes have finished, and that every routing change has been sent. */
 const checkDrained = (parts: Parts, now: number, out: Array<Output>): void => {
   const { replica, succession } = parts
   const { closing } = succession
   if (closing?.marks === undefined || replica.buffer.size > 0 || replica.erased.length > 0) return
+
   succession.closing = undefined
   succession.closedAt = now
   const need = { sequence: replica.sequence, marks: closing.marks }
@@ -193,6 +212,7 @@ const checkDrained = (parts: Parts, now: number, out: Array<Output>): void => {
 
 export const nextWake = (self: HandoverDriver): number => HandoverState.nextWake(self.hand)
 
+/** Runs one step of `HandoverState`, and carries out its outputs. */
 const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<Output>): void => {
   const { election, succession, topology } = parts
   const outputs: Array<HandoverEvent.Output> = []
@@ -201,17 +221,20 @@ const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<
     reign: election.reign,
     startOf: (run) => Topology.activeRun(topology, run)?.startedAt
   }
+
   const before = succession.hand.phase._tag
   succession.hand = HandoverState.step(succession.hand, event, context, outputs)
-  election.granted = HandoverState.hasGranted(succession.hand)
-  election.following = isFollowing(succession)
+  election.handover.hasGranted = HandoverState.hasGranted(succession.hand)
+  election.handover.isFollowing = isFollowing(succession)
   if (!isFollowing(succession)) succession.loading = undefined
+
   const after = succession.hand.phase._tag
   if (before !== after) {
     const { phase } = succession.hand
     const attempt = "attempt" in phase ? phase.attempt : succession.hand.attempts
     out.push({ _tag: "Log", message: "handover phase changed", fields: { phase: after, former: before, attempt } })
   }
+
   for (const output of outputs) execute(parts, output, now, out)
 }
 
@@ -226,8 +249,8 @@ const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: A
       return void out.push({ _tag: "LoadParts", from, attempt, sealed, marks: need.marks })
     }
     case "Reserve": {
-      const epoch = 1 + Math.max(election.floor, election.pending?.epoch ?? 0, election.supported?.epoch ?? 0)
-      Election.observeEpoch(election, epoch)
+      const epoch = Epochs.next(election)
+      Epochs.observe(election, epoch)
       return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, whenIdle: true })
     }
     case "Close":
@@ -243,9 +266,8 @@ const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: A
       Election.grant(election, topology, output.reign, now, out)
       return feed(parts, settleEvent, now, out)
     case "Reclaim":
-      Election.observeEpoch(election, output.above)
-      election.renewing = true
-      return
+      Epochs.observe(election, output.above)
+      return Claim.requestRenewal(election)
     case "Ended": {
       const { attempt, outcome } = output
       const done = outcome._tag === "Done" ? "done" : `aborted: ${outcome.reason}`

@@ -1,14 +1,21 @@
 /** A node's control plane as a deterministic state machine, combining topology, election, routing, handover and
  * leases.
  *
- * `step` mutates the state and emits outputs for `ClusterActor` to execute. Invariants: R1, R2, R5. */
+ * `step` mutates the state and emits outputs for `ClusterActor` to execute.
+ *
+ * Invariants: R1 (messages from a lower reign are rejected), R2 (the reign never decreases), R5 (replicas match the
+ * master's routing table). */
 import type { Run } from "../../swim/Member.ts"
 import * as Claim from "../election/Claim.ts"
 import * as Election from "../election/Election.ts"
 import * as ElectionState from "../election/ElectionState.ts"
+import * as Epochs from "../election/Epochs.ts"
 import * as Reign from "../election/Reign.ts"
 import * as RoleOf from "../election/Role.ts"
+import * as Timing from "../election/Timing.ts"
 import * as Topology from "../election/Topology.ts"
+import * as Voting from "../election/Voting.ts"
+import * as Witness from "../election/Witness.ts"
 import * as HandoverDriver from "../handover/HandoverDriver.ts"
 import * as Leases from "../routing/Leases.ts"
 import * as PendingRegistrations from "../routing/PendingRegistrations.ts"
@@ -86,37 +93,50 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     // Gossip the saved reign. If the current master's epoch is lower, this prompts it to move to a higher one.
     if (self.election.reign !== undefined) out.push({ _tag: "SetItem", reign: self.election.reign })
   }
-  if (now - self.election.expected > ElectionState.lateness && !HandoverDriver.isOpen(self.succession)) {
+
+  if (now - self.election.expected > Timing.lateness && !HandoverDriver.isOpen(self.succession)) {
     HandoverDriver.cancel(self, "the process was paused", now, out)
   }
+
   apply(self, input, out)
   if (RouteLookup.isLookup(input)) return // Lookups do not affect roles or timers.
-  refresh(self, now)
-  // A new reign changes the roles, so evaluate the election again.
-  for (let turn = 0; turn < 3; turn++) {
-    const reign = self.election.reign
-    Election.settle(self.election, self.topology, now, out)
-    if (Reign.equals(reign, self.election.reign)) break
-    self.changed = true
-    refresh(self, now)
-  }
+
+  settleElection(self, now, out)
   settleRole(self, now, out)
+
   for (const pending of PendingRegistrations.release(self.heir, self.election.reign)) {
     apply(self, { ...pending, now }, out)
   }
   for (const { ask } of PendingRegistrations.expire(self.heir, now)) refuse(self, ask, out)
   settleRegistrations(self, now, out)
   Replica.settle(self.replica, self.topology, now, out)
+
   HandoverDriver.settle(self, now, out)
   for (const held of HandoverDriver.release(self.succession)) apply(self, { ...held, now }, out)
+
   if (self.changed) {
     self.changed = false
     out.push({ _tag: "ViewChanged" })
   }
+
   const at = nextWake(self, now)
   if (at !== self.timer || input._tag === "TimerFired") {
     self.timer = at
     if (at < Number.POSITIVE_INFINITY) out.push({ _tag: "SetTimer", at })
+  }
+}
+
+const settleElection = (self: ClusterState, now: number, out: Array<Output>): void => {
+  refresh(self, now)
+
+  // A new reign changes the roles, so evaluate the election again.
+  for (let turn = 0; turn < 3; turn++) {
+    const { reign } = self.election
+    Election.settle(self.election, self.topology, now, out)
+    if (Reign.equals(reign, self.election.reign)) break
+
+    self.changed = true
+    refresh(self, now)
   }
 }
 
@@ -151,7 +171,7 @@ const apply = (self: ClusterState, input: Input, out: Array<Output>): void => {
     case "MemberForgotten":
       return applyMembers(self, input)
     case "Contacted":
-      return Election.contacted(self.election, input.now)
+      return Claim.onContact(self.election, input.now)
     case "EpochSeen":
     case "ReignHeard":
     case "Contested":
@@ -216,7 +236,7 @@ const applyElection = (
   const { now } = input
   switch (input._tag) {
     case "EpochSeen":
-      return input.written ? Election.renewAbove(election, input.epoch) : Election.observeEpoch(election, input.epoch)
+      return input.written ? Election.renewAbove(election, input.epoch) : Epochs.observe(election, input.epoch)
     case "ReignHeard":
       if (input.isMember === true && input.from !== undefined && Reign.equals(input.reign, election.reign)) {
         Topology.readmit(topology, input.from)
@@ -227,22 +247,23 @@ const applyElection = (
       return reply(out, input.ask, { _tag: "Acknowledged", reign: election.reign })
     case "Persisted":
       HandoverDriver.persisted(self, input, out)
-      return Claim.persisted(election, topology, input, now, out)
+      return Claim.onPersisted(election, topology, input, now, out)
     case "BeatReceived":
-      return Election.beat(election, topology, input, now, out)
+      return Election.onBeat(election, topology, input, now, out)
     case "WatchEnded":
-      return Election.watchEnded(election, input.target, input.refused)
+      return Witness.onWatchEnded(election, input.target, input.refused)
     case "VerdictReceived":
-      return Election.verdict(election, topology, input, now, out)
+      return Election.onVerdict(election, topology, input, now, out)
     case "SupportAsked": {
-      const answer = Election.support(election, topology, input.claim, now)
-      if (answer.support === "supported" && HandoverDriver.isFollowing(self.succession)) {
+      const support = Voting.vote(election, topology, input.claim, now)
+      const answer = { _tag: "Supported", support, reign: election.reign } as const
+      if (support === "supported" && HandoverDriver.isFollowing(self.succession)) {
         HandoverDriver.cancel(self, "the node voted for a different master candidate", now, out)
       }
       return reply(out, input.ask, answer)
     }
     case "SupportAnswered":
-      return Election.supportAnswered(election, topology, input, now, out)
+      return Election.onAnswer(election, topology, input, now, out)
   }
 }
 
@@ -406,7 +427,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
 const registrarOf = (self: ClusterState, now: number): Run | undefined => {
   const { master } = self.topology.assignment
   if (master === undefined || !Registrations.isOrphaned(self.registrations, now)) return master
-  const heir = Claim.successors(self.election, self.topology)[0]
+  const heir = ElectionState.successors(self.election, self.topology)[0]
   return heir === undefined || ElectionState.sameRun(heir, self.self) ? undefined : heir
 }
 

@@ -1,9 +1,48 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Election from "../../../../src/library/cluster/election/Election.ts"
-import { beatInterval } from "../../../../src/library/cluster/election/ElectionState.ts"
+import { beatInterval } from "../../../../src/library/cluster/election/Timing.ts"
+import { Writers } from "../../../tools/Writers.ts"
 import { ControlSim } from "../ControlSim.ts"
 
 describe("Election", () => {
+  it("has one module that writes each field of its state", () => {
+    const owners = {
+      reign: "Election",
+      reignSince: "Election",
+      masterSince: "Election",
+      pending: "Election",
+      rival: "Election",
+      expected: "Election",
+      epochs: "Epochs",
+      witnessing: "Patience, Witness",
+      candidacy: "Claim",
+      beats: "BeatSender",
+      greetings: "Greetings",
+      recall: "Recall",
+      handover: "HandoverDriver"
+    }
+    const writers = new Writers()
+    const sim = new ControlSim({ seed: 1 })
+    for (const id of ["n1", "n2", "n3", "n4", "n5"]) {
+      const { election } = sim.start(id).state
+      for (const field of Object.keys(owners)) writers.watchField(election, field, field)
+      sim.runFor(1000)
+    }
+
+    const faults = [
+      () => sim.handover("n1", "n2"),
+      () => sim.pause("n2"),
+      () => sim.resume("n2"),
+      () => sim.partition(["n5"], ["n1", "n2", "n3", "n4"]),
+      () => sim.heal()
+    ]
+    for (const fault of faults) {
+      fault()
+      sim.runFor(15_000)
+    }
+    assert.deepStrictEqual(writers.owners(), owners)
+  })
+
   it("a master schedules heartbeats only when it has peers", () => {
     const sim = new ControlSim({ seed: 1 })
     sim.start("n1")
@@ -52,7 +91,7 @@ describe("Election", () => {
     for (const id of ["n1", "n2"]) sim.start(id)
     sim.runFor(5000)
     const { election, topology } = sim.node("n2").state
-    const heard = () => election.watch?.lastBeat ?? Number.NaN
+    const heard = () => election.witnessing.watch?.lastBeat ?? Number.NaN
     for (let beat = 0; beat < 20; beat++) {
       const last = heard()
       assert.isTrue(sim.runUntil(() => heard() > last, 1000))

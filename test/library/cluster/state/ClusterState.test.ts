@@ -25,7 +25,7 @@ const startAll = (sim: ControlSim, n: number): Array<string> => {
 const greeted = (sim: ControlSim, id: string): ReadonlyArray<string> => {
   const { state } = sim.node(id)
   const out: Array<Output> = []
-  ClusterState.step(state, { _tag: "TimerFired", now: Math.max(sim.now, state.election.greetAt) }, out)
+  ClusterState.step(state, { _tag: "TimerFired", now: Math.max(sim.now, state.election.greetings.nextAt) }, out)
   return out.flatMap((output) => output._tag === "Greet" ? output.to.map((run) => run.id) : [])
 }
 
@@ -140,6 +140,15 @@ describe("the checkers", () => {
         return input
       }
     }, /^R2/))
+  })
+
+  it("R6 catches a node that loses track of the highest epoch", () => {
+    assert.isTrue(caughtBy({
+      mutate: (input, { state }) => {
+        state.election.epochs.highest = 0
+        return input
+      }
+    }, /^R6/))
   })
 
   it("R2 catches a node that forgets its epoch floor at a restart", () => {
@@ -293,7 +302,7 @@ describe("succession", () => {
     startAll(sim, 9)
     const master = sim.master()?.id ?? ""
     const ids = Array.from({ length: 9 }, (_, i) => `n${i + 1}`)
-    const { witnesses } = sim.node("n9").state.election
+    const witnesses = sim.node("n9").state.election.witnessing.ids
     assert.lengthOf(witnesses, 3)
     for (const id of ids) {
       const to = id === master ? [] : ids.filter((other) => other !== id && other !== master)
@@ -308,11 +317,11 @@ describe("succession", () => {
   it("connects to a new member within a second", () => {
     const sim = new ControlSim({ seed: 14 })
     startAll(sim, 5)
-    const [witness = ""] = sim.node("n5").state.election.witnesses
-    assert.isAbove(sim.node(witness).state.election.greetAt, sim.now + 10_000)
+    const [witness = ""] = sim.node("n5").state.election.witnessing.ids
+    assert.isAbove(sim.node(witness).state.election.greetings.nextAt, sim.now + 10_000)
     sim.start("n6")
     sim.runFor(500)
-    assert.isAtMost(sim.node(witness).state.election.greetAt, sim.now + 1000)
+    assert.isAtMost(sim.node(witness).state.election.greetings.nextAt, sim.now + 1000)
     assert.deepStrictEqual(greeted(sim, witness), ["n6"])
   })
 
@@ -326,12 +335,12 @@ describe("succession", () => {
     const out: Array<Output> = []
     const from = sim.node("n2").state.self
     const claim = PeerCalls.greeting(from)
-    const { supported } = state.election
+    const supported = state.election.epochs.vote
     assert.isTrue(Reign.isValid(claim))
     ClusterState.step(state, { _tag: "SupportAsked", now: sim.now, ask: 1, from, claim }, out)
     const reply = out.find((output) => output._tag === "Reply")
     assert.deepStrictEqual(reply?.answer, { _tag: "Supported", support: "refused", reign: state.election.reign })
-    assert.strictEqual(state.election.supported, supported)
+    assert.strictEqual(state.election.epochs.vote, supported)
   })
 
   it("skips the support round given recent advance votes for the epoch", () => {
@@ -345,7 +354,7 @@ describe("succession", () => {
       const sim = new ControlSim({ seed: 14 })
       startAll(sim, 5)
       const { state } = sim.node("n2")
-      const { reign, watch } = state.election
+      const { reign, witnessing: { watch } } = state.election
       if (reign === undefined || watch === undefined) throw new Error("it watches nobody")
       const out: Array<Output> = []
       for (const id of ["n3", "n4"]) {
@@ -368,7 +377,7 @@ describe("succession", () => {
       const sim = new ControlSim({ seed: 15 })
       startAll(sim, 5)
       const { state } = sim.node("n2")
-      const { watch } = state.election
+      const { watch } = state.election.witnessing
       const from = sim.node("n3")
       if (watch === undefined) throw new Error("it watches nobody")
       const out: Array<Output> = []
@@ -419,7 +428,7 @@ describe("succession", () => {
       const other = sim.node("n6")
       const master = node.state.topology.nodes.get(sim.node("n1").id)
       if (master === undefined) throw new Error("no master")
-      assert.strictEqual(node.state.election.watch !== undefined, watches)
+      assert.strictEqual(node.state.election.witnessing.watch !== undefined, watches)
       sim.step(node, { _tag: "MemberChanged", member: { ...master.member, status: "dead" } })
       const { bootId, startedAt } = other
       const claimed = { epoch: 2, id: other.id, bootId, startedAt, predecessor: undefined, witnesses: 0 }

@@ -1,6 +1,6 @@
 /** The steps that hold up a master or a member's requests, for about as long as one of the timeouts. */
 import { Clock, Effect, Fiber, Option } from "effect"
-import * as ElectionState from "../../../../src/library/cluster/election/ElectionState.ts"
+import * as Timing from "../../../../src/library/cluster/election/Timing.ts"
 import {
   all,
   freeze,
@@ -24,7 +24,7 @@ const { Stock } = Shop
 /** The timeouts of a master's ticks, an inquiry, a lease, a restore, a feed, a recovery and a write. */
 const timeouts = [750, 1000, 1500, 2000, 3000, 4000, 5000]
 
-const electionTimeout = (shop: Shop.Shop) => ElectionState.baseTimeout(0, all(shop).length)
+const electionTimeout = (shop: Shop.Shop) => Timing.baseTimeout(0, all(shop).length)
 
 const setBriefly = (key: string, n: number, ttl: number) => Stock.use(({ set }) => set(key, { n }, { ttl }))
 
