@@ -110,7 +110,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.nodeHttp,
-    holds: "node:http is loaded through os/NodeHttp",
+    holds: "node:http is loaded through os/net/NodeHttp",
     bad: [{ "src/node/Node.ts": `import * as Http from "node:http"` }, { "src/node/Node.ts": `import("node:http")` }],
     good: [{ "src/node/Node.ts": `import type * as Http from "node:http"` }]
   },

@@ -1,7 +1,7 @@
 /** Loads the node's modules for the CLI. The gateway thread and the first worker are started first, so that they
  * load in parallel with the node. */
 import type { Worker } from "node:worker_threads"
-import * as V8Flags from "../os/V8Flags.ts"
+import * as V8Flags from "../os/v8/V8Flags.ts"
 import * as ActiveRelease from "../platform/upgrade/drivers/ActiveRelease.ts"
 import * as KnownSupport from "../runtime/executor/sandbox/KnownSupport.ts"
 import { GatewayThread } from "../runtime/gateway/GatewayThread.ts"

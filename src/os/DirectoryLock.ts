@@ -16,7 +16,7 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import process from "node:process"
 import * as LockSocket from "./LockSocket.ts"
-import * as ProcessIdentity from "./ProcessIdentity.ts"
+import * as ProcessIdentity from "./process/ProcessIdentity.ts"
 import * as SystemError from "./SystemError.ts"
 
 /** Another process holds the data directory, or the lock file cannot be written. Nothing changed. Retry once the

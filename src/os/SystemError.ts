@@ -2,7 +2,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import * as Interfaces from "./Interfaces.ts"
+import * as Interfaces from "./net/Interfaces.ts"
 
 export const messageOf = (cause: unknown): string => cause instanceof Error ? cause.message : String(cause)
 

@@ -12,7 +12,7 @@ import * as ClusterKey from "../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../src/library/membership/Keyring.ts"
 import * as Membership from "../../src/library/membership/Membership.ts"
 import { formatAddress, Transport } from "../../src/library/membership/Transport.ts"
-import * as Tcp from "../../src/os/Tcp.ts"
+import * as Tcp from "../../src/os/net/Tcp.ts"
 
 const secret = (fill: number) => Result.getOrThrow(ClusterKey.make(new Uint8Array(32).fill(fill)))
 

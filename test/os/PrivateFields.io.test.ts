@@ -4,7 +4,7 @@ import { once } from "node:events"
 import * as Http from "node:http"
 import Module from "node:module"
 import * as Net from "node:net"
-import * as SocketWrite from "../../src/os/SocketWrite.ts"
+import * as SocketWrite from "../../src/os/net/SocketWrite.ts"
 
 const connect = async (server: Net.Server) => {
   await once(server.listen(0, "127.0.0.1"), "listening")

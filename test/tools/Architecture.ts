@@ -173,7 +173,7 @@ export const nodeHttp: Rule = eachNode(
   (file) => file.startsWith("src/") && file !== "src/runtime/executor/adapters/Listener.ts",
   ({ importKind, source, type }) =>
     type.startsWith("Import") && importKind !== "type" && isNode(source) && source["value"] === "node:http"
-      ? "use os/NodeHttp.ts instead of importing node:http"
+      ? "use os/net/NodeHttp.ts instead of importing node:http"
       : undefined
 )
 

@@ -2,8 +2,8 @@
  * batches, and each large one by itself. */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
-import * as BufferGarbage from "../../os/BufferGarbage.ts"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
+import * as BufferGarbage from "../../os/v8/BufferGarbage.ts"
 import { Imported } from "../../platform/api/KvDataSchemas.ts"
 import * as BulkJson from "../../platform/functions/kv/BulkJson.ts"
 import { CommandError } from "../Failure.ts"

@@ -2,7 +2,7 @@
  * is killed. The node is only suggested, never used automatically, because it may belong to a different cluster. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as HttpProbe from "../../os/HttpProbe.ts"
+import * as HttpProbe from "../../os/net/HttpProbe.ts"
 
 const isReady = (url: string): Effect.Effect<boolean> =>
   HttpProbe.get(`${url}/readyz`).pipe(

@@ -3,7 +3,7 @@
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import { gapsOf, problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as Archive from "../../platform/backup/Archive.ts"

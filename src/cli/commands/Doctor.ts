@@ -1,7 +1,7 @@
 /** `shoal doctor`: prints the cluster's diagnostics with suggested fixes. Exits with 1 if a check fails or no node
  * responds. */
 import * as Effect from "effect/Effect"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import { formatList } from "../../platform/api/NameList.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"

@@ -2,7 +2,7 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as DurationText from "../../os/DurationText.ts"
+import * as DurationText from "../../os/text/DurationText.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"

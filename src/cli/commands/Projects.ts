@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"

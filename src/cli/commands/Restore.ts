@@ -1,7 +1,7 @@
 /** `shoal restore FILE [NAME...]`: verifies the backups, asks the cluster what would change, prints that plan, and only
  * then carries it out. Repeating the command is safe. */
 import * as Effect from "effect/Effect"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import { problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError, render, UsageError } from "../Failure.ts"

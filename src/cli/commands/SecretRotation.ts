@@ -3,7 +3,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Phrase from "../../os/Phrase.ts"
+import * as Phrase from "../../os/text/Phrase.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import type { Outdated, Rotation } from "../../platform/secrets/SecretSchemas.ts"
 import { CommandError } from "../Failure.ts"

@@ -1,6 +1,6 @@
 /** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
 import * as Effect from "effect/Effect"
-import { abridge, pluralize } from "../../os/Phrase.ts"
+import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import type { Plan } from "../../platform/bundler/Bundled.ts"
 import * as Decisions from "../../platform/bundler/Decisions.ts"
 import type * as Manifest from "../../platform/functions/Manifest.ts"

@@ -6,7 +6,7 @@ import * as Result from "effect/Result"
 import { createReadStream } from "node:fs"
 import { buffer } from "node:stream/consumers"
 import * as SystemError from "../../os/SystemError.ts"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 

@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import type * as Deploy from "../commands/Deploy.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"

@@ -2,7 +2,7 @@
 import * as Predicate from "effect/Predicate"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as ConfigText from "../../platform/bundler/ConfigText.ts"
 import { fileError } from "../../platform/bundler/Diagnostic.ts"
 

@@ -2,7 +2,7 @@
 import ignore from "ignore"
 import * as Fs from "node:fs"
 import * as Path from "node:path/posix"
-import * as Phrase from "../../os/Phrase.ts"
+import * as Phrase from "../../os/text/Phrase.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as VirtualEnv from "../../platform/bundler/VirtualEnv.ts"
 import { type Draft, ruleFor } from "./Draft.ts"

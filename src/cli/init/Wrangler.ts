@@ -1,6 +1,6 @@
 /** Translates a Cloudflare Worker's `wrangler.toml` or `wrangler.jsonc`. Its environments are the stages. */
 import * as Path from "node:path"
-import * as JsonText from "../../os/JsonText.ts"
+import * as JsonText from "../../os/text/JsonText.ts"
 import * as Decisions from "../../platform/bundler/Decisions.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"

@@ -6,7 +6,7 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as SchemaAST from "effect/SchemaAST"
 import * as Str from "effect/String"
-import * as DurationText from "../../os/DurationText.ts"
+import * as DurationText from "../../os/text/DurationText.ts"
 import { UsageError } from "../Failure.ts"
 
 type Tree = Readonly<Record<string, unknown>>

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { basename, relative } from "node:path"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"

@@ -1,5 +1,5 @@
 /** Formats plans and lists of projects. */
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"

@@ -1,6 +1,6 @@
 /** Decides which copy of a project a deploy changes: its production, an environment or a preview. */
 import * as Effect from "effect/Effect"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"

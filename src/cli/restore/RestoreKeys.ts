@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import { allNamespaces } from "../../platform/api/BackupSchemas.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import type { Entry } from "../../platform/functions/kv/BulkJson.ts"

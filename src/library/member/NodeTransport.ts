@@ -9,10 +9,10 @@ import type * as Scope from "effect/Scope"
 import * as Socket from "effect/socket/Socket"
 import type * as Net from "node:net"
 import process from "node:process"
-import * as Dns from "../../os/Dns.ts"
-import * as Interfaces from "../../os/Interfaces.ts"
+import * as Dns from "../../os/net/Dns.ts"
+import * as Interfaces from "../../os/net/Interfaces.ts"
+import * as Tcp from "../../os/net/Tcp.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import * as Tcp from "../../os/Tcp.ts"
 import { isLoopback } from "../membership/Loopback.ts"
 import {
   type Compression,

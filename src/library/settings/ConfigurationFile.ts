@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { readFile } from "node:fs/promises"
 import * as SystemError from "../../os/SystemError.ts"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as ConfigurationParser from "./ConfigurationParser.ts"
 import { SettingsError } from "./SettingsError.ts"
 

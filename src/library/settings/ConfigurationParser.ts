@@ -1,7 +1,7 @@
 /** Parses the text of a configuration file. PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import * as JsonText from "../../os/JsonText.ts"
+import * as JsonText from "../../os/text/JsonText.ts"
 import { nodeSettings, rows } from "./MemberTable.ts"
 
 /** A parsed configuration file, keyed by flag name. */

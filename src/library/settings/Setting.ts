@@ -2,7 +2,7 @@
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import * as DurationText from "../../os/DurationText.ts"
+import * as DurationText from "../../os/text/DurationText.ts"
 
 export interface Context {
   /** The flag, variable or file that the text came from. */

@@ -3,7 +3,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"

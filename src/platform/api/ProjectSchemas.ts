@@ -1,7 +1,7 @@
 /** The formats that the admin API uses for projects. */
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { ProjectName } from "../functions/options/Options.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"

@@ -1,5 +1,5 @@
 /** Describes an upgrade for the CLI and the dashboard. PURE. */
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import type * as Schemas from "./Schemas.ts"
 
 type Upgrade = Pick<

@@ -5,7 +5,7 @@
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type { Plugin } from "rolldown"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import { fileError } from "./Diagnostic.ts"
 import * as Syntax from "./Syntax.ts"
 

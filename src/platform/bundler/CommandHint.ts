@@ -1,7 +1,7 @@
 /** Suggests a `Procfile` for an app in another language. A suggestion is only printed, and never runs. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import { isFile, relativeTo } from "./FileTree.ts"
 
 interface Hint {

@@ -6,7 +6,7 @@ import * as Predicate from "effect/Predicate"
 import { spawnSync } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
-import * as JsonText from "../../os/JsonText.ts"
+import * as JsonText from "../../os/text/JsonText.ts"
 import { fileError, toBundleError } from "./Diagnostic.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 

@@ -1,7 +1,7 @@
 /** Parses the TOML and the JSON with comments that other platforms are configured in. */
 import * as Predicate from "effect/Predicate"
 import * as Toml from "smol-toml"
-import * as JsonText from "../../os/JsonText.ts"
+import * as JsonText from "../../os/text/JsonText.ts"
 import { fileError } from "./Diagnostic.ts"
 
 /** Chooses the format by the file's name. Errors name the file and the line. */

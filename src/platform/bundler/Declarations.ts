@@ -1,7 +1,7 @@
 /** Reads what a project declares for other tools, so that a deploy can name whatever Shoal does not apply. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as Scripts from "../functions/Scripts.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import { displayPath, fileError, listPaths, type Problem } from "./Diagnostic.ts"

@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 
 /** A problem in a source file. `line` and `column` start at 1, and are 0 if the position is unknown. */
 export const Problem = Schema.Struct({

@@ -4,7 +4,7 @@
  * from the arguments of the development tool in its start script. Conventional names such as `index.ts` come last. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import { fileError } from "./Diagnostic.ts"
 import { isDirectory, isFile, read } from "./FileTree.ts"
 

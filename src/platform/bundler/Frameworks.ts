@@ -2,7 +2,7 @@
  * the project directory. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as CommandHint from "./CommandHint.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"

@@ -2,7 +2,7 @@
 import ignore from "ignore"
 import { existsSync } from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as FileTree from "./FileTree.ts"
 
 /** Whether one file's rules ignore a path or exempt it. Undefined if none of them matches. */

@@ -1,8 +1,8 @@
 /** Keeps a function apart from the others in its project or workspace, so that it does not receive their variables. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as JsonText from "../../os/JsonText.ts"
-import * as TextFile from "../../os/TextFile.ts"
+import * as JsonText from "../../os/text/JsonText.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as FileTree from "./FileTree.ts"
 
 /** All paths are real. */

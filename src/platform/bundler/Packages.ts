@@ -2,7 +2,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as NativeTarget from "../../os/NativeTarget.ts"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 
 type Versions = Readonly<Record<string, string>>
 

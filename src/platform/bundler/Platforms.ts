@@ -3,7 +3,7 @@
 import { escape as escapeRegExp } from "effect/RegExp"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 
 export const ids = ["cloudflare", "serverless", "sam", "openfaas", "netlify", "vercel", "google"] as const
 export type Id = typeof ids[number]

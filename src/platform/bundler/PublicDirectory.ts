@@ -2,7 +2,7 @@
  *
  * The public files are copied to a directory of their own, so nothing else in the project can be served. */
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as MediaType from "../functions/MediaType.ts"
 import * as Publication from "../functions/Publication.ts"
 import * as SiteHeaders from "../functions/SiteHeaders.ts"

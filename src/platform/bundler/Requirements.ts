@@ -2,7 +2,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as Scripts from "../functions/Scripts.ts"
 import { BundleError, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"

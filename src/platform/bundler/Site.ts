@@ -1,6 +1,6 @@
 /** Packs a static site. Its `_redirects` and `_headers` files are checked, and stored as settings instead of as pages. */
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as SiteIndex from "../functions/SiteIndex.ts"
 import * as SitePattern from "../functions/SitePattern.ts"
 import * as SiteRedirects from "../functions/SiteRedirects.ts"

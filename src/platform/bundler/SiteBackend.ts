@@ -6,7 +6,7 @@
  * These rules are frozen, because any change to them alters existing sites. `public` and `private` correct them. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 import * as Publication from "../functions/Publication.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import * as ConfigText from "./ConfigText.ts"

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as HashedAsset from "../functions/HashedAsset.ts"
 import type * as Manifest from "../functions/Manifest.ts"

@@ -1,6 +1,6 @@
 /** Checks that the cluster can store and serve a certificate and its private key. */
 import * as Result from "effect/Result"
-import * as Pem from "../../os/Pem.ts"
+import * as Pem from "../../os/text/Pem.ts"
 import type { Add } from "./CertificateSchemas.ts"
 import { iso } from "./CertificateStatus.ts"
 import * as HostName from "./HostName.ts"

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto"
 import * as Path from "node:path"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 
 const fileIn = (dataDir: string): string => Path.join(dataDir, "dev-secrets.key")
 

@@ -14,7 +14,7 @@ import * as Path from "node:path"
 import { isLoopback } from "../../library/membership/Loopback.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
 
 export interface LocalToken {
   /** The absolute path of the token file. */

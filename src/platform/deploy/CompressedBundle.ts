@@ -2,7 +2,7 @@
  * otherwise be most of the upload when only a few files have changed. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import * as HttpBody from "../../os/HttpBody.ts"
+import * as HttpBody from "../../os/net/HttpBody.ts"
 import { type AdminError, badRequest } from "../api/AdminError.ts"
 import { maxBundleBytes } from "../functions/Manifest.ts"
 

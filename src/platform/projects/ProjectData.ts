@@ -1,7 +1,7 @@
 /** Finds the data that a change to a project leaves behind. Data belongs to a function's name, so it does not follow a
  * renamed directory. */
 import * as Effect from "effect/Effect"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { describeData, type LeftData } from "../api/ProjectSchemas.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"

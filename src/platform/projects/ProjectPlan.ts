@@ -3,7 +3,7 @@
  * A function is unchanged if a deploy would produce its live version, so a plan also finds changes made by hand. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"

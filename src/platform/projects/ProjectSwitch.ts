@@ -1,7 +1,7 @@
 /** The order in which a deploy or a rollback changes a project: start every version, make them live, and then remove. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
 import { Catalog } from "../catalog/Catalog.ts"

@@ -1,7 +1,7 @@
 /** Decides what a rollback changes, or why it cannot reach its revision. Nothing is changed. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"

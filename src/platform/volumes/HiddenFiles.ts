@@ -1,7 +1,7 @@
 /** Finds the files of a deploy that its app will not see, because a volume has its own content at their paths. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import { abridge } from "../../os/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Snapshots from "./Snapshots.ts"

@@ -7,7 +7,7 @@
 import type { Worker } from "node:worker_threads"
 import type { Ring } from "../../library/membership/Keyring.ts"
 import { Channel } from "../../os/Channel.ts"
-import type * as Tcp from "../../os/Tcp.ts"
+import type * as Tcp from "../../os/net/Tcp.ts"
 import type { GatewayLink } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type { Isolation } from "../../platform/functions/protocol/Isolation.ts"

@@ -1,7 +1,7 @@
 /** The gateway thread's copy of the `Keyring`, which the main thread updates after every change. */
 import * as Redacted from "effect/Redacted"
 import type { Ring } from "../../library/membership/Keyring.ts"
-import type * as Tcp from "../../os/Tcp.ts"
+import type * as Tcp from "../../os/net/Tcp.ts"
 
 /** Unredacted secrets derived from one cluster key. */
 export interface KeyCopy {

@@ -1,5 +1,5 @@
 /** Serves `/function/NAME`, `/async-function/NAME` and domains without a socket, by the gateway's own rules. */
-import { NodeHttp } from "../../os/NodeHttp.ts"
+import { NodeHttp } from "../../os/net/NodeHttp.ts"
 import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobHeaders from "../../platform/functions/protocol/JobHeaders.ts"
 import * as Target from "../../platform/functions/protocol/Target.ts"

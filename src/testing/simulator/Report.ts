@@ -1,5 +1,5 @@
 /** Formats a series as plain text or JSON data. PURE. */
-import { pluralize } from "../../os/Phrase.ts"
+import { pluralize } from "../../os/text/Phrase.ts"
 import type * as Plan from "./Plan.ts"
 import * as Series from "./Series.ts"
 import type * as Statistics from "./Statistics.ts"

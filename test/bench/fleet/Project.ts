@@ -2,7 +2,7 @@
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import { write } from "../../platform/bundler/Project.ts"
 import { shoal } from "../../system/e2e/LocalCluster.ts"
 import * as Corpus from "../../system/packages/Corpus.ts"

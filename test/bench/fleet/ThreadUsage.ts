@@ -1,6 +1,6 @@
 /** Measures the CPU time and the wakeups of process trees, by kind of thread. */
 import * as Fs from "node:fs"
-import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import { sum } from "./Figures.ts"
 

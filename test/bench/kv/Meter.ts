@@ -1,6 +1,6 @@
 /** Measures the CPU time per operation in all of a store's processes, in interleaved rounds. */
 import * as Fs from "node:fs"
-import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"

@@ -1,6 +1,6 @@
 /** Compares a store of `keys` keys with one of `few`, and times `copies` handovers of the large one. */
 import { setTimeout as sleep } from "node:timers/promises"
-import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
 import { median } from "../Row.ts"

@@ -2,7 +2,7 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import { createPrivateKey, X509Certificate } from "node:crypto"
 import * as Prng from "../../../src/library/swim/Prng.ts"
-import * as Pem from "../../../src/os/Pem.ts"
+import * as Pem from "../../../src/os/text/Pem.ts"
 import * as KeyPair from "../../../src/platform/certificates/KeyPair.ts"
 import { create } from "./TestCertificates.ts"
 

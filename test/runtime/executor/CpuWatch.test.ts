@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
-import { CpuClock } from "../../../src/os/CpuClock.ts"
-import type * as CpuWait from "../../../src/os/CpuWait.ts"
+import { CpuClock } from "../../../src/os/process/CpuClock.ts"
+import type * as CpuWait from "../../../src/os/process/CpuWait.ts"
 import { CpuWatch } from "../../../src/runtime/executor/pool/CpuWatch.ts"
 import * as SimulatedClock from "../../tools/SimulatedClock.ts"
 

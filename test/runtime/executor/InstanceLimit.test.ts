@@ -1,5 +1,5 @@
 import { expect, it } from "@effect/vitest"
-import * as TaskLimits from "../../../src/os/TaskLimits.ts"
+import * as TaskLimits from "../../../src/os/process/TaskLimits.ts"
 import { InstanceLimit } from "../../../src/runtime/executor/pool/InstanceLimit.ts"
 
 const clock = { now: () => 0 }

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as CpuWait from "../../../src/os/CpuWait.ts"
+import * as CpuWait from "../../../src/os/process/CpuWait.ts"
 import * as LoadMeter from "../../../src/runtime/executor/guest/LoadMeter.ts"
 
 /** Returns a function that runs one call after a pause, and returns its report. The worker has had 20 light calls. */

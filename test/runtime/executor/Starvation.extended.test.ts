@@ -4,7 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
 import { describe, expect, it, onTestFinished } from "vitest"
-import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import * as Calls from "./Calls.ts"
 
 const start = async (isolation: string, maxCpuWaitMs: number): Promise<unknown> => {

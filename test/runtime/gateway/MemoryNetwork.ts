@@ -3,7 +3,7 @@
 import * as Net from "node:net"
 import { Duplex } from "node:stream"
 import type * as Clock from "../../../src/os/Clock.ts"
-import type { Tcp } from "../../../src/os/Tcp.ts"
+import type { Tcp } from "../../../src/os/net/Tcp.ts"
 import type * as Listeners from "../../../src/runtime/gateway/http/Listeners.ts"
 
 /** The host of all clients. Its connections have no delay and never fail. */

@@ -2,7 +2,7 @@
 import * as Net from "node:net"
 import * as Channel from "../../../src/os/Channel.ts"
 import * as Clock from "../../../src/os/Clock.ts"
-import * as Tcp from "../../../src/os/Tcp.ts"
+import * as Tcp from "../../../src/os/net/Tcp.ts"
 import type { ControlApi, ControlLink, GatewayApi } from "../../../src/platform/functions/LinkApi.ts"
 import * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
 import type { Call } from "../../../src/runtime/gateway/dispatch/Call.ts"

@@ -4,7 +4,7 @@
  * killed ones. But it discards the time of processes that die with a nested namespace, such as a sandbox. The meter
  * therefore samples the sum, and counts only its increases. */
 import * as Fs from "node:fs"
-import * as KernelFiles from "../../../src/os/KernelFiles.ts"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 
 export interface CpuMeter extends Disposable {
   readonly seconds: () => number

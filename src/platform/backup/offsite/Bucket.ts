@@ -5,7 +5,7 @@ import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { hash } from "node:crypto"
-import * as HttpRequest from "../../../os/HttpRequest.ts"
+import * as HttpRequest from "../../../os/net/HttpRequest.ts"
 import type { Credentials, Location } from "../../api/OffsiteSchemas.ts"
 import { type Destination, OffsiteError, prefix, regroup } from "./Destination.ts"
 

@@ -2,7 +2,7 @@
  * so a binding can be renamed freely, and a class through a migration. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TextFile from "../../../os/TextFile.ts"
+import * as TextFile from "../../../os/text/TextFile.ts"
 import type * as Config from "./Config.ts"
 import type { Project, Settings, WranglerConfig } from "./Project.ts"
 

@@ -5,7 +5,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as TextFile from "../../../os/TextFile.ts"
+import * as TextFile from "../../../os/text/TextFile.ts"
 import { cacheDirectory } from "../HashCache.ts"
 import * as Packages from "../Packages.ts"
 

@@ -8,7 +8,7 @@
  * handles sockets and timeouts.
  *
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
-import type { Allocator, Release } from "../../../os/BufferLease.ts"
+import type { Allocator, Release } from "../../../os/net/BufferLease.ts"
 import * as Frame from "./Frame.ts"
 import type { MuxStream, Role, StreamError, StreamOwner, TextMessage } from "./MuxStream.ts"
 import { Stream, WholeChars } from "./MuxStream.ts"

@@ -2,7 +2,7 @@
  *
  * Flow control is per stream and direction: a sender may have one window of bytes outstanding until the receiver
  * calls `consumed`. Stream callbacks must not throw, and must be assigned in `onOpen` or right after `open`. */
-import type { Release } from "../../../os/BufferLease.ts"
+import type { Release } from "../../../os/net/BufferLease.ts"
 import * as Frame from "./Frame.ts"
 import { quantum, type SendScheduler } from "./SendScheduler.ts"
 import { maxWindow, type WindowTuner } from "./WindowTuner.ts"

@@ -1,6 +1,6 @@
 /** The checks of the members, their links and their machines, which judge the doctor's measurements. PURE. */
 import * as Member from "../../../library/swim/Member.ts"
-import { pluralize } from "../../../os/Phrase.ts"
+import { pluralize } from "../../../os/text/Phrase.ts"
 import { formatList } from "../../api/NameList.ts"
 import * as Check from "./Check.ts"
 import type { CheckName } from "./CheckName.ts"

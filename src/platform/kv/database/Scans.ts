@@ -1,6 +1,6 @@
 /** Reads a namespace as it was at one moment, while writes continue. A row that a scan has yet to read is preserved
  * before it changes, so a scan needs at most as much space as its namespace. */
-import * as BufferGarbage from "../../../os/BufferGarbage.ts"
+import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 import type { Item, ScanPage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import { Mismatch, Stale } from "./Refusals.ts"

@@ -2,7 +2,7 @@
 import * as DateTime from "effect/DateTime"
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
-import * as DurationText from "../../../os/DurationText.ts"
+import * as DurationText from "../../../os/text/DurationText.ts"
 
 /** Returns the time in epoch milliseconds. */
 export const parse = (text: string, now: number): Option.Option<number> => {

@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs"
 import process from "node:process"
 import { createSecureContext } from "node:tls"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as TextFile from "../../../os/TextFile.ts"
+import * as TextFile from "../../../os/text/TextFile.ts"
 import * as OtelSettings from "./OtelSettings.ts"
 
 /** Builds the client. If a certificate or key file is unusable, calls `onProblem` and continues without that file. */

@@ -8,7 +8,7 @@ import * as Formatter from "effect/Formatter"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Http from "node:http"
-import * as HttpRequest from "../../../os/HttpRequest.ts"
+import * as HttpRequest from "../../../os/net/HttpRequest.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { InfrastructureError } from "../Infrastructure.ts"
 

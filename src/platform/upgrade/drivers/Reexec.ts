@@ -11,7 +11,7 @@
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
-import type { Sockets } from "../../../os/ServiceManager.ts"
+import type { Sockets } from "../../../os/process/ServiceManager.ts"
 
 type Env = typeof process.env
 type Name = keyof Sockets

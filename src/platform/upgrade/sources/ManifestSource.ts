@@ -1,8 +1,8 @@
 /** Finds releases in a `release.json` file on a web server. Archives are not downloaded until they are installed. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as JsonText from "../../../os/JsonText.ts"
-import * as TextFile from "../../../os/TextFile.ts"
+import * as JsonText from "../../../os/text/JsonText.ts"
+import * as TextFile from "../../../os/text/TextFile.ts"
 import type { List } from "./Candidate.ts"
 import * as Http from "./Http.ts"
 import type { Network } from "./Network.ts"

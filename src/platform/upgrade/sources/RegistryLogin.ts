@@ -10,7 +10,7 @@ import { execFile } from "node:child_process"
 import * as Fs from "node:fs/promises"
 import { homedir } from "node:os"
 import * as Path from "node:path"
-import * as TextFile from "../../../os/TextFile.ts"
+import * as TextFile from "../../../os/text/TextFile.ts"
 
 type Environment = Readonly<Record<string, string | undefined>>
 

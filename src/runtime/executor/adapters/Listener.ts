@@ -1,7 +1,7 @@
 /** Runs `node:http` listeners, servers and frameworks such as Express, giving each call its own in-memory
  * connection. */
 import * as Http from "node:http"
-import { young } from "../../../os/Closures.ts"
+import { young } from "../../../os/v8/Closures.ts"
 import type { Handler } from "../guest/Handler.ts"
 import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
 import * as ResponseWriter from "../guest/ResponseWriter.ts"

@@ -3,9 +3,9 @@
  * A connection is reused only if the whole request was sent and the response ended exactly where it said it would.
  *
  * Invariants: F1, M5 (each direction buffers about one flow control window). */
-import type { Lease } from "../../../os/BufferLease.ts"
-import * as BufferPool from "../../../os/BufferPool.ts"
-import * as SocketBatch from "../../../os/SocketBatch.ts"
+import type { Lease } from "../../../os/net/BufferLease.ts"
+import * as BufferPool from "../../../os/net/BufferPool.ts"
+import * as SocketBatch from "../../../os/net/SocketBatch.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { StreamTable } from "../../../platform/functions/protocol/StreamTable.ts"

@@ -2,7 +2,7 @@
  * immediately. */
 import type * as Net from "node:net"
 import process from "node:process"
-import { writeChunks } from "../../../os/SocketWrite.ts"
+import { writeChunks } from "../../../os/net/SocketWrite.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 
 /** Batching starts above this many in-flight calls. */

@@ -1,5 +1,5 @@
 /** Measures how long a group's event loop waits for a core, which is never a member's fault. */
-import * as KernelFiles from "../../../os/KernelFiles.ts"
+import * as KernelFiles from "../../../os/process/KernelFiles.ts"
 
 const read = (): number => Number(KernelFiles.read("/proc/self/schedstat").split(" ")[1] ?? 0) / 1e6
 

@@ -5,7 +5,7 @@
 import { randomFill } from "node:crypto"
 import { existsSync, readdirSync } from "node:fs"
 import process from "node:process"
-import * as KernelFiles from "../../../os/KernelFiles.ts"
+import * as KernelFiles from "../../../os/process/KernelFiles.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 

@@ -1,6 +1,6 @@
 /** The state of one call inside a worker thread. Invariants: F1 (the stream is closed by `end` or `fail`, whichever
  * is called first). */
-import { young } from "../../../os/Closures.ts"
+import { young } from "../../../os/v8/Closures.ts"
 import * as Enqueue from "../../../platform/functions/Enqueue.ts"
 import type { Context } from "../../../platform/functions/Handler.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"

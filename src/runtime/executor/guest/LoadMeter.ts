@@ -3,7 +3,7 @@
  *
  * A report consists of three big-endian u32 values: calls started, microseconds per call, and utilization in
  * thousandths. */
-import * as CpuWait from "../../../os/CpuWait.ts"
+import * as CpuWait from "../../../os/process/CpuWait.ts"
 import * as Frame from "../../../platform/functions/protocol/Frame.ts"
 
 export const SampleMs = 25

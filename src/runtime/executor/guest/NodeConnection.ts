@@ -1,7 +1,7 @@
 /** An instance's end of its connection to the gateway. It starts calls in batches, and reports the load. */
 import * as Net from "node:net"
-import { readInto } from "../../../os/SocketRead.ts"
-import * as TickShape from "../../../os/TickShape.ts"
+import { readInto } from "../../../os/net/SocketRead.ts"
+import * as TickShape from "../../../os/v8/TickShape.ts"
 import * as Frame from "../../../platform/functions/protocol/Frame.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as Control from "../channel/Control.ts"

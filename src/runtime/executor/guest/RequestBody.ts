@@ -2,7 +2,7 @@
  * more.
  *
  * Invariants: M5 (at most one flow control window of data is buffered). */
-import { young } from "../../../os/Closures.ts"
+import { young } from "../../../os/v8/Closures.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 
 /** Receives the next chunk, or undefined at the end of the body. */

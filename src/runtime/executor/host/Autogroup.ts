@@ -7,7 +7,7 @@
  * Without root, the kernel accepts one change every 100 ms on the whole machine. Changes therefore wait in a queue,
  * which never delays a start. The session of the calling process is never changed. */
 import * as Fs from "node:fs"
-import * as KernelFiles from "../../../os/KernelFiles.ts"
+import * as KernelFiles from "../../../os/process/KernelFiles.ts"
 
 /** Receives a message for the function's log. */
 export type Warn = (text: string) => void

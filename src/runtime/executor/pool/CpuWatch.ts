@@ -2,7 +2,7 @@
  *
  * Functions that merely use every core wait about as long as they run. A shortage is far worse than that, and lasts. */
 import type * as Clock from "../../../os/Clock.ts"
-import * as CpuWait from "../../../os/CpuWait.ts"
+import * as CpuWait from "../../../os/process/CpuWait.ts"
 
 const windowMs = 5000
 const baselineMs = 100

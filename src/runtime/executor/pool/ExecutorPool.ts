@@ -5,8 +5,8 @@
  * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`. Invariants: F1, F2, M5. */
 import * as Os from "node:os"
 import * as Clock from "../../../os/Clock.ts"
-import { CpuClock } from "../../../os/CpuClock.ts"
-import * as Memory from "../../../os/Memory.ts"
+import { CpuClock } from "../../../os/process/CpuClock.ts"
+import * as Memory from "../../../os/process/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"

@@ -1,9 +1,9 @@
 /** The node's connection to one worker, which is a thread or a process of an `ExecutorHost`. Invariants: F1, F2. */
 import type * as Net from "node:net"
-import * as BufferPool from "../../../os/BufferPool.ts"
 import * as Clock from "../../../os/Clock.ts"
-import { CpuClock } from "../../../os/CpuClock.ts"
-import * as CpuWait from "../../../os/CpuWait.ts"
+import * as BufferPool from "../../../os/net/BufferPool.ts"
+import { CpuClock } from "../../../os/process/CpuClock.ts"
+import * as CpuWait from "../../../os/process/CpuWait.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"

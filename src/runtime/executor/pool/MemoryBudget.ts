@@ -5,7 +5,7 @@
  * starting. Invariants: F2, M5 (the table of sizes and every wait are bounded). */
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import type * as Memory from "../../../os/Memory.ts"
+import type * as Memory from "../../../os/process/Memory.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import { demandOf, type Request } from "./StartQueue.ts"
 

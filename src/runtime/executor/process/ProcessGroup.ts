@@ -2,9 +2,9 @@
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
-import * as KernelFiles from "../../../os/KernelFiles.ts"
-import * as ProcessStat from "../../../os/ProcessStat.ts"
-import * as Signal from "../../../os/Signal.ts"
+import * as KernelFiles from "../../../os/process/KernelFiles.ts"
+import * as ProcessStat from "../../../os/process/ProcessStat.ts"
+import * as Signal from "../../../os/process/Signal.ts"
 import * as MemoryFiles from "./MemoryFiles.ts"
 import * as ProcessTree from "./ProcessTree.ts"
 

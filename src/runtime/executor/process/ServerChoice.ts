@@ -4,7 +4,7 @@
  * `script` nor `readsPort` keep the first candidate that they offer. */
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as CpuWait from "../../../os/CpuWait.ts"
+import * as CpuWait from "../../../os/process/CpuWait.ts"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Control from "../channel/Control.ts"

@@ -5,9 +5,9 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import * as KernelFiles from "../../../os/KernelFiles.ts"
-import * as ProcessStat from "../../../os/ProcessStat.ts"
-import * as Signal from "../../../os/Signal.ts"
+import * as KernelFiles from "../../../os/process/KernelFiles.ts"
+import * as ProcessStat from "../../../os/process/ProcessStat.ts"
+import * as Signal from "../../../os/process/Signal.ts"
 
 const hasProc = process.platform === "linux"
 

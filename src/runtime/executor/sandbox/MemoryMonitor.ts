@@ -4,7 +4,7 @@
  * enough to exceed the limit. If it is too busy to answer, all growth since its last answer counts against it.
  * Invariants: F2. */
 import * as Fs from "node:fs"
-import * as KernelFiles from "../../../os/KernelFiles.ts"
+import * as KernelFiles from "../../../os/process/KernelFiles.ts"
 import * as MemoryWatch from "../host/MemoryWatch.ts"
 
 const MiB = 1024 * 1024

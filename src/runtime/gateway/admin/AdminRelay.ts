@@ -1,7 +1,7 @@
 /** Relays `/metrics` and authenticated `/system/*` requests to the control plane.
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
-import * as BufferGarbage from "../../../os/BufferGarbage.ts"
+import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type { Grant } from "../../../platform/functions/protocol/Grant.ts"

@@ -2,8 +2,8 @@
  *
  * Invariants: M5 (buffers at most one flow control window before a stream is attached, and at most `replayBytes`
  * afterward). */
-import type { Lease } from "../../../os/BufferLease.ts"
-import { young } from "../../../os/Closures.ts"
+import type { Lease } from "../../../os/net/BufferLease.ts"
+import { young } from "../../../os/v8/Closures.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { Pace } from "./Pace.ts"

@@ -1,5 +1,5 @@
 /** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
-import { young } from "../../../os/Closures.ts"
+import { young } from "../../../os/v8/Closures.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import { unsentCode } from "../forward/DataSocket.ts"

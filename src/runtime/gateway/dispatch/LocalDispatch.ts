@@ -1,8 +1,8 @@
 /** Runs calls on local instances. It also fetches bundles on behalf of each `InstancePool`. */
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import { young } from "../../../os/Closures.ts"
 import * as DevMode from "../../../os/DevMode.ts"
+import { young } from "../../../os/v8/Closures.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

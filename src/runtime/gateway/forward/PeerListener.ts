@@ -4,7 +4,7 @@
 import type * as Net from "node:net"
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"
-import type { Tcp } from "../../../os/Tcp.ts"
+import type { Tcp } from "../../../os/net/Tcp.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"

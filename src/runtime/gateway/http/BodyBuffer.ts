@@ -1,5 +1,5 @@
 /** Collects a request body in an `ArrayBuffer` of its own, with a single copy. */
-import * as BufferGarbage from "../../../os/BufferGarbage.ts"
+import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 
 /** A client must send this much before its declared length is allocated. */
 const largeBytes = 1024 * 1024

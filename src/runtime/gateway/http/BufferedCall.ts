@@ -1,6 +1,6 @@
 /** A call that frees its instance by buffering the rest of the response if the receiver cannot keep up. The receiver
  * is either a client, or the link to the node that forwarded the call. */
-import type { Release } from "../../../os/BufferLease.ts"
+import type { Release } from "../../../os/net/BufferLease.ts"
 import { Call } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type { Outcome } from "../metrics/Outcomes.ts"

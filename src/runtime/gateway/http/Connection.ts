@@ -5,7 +5,7 @@
  *
  * Invariants: F1, M5 (every open connection has either a response in progress or a timeout). */
 import type * as Net from "node:net"
-import { NodeHttp } from "../../../os/NodeHttp.ts"
+import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"

@@ -5,7 +5,7 @@
  *
  * Invariants: F2, M5 (the number of clients is bounded). */
 import type * as Net from "node:net"
-import * as OpenFiles from "../../../os/OpenFiles.ts"
+import * as OpenFiles from "../../../os/process/OpenFiles.ts"
 import type { Log } from "../Log.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import { Connection } from "./Connection.ts"

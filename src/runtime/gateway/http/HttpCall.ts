@@ -2,9 +2,9 @@
  *
  * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
 import type { Writable } from "node:stream"
-import type { Lease, Release } from "../../../os/BufferLease.ts"
-import * as BufferPool from "../../../os/BufferPool.ts"
-import * as SocketWrite from "../../../os/SocketWrite.ts"
+import type { Lease, Release } from "../../../os/net/BufferLease.ts"
+import * as BufferPool from "../../../os/net/BufferPool.ts"
+import * as SocketWrite from "../../../os/net/SocketWrite.ts"
 import { inMemory } from "../dispatch/Body.ts"
 import type * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"

@@ -1,7 +1,7 @@
 /** Creates the HTTP server for clients. Malformed requests get JSON errors instead of the Node.js defaults. */
 import type * as Http from "node:http"
 import * as Net from "node:net"
-import { NodeHttp } from "../../../os/NodeHttp.ts"
+import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import { Connection, type Options as ConnectionOptions } from "./Connection.ts"
 import * as Exchange from "./Exchange.ts"

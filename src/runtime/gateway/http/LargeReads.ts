@@ -1,7 +1,7 @@
 /** Reads client connections into one large buffer. Node.js would allocate a buffer for each read, and `node:http` reads
  * at most 64 KiB at a time, although each chunk of an upload has a fixed cost on every hop. */
 import type * as Net from "node:net"
-import { feedsParser, readInto } from "../../../os/SocketRead.ts"
+import { feedsParser, readInto } from "../../../os/net/SocketRead.ts"
 import { Window } from "../../../platform/functions/protocol/Mux.ts"
 
 /** All connections read into this buffer. Its bytes are copied before the next read. */

@@ -5,8 +5,8 @@
  *
  * Invariants: M5 (at most `Spool.memoryPerBody` plus what the sender has in flight, and `capacity` bytes on disk). */
 import type { FileHandle } from "node:fs/promises"
-import type { Lease, Release } from "../../../os/BufferLease.ts"
-import * as BufferPool from "../../../os/BufferPool.ts"
+import type { Lease, Release } from "../../../os/net/BufferLease.ts"
+import * as BufferPool from "../../../os/net/BufferPool.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import type { Spool } from "./Spool.ts"
 

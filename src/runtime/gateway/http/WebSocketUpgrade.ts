@@ -1,7 +1,7 @@
 /** Presents WebSocket handshakes as ordinary requests, so that they share routing and error responses with calls.
  * Other upgrades, such as `h2c`, are ignored and served over HTTP/1.1 (RFC 9110 7.8). */
 import type * as Http from "node:http"
-import { NodeHttp } from "../../../os/NodeHttp.ts"
+import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as Exchange from "./Exchange.ts"
 
 const isHandshake = ({ headers, httpVersionMinor, method }: Http.IncomingMessage): boolean =>

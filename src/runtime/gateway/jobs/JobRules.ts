@@ -2,7 +2,7 @@
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
-import * as DurationText from "../../../os/DurationText.ts"
+import * as DurationText from "../../../os/text/DurationText.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"

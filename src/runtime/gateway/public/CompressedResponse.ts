@@ -8,7 +8,7 @@
 import type * as Net from "node:net"
 import { Writable } from "node:stream"
 import * as Zlib from "node:zlib"
-import type { Release } from "../../../os/BufferLease.ts"
+import type { Release } from "../../../os/net/BufferLease.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as Exchange from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"

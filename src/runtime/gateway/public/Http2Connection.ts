@@ -7,7 +7,7 @@
  * Invariants: F1, F3, M5. */
 import * as Http2 from "node:http2"
 import type * as Tls from "node:tls"
-import { NodeHttp } from "../../../os/NodeHttp.ts"
+import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as Caller from "../http/Caller.ts"
 import type { Client, ConnectionLimit } from "../http/ConnectionLimit.ts"
 import { type ClientConnection, Exchange, type Ingress, type ResponseSink, type State } from "../http/Exchange.ts"

@@ -5,8 +5,8 @@
  * or changes rows. */
 import * as Fs from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
-import { abridge } from "../../../../os/Phrase.ts"
 import * as SystemError from "../../../../os/SystemError.ts"
+import { abridge } from "../../../../os/text/Phrase.ts"
 import { quote } from "../../../functions/Scripts.ts"
 import type * as Config from "../Config.ts"
 import * as Migrations from "./Migrations.ts"

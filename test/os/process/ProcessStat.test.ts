@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as ProcessStat from "../../src/os/ProcessStat.ts"
+import * as ProcessStat from "../../../src/os/process/ProcessStat.ts"
 
 describe("ProcessStat", () => {
   it("reads a process whose name contains spaces and parentheses", () => {

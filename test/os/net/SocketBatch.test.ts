@@ -1,7 +1,7 @@
 import { assert, beforeEach, it } from "@effect/vitest"
 import { Writable } from "node:stream"
 import { setImmediate as nextTurn } from "node:timers/promises"
-import * as SocketBatch from "../../src/os/SocketBatch.ts"
+import * as SocketBatch from "../../../src/os/net/SocketBatch.ts"
 
 let sent: Array<string> = []
 

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import type * as Os from "node:os"
-import * as Interfaces from "../../src/os/Interfaces.ts"
+import * as Interfaces from "../../../src/os/net/Interfaces.ts"
 
 const v4 = (address: string): Os.NetworkInterfaceInfo => ({
   address,

@@ -1,5 +1,5 @@
 import { expect, it } from "@effect/vitest"
-import { BufferPool, disposer } from "../../src/os/BufferPool.ts"
+import { BufferPool, disposer } from "../../../src/os/net/BufferPool.ts"
 
 it("reuses a buffer only after it has been released", () => {
   const pool = new BufferPool()

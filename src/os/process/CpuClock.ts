@@ -1,6 +1,6 @@
 /** A clock that stands still while some threads wait for a core, so that a timeout counts only the time that they could
  * use. It takes its first measurement after `sampleMs`, so work that ends sooner pays nothing for it. */
-import type * as Clock from "./Clock.ts"
+import type * as Clock from "../Clock.ts"
 import type * as CpuWait from "./CpuWait.ts"
 
 const sampleMs = 250

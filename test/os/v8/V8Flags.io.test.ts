@@ -7,7 +7,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
 
-const compiled = pathToFileURL(Path.resolve(import.meta.dirname, "../../src/os/V8Flags.ts")).href
+const compiled = pathToFileURL(Path.resolve(import.meta.dirname, "../../../src/os/v8/V8Flags.ts")).href
 
 /** A module whose function is never called. */
 const uncalled = `export const later = () => { ${"console.log(Math.random() + 'x'); ".repeat(500)} }`

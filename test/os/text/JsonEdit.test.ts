@@ -1,7 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import { createHash } from "node:crypto"
-import * as JsonEdit from "../../src/os/JsonEdit.ts"
-import * as JsonText from "../../src/os/JsonText.ts"
+import * as JsonEdit from "../../../src/os/text/JsonEdit.ts"
+import * as JsonText from "../../../src/os/text/JsonText.ts"
 
 it("keeps comments, indentation and line endings", () => {
   const text = `{\r\n\t// why\r\n\tenv: { A: 'a' }, /* , */\r\n\t"name": "a" // last, really\r\n}\r\n`

@@ -2,7 +2,7 @@ import { expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import * as Http from "node:http"
 import * as Net from "node:net"
-import { feedsParser, readInto } from "../../src/os/SocketRead.ts"
+import { feedsParser, readInto } from "../../../src/os/net/SocketRead.ts"
 
 /** Runs `use` with both ends of a connection to `server`. */
 const connect = async (server: Net.Server, use: (accepted: Net.Socket, client: Net.Socket) => Promise<void> | void) => {

@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
 import type process from "node:process"
-import * as HttpProbe from "./HttpProbe.ts"
+import * as HttpProbe from "../net/HttpProbe.ts"
 
 type Env = typeof process.env
 

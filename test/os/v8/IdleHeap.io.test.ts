@@ -4,7 +4,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
 
-const idleHeap = pathToFileURL(Path.resolve(import.meta.dirname, "../../src/os/IdleHeap.ts")).href
+const idleHeap = pathToFileURL(Path.resolve(import.meta.dirname, "../../../src/os/v8/IdleHeap.ts")).href
 
 /** Allocates about 100 MB, drops it, and idles until V8 releases most of it. By default, V8 first checks after 30
  * seconds. */

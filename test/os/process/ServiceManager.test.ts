@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as ServiceManager from "../../src/os/ServiceManager.ts"
+import * as ServiceManager from "../../../src/os/process/ServiceManager.ts"
 
 describe("ServiceManager.sockets", () => {
   const inherit = (names: string) =>

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process"
 import process from "node:process"
 import { promisify } from "node:util"
 
-const collector = new URL("../../src/os/GarbageCollector.ts", import.meta.url).href
+const collector = new URL("../../../src/os/v8/GarbageCollector.ts", import.meta.url).href
 const threads = 4
 const rounds = 50
 

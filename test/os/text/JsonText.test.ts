@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { runInNewContext } from "node:vm"
-import * as JsonText from "../../src/os/JsonText.ts"
+import * as JsonText from "../../../src/os/text/JsonText.ts"
 
 const isJson = (text: string): boolean => {
   try {

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import type * as Dns from "node:dns"
-import * as Names from "../../src/os/Dns.ts"
+import * as Names from "../../../src/os/net/Dns.ts"
 
 const behind: ReadonlyArray<Dns.LookupAddress> = ["10.0.0.1", "10.0.0.2", "10.0.0.3"].map((address) => ({
   address,

@@ -8,12 +8,12 @@ import { readFileSync } from "node:fs"
 import * as Net from "node:net"
 import * as Path from "node:path"
 import * as Tls from "node:tls"
-import * as NodeCipher from "../../src/library/member/NodeCipher.ts"
-import * as NodeTransport from "../../src/library/member/NodeTransport.ts"
-import * as ClusterKey from "../../src/library/membership/ClusterKey.ts"
-import * as Keyring from "../../src/library/membership/Keyring.ts"
-import { type DialOptions, HandshakeFailed } from "../../src/library/membership/Transport.ts"
-import * as Tcp from "../../src/os/Tcp.ts"
+import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
+import * as NodeTransport from "../../../src/library/member/NodeTransport.ts"
+import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
+import * as Keyring from "../../../src/library/membership/Keyring.ts"
+import { type DialOptions, HandshakeFailed } from "../../../src/library/membership/Transport.ts"
+import * as Tcp from "../../../src/os/net/Tcp.ts"
 
 const secret = (fill: number) => Result.getOrThrow(ClusterKey.make(new Uint8Array(32).fill(fill)))
 
@@ -122,7 +122,7 @@ describe("Connections with a cluster key", () => {
 
   it.live("send nothing to a server that presents a certificate", () =>
     Effect.gen(function*() {
-      const fixture = (name: string) => readFileSync(Path.join(import.meta.dirname, "../fixtures/tls", name))
+      const fixture = (name: string) => readFileSync(Path.join(import.meta.dirname, "../../fixtures/tls", name))
       let read = ""
       const { port } = yield* echo({
         ...Tcp.plain,

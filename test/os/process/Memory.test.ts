@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Memory from "../../src/os/Memory.ts"
+import * as Memory from "../../../src/os/process/Memory.ts"
 
 const MiB = 2 ** 20
 const meminfo = (totalMb: number, availableMb: number, swapMb = 0) =>
