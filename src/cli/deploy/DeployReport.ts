@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import type { Plan } from "../../platform/bundler/Bundled.ts"
-import * as Decisions from "../../platform/bundler/Decisions.ts"
+import * as Decisions from "../../platform/bundler/site/Decisions.ts"
 import type * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"

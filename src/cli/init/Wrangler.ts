@@ -1,11 +1,11 @@
 /** Translates a Cloudflare Worker's `wrangler.toml` or `wrangler.jsonc`. Its environments are the stages. */
 import * as Path from "node:path"
 import * as JsonText from "../../os/text/JsonText.ts"
-import * as Decisions from "../../platform/bundler/Decisions.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
-import * as SiteBackend from "../../platform/bundler/SiteBackend.ts"
+import * as Decisions from "../../platform/bundler/site/Decisions.ts"
+import * as SiteBackend from "../../platform/bundler/site/SiteBackend.ts"
 import * as Stores from "../../platform/bundler/workerd/Stores.ts"
 import * as Toolchain from "../../platform/bundler/workerd/Toolchain.ts"
 import * as Secrets from "../../platform/functions/options/Secrets.ts"

@@ -10,7 +10,7 @@ import { createGunzip } from "node:zlib"
 import * as SystemError from "../../os/SystemError.ts"
 import { regroup } from "../../platform/backup/offsite/Destination.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
-import * as Scan from "../../runtime/executor/Scan.ts"
+import * as Scan from "../../runtime/executor/scan/Scan.ts"
 import { CommandError } from "../Failure.ts"
 
 type Items = Stream.Stream<Volume.Item, CommandError>

@@ -8,7 +8,7 @@ import * as Directory from "../../os/Directory.ts"
 import * as EntryPoint from "../../os/EntryPoint.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import { type Profile, Sandbox } from "../../runtime/executor/sandbox/Sandbox.ts"
-import type { Input, Output, Report } from "../../runtime/executor/ScanMessages.ts"
+import type { Input, Output, Report } from "../../runtime/executor/scan/ScanMessages.ts"
 import * as VolumePause from "./VolumePause.ts"
 
 const scanMain = EntryPoint.path(new URL("../../runtime/executor/ScanMain.ts", import.meta.url))

@@ -8,7 +8,7 @@ import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as Directory from "../../os/Directory.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
-import { toPath } from "../../runtime/executor/ScanNames.ts"
+import { toPath } from "../../runtime/executor/scan/ScanNames.ts"
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = Fs.constants
 const blockBytes = 4096

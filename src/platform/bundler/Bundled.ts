@@ -2,11 +2,11 @@
 import type { Launch } from "../functions/Launch.ts"
 import type { Options as FunctionOptions } from "../functions/options/Options.ts"
 import type * as AssetPack from "./AssetPack.ts"
-import type { Explanation } from "./Decisions.ts"
 import type { Problem } from "./Diagnostic.ts"
 import type { Neighbors } from "./Neighbors.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
+import type { Explanation } from "./site/Decisions.ts"
 import type { Choices } from "./workerd/Config.ts"
 import type { Settings as WorkerdSettings } from "./workerd/Project.ts"
 

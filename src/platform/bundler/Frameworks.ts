@@ -9,7 +9,7 @@ import * as Entry from "./Entry.ts"
 import { isDirectory, isFile, isInside, read, relativeTo } from "./FileTree.ts"
 import * as GitIgnore from "./GitIgnore.ts"
 import * as Packages from "./Packages.ts"
-import * as ServerSource from "./ServerSource.ts"
+import * as ServerSource from "./site/ServerSource.ts"
 
 export interface Server {
   readonly kind: "server"

@@ -11,9 +11,9 @@ import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
-import * as PublicDirectory from "./PublicDirectory.ts"
 import * as Routing from "./Routing.ts"
 import * as ShippedCode from "./ShippedCode.ts"
+import * as PublicDirectory from "./site/PublicDirectory.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 
 export interface Project {

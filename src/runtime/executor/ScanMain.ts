@@ -7,8 +7,8 @@ import process from "node:process"
 import { createInterface } from "node:readline"
 import * as SystemError from "../../os/SystemError.ts"
 import type * as Volume from "../../platform/functions/protocol/Volume.ts"
-import type { Input, Output } from "./ScanMessages.ts"
-import { Scanner } from "./Scanner.ts"
+import type { Input, Output } from "./scan/ScanMessages.ts"
+import { Scanner } from "./scan/Scanner.ts"
 
 const [root = "", scratch = ""] = process.argv.slice(2)
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()

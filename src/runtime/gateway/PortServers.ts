@@ -5,7 +5,7 @@
 import type * as Clock from "../../os/Clock.ts"
 import type { Call, Pool } from "./dispatch/Call.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
-import type { Slot } from "./dispatch/Slot.ts"
+import type { Slot } from "./instances/Slot.ts"
 import type { Log } from "./Log.ts"
 import type { PendingWork } from "./PendingWork.ts"
 import { requestMs } from "./QuietMoment.ts"

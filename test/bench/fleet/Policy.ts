@@ -1,6 +1,6 @@
 /** Replays a whole workload against a model of one node, and compares the keep-warm policy with two others. Instances
  * have equal sizes and start times, and calls take no time. */
-import * as KeepWarm from "../../../src/runtime/gateway/dispatch/KeepWarm.ts"
+import * as KeepWarm from "../../../src/runtime/gateway/instances/KeepWarm.ts"
 import * as Workload from "./Workload.ts"
 
 export const defaults = { file: "", seed: 1, from: 0, minutes: 480, sizes: "75,100,150,200,300,1000" }

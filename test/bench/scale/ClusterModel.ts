@@ -7,7 +7,7 @@ import * as MovePlanner from "../../../src/platform/placement/MovePlanner.ts"
 import * as Mover from "../../../src/platform/placement/Mover.ts"
 import * as Placement from "../../../src/platform/placement/Placement.ts"
 import { maxNodes } from "../../../src/runtime/gateway/dispatch/RouteCache.ts"
-import * as ScalingPolicy from "../../../src/runtime/gateway/dispatch/ScalingPolicy.ts"
+import * as ScalingPolicy from "../../../src/runtime/gateway/instances/ScalingPolicy.ts"
 import { idleLoad, manifestOf, warmOf } from "../../runtime/gateway/Fakes.ts"
 
 const functionCount = 1000

@@ -1,7 +1,7 @@
 /** Counts what a lightly used gateway does. Every timer wakes its thread, even one that is canceled. */
 import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
-import { InstancePool } from "../../../src/runtime/gateway/dispatch/InstancePool.ts"
 import * as RouteCache from "../../../src/runtime/gateway/dispatch/RouteCache.ts"
+import { InstancePool } from "../../../src/runtime/gateway/instances/InstancePool.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 

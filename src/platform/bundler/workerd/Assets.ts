@@ -4,13 +4,13 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Publication from "../../functions/Publication.ts"
 import type * as Bundled from "../Bundled.ts"
-import type { Decision } from "../Decisions.ts"
-import * as Decisions from "../Decisions.ts"
 import { displayPath, listPaths } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
 import * as Packages from "../Packages.ts"
-import * as SiteBackend from "../SiteBackend.ts"
-import * as Visibility from "../Visibility.ts"
+import type { Decision } from "../site/Decisions.ts"
+import * as Decisions from "../site/Decisions.ts"
+import * as SiteBackend from "../site/SiteBackend.ts"
+import * as Visibility from "../site/Visibility.ts"
 
 /** The layout of the manifest. An entry has a hash of the file's path, and then the key of its content. */
 const headerBytes = 20

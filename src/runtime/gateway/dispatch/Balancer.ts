@@ -8,8 +8,8 @@
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Hop from "../forward/Hop.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
+import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
 import * as RouteCache from "./RouteCache.ts"
-import * as ScalingPolicy from "./ScalingPolicy.ts"
 
 /** How long to wait after a scale-out before adding more nodes, so that the new nodes can take on load. */
 const settleMs = 200

@@ -4,15 +4,15 @@
 import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type * as Hop from "../forward/Hop.ts"
+import type { InstancePool } from "../instances/InstancePool.ts"
+import type * as ScalingPolicy from "../instances/ScalingPolicy.ts"
+import type { Slot } from "../instances/Slot.ts"
 import type * as Body from "./Body.ts"
 import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
 import * as DispatchState from "./DispatchState.ts"
-import type { InstancePool } from "./InstancePool.ts"
 import * as Lifetime from "./Lifetime.ts"
-import type * as ScalingPolicy from "./ScalingPolicy.ts"
 import type * as SessionTag from "./SessionTag.ts"
-import type { Slot } from "./Slot.ts"
 
 export type Pool = InstancePool<Call>
 

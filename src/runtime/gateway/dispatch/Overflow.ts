@@ -4,8 +4,8 @@
  * Invariants: M5 (one entry per peer, until it expires). */
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
+import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
 import type * as RouteCache from "./RouteCache.ts"
-import * as ScalingPolicy from "./ScalingPolicy.ts"
 
 /** How long a peer that had no room is skipped. */
 const fullMs = 2000

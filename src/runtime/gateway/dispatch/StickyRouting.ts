@@ -10,14 +10,14 @@ import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
+import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
+import type { Slot } from "../instances/Slot.ts"
+import type { VolumeGate } from "../instances/VolumeGate.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { OpenConnections } from "./OpenConnections.ts"
-import * as ScalingPolicy from "./ScalingPolicy.ts"
 import * as SessionTag from "./SessionTag.ts"
-import type { Slot } from "./Slot.ts"
-import type { VolumeGate } from "./VolumeGate.ts"
 
 /** Delay before retrying a node that is unreachable but has not been declared dead. */
 const retryMs = 100

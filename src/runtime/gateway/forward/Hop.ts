@@ -5,7 +5,7 @@
 import * as Bytes from "../../../library/wire/Bytes.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as Warm from "../../../platform/functions/protocol/Warm.ts"
-import type { Load } from "../dispatch/ScalingPolicy.ts"
+import type { Load } from "../instances/ScalingPolicy.ts"
 
 export interface Request {
   readonly callId: string

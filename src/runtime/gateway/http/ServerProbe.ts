@@ -5,8 +5,8 @@
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import { Call, type CallInfo, type Pool } from "../dispatch/Call.ts"
-import type { Slot } from "../dispatch/Slot.ts"
 import * as Hop from "../forward/Hop.ts"
+import type { Slot } from "../instances/Slot.ts"
 import type { Exchange, ResponseSink } from "./Exchange.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
 

@@ -6,7 +6,7 @@
  * is waiting for the response before it finishes. */
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Pace } from "../dispatch/Pace.ts"
-import * as ScalingPolicy from "../dispatch/ScalingPolicy.ts"
+import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
 import type { Received } from "./Headers.ts"
 
 /** How long the sender of a document must be silent before it is assumed to be waiting for the response. */

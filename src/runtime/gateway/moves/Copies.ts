@@ -7,12 +7,12 @@
  * Invariants: M5 (a sweep begins at most `maxLookups` lookups, and a function without calls needs none). */
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Pool } from "../dispatch/Call.ts"
-import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"
-import { rank } from "../dispatch/ScalingPolicy.ts"
-import type { Slot } from "../dispatch/Slot.ts"
 import * as Sweeper from "../dispatch/Sweeper.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
+import * as InstancePolicy from "../instances/InstancePolicy.ts"
+import { rank } from "../instances/ScalingPolicy.ts"
+import type { Slot } from "../instances/Slot.ts"
 import type { Options as WarmerOptions } from "./Warmer.ts"
 import * as WarmSet from "./WarmSet.ts"
 

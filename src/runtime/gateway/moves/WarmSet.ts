@@ -2,8 +2,8 @@
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
-import * as InstancePolicy from "../dispatch/InstancePolicy.ts"
-import * as KeepWarm from "../dispatch/KeepWarm.ts"
+import * as InstancePolicy from "../instances/InstancePolicy.ts"
+import * as KeepWarm from "../instances/KeepWarm.ts"
 
 /** Below this utilization, an instance that another node already runs can take over a pool's calls. */
 export const lightLoad = 0.1

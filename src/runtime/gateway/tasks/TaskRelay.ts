@@ -13,7 +13,7 @@ import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
-import { isInterrupted, previewEnv } from "../dispatch/InstanceStart.ts"
+import { isInterrupted, previewEnv } from "../instances/InstanceStart.ts"
 import { OutputMask, OutputWatch } from "./OutputMask.ts"
 
 type Prepared = Pick<Executor.StartSpec, "env" | "volume">
