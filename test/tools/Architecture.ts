@@ -23,15 +23,15 @@ export const layout = [
     "platform",
     "rollout config jobs kv upgrade api bundler deploy declaration projects backup health admin dashboard"
   ),
-  ...group("runtime", "executor gateway"),
+  ...group("runtime", "mux executor gateway"),
   ..."testing node cli build".split(" ")
 ]
 const folders = layout.map(withoutGroup)
 
 /** Keeps code that runs in its own thread or process from loading the control plane. */
 const isIsolatedFrom = (from: string, to: string): boolean =>
-  from === "executor" || from === "bundler"
-    ? to !== "os" && to !== "functions"
+  from === "mux" || from === "executor" || from === "bundler"
+    ? to !== "os" && to !== "functions" && to !== "mux"
     : from === "gateway" && (to === "cluster" || to === "catalog")
 
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */

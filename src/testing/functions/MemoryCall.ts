@@ -1,11 +1,11 @@
 /** The gateway's end of one call's stream, in memory. It enforces the call's timeout.
  *
  * Invariants: F1 (`reply` resolves, and the body ends or fails), M5 (an unread body holds back its function). */
-import * as Mux from "../../platform/functions/protocol/Mux.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
 import type * as Lifetime from "../../runtime/gateway/dispatch/Lifetime.ts"
 import * as Hop from "../../runtime/gateway/forward/Hop.ts"
 import * as ResponseHeadCache from "../../runtime/gateway/http/ResponseHeadCache.ts"
+import * as Mux from "../../runtime/mux/Mux.ts"
 import type { World } from "../World.ts"
 
 export interface Options {

@@ -4,7 +4,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
-import type * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Grouping from "../../tools/Grouping.ts"
 
 const fixtures = Path.resolve(import.meta.dirname, "../../fixtures/functions")

@@ -3,12 +3,12 @@ import { afterAll, assert, describe, it } from "@effect/vitest"
 import { inspect } from "node:util"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
-import * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
 import * as AbortSignals from "../../../src/runtime/executor/guest/AbortSignals.ts"
 import { Call } from "../../../src/runtime/executor/guest/Call.ts"
 import * as LazyHeaders from "../../../src/runtime/executor/guest/LazyHeaders.ts"
 import * as LazyRequest from "../../../src/runtime/executor/guest/LazyRequest.ts"
 import * as LazyResponse from "../../../src/runtime/executor/guest/LazyResponse.ts"
+import * as Mux from "../../../src/runtime/mux/Mux.ts"
 
 const usual = { Headers: globalThis.Headers, Request: globalThis.Request, Response: globalThis.Response }
 const usualJson = Object.getOwnPropertyDescriptor(Response, "json")

@@ -6,8 +6,8 @@ import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
-import * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
 import type * as Warm from "../../../src/platform/functions/protocol/Warm.ts"
+import * as Mux from "../../../src/runtime/mux/Mux.ts"
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

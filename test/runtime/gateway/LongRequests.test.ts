@@ -5,7 +5,7 @@ import type * as Http from "node:http"
 import * as FeatureLevel from "../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Clock from "../../../src/os/Clock.ts"
 import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
-import type * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 

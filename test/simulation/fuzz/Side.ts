@@ -4,7 +4,6 @@ import * as Channel from "../../../src/os/Channel.ts"
 import * as Clock from "../../../src/os/Clock.ts"
 import * as Tcp from "../../../src/os/net/Tcp.ts"
 import type { ControlApi, ControlLink, GatewayApi } from "../../../src/platform/functions/LinkApi.ts"
-import * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
 import type { Call } from "../../../src/runtime/gateway/dispatch/Call.ts"
 import { Dispatcher } from "../../../src/runtime/gateway/dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../../../src/runtime/gateway/dispatch/FunctionIndex.ts"
@@ -16,6 +15,7 @@ import { GatewayMetrics } from "../../../src/runtime/gateway/metrics/GatewayMetr
 import { Router } from "../../../src/runtime/gateway/Router.ts"
 import { Unsealer } from "../../../src/runtime/gateway/Unsealer.ts"
 import { ValueFeed } from "../../../src/runtime/gateway/ValueFeed.ts"
+import * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "../../runtime/gateway/Fakes.ts"
 
 export type Read = typeof FastParser.read

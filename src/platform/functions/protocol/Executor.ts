@@ -7,7 +7,7 @@
 import type { Options } from "../options/Options.ts"
 import type * as Group from "./Group.ts"
 import type { HeaderBlock } from "./HeaderBlock.ts"
-import type * as Mux from "./Mux.ts"
+import type { MuxStream } from "./MuxStream.ts"
 import type * as TaskLink from "./TaskLink.ts"
 import type { Mount } from "./Volume.ts"
 
@@ -210,7 +210,7 @@ export interface Instance {
   onLoad?: (() => void) | undefined
   /** Sends a call to the instance. This never throws: if the instance has exited, the returned stream fails through
    * `onError`. */
-  call(head: CallHead): Mux.MuxStream
+  call(head: CallHead): MuxStream
   /** Checks that the instance's event loop is responsive. Resolves to false on exit or timeout. If a ping goes
    * unanswered, the instance has not read any call that was sent after that ping. */
   ping(timeoutMs?: number): Promise<boolean>

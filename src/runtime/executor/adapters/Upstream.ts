@@ -5,8 +5,8 @@
  * Invariants: F1, M5 (there are never more idle connections than there were concurrent calls). */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
-import { StreamTable } from "../../../platform/functions/protocol/StreamTable.ts"
+import type * as Mux from "../../mux/Mux.ts"
+import { StreamTable } from "../../mux/StreamTable.ts"
 import { AppSocket } from "./AppSocket.ts"
 import { type CallOptions, type Connection, type Pool, UpstreamCall } from "./UpstreamCall.ts"
 

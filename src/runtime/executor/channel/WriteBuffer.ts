@@ -3,7 +3,7 @@
 import type * as Net from "node:net"
 import process from "node:process"
 import { writeChunks } from "../../../os/net/SocketWrite.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 
 /** Batching starts above this many in-flight calls. */
 const batchThreshold = 2

@@ -2,7 +2,7 @@
  *
  * Invariants: F1, M5 (the node's memory limits the members, and the connection's stream limit the queued loads). */
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"

@@ -1,7 +1,7 @@
 /** Runs a function's handler for each call. Errors are logged and never sent to the client. Invariants: F1 (every
  * stream ends or fails). */
 import type { Context } from "../../../platform/functions/Handler.ts"
-import * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import * as Mux from "../../mux/Mux.ts"
 import { Call } from "./Call.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"

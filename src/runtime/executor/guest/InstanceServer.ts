@@ -1,7 +1,7 @@
 /** Serves one function to the gateway, in both runtimes.
  *
  * The first stream loads the function, and later streams carry calls. Invariants: F1. */
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as StackTraces from "../StackTraces.ts"

@@ -4,7 +4,7 @@
  * A report consists of three big-endian u32 values: calls started, microseconds per call, and utilization in
  * thousandths. */
 import * as CpuWait from "../../../os/process/CpuWait.ts"
-import * as Frame from "../../../platform/functions/protocol/Frame.ts"
+import * as Frame from "../../mux/Frame.ts"
 
 export const SampleMs = 25
 /** The weight of earlier samples is multiplied by this factor whenever a sample is added. */

@@ -3,7 +3,7 @@
  *
  * Invariants: M5 (at most one flow control window of data is buffered). */
 import { young } from "../../../os/v8/Closures.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 
 /** Receives the next chunk, or undefined at the end of the body. */
 export type Reader = (chunk: Uint8Array | undefined) => void

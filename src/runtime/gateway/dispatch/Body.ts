@@ -4,7 +4,7 @@
  * afterward). */
 import type { Lease } from "../../../os/net/BufferLease.ts"
 import { young } from "../../../os/v8/Closures.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { Pace } from "./Pace.ts"
 

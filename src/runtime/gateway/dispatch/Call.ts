@@ -2,7 +2,7 @@
  *
  * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
 import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 import type * as Hop from "../forward/Hop.ts"
 import type { InstancePool } from "../instances/InstancePool.ts"
 import type * as ScalingPolicy from "../instances/ScalingPolicy.ts"

@@ -1,7 +1,7 @@
 /** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
 import { young } from "../../../os/v8/Closures.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 import { unsentCode } from "../forward/DataSocket.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"

@@ -11,9 +11,9 @@ import * as BufferPool from "../../../os/net/BufferPool.ts"
 import * as SocketBatch from "../../../os/net/SocketBatch.ts"
 import { readInto } from "../../../os/net/SocketRead.ts"
 import { writeChunks } from "../../../os/net/SocketWrite.ts"
-import * as Mux from "../../../platform/functions/protocol/Mux.ts"
-import { type RoundTrip, SendScheduler } from "../../../platform/functions/protocol/SendScheduler.ts"
-import { maxWindow, WindowTuner } from "../../../platform/functions/protocol/WindowTuner.ts"
+import * as Mux from "../../mux/Mux.ts"
+import { type RoundTrip, SendScheduler } from "../../mux/SendScheduler.ts"
+import { maxWindow, WindowTuner } from "../../mux/WindowTuner.ts"
 import { nearMs } from "./PeerLiveness.ts"
 
 /** The error code that open streams receive when their connection closes. */

@@ -1,6 +1,6 @@
 /** A call forwarded by a peer. It either runs locally or is refused, and is never forwarded again. */
 import { young } from "../../../os/v8/Closures.ts"
-import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../mux/Mux.ts"
 import { Body } from "../dispatch/Body.ts"
 import { clearCallbacks, type Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"

@@ -2,7 +2,7 @@
  * at most 64 KiB at a time, although each chunk of an upload has a fixed cost on every hop. */
 import type * as Net from "node:net"
 import { feedsParser, readInto } from "../../../os/net/SocketRead.ts"
-import { Window } from "../../../platform/functions/protocol/Mux.ts"
+import { Window } from "../../mux/Mux.ts"
 
 /** All connections read into this buffer. Its bytes are copied before the next read. */
 const readBuffer = Buffer.allocUnsafeSlow(Window)

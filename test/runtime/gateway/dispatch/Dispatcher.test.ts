@@ -1,9 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
-import type * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
 import * as Gateway from "../../../../src/runtime/gateway/Gateway.ts"
 import * as ScalingPolicy from "../../../../src/runtime/gateway/instances/ScalingPolicy.ts"
 import * as Slot from "../../../../src/runtime/gateway/instances/Slot.ts"
+import type * as Mux from "../../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
 import * as RouteCache from "../../../../src/runtime/gateway/dispatch/RouteCache.ts"
+import type * as Mux from "../../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

@@ -1,5 +1,5 @@
 /** The connection that the members of a group's process share, and that process's load. */
-import type * as Mux from "../../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../../mux/Mux.ts"
 import type * as Control from "../../channel/Control.ts"
 import type * as GroupControl from "../../channel/GroupControl.ts"
 import * as LoadMeter from "../../guest/LoadMeter.ts"

@@ -3,7 +3,7 @@
  * Invariants: F1 (a call is reported as `unread` only if the process will never start it). */
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Executor from "../../../../platform/functions/protocol/Executor.ts"
-import type * as Mux from "../../../../platform/functions/protocol/Mux.ts"
+import type * as Mux from "../../../mux/Mux.ts"
 import * as CallText from "../../channel/CallText.ts"
 import * as Control from "../../channel/Control.ts"
 import * as GroupControl from "../../channel/GroupControl.ts"

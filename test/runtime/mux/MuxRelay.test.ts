@@ -1,9 +1,9 @@
 /** Relays streams from one connection to another with reused buffers, which are overwritten as early as allowed. */
 import { expect, it } from "@effect/vitest"
-import * as Prng from "../../../../src/library/swim/Prng.ts"
-import type { Lease } from "../../../../src/os/net/BufferLease.ts"
-import { BufferPool } from "../../../../src/os/net/BufferPool.ts"
-import * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
+import * as Prng from "../../../src/library/swim/Prng.ts"
+import type { Lease } from "../../../src/os/net/BufferLease.ts"
+import { BufferPool } from "../../../src/os/net/BufferPool.ts"
+import * as Mux from "../../../src/runtime/mux/Mux.ts"
 
 class PoisonedPool extends BufferPool {
   released = 0

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
-import { maxWindow, WindowTuner } from "../../../../src/platform/functions/protocol/WindowTuner.ts"
+import * as Mux from "../../../src/runtime/mux/Mux.ts"
+import { maxWindow, WindowTuner } from "../../../src/runtime/mux/WindowTuner.ts"
 
 const roundTripMs = 100
 const chunk = new Uint8Array(64 * 1024)

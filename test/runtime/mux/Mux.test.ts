@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import * as Frame from "../../../../src/platform/functions/protocol/Frame.ts"
-import * as Mux from "../../../../src/platform/functions/protocol/Mux.ts"
+import * as Frame from "../../../src/runtime/mux/Frame.ts"
+import * as Mux from "../../../src/runtime/mux/Mux.ts"
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 const text = (value: Uint8Array): string => new TextDecoder().decode(value)

@@ -8,16 +8,17 @@
  * handles sockets and timeouts.
  *
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
-import type { Allocator, Release } from "../../../os/net/BufferLease.ts"
+import type { Allocator, Release } from "../../os/net/BufferLease.ts"
+import type { MuxStream, StreamOwner, TextMessage } from "../../platform/functions/protocol/MuxStream.ts"
 import * as Frame from "./Frame.ts"
-import type { MuxStream, Role, StreamError, StreamOwner, TextMessage } from "./MuxStream.ts"
-import { Stream, WholeChars } from "./MuxStream.ts"
 import type { SendScheduler } from "./SendScheduler.ts"
+import { type Role, Stream, type StreamError, WholeChars } from "./Stream.ts"
 import { StreamTable } from "./StreamTable.ts"
 import type { WindowTuner } from "./WindowTuner.ts"
 
 export type { Release }
-export { makeNullStream, type MuxStream, type Role, type StreamOwner, Window } from "./MuxStream.ts"
+export { makeNullStream, type MuxStream, type StreamOwner } from "../../platform/functions/protocol/MuxStream.ts"
+export { type Role, Window } from "./Stream.ts"
 
 /** Default limit on concurrent streams per connection. */
 export const MaxStreams = 1024

@@ -4,7 +4,7 @@
  * Layout, big-endian: version u8, type u8, stream ID u48, payload length u32, payload.
  *
  * Invariants: M5 (a decoder buffers at most one frame of `MaxPayload` bytes). */
-import type { Allocator, Lease, Release } from "../../../os/net/BufferLease.ts"
+import type { Allocator, Lease, Release } from "../../os/net/BufferLease.ts"
 
 /** The frame format version. Receiving a frame with any other version closes the connection. */
 export const Version = 1

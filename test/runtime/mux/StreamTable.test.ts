@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import { StreamTable } from "../../../../src/platform/functions/protocol/StreamTable.ts"
+import { StreamTable } from "../../../src/runtime/mux/StreamTable.ts"
 
 class One {
   readonly id: number
