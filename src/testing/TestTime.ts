@@ -11,7 +11,7 @@ import type * as Fiber from "effect/Fiber"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import type * as TestClock from "effect/testing/TestClock"
-import { monotonicMillis } from "../library/membership/Alarm.ts"
+import { monotonicMillis } from "../library/actor/MonotonicClock.ts"
 import { World } from "./World.ts"
 
 /** The test clock advances in steps of this size. When a member wakes a test fiber, the test clock is therefore within

@@ -15,6 +15,7 @@ import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../actor/Background.ts"
+import { monotonicMillis } from "../actor/MonotonicClock.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Alarm from "../membership/Alarm.ts"
 import type { Change } from "../membership/Changes.ts"
@@ -134,7 +135,7 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
   const state = ClusterState.make({
     self,
     readMeta: tiers.readMeta,
-    now: Alarm.monotonicMillis(clock),
+    now: monotonicMillis(clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: options.joining,
     needsMajority: membership.waitsAsMinority,
@@ -182,7 +183,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     peerOf: (run) => peerOf(shell, run),
     post,
     refused: (master) => reportRefusal(shell, master),
-    repeated: (beat) => mailbox.repeated(beat, Alarm.monotonicMillis(clock)),
+    repeated: (beat) => mailbox.repeated(beat, monotonicMillis(clock)),
     heard: (from, reign, answer) => HandoverParts.heard(shell.parts, from, reign, answer)
   }
   const calls = yield* PeerCalls.make(directory)
@@ -238,7 +239,7 @@ const makeConsumer = (
   handle: Effect.fnUntraced(function*(mail) {
     if (mail._tag === "Read") return mail.read(shell.state)
     const out: Array<Output> = []
-    const now = Alarm.monotonicMillis(shell.clock)
+    const now = monotonicMillis(shell.clock)
     shell.state.leaseMs = LookupTimes.leaseMs(roundTripOf(shell))
     ClusterState.step(shell.state, { ...mail, now } as Input, out)
     inputCounter(mail._tag).updateUnsafe(1, context)
@@ -268,7 +269,7 @@ const urgent: ReadonlySet<Output["_tag"]> = new Set<Output["_tag"]>([
 /** Updates the state metrics once per batch. */
 const observe = (shell: Shell, context: Context.Context<never>): void => {
   const { election, replica, topology } = shell.state
-  const now = Alarm.monotonicMillis(shell.clock)
+  const now = monotonicMillis(shell.clock)
   const since = Witness.masterlessSince(election, topology, now)
   const before = shell.masterlessSince
   shell.masterlessSince = since === undefined ? undefined : before ?? since
@@ -298,7 +299,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell): Effect.fn.Return<Loca
   shell.state = ClusterState.make({
     self: shell.self,
     readMeta: shell.tiers.readMeta,
-    now: Alarm.monotonicMillis(shell.clock),
+    now: monotonicMillis(shell.clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: false,
     needsMajority: shell.membership.waitsAsMinority,
@@ -493,7 +494,7 @@ const publishWhenDue = (shell: Shell): Effect.Effect<void> => {
     return publishView(shell)
   }
   const waitMs = published.at + (topology.nodes.size - unpacedMembers) * msPerMember -
-    Alarm.monotonicMillis(shell.clock)
+    monotonicMillis(shell.clock)
   if (waitMs <= 0) return publishView(shell)
   if (published.isWaiting) return Effect.void
   published.isWaiting = true
@@ -508,6 +509,6 @@ const publishView = (shell: Shell): Effect.Effect<void> =>
     const { topology } = shell.state
     const replicas = view.role === "master" ? topology.assignment.replicas : Topology.replicasOf(topology, view.self)
     shell.membership.follow?.(shell.tiers.itemKey, view.reign, replicas)
-    shell.published = { view, at: Alarm.monotonicMillis(shell.clock), isWaiting: false }
+    shell.published = { view, at: monotonicMillis(shell.clock), isWaiting: false }
     return Effect.andThen(PubSub.publish(shell.viewHub, view), Metric.update(Metrics.role, roleNumber[view.role]))
   })

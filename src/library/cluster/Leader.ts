@@ -15,7 +15,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { DrainTimeout } from "../actor/DrainTimeout.ts"
-import * as Alarm from "../membership/Alarm.ts"
+import { monotonicMillis } from "../actor/MonotonicClock.ts"
 import { Membership, type TooLarge } from "../membership/Membership.ts"
 import { id } from "../swim/Member.ts"
 import type { Roles } from "./election/RolesService.ts"
@@ -94,7 +94,7 @@ const lead = <E, R>(
     const failed = yield* Deferred.make<never, E>()
     yield* Effect.addFinalizer(Effect.fnUntraced(function*() {
       if (!Deferred.isDoneUnsafe(failed)) return
-      if (onFailure !== undefined) yield* onFailure({ name, ranMs: Alarm.monotonicMillis(clock) - startedAt })
+      if (onFailure !== undefined) yield* onFailure({ name, ranMs: monotonicMillis(clock) - startedAt })
       if (onFailure === undefined || !isRetried) yield* stepDown
     }))
     const { changes, current } = yield* campaign(name)
@@ -110,7 +110,7 @@ const lead = <E, R>(
       yield* stop
       const { term } = yield* current
       if (term === undefined) return
-      startedAt = Alarm.monotonicMillis(clock)
+      startedAt = monotonicMillis(clock)
       running = yield* startTerm({ name, term, work, current, failed })
     })
     return yield* Effect.raceFirst(

@@ -3,10 +3,11 @@
  * Moving the deadline earlier restarts the sleeping fiber. Moving it later restarts the fiber only the first time, so
  * that an idle node does not wake at the old deadline. Further postponements just update the deadline, and the fiber
  * goes back to sleep if it wakes too soon. */
-import * as Clock from "effect/Clock"
+import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import type * as Scope from "effect/Scope"
+import { monotonicMillis } from "../actor/MonotonicClock.ts"
 
 export interface Alarm {
   /** Replaces the deadline, in monotonic milliseconds. `Infinity` cancels the alarm. */
@@ -50,13 +51,3 @@ export const make = (options: {
     }
   }
 }
-
-const nanosPerMilli = 1e6
-
-/** Reads the monotonic clock in fractional milliseconds. */
-export const monotonicMillis = (clock: Clock.Clock): number => Number(clock.monotonicTimeNanosUnsafe()) / nanosPerMilli
-
-/** The current monotonic time in milliseconds. Use it to measure intervals, because the wall clock can jump. */
-export const monotonicTime: Effect.Effect<number> = Clock.clockWith((clock) =>
-  Effect.sync(() => monotonicMillis(clock))
-)

@@ -11,6 +11,7 @@ import * as FiberSet from "effect/FiberSet"
 import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import type { Inbox } from "../actor/Inbox.ts"
+import { monotonicMillis } from "../actor/MonotonicClock.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Join from "../swim/Join.ts"
 import type * as Member from "../swim/Member.ts"
@@ -151,7 +152,7 @@ const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void>
   while (yield* mailbox.wait) {
     const mails = yield* mailbox.clear
     counters.turns++
-    const now = Alarm.monotonicMillis(clock)
+    const now = monotonicMillis(clock)
     const jumped = jumps.check(now, clock.currentTimeMillisUnsafe())
     if (jumped !== undefined) {
       WallClock.onJump(actor.swim.wall, clock.currentTimeMillisUnsafe() - now)
@@ -179,7 +180,7 @@ const drain = Effect.fnUntraced(function*(loop: Loop, start: number): Effect.fn.
   for (let turn = 0; turn < maxDrainTurns && now - start < maxDrainMs; turn++) {
     yield* PriorityLane.yieldToEventLoop // lets datagrams buffered in the kernel reach the mailbox
     const mails = yield* mailbox.clear
-    now = Alarm.monotonicMillis(clock)
+    now = monotonicMillis(clock)
     if (actor.take(mails, now) === 0) break
   }
   actor.drained(now)
@@ -206,7 +207,7 @@ const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void
   actor.refused = []
   return Effect.gen(function*() {
     const { self, table } = actor.swim
-    const state = { now: Alarm.monotonicMillis(loop.clock), peers: table.active, address: self.address }
+    const state = { now: monotonicMillis(loop.clock), peers: table.active, address: self.address }
     for (const event of events) {
       yield* Reports.report(event, loop.signals, reports, state)
       yield* Reports.checkAddress(event, reports, state)

@@ -8,6 +8,8 @@ import * as FiberSet from "effect/FiberSet"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import { Inbox } from "../actor/Inbox.ts"
+import { LogThrottle } from "../actor/LogThrottle.ts"
+import { monotonicMillis } from "../actor/MonotonicClock.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import { maxSeeds } from "../swim/Join.ts"
 import * as Member from "../swim/Member.ts"
@@ -18,12 +20,10 @@ import * as Packet from "../wire/Packet.ts"
 import * as Saved from "../wire/Saved.ts"
 import * as StreamFrame from "../wire/StreamFrame.ts"
 import { Actor, type Mail } from "./Actor.ts"
-import * as Alarm from "./Alarm.ts"
 import { Changes } from "./Changes.ts"
 import { type Config, InvalidConfig, WireCodec } from "./Config.ts"
 import { DatagramStreams } from "./DatagramStreams.ts"
 import { Keyring } from "./Keyring.ts"
-import { LogThrottle } from "./LogThrottle.ts"
 import * as Loops from "./Loops.ts"
 import { Messages } from "./Messages.ts"
 import * as Metrics from "./Metrics.ts"
@@ -236,7 +236,7 @@ const makeWire = Effect.fnUntraced(function*(
     framing: Sealing.greeted(StreamFrame.make(codec, compression, config.maxStreamBytes), label),
     greeting: Envelope.greeting(label),
     complain: (reason: string, from: Member.Address): Effect.Effect<void> =>
-      throttle.due(from.host, Alarm.monotonicMillis(clock)) ? Reports.logRejection(reason, from) : Effect.void
+      throttle.due(from.host, monotonicMillis(clock)) ? Reports.logRejection(reason, from) : Effect.void
   }
 })
 
@@ -310,7 +310,7 @@ const makeCore = Effect.fnUntraced(function*(
     precedence: config.identity?.precedence,
     compression: compression?.name,
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
-    now: Alarm.monotonicMillis(clock),
+    now: monotonicMillis(clock),
     sizeOf: packet.sizeOf,
     packetOverhead: packet.overhead
   })

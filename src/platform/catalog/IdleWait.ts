@@ -3,8 +3,8 @@ import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../library/actor/Background.ts"
+import { monotonicTime } from "../../library/actor/MonotonicClock.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
-import { monotonicTime } from "../../library/membership/Alarm.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
 /** Without a change, a wait still ends after this share of the time since the last one, so that deadlines are noticed

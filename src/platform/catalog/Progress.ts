@@ -4,7 +4,7 @@
  * progress of its own downloads, or of any peer that it is waiting for. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import { monotonicTime } from "../../library/membership/Alarm.ts"
+import { monotonicTime } from "../../library/actor/MonotonicClock.ts"
 
 /** How long a transfer that has begun may pause. After a five-second outage, TCP can take this long to resume. */
 export const stallMs = 15_000

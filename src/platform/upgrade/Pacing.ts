@@ -1,7 +1,7 @@
 /** Slows a planned change down while nodes are short of CPU. Each restart moves functions, whose starts would add to the
  * shortage. A shortage can be permanent, so it delays a step but never prevents it. */
 import * as Effect from "effect/Effect"
-import { monotonicTime } from "../../library/membership/Alarm.ts"
+import { monotonicTime } from "../../library/actor/MonotonicClock.ts"
 import { timePerNodeMs } from "./Commands.ts"
 import type { Upgrade } from "./Upgrade.ts"
 

@@ -3,7 +3,7 @@
  * The gateway runs in its own thread and reaches the control plane only through the methods in `LinkApi`.
  *
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
-import { LogThrottle } from "../../library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../library/actor/LogThrottle.ts"
 import * as Hello from "../../library/peers/Hello.ts"
 import type * as Channel from "../../os/Channel.ts"
 import * as Clock from "../../os/Clock.ts"

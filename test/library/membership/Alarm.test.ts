@@ -2,13 +2,14 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
+import { monotonicMillis } from "../../../src/library/actor/MonotonicClock.ts"
 import * as Alarm from "../../../src/library/membership/Alarm.ts"
 
 const start = Effect.gen(function*() {
   const clock = yield* Clock.Clock
   const scope = yield* Effect.scope
   const rings: Array<number> = []
-  const now = () => Alarm.monotonicMillis(clock)
+  const now = () => monotonicMillis(clock)
   const alarm = Alarm.make({ clock, scope, ring: () => rings.push(now()) })
   return { alarm, rings, from: now() }
 })

@@ -9,7 +9,7 @@ import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
-import * as Alarm from "../../membership/Alarm.ts"
+import { monotonicMillis } from "../../actor/MonotonicClock.ts"
 import { Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
 import { maxKeyBytes } from "../../swim/Message.ts"
 import * as TextHash from "../../swim/TextHash.ts"
@@ -45,7 +45,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const roster = new Roster()
   /** The state to report while this member cannot participate. */
   let excluded: Leadership.Leadership | undefined = Leadership.none
-  const times = () => ({ now: Alarm.monotonicMillis(clock), wall: clock.currentTimeMillisUnsafe() })
+  const times = () => ({ now: monotonicMillis(clock), wall: clock.currentTimeMillisUnsafe() })
 
   const step = Effect.fnUntraced(function*(election: Election): Effect.fn.Return<void> {
     const { machine, name } = election

@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
-import * as Alarm from "../../membership/Alarm.ts"
+import { monotonicMillis } from "../../actor/MonotonicClock.ts"
 import type { BootId } from "../../swim/Member.ts"
 import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
 import * as Reign from "../election/Reign.ts"
@@ -81,7 +81,7 @@ export const moveFailingWork: Effect.Effect<(failure: Failure) => Effect.Effect<
       Clock.clockWith((clock) =>
         Effect.sync(() => {
           if (reign === undefined) return
-          const observation = { reign, own: actor.self.bootId, now: Alarm.monotonicMillis(clock), isRunning }
+          const observation = { reign, own: actor.self.bootId, now: monotonicMillis(clock), isRunning }
           for (const work of all.values()) FailingWork.observe(work, observation)
         })
       )

@@ -10,6 +10,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
+import { monotonicMillis } from "../../actor/MonotonicClock.ts"
 import * as Alarm from "../../membership/Alarm.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import type { Change } from "../../membership/Changes.ts"
@@ -51,7 +52,7 @@ export const make = Effect.fnUntraced(function*(
   const { id } = yield* membership.self
   const lease = Duration.toMillis(options.lease)
   const settings = TextHash.hash([lease, ...[...options.voters].sort()].join("\n"))
-  const now = () => Alarm.monotonicMillis(clock)
+  const now = () => monotonicMillis(clock)
   const roster = new Roster()
   /** The state to report while this member cannot participate. */
   let excluded: Leadership.Leadership | undefined = Leadership.none

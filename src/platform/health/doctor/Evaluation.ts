@@ -2,9 +2,9 @@
  * `shoal doctor`, and hands the problems to the notifier. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import { monotonicTime } from "../../../library/actor/MonotonicClock.ts"
 import * as Problems from "../../../library/actor/Problems.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
-import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import * as JobView from "../../api/JobView.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as StoreRules from "../../jobs/store/StoreRules.ts"

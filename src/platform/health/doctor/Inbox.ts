@@ -5,7 +5,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
-import { monotonicTime } from "../../../library/membership/Alarm.ts"
+import { monotonicTime } from "../../../library/actor/MonotonicClock.ts"
 import { maxReports, type Report } from "./ProbeRpc.ts"
 
 export class Inbox extends Context.Service<Inbox, {

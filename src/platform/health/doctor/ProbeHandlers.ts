@@ -1,9 +1,9 @@
 /** Serves `ProbeRpc`. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import { monotonicTime } from "../../../library/actor/MonotonicClock.ts"
 import * as Problems from "../../../library/actor/Problems.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
-import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
 import type { Outcome } from "../../upgrade/Baseline.ts"
 import * as Volumes from "../../volumes/Volumes.ts"

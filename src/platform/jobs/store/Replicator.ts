@@ -8,8 +8,8 @@ import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
 import * as Batcher from "../../../library/actor/Batcher.ts"
+import { monotonicMillis } from "../../../library/actor/MonotonicClock.ts"
 import { hasExited, Unreachable } from "../../../library/cluster/Unreachable.ts"
-import * as Alarm from "../../../library/membership/Alarm.ts"
 import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import type { Handlers, JobPeers } from "./JobPeers.ts"
@@ -87,9 +87,9 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
     const node = nodeOf(id)
     const live = [...new Set(records.flatMap(({ holders }) => holders))]
       .filter((holder) => holder !== self && roster.isLive(holder)).map(nodeOf)
-    const began = Alarm.monotonicMillis(clock)
+    const began = monotonicMillis(clock)
     const { results, ...status } = yield* call(id, (_) => _.JobMerge({ from, live, ...roster.status, records }))
-    roster.measured(id, Alarm.monotonicMillis(clock) - began)
+    roster.measured(id, monotonicMillis(clock) - began)
     const now = clock.currentTimeMillisUnsafe()
     const hasChanged = roster.heard(node, status, now)
     const isFull = results.includes("full") && status.condition !== "broken"

@@ -1,5 +1,5 @@
 /** Runs calls on local instances. It also fetches bundles on behalf of each `InstancePool`. */
-import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import * as DevMode from "../../../os/DevMode.ts"
 import { young } from "../../../os/v8/Closures.ts"

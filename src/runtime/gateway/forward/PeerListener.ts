@@ -2,7 +2,7 @@
  *
  * Invariants: M5 (at most `maxConnections`), F1. */
 import type * as Net from "node:net"
-import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"
 import type { Tcp } from "../../../os/net/Tcp.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

@@ -5,8 +5,8 @@
  * unresponsive peer (see `PeerLiveness`) receives no calls until it recovers.
  *
  * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1. */
+import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import * as HostPort from "../../../library/membership/HostPort.ts"
-import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"
 import type { Address } from "../../../library/swim/Member.ts"
 import type * as Clock from "../../../os/Clock.ts"

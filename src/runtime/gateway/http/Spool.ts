@@ -8,7 +8,7 @@ import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type { Log } from "../Log.ts"
 
 export interface Limits {

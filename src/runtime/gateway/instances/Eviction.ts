@@ -5,7 +5,7 @@
  *
  * Invariants: M5 (the histories, the waiting starts and their waits are bounded). */
 import process from "node:process"
-import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import * as Clock from "../../../os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"

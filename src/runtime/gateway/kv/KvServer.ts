@@ -5,7 +5,7 @@
 import { hash, randomBytes } from "node:crypto"
 import type * as Http from "node:http"
 import type * as Net from "node:net"
-import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as SystemError from "../../../os/SystemError.ts"

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import { LogThrottle } from "../../../src/library/membership/LogThrottle.ts"
+import { LogThrottle } from "../../../src/library/actor/LogThrottle.ts"
 
 describe("LogThrottle", () => {
   it("allows one line per minute for each peer", () => {
