@@ -1,7 +1,7 @@
 /** Runs commands on this node's copy of the key-value store, in the order of the calls. */
 import * as Context from "effect/Context"
 import type { Port } from "../../os/Channel.ts"
-import type { Command, Reply } from "./database/Executor.ts"
+import type { Command, Reply } from "./database/CommandRunner.ts"
 
 export class KvDisk extends Context.Service<KvDisk, {
   /** Whether a data directory, by default this node's, has a copy. */

@@ -11,8 +11,8 @@ import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as Batcher from "../../library/actor/Batcher.ts"
 import * as Bounded from "../../os/Bounded.ts"
+import { BatchDelay } from "./BatchDelay.ts"
 import type { Drafted } from "./database/Copy.ts"
-import { Gathering } from "./Gathering.ts"
 import {
   type Batch,
   closed,
@@ -68,19 +68,19 @@ export class Primary {
   /** The waiting submissions whose callers have given up. */
   readonly #abandoned = new WeakSet<Submission>()
   readonly #voucher: Voucher
-  readonly #gathering: Gathering
+  readonly #batchDelay: BatchDelay
   readonly #batcher: Batcher.Batcher<Submission, Answer, KvError>
 
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
     this.parts = parts
     this.#voucher = new Voucher(layout.active.slice(1), parts.store, parts.local)
-    this.#gathering = new Gathering(parts.store.now)
+    this.#batchDelay = new BatchDelay(parts.store.now)
 
     // A failure has ended the term, which the batch then reports.
-    const vouchAndGather = Effect.andThen(Effect.ignore(this.during(this.#voucher.findOrCount)), this.#gathering.await)
+    const vouchAndGather = Effect.andThen(Effect.ignore(this.during(this.#voucher.findOrCount)), this.#batchDelay.await)
     this.#batcher = Batcher.make({
-      gather: Effect.suspend(() => this.#voucher.mayWrite ? this.#gathering.await : vouchAndGather),
+      gather: Effect.suspend(() => this.#voucher.mayWrite ? this.#batchDelay.await : vouchAndGather),
       run: (submissions) => this.#answer(submissions),
       sizeOf: ({ writes }) => writes.reduce((sum, write) => sum + sizeOf(write), 0),
       overflow: () => stale("too many writes are waiting"),
@@ -97,7 +97,7 @@ export class Primary {
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
       this.#batcher.post(submission, (exit) => resume(Effect.flatten(exit)))
-      this.#gathering.add()
+      this.#batchDelay.add()
       return Effect.sync(() => void this.#abandoned.add(submission))
     })
   }
@@ -155,7 +155,7 @@ export class Primary {
     return Effect.map(this.#write(wanted), ({ results }) => {
       // Distant nodes could not return in time, and send their submissions without waiting anyway.
       const isNear = this.layout.active.every(({ node }) => this.parts.store.isNear(node))
-      this.#gathering.answer(isNear ? wanted.length : 0)
+      this.#batchDelay.answer(isNear ? wanted.length : 0)
 
       return submissions.map((submission) => {
         const at = wanted.indexOf(submission)

@@ -1,7 +1,7 @@
 /** The primary's work on whole copies: it fills the incomplete ones, and merges those that have diverged. Each step runs
  * between two batches, so it compares copies that stand still. Invariants: K3. */
 import * as Effect from "effect/Effect"
-import * as Backlog from "./Backlog.ts"
+import * as ChangedPaths from "./ChangedPaths.ts"
 import * as CopyState from "./CopyState.ts"
 import * as Rows from "./database/Rows.ts"
 import { type Batch, type Blob, type Changes, type KvError, stale } from "./KvSchemas.ts"
@@ -38,7 +38,7 @@ const countOf = ({ removed, rows }: Changes): number => rows.length + removed.le
  * complete copy, its checksum vouches for the primary's writes. */
 const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, hasSecondCopy: boolean) {
   const { layout: { id: term }, parts: { local, store } } = primary
-  const paths = yield* Backlog.find(primary, node)
+  const paths = yield* ChangedPaths.find(primary, node)
   if (paths === undefined) return false
 
   // Writes wait for this fill while the primary is unverified, and the check would take that whole verification.
@@ -51,7 +51,7 @@ const sendBacklog = Effect.fnUntraced(function*(primary: Primary, node: string, 
   let isChecked = hasSecondCopy
   const needsCheck = (): boolean => !isChecked && bytes > maxBytes
   const step = Effect.gen(function*() {
-    const changes = yield* local.disk.lookUp({ term, paths: paths.slice(done, done + Backlog.step) })
+    const changes = yield* local.disk.lookUp({ term, paths: paths.slice(done, done + ChangedPaths.step) })
     for (const row of changes.rows) bytes += Rows.bytesOf({ ...row, size: row.value.length })
     if (needsCheck()) return
 
@@ -176,7 +176,7 @@ const mergeBacklog = Effect.fnUntraced(
   function*(primary: Primary, node: string, other: CopyState.History, paths: ReadonlyArray<string>) {
     const { layout: { id: term }, parts: { local, now, store } } = primary
     for (let done = 0; done < paths.length;) {
-      const payload = { term, paths: paths.slice(done, done + Backlog.step) }
+      const payload = { term, paths: paths.slice(done, done + ChangedPaths.step) }
       const theirs = yield* store.call(node, (peer) => peer.KvLookUp(payload), bulk)
       const { batch, isWhole } = yield* local.disk.draftMerge({ term, theirs, other, now: now() })
       yield* commitFrom(primary, node, theirs.rows, batch)
@@ -192,8 +192,8 @@ const merge = Effect.fnUntraced(function*(primary: Primary, { node }: Seat) {
   yield* Effect.annotateLogs(Effect.logInfo("merging a copy of the key-value store"), { node })
 
   // A full comparison takes a missing row for a deletion, so both files must first prove that they have lost none.
-  const paths = yield* Backlog.find(primary, node)
-  const isKnown = paths !== undefined && (yield* Backlog.isExhaustive(primary, node, paths))
+  const paths = yield* ChangedPaths.find(primary, node)
+  const isKnown = paths !== undefined && (yield* ChangedPaths.isExhaustive(primary, node, paths))
   if (!isKnown) yield* verify(primary, node)
 
   const ours = yield* local.disk.state()

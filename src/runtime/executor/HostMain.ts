@@ -43,7 +43,7 @@ const workers = new Map<number, Entry>()
 /** The socket directory, which this process removes if the node dies. */
 let folder: string | undefined
 
-const send = (message: Control.ToAgent): void => {
+const send = (message: Control.ToNode): void => {
   if (process.connected) process.send?.(message)
 }
 

@@ -22,7 +22,7 @@ let socketDirectory: string | undefined
 const profile: Profile | undefined = process.argv[2] === undefined ? undefined : JSON.parse(process.argv[2])
 const Sandboxed = profile && await import("./sandbox/AppSandbox.ts")
 
-const send = (message: Control.ToAgent): void => {
+const send = (message: Control.ToNode): void => {
   if (process.connected) process.send?.(message, () => {})
 }
 

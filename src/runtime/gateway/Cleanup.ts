@@ -34,13 +34,13 @@ export class Cleanup {
 
   #run(): void {
     this.#cancel = undefined
-    const { directory, local, pools } = this.#dispatcher
+    const { functions, local, pools } = this.#dispatcher
     const unlisted = [...pools.values(), ...local.tasks].map(({ manifest }) => manifest).filter(({ version }) =>
-      !directory.versions.has(version)
+      !functions.versions.has(version)
     )
     if (unlisted.length > 0) this.schedule()
 
-    const versions = [...directory.versions.values(), ...unlisted]
+    const versions = [...functions.versions.values(), ...unlisted]
     const remaining = { versions, names: new Set(versions.map(({ name }) => name)) }
     for (const step of this.#steps) step(remaining)
   }

@@ -222,7 +222,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     hello,
     helloMs: tuned.connectMs,
     dispatcher,
-    versionOf: (version) => router.directory.versions.get(version),
+    versionOf: (version) => router.functions.versions.get(version),
     metrics,
     onLeaving: (from, confirm) => peers.leave(from, confirm),
     onInvalid: (reason, from) => warn("rejected a data connection", { reason, from })
@@ -326,9 +326,9 @@ const makeHandlers = (
   { cleanup, dispatcher, known, masks, metrics, peers, router }: Parts
 ): Channel.Handlers<Omit<GatewayApi, "kvLease">> => {
   const { moves } = dispatcher
-  const isKnown = (version: string) => router.directory.versions.has(version)
+  const isKnown = (version: string) => router.functions.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
-  const capacity = new Capacity(dispatcher, router.directory)
+  const capacity = new Capacity(dispatcher, router.functions)
   let tasks: Promise<TaskRelay> | undefined
   const loadTasks = () => tasks ??= import("./tasks/TaskRelay.ts").then(({ TaskRelay }) => new TaskRelay(dispatcher))
   const updateCanaries = () => {
@@ -361,7 +361,7 @@ const makeHandlers = (
       if (known.canaries !== undefined) updateCanaries()
     },
     catalog: (change) => {
-      FunctionIndex.update(router.directory, change)
+      FunctionIndex.update(router.functions, change)
       router.values.update(change.values)
       capacity.reserve()
       const isDivided = known.canaries !== undefined || change.canaries !== undefined
@@ -370,7 +370,7 @@ const makeHandlers = (
       known.delayedBy = change.delayedBy
       known.rejection = change.rejection
       if (!change.whole) return
-      if (!known.catalog && router.directory.versions.size > 0) dispatcher.local.catchUp()
+      if (!known.catalog && router.functions.versions.size > 0) dispatcher.local.catchUp()
       known.catalog = true
       capacity.expectHandlers(known.members.length)
       dispatcher.updateStages()

@@ -82,7 +82,7 @@ const unknownSite = { message: "no domain matches this host" }
 
 export class Router {
   readonly server: HttpServer.Server
-  readonly directory: FunctionIndex.FunctionIndex
+  readonly functions: FunctionIndex.FunctionIndex
   readonly values: ValueFeed
   readonly routes = new RouteTable()
   readonly withJobs: LazyJobs.LazyJobs
@@ -97,7 +97,7 @@ export class Router {
 
   constructor(options: Options) {
     this.#options = options
-    this.directory = options.dispatcher.directory
+    this.functions = options.dispatcher.functions
     this.values = options.values
     this.withJobs = LazyJobs.make(options)
     this.#admin = new AdminRelay({
@@ -244,7 +244,7 @@ export class Router {
     if (preview === undefined || target === undefined) return target
     if (ProjectNames.isSame(ProjectNames.previewOf(target.name), preview)) return target
 
-    const { entries } = this.directory
+    const { entries } = this.functions
     const name = ProjectNames.qualify(preview, target.name)
     const original = entries.get(target.name)
     const isShared = original !== undefined && original.live?.options?.project?.name !== preview.name &&
@@ -258,9 +258,9 @@ export class Router {
   ): FunctionIndex.Chosen | undefined {
     // A job's version is chosen when it runs, so enqueueing it must not count toward a rollout's traffic split.
     if (ref === undefined && !isAsync) {
-      return FunctionIndex.choose(this.directory, name, keyOf(headers))
+      return FunctionIndex.choose(this.functions, name, keyOf(headers))
     }
-    const manifest = FunctionIndex.resolve(this.directory, name, ref)
+    const manifest = FunctionIndex.resolve(this.functions, name, ref)
     return manifest && { manifest, counted: undefined }
   }
 
@@ -277,7 +277,7 @@ export class Router {
     const message = target.isAsync ? undefined : this.#options.dispatcher.stopped.get(target.name)
     if (message !== undefined) return this.#reject(exchange, arrivedAt, "unavailable", { message })
     if (target.isAsync || !StaticRequest.mayBeFile(manifest, exchange)) return this.#call(exchange, routed)
-    const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
+    const rollout = counted === undefined ? undefined : this.functions.entries.get(target.name)
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live
     const base = () => {
       const proxyPrefix = this.#identifyCaller(exchange).caller?.prefix
@@ -370,7 +370,7 @@ export class Router {
       exchange.body = body
       if (exchange.response.headersSent || exchange.response.destroyed) return
       // A deploy may have replaced the version during the upload.
-      if (!FunctionIndex.selects(this.directory, manifest, target.ref)) return this.#invoke(exchange, exchange.url)
+      if (!FunctionIndex.selects(this.functions, manifest, target.ref)) return this.#invoke(exchange, exchange.url)
       this.#call(exchange, { ...wanted, arrivedAt: dispatcher.now() }, make)
     }
     if ((exchange.bodyLength ?? 0) > manifest.limits.bodyBytes) {

@@ -161,7 +161,7 @@ export class Side {
         return found
       })
     })
-    FunctionIndex.update(this.#router.directory, { functions, removed: [] })
+    FunctionIndex.update(this.#router.functions, { functions, removed: [] })
   }
 
   connect(address: string): Socket {

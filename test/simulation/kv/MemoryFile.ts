@@ -3,7 +3,7 @@ import * as Layer from "effect/Layer"
 import { DatabaseSync } from "node:sqlite"
 import type { ControlLink } from "../../../src/platform/functions/LinkApi.ts"
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
-import * as Executor from "../../../src/platform/kv/database/Executor.ts"
+import * as CommandRunner from "../../../src/platform/kv/database/CommandRunner.ts"
 import { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
 import { KvRouter } from "../../../src/runtime/gateway/kv/KvRouter.ts"
 import type { Gate } from "../../../src/testing/SimDisk.ts"
@@ -22,7 +22,7 @@ export const healthy = { rowMs: 0.002, syncMs: 0.1, commandMs: 0, scrubMs: 0 }
 
 const tables = ["records", "rows", "parts"]
 
-export class MemoryFile implements Executor.CopyFile {
+export class MemoryFile implements CommandRunner.CopyFile {
   readonly path = "store.db"
   database: DatabaseSync | undefined
   free = 2 ** 34
@@ -71,7 +71,7 @@ export class MemoryFile implements Executor.CopyFile {
     throw new Error("a simulated node has no other data directory")
   }
 
-  readonly guard: Executor.CopyFile["guard"] = (run, onChange) => {
+  readonly guard: CommandRunner.CopyFile["guard"] = (run, onChange) => {
     if (this.failure !== undefined) throw new Error(this.failure)
     if (this.#isChanged) onChange()
     this.#isChanged = false
@@ -95,11 +95,11 @@ export class MemoryFile implements Executor.CopyFile {
 
   /** A process can end before a command takes effect, or between that and its reply. */
   attach(world: World, gate: Gate, skew: { readonly rate: number }) {
-    const run = Executor.make(this, () => this, { ...limitsOf(world), upfrontBytes: this.isLarge ? 0 : Infinity })
+    const run = CommandRunner.make(this, () => this, { ...limitsOf(world), upfrontBytes: this.isLarge ? 0 : Infinity })
     const queue: Array<() => void> = []
     const later = (delayMs: number, act: () => void) => world.after(delayMs + 0.1 + world.random(), () => gate(act))
 
-    const execute = (command: Executor.Command, done: (reply: Executor.Reply) => void): void => {
+    const execute = (command: CommandRunner.Command, done: (reply: CommandRunner.Reply) => void): void => {
       Object.assign(this.#work, { rows: 0, scrubbed: 0, syncs: 0 })
       const reply = run(command)
       const { rows, scrubbed, syncs } = this.#work
@@ -113,7 +113,7 @@ export class MemoryFile implements Executor.CopyFile {
       })
     }
 
-    const post = (command: () => Executor.Command, done: (reply: Executor.Reply) => void): void => {
+    const post = (command: () => CommandRunner.Command, done: (reply: CommandRunner.Reply) => void): void => {
       const start = () => later(0, () => execute(command(), done))
       if (queue.push(start) === 1) start()
     }

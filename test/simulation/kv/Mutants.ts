@@ -83,9 +83,17 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("no-handover", "replacement", 1, "handover", ["Kv", "departure = kind", "return Effect.void"]),
   // Large, busy and slow stores
-  mutant("log-unused", "short-absence", 3, "recovery", ["Backlog", "if (!hasChangeLog)", "if (true)"]),
-  mutant("own-log-only", "short-absence", 2, "recovery", ["Backlog", "paths, fork.theirs", "new Set(), fork.theirs"]),
-  mutant("log-trusted-in-merge", "truncated-log", 2, "durable", ["Backlog", "return ours === theirs", "return true"]),
+  mutant("log-unused", "short-absence", 3, "recovery", ["ChangedPaths", "if (!hasChangeLog)", "if (true)"]),
+  mutant("own-log-only", "short-absence", 2, "recovery", [
+    "ChangedPaths",
+    "paths, fork.theirs",
+    "new Set(), fork.theirs"
+  ]),
+  mutant("log-trusted-in-merge", "truncated-log", 2, "durable", [
+    "ChangedPaths",
+    "return ours === theirs",
+    "return true"
+  ]),
   mutant("log-trusted-in-fill", "truncated-log", 3, "converges", ["Transfer", "deferred === checksum", "true"]),
   mutant("leaves-one-copy", "large-restart", 3, "copies", ["Planner", " && awaited.length === 0", ""]),
   mutant("forgets-running-node", "large-start", 3, "advice", ["Planner", "running.has(node)", "false"], [

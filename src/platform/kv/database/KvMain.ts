@@ -5,7 +5,7 @@ import { Channel } from "../../../os/Channel.ts"
 import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 import type * as KvLink from "../../functions/protocol/KvLink.ts"
 import { partBytes } from "../Paths.ts"
-import * as Executor from "./Executor.ts"
+import * as CommandRunner from "./CommandRunner.ts"
 import type { ThreadApi } from "./KvThread.ts"
 import * as SqliteFile from "./SqliteFile.ts"
 
@@ -13,7 +13,7 @@ import * as SqliteFile from "./SqliteFile.ts"
 process.removeAllListeners("warning")
 
 const file = SqliteFile.make(workerData as string)
-const run = Executor.make(file, SqliteFile.make)
+const run = CommandRunner.make(file, SqliteFile.make)
 const channel = new Channel<unknown, ThreadApi>((message) => parentPort?.postMessage(message))
 let gateway: MessagePort | undefined
 channel.handle({

@@ -10,7 +10,7 @@ import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 import * as IdleHeap from "../../../os/v8/IdleHeap.ts"
 import { KvDisk } from "../KvDisk.ts"
 import { partBytes } from "../Paths.ts"
-import type { Command, Inspection, Reply } from "./Executor.ts"
+import type { Command, Inspection, Reply } from "./CommandRunner.ts"
 import * as SqliteFile from "./SqliteFile.ts"
 
 export interface ThreadApi {

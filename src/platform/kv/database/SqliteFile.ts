@@ -3,7 +3,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import type { DatabaseSync } from "node:sqlite"
-import type { CopyFile } from "./Executor.ts"
+import type { CopyFile } from "./CommandRunner.ts"
 
 /** Keeps enough space for deletions and changes of term. */
 const reservedBytes = 32 * 1024 * 1024

@@ -119,7 +119,7 @@ export interface Line {
 export const warning = (text: string): Line => ({ callId: undefined, level: "warn", text, at: Date.now(), dropped: 0 })
 
 /** Sent by a host to the node process. */
-export type ToAgent =
+export type ToNode =
   /** `thread` is the kernel's ID for a handler's thread. */
   | { readonly _tag: "Ready"; readonly id: number; readonly thread?: number | undefined }
   /** A start script or command is waiting for `Assign`. `Ready` or `Listening` follows. */

@@ -3,10 +3,15 @@ import { promisify } from "node:util"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
 import * as StackTraces from "../StackTraces.ts"
-import type { Member } from "./Member.ts"
+import type { GroupedFunction } from "./GroupedFunction.ts"
 import { apply } from "./Primordials.ts"
 
-export const call = (member: Member, method: Function, self: unknown, ...values: ReadonlyArray<unknown>): unknown =>
+export const call = (
+  member: GroupedFunction,
+  method: Function,
+  self: unknown,
+  ...values: ReadonlyArray<unknown>
+): unknown =>
   FunctionScope.current() === member
     ? apply(method, self, values)
     // The current call is the neighbor's too.
@@ -15,7 +20,7 @@ export const call = (member: Member, method: Function, self: unknown, ...values:
 StackTraces.hide(call)
 
 /** Returns a copy of a function, with the same properties, that always runs in a member's scope. */
-export const bind = (member: Member, method: Function, self: unknown): Function => {
+export const bind = (member: GroupedFunction, method: Function, self: unknown): Function => {
   const bound = call.bind(undefined, member, method, self)
   const descriptors = Object.getOwnPropertyDescriptors(method)
   const promised: unknown = Reflect.get(method, promisify.custom)

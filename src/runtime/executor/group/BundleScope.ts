@@ -10,7 +10,7 @@ import * as LogCapture from "../guest/LogCapture.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Binding from "./Binding.ts"
 import type { ChangeGuard } from "./ChangeGuard.ts"
-import type { Member } from "./Member.ts"
+import type { GroupedFunction } from "./GroupedFunction.ts"
 import * as Overrides from "./Overrides.ts"
 import type * as Prelude from "./Prelude.ts"
 import * as Primordials from "./Primordials.ts"
@@ -29,7 +29,7 @@ const { createRequire, isBuiltin } = Module
 const getBuiltinModule = process.getBuiltinModule.bind(process)
 
 export class BundleScope {
-  readonly #member: Member
+  readonly #member: GroupedFunction
   readonly #guard: ChangeGuard
   readonly #onSync: () => void
   readonly #global: object
@@ -42,7 +42,7 @@ export class BundleScope {
   #console: Console | undefined
 
   /** `onSync` implements `syncBuiltinESMExports`. */
-  constructor(member: Member, guard: ChangeGuard, onSync: () => void) {
+  constructor(member: GroupedFunction, guard: ChangeGuard, onSync: () => void) {
     this.#member = member
     this.#guard = guard
     this.#onSync = onSync

@@ -9,8 +9,8 @@
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
 import { CheckBudget } from "./CheckBudget.ts"
+import type * as GroupedFunction from "./GroupedFunction.ts"
 import * as Harmless from "./Harmless.ts"
-import type * as Member from "./Member.ts"
 import * as Origin from "./Origin.ts"
 import { Overrides, type Target } from "./Overrides.ts"
 import * as Primordials from "./Primordials.ts"
@@ -49,12 +49,12 @@ export class ChangeGuard {
   )
   readonly #options: Options
   /** The members that have run since the last comparison, by ID. */
-  #suspects = Primordials.makeTable<Member.Member>()
+  #suspects = Primordials.makeTable<GroupedFunction.GroupedFunction>()
   /** The paths of the properties whose change for all members has been logged. */
   readonly #announced = new Set<string>()
-  #latest: Member.Member | undefined
+  #latest: GroupedFunction.GroupedFunction | undefined
   /** The member that was `#latest` before an early comparison. It may since have been unloaded. */
-  #cleared: WeakRef<Member.Member> | undefined
+  #cleared: WeakRef<GroupedFunction.GroupedFunction> | undefined
   /** Whether the last change of member suggests that another will follow. */
   #expectsSwitch = false
   readonly #budget = new CheckBudget(now(), Starvation.measure())
@@ -73,7 +73,7 @@ export class ChangeGuard {
   }
 
   /** Call it before a member's code runs. */
-  enter(member: Member.Member): void {
+  enter(member: GroupedFunction.GroupedFunction): void {
     const latest = this.#latest
     if (member === latest || this.#isEvaluating) return
 
@@ -98,7 +98,7 @@ export class ChangeGuard {
   }
 
   /** Runs a bundle's top-level code, and settles its changes before any other code can see them. */
-  evaluate<A>(member: Member.Member, job: () => A): A {
+  evaluate<A>(member: GroupedFunction.GroupedFunction, job: () => A): A {
     if (Object.values(this.#suspects).some((suspect) => suspect !== member)) this.check()
     this.#cleared = undefined
     this.enter(member)
@@ -140,7 +140,7 @@ export class ChangeGuard {
   }
 
   /** Handles a change that has not reached the shared object. Throws if it cannot work in a group. */
-  intercept(member: Member.Member, target: Target, descriptor: PropertyDescriptor | undefined): void {
+  intercept(member: GroupedFunction.GroupedFunction, target: Target, descriptor: PropertyDescriptor | undefined): void {
     FunctionScope.run(undefined, () => {
       if (this.overrides.isPossible(target) || Harmless.isUnused(nameOf(target))) {
         return this.#adopt(member, target, descriptor)
@@ -150,13 +150,13 @@ export class ChangeGuard {
   }
 
   /** Moves a member out after a change that cannot be undone, and moves its neighbors to a new process. */
-  abandon(member: Member.Member | undefined, action: string, descriptor?: PropertyDescriptor): void {
+  abandon(member: GroupedFunction.GroupedFunction | undefined, action: string, descriptor?: PropertyDescriptor): void {
     member?.leave(`${Origin.subjectOf(member, descriptor)} ${action}`)
     this.#isReplaced = true
     this.#options.replaceProcess(`${member?.start.name ?? "a member"} ${action}, which cannot be undone`)
   }
 
-  #trusts({ cleanChecks: count, start }: Member.Member): boolean {
+  #trusts({ cleanChecks: count, start }: GroupedFunction.GroupedFunction): boolean {
     return start.isSampled === true && count >= cleanChecks && !this.#budget.isSearching
   }
 
@@ -185,7 +185,7 @@ export class ChangeGuard {
     this.#checkEarly()
   }
 
-  #isSharedData(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>): boolean {
+  #isSharedData(change: Snapshot.Change, suspects: ReadonlyArray<GroupedFunction.GroupedFunction>): boolean {
     const { descriptor, key, owner } = change
     if (typeof key !== "string" || descriptor?.enumerable !== true) return false
     const isNew = !(key in owner.object) && this.#announced.size < maxShared
@@ -193,7 +193,11 @@ export class ChangeGuard {
       Harmless.isSharedData(owner, descriptor.value, suspects.flatMap(({ start }) => Object.values(start.env)))
   }
 
-  #keepForAll(change: Snapshot.Change, suspects: ReadonlyArray<Member.Member>, hasPatch: boolean): boolean {
+  #keepForAll(
+    change: Snapshot.Change,
+    suspects: ReadonlyArray<GroupedFunction.GroupedFunction>,
+    hasPatch: boolean
+  ): boolean {
     const { descriptor, key, owner } = change
     if (key === undefined) return false
     const path = nameOf(change)
@@ -209,7 +213,7 @@ export class ChangeGuard {
     return true
   }
 
-  #settle(changes: ReadonlyArray<Snapshot.Change>, suspects: ReadonlyArray<Member.Member>): void {
+  #settle(changes: ReadonlyArray<Snapshot.Change>, suspects: ReadonlyArray<GroupedFunction.GroupedFunction>): void {
     const isCertain = suspects.length === 1
     const traced = changes.map((change, at) => ({
       ...change,
@@ -240,14 +244,14 @@ export class ChangeGuard {
     }
   }
 
-  #charge(member: Member.Member, change: Snapshot.Change): void {
+  #charge(member: GroupedFunction.GroupedFunction, change: Snapshot.Change): void {
     const { descriptor, key, owner } = change
     const isOwn = key !== undefined && this.overrides.isPossible({ owner, key })
     if (isOwn) this.#adopt(member, { owner, key }, descriptor)
     else this.#expel(member, change, descriptor)
   }
 
-  #adopt(member: Member.Member, target: Target, given: PropertyDescriptor | undefined): void {
+  #adopt(member: GroupedFunction.GroupedFunction, target: Target, given: PropertyDescriptor | undefined): void {
     // A library that saved the accessor restores the original with it.
     const descriptor = this.overrides.isAccessor(target, given) ? this.overrides.original(target) : given
     const isRepeated = target.key in this.overrides.of(member, target.owner).descriptors
@@ -258,7 +262,11 @@ export class ChangeGuard {
     this.#expel(member, target, descriptor)
   }
 
-  #expel(member: Member.Member, change: Pick<Snapshot.Change, "key" | "owner">, descriptor?: PropertyDescriptor): void {
+  #expel(
+    member: GroupedFunction.GroupedFunction,
+    change: Pick<Snapshot.Change, "key" | "owner">,
+    descriptor?: PropertyDescriptor
+  ): void {
     if (!member.isLeaving) member.leave(`${Origin.subjectOf(member, descriptor)} changes ${nameOf(change)}`)
   }
 

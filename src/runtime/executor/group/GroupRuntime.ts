@@ -14,13 +14,13 @@ import * as LogCapture from "../guest/LogCapture.ts"
 import { post } from "../guest/MessagePipe.ts"
 import { ChangeGuard } from "./ChangeGuard.ts"
 import { Fence } from "./Fence.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
+import * as GroupedModule from "./GroupedModule.ts"
+import * as GroupedProcess from "./GroupedProcess.ts"
+import * as GroupedUrl from "./GroupedUrl.ts"
 import { GroupServer } from "./GroupServer.ts"
 import * as Locks from "./Locks.ts"
 import { Marker } from "./Marker.ts"
-import * as Member from "./Member.ts"
-import * as MemberModule from "./MemberModule.ts"
-import * as MemberProcess from "./MemberProcess.ts"
-import * as MemberUrl from "./MemberUrl.ts"
 import * as Ownership from "./Ownership.ts"
 import * as Probe from "./Probe.ts"
 import * as SharedObjects from "./SharedObjects.ts"
@@ -33,7 +33,7 @@ const report = (report: GroupControl.Report): void => post({ _tag: "Report", rep
 const retire = (cause: string): void => post({ _tag: "Retired", cause })
 
 const sendLine = (line: Control.Line): void => {
-  const member = Member.current()
+  const member = GroupedFunction.current()
   // The rest of an abandoned load would only report errors that the function does not have alone.
   if (member?.isLeaving === true && member.isUnloaded) return
   post({ _tag: "Line", line: { ...line, member: member?.id ?? GroupControl.noMember } })
@@ -82,7 +82,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
     import("../adapters/Lambda.ts"),
     import("../adapters/Vercel.ts")
   ])
-  await MemberModule.install()
+  await GroupedModule.install()
   await HandlerRuntime.warm()
   ListenInterceptor.install()
   if (settings.markMs > 0) marker.follow(settings.markMs)
@@ -98,8 +98,8 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   Locks.install()
   Bindings.install()
   FetchClasses.exportWebSocket()
-  MemberProcess.install({
-    findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.noMember),
+  GroupedProcess.install({
+    findIn: (stack) => server.members.get(GroupedUrl.findId(stack) ?? GroupControl.noMember),
     onOrphan: retire
   })
   syncBuiltinESMExports()

@@ -17,9 +17,9 @@ import { NodeConnection } from "../guest/NodeConnection.ts"
 import * as Priority from "../host/Priority.ts"
 import type { ChangeGuard } from "./ChangeGuard.ts"
 import type { Fence } from "./Fence.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
+import * as GroupedModule from "./GroupedModule.ts"
 import type { Marker } from "./Marker.ts"
-import * as Member from "./Member.ts"
-import * as MemberModule from "./MemberModule.ts"
 
 /** The node hears of an exit or a stall through another pipe. A call must not be retried until it has. */
 const refusalMs = 25
@@ -29,16 +29,16 @@ export interface Options {
   readonly guard: ChangeGuard
   readonly marker: Pick<Marker, "noteWrite">
   readonly report: (report: GroupControl.Report) => void
-  readonly onEnter: Member.Group["onEnter"]
-  readonly measure: <A>(member: Member.Member, job: () => A) => A
+  readonly onEnter: GroupedFunction.Group["onEnter"]
+  readonly measure: <A>(member: GroupedFunction.GroupedFunction, job: () => A) => A
   readonly onWeighed: (member: number) => void
   /** Called with the estimated size of the code that a member has added or, if negative, released. */
   readonly onResize: (mb: number) => void
   readonly onClose: () => void
 }
 
-export class GroupServer implements Member.Group {
-  readonly members = new Map<number, Member.Member>()
+export class GroupServer implements GroupedFunction.Group {
+  readonly members = new Map<number, GroupedFunction.GroupedFunction>()
   readonly connection: NodeConnection
   readonly report: Options["report"]
   readonly onEnter: Options["onEnter"]
@@ -56,7 +56,7 @@ export class GroupServer implements Member.Group {
       onClose: options.onClose,
       // All members' output is written together, so no member's overrides may apply, and its unload must not cancel it.
       schedule: (onPending) => (isWhole) => {
-        const member = Member.current()
+        const member = GroupedFunction.current()
         if (member?.isUnloaded || member?.hasOverrides) FunctionScope.run(undefined, () => onPending(isWhole))
         else onPending(isWhole)
         options.guard.anticipate()
@@ -64,7 +64,7 @@ export class GroupServer implements Member.Group {
     })
   }
 
-  remove(member: Member.Member, message: string): void {
+  remove(member: GroupedFunction.GroupedFunction, message: string): void {
     this.members.delete(member.id)
     this.#options.onResize(-member.sizeMb)
     for (const stream of this.connection.mux?.listStreams(member) ?? []) {
@@ -95,7 +95,7 @@ export class GroupServer implements Member.Group {
     switch (request._tag) {
       case "Load":
         LocalServer.route(request.start.env)
-        return this.#queueLoad(new Member.Member(request.member, request.start, this, stream), stream)
+        return this.#queueLoad(new GroupedFunction.GroupedFunction(request.member, request.start, this, stream), stream)
       case "Unload":
         return void Promise.resolve(member?.stop(request.graceMs)).then(() => {
           if (request.isWeighed) setImmediate(this.#options.onWeighed, request.member)
@@ -109,7 +109,7 @@ export class GroupServer implements Member.Group {
   }
 
   /** Loads one member in each turn of the event loop, so that calls get their turn during a burst of starts. */
-  #queueLoad(member: Member.Member, stream: Mux.MuxStream): void {
+  #queueLoad(member: GroupedFunction.GroupedFunction, stream: Mux.MuxStream): void {
     this.members.set(member.id, member)
     this.#loads.push(() => void (member.isLoading && member.run(() => this.#load(member, stream))))
     if (this.#loads.length === 1) setImmediate(this.#loadNext)
@@ -120,7 +120,7 @@ export class GroupServer implements Member.Group {
     if (this.#loads.length > 0) setImmediate(this.#loadNext)
   }
 
-  async #load(member: Member.Member, stream: Mux.MuxStream): Promise<void> {
+  async #load(member: GroupedFunction.GroupedFunction, stream: Mux.MuxStream): Promise<void> {
     const { fence, guard, measure } = this.#options
     try {
       Disposal.open(member.start.name)
@@ -130,7 +130,7 @@ export class GroupServer implements Member.Group {
       stream.head(new Uint8Array())
       this.connection.mux?.flush()
       fence.noteLoad()
-      const loading = MemberModule.load(
+      const loading = GroupedModule.load(
         member,
         guard,
         (timeoutMs, evaluate) => measure(member, () => fence.evaluate({ member: member.id, timeoutMs }, evaluate))

@@ -1,7 +1,7 @@
 /** Gives each member its own Web Locks, and releases them when it is unloaded. */
 import { AsyncResource } from "node:async_hooks"
 import * as FunctionScope from "../guest/FunctionScope.ts"
-import * as Member from "./Member.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 
 interface Named {
   readonly name: string
@@ -11,13 +11,17 @@ const uses = FunctionScope.local(() => new Set<"locks" | "threads">())
 
 /** A member's threads use the plain names of its locks, so they would not wait for it. */
 export const noteUse = (feature: "locks" | "threads"): void => {
-  if (uses().add(feature).size === 2) Member.current()?.leave("it uses both Web Locks and threads")
+  if (uses().add(feature).size === 2) GroupedFunction.current()?.leave("it uses both Web Locks and threads")
 }
 
-const suffixOf = ({ id }: Member.Member): string => `#member-${id}`
+const suffixOf = ({ id }: GroupedFunction.GroupedFunction): string => `#member-${id}`
 
 /** Node.js would run the callback in the context of the lock's previous holder. */
-const hold = (member: Member.Member, name: string, callback: Function): (lock: Named | null) => unknown =>
+const hold = (
+  member: GroupedFunction.GroupedFunction,
+  name: string,
+  callback: Function
+): (lock: Named | null) => unknown =>
   AsyncResource.bind((lock: Named | null) => {
     if (member.isUnloaded) return undefined
     const { promise: unloaded, resolve } = Promise.withResolvers<void>()
@@ -30,7 +34,7 @@ export const install = (): void => {
   const manager: unknown = Reflect.get(globalThis.navigator ?? {}, "locks")
   if (manager === undefined) return
   const prototype: object = Object.getPrototypeOf(manager)
-  Member.patch(prototype, "request", async (member, self, values, request) => {
+  GroupedFunction.patch(prototype, "request", async (member, self, values, request) => {
     const callback = values.at(-1)
     if (values.length < 2 || typeof callback !== "function") return request.apply(self, [...values])
     noteUse("locks")
@@ -44,7 +48,7 @@ export const install = (): void => {
     // An unloaded member must not continue as if its work had finished.
     return member.isUnloaded ? new Promise(() => {}) : result
   })
-  Member.patch(prototype, "query", async (member, self, _, query) => {
+  GroupedFunction.patch(prototype, "query", async (member, self, _, query) => {
     const suffix = suffixOf(member)
     const own = (locks: ReadonlyArray<Named>): ReadonlyArray<Named> =>
       locks.flatMap((lock) => lock.name.endsWith(suffix) ? { ...lock, name: lock.name.slice(0, -suffix.length) } : [])

@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs"
 import { getCallSites } from "node:util"
 import * as StackTraces from "../StackTraces.ts"
-import type { Member } from "./Member.ts"
-import * as MemberUrl from "./MemberUrl.ts"
+import type { GroupedFunction } from "./GroupedFunction.ts"
+import * as GroupedUrl from "./GroupedUrl.ts"
 
 /** Reading bundles blocks the group, so a search covers members of at most this estimated size in all. */
 const maxSearchedMb = 512
@@ -12,7 +12,7 @@ const packageIn = (location: string | undefined): string | undefined =>
   /.*node_modules\/((?:@[\w.-]+\/)?[\w.-]+)/.exec(location ?? "")?.[1]
 
 /** Returns the part of a member's bundle that precedes the function in a property. */
-const findPrefix = (member: Member, descriptor: PropertyDescriptor | undefined): Buffer | undefined => {
+const findPrefix = (member: GroupedFunction, descriptor: PropertyDescriptor | undefined): Buffer | undefined => {
   const code = Object.values(descriptor ?? {}).find((value) => typeof value === "function")
   if (code === undefined) return undefined
   try {
@@ -26,22 +26,22 @@ const findPrefix = (member: Member, descriptor: PropertyDescriptor | undefined):
 
 /** Returns the only suspect whose bundle defines the function in a property. */
 export const findAuthor = (
-  suspects: ReadonlyArray<Member>,
+  suspects: ReadonlyArray<GroupedFunction>,
   descriptor: PropertyDescriptor | undefined
-): Member | undefined => {
+): GroupedFunction | undefined => {
   if (suspects.reduce((sum, { sizeMb }) => sum + sizeMb, 0) > maxSearchedMb) return undefined
   const authors = suspects.filter((member) => findPrefix(member, descriptor) !== undefined)
   return authors.length === 1 ? authors[0] : undefined
 }
 
-const locateCaller = (member: Member): { readonly line: number; readonly column: number } | undefined => {
-  const site = getCallSites(32).find(({ scriptName }) => MemberUrl.findId(scriptName) === member.id)
+const locateCaller = (member: GroupedFunction): { readonly line: number; readonly column: number } | undefined => {
+  const site = getCallSites(32).find(({ scriptName }) => GroupedUrl.findId(scriptName) === member.id)
   return site && { line: site.lineNumber, column: site.columnNumber }
 }
 
 /** Returns the subject for a sentence about a member's change: the package that is on the stack or that defines the new
  * function, or else "it". */
-export const subjectOf = (member: Member, descriptor?: PropertyDescriptor): string => {
+export const subjectOf = (member: GroupedFunction, descriptor?: PropertyDescriptor): string => {
   const lines = findPrefix(member, descriptor)?.toString().split("\n")
   const place = locateCaller(member) ?? (lines && { line: lines.length, column: (lines.at(-1)?.length ?? 0) + 1 })
   const name = place && packageIn(StackTraces.sourcesOf(member.start.bundlePath, [place])?.[0])

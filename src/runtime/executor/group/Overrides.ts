@@ -4,7 +4,7 @@
  * overridden property also becomes an accessor there, which answers for the running member.
  *
  * Invariants: M5 (an accessor is removed with its last member, unless it is one of `maxTraps`). */
-import * as Member from "./Member.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 import * as Primordials from "./Primordials.ts"
 import * as Snapshot from "./Snapshot.ts"
 
@@ -37,7 +37,7 @@ interface Slot extends Target {
   isShown: boolean
 }
 
-type OnAssign = (member: Member.Member, target: Target, descriptor: PropertyDescriptor) => void
+type OnAssign = (member: GroupedFunction.GroupedFunction, target: Target, descriptor: PropertyDescriptor) => void
 
 let isBypassed = false
 
@@ -54,14 +54,14 @@ export const bypass = <A>(job: () => A): A => {
 
 export class Overrides {
   readonly #slots = new Map<Snapshot.Shared, Map<Primordials.Key, Slot>>()
-  readonly #owned = new WeakMap<Member.Member, Map<Snapshot.Shared, Own>>()
+  readonly #owned = new WeakMap<GroupedFunction.GroupedFunction, Map<Snapshot.Shared, Own>>()
   readonly #traps = new Set<Slot>()
   /** The properties that members added after their top-level code. A neighbor may test for one with `in` at any time, so
    * each exists only while one of its holders runs. */
   #late: ReadonlyArray<Slot> = []
   /** The properties that top-level code added. They stay in place, until a neighbor might test for one. */
   #early: ReadonlyArray<Slot> = []
-  #running: Member.Member | undefined
+  #running: GroupedFunction.GroupedFunction | undefined
   #isHiding = false
   readonly #onAssign: OnAssign
 
@@ -70,7 +70,7 @@ export class Overrides {
     this.#onAssign = onAssign
   }
 
-  of(member: Member.Member, owner: Snapshot.Shared): Own {
+  of(member: GroupedFunction.GroupedFunction, owner: Snapshot.Shared): Own {
     const all = this.#owned.get(member) ?? new Map<Snapshot.Shared, Own>()
     const own = all.get(owner) ?? { descriptors: Primordials.makeTable() }
     this.#owned.set(member, all.set(owner, own))
@@ -96,7 +96,7 @@ export class Overrides {
   }
 
   /** Defines a property for one member, or deletes it if there is no descriptor. */
-  put(member: Member.Member, target: Target, descriptor: PropertyDescriptor | undefined): void {
+  put(member: GroupedFunction.GroupedFunction, target: Target, descriptor: PropertyDescriptor | undefined): void {
     const { key, owner } = target
     const own = this.of(member, owner)
     own.descriptors[key] = descriptor === undefined ? null : { ...descriptor }
@@ -145,7 +145,7 @@ export class Overrides {
   }
 
   /** Call it before another member's code runs. Built-ins may be patched, so it uses an indexed loop. */
-  switchTo(member: Member.Member): void {
+  switchTo(member: GroupedFunction.GroupedFunction): void {
     this.collect()
     this.#running = member
     if (!this.#isHiding) this.#concealTested(member)
@@ -155,7 +155,7 @@ export class Overrides {
     }
   }
 
-  #concealTested({ id, tested }: Member.Member): void {
+  #concealTested({ id, tested }: GroupedFunction.GroupedFunction): void {
     const early = this.#early
     for (let at = 0; at < early.length; at++) {
       const slot = early[at] as Slot
@@ -214,7 +214,7 @@ const makeAccessor = (slot: Omit<Slot, "accessor" | "isShown" | "uses">, onAssig
   /** A member's accessor may wrap this one, and then expects the original. */
   let isNested = false
   const findOwn = (): PropertyDescriptor | null | undefined =>
-    isNested || isBypassed ? undefined : holders[Member.current()?.id ?? 0]?.descriptors[key]
+    isNested || isBypassed ? undefined : holders[GroupedFunction.current()?.id ?? 0]?.descriptors[key]
   const callOwn = (accessor: Function, receiver: unknown, values: ReadonlyArray<unknown>): unknown => {
     isNested = true
     try {
@@ -231,7 +231,7 @@ const makeAccessor = (slot: Omit<Slot, "accessor" | "isShown" | "uses">, onAssig
   }
   function set(this: unknown, value: unknown): void {
     const own = findOwn()
-    const member = Member.current()
+    const member = GroupedFunction.current()
     const visible = own ?? original
     if (visible?.set !== undefined && (own || this !== object)) {
       callOwn(Primordials.get(visible, "set") as Function, this, [value])

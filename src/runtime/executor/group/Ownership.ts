@@ -6,7 +6,7 @@ import { promiseHooks } from "node:v8"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as FetchClasses from "../guest/FetchClasses.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
-import * as Member from "./Member.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 import * as Resources from "./Resources.ts"
 import { requestTypes, type ThreadPool } from "./ThreadPool.ts"
 import * as Warnings from "./Warnings.ts"
@@ -18,7 +18,7 @@ const lingerMs = 2000
 const maxLateOperations = 20
 
 /** `runInAsyncScope` calls the `before` hook while the previous context is still current. */
-const scopeOwners = new WeakMap<object, Member.Member>()
+const scopeOwners = new WeakMap<object, GroupedFunction.GroupedFunction>()
 const nodeTimers = new WeakSet<object>()
 const lateOperations = FunctionScope.local(() => ({ count: 0 }))
 
@@ -31,7 +31,7 @@ const release = (timer: Resources.Timer): boolean => {
   return true
 }
 
-const adopt = (member: Member.Member, type: string, resource: object): void => {
+const adopt = (member: GroupedFunction.GroupedFunction, type: string, resource: object): void => {
   if (type === "Timeout" && release(resource as Resources.Timer)) return
   member.resources.add(type, resource)
   if (member.isUnloaded) process.nextTick(() => member.resources.close())
@@ -42,13 +42,13 @@ const adopt = (member: Member.Member, type: string, resource: object): void => {
 export interface Options {
   readonly pool: ThreadPool
   /** Called before each of a member's callbacks. */
-  readonly onCallback: (member: Member.Member) => void
-  readonly onLingering: (member: Member.Member) => void
+  readonly onCallback: (member: GroupedFunction.GroupedFunction) => void
+  readonly onLingering: (member: GroupedFunction.GroupedFunction) => void
 }
 
 const watchResources = ({ onCallback, onLingering, pool }: Options): void => {
   const init = (id: number, type: string, _trigger: number, resource: object): void => {
-    const member = type === "TickObject" || type === "PROMISE" ? undefined : Member.current()
+    const member = type === "TickObject" || type === "PROMISE" ? undefined : GroupedFunction.current()
     if (member === undefined) return
     if (Resources.isTracked(type)) return adopt(member, type, resource)
     if (type !== "Microtask" && resource instanceof AsyncHooks.AsyncResource) scopeOwners.set(resource, member)
@@ -57,7 +57,7 @@ const watchResources = ({ onCallback, onLingering, pool }: Options): void => {
     if (type === "Immediate") process.nextTick(clearImmediate, resource)
     else if (member.unloadedMs > lingerMs && ++lateOperations().count === maxLateOperations) onLingering(member)
   }
-  const enter = (member = Member.current()): void => {
+  const enter = (member = GroupedFunction.current()): void => {
     if (member !== undefined) onCallback(member)
   }
   const before = (id: number): void => {

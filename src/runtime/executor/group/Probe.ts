@@ -7,7 +7,7 @@ import * as V8 from "node:v8"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import { Activity } from "./Activity.ts"
-import * as Member from "./Member.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 import type { Allocations, Limits } from "./MemoryLedger.ts"
 import type { Sample } from "./StallDetector.ts"
 
@@ -29,7 +29,7 @@ export interface Census {
 
 export class Probe {
   readonly activity = new Activity()
-  readonly #listMembers: () => Iterable<Member.Member>
+  readonly #listMembers: () => Iterable<GroupedFunction.GroupedFunction>
   #isRunning = false
   #codeMb = 0
   readonly #allocations = new Map<number, { heapMb: number; buffersMb: number }>()
@@ -39,11 +39,11 @@ export class Probe {
   #isMetering = false
   #isCharging = false
   readonly #hook = AsyncHooks.createHook({
-    before: () => this.enter(Member.current()),
+    before: () => this.enter(GroupedFunction.current()),
     after: () => this.enter(undefined)
   })
 
-  constructor(listMembers: () => Iterable<Member.Member>) {
+  constructor(listMembers: () => Iterable<GroupedFunction.GroupedFunction>) {
     this.#listMembers = listMembers
   }
 
@@ -63,7 +63,7 @@ export class Probe {
   }
 
   sample(): Sample {
-    const member = Member.current()
+    const member = GroupedFunction.current()
     if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.noMember
     const { buffersMb, heapMb } = this.#charge()
     const youngBytes = V8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_used_size
@@ -106,7 +106,7 @@ export class Probe {
   }
 
   /** Charges the allocations of `job` to a member, even while callbacks are not being measured. */
-  measure<A>(member: Member.Member, job: () => A): A {
+  measure<A>(member: GroupedFunction.GroupedFunction, job: () => A): A {
     this.#charge()
     this.#runner = member.id
     try {
@@ -117,7 +117,7 @@ export class Probe {
     }
   }
 
-  enter(member: Member.Member | undefined): void {
+  enter(member: GroupedFunction.GroupedFunction | undefined): void {
     const id = member?.id ?? GroupControl.noMember
     if (!this.#isMetering || id === this.#runner) return
     this.#charge()

@@ -3,8 +3,8 @@ import process from "node:process"
 import Vm from "node:vm"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import type { ChangeGuard } from "./ChangeGuard.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 import * as Harmless from "./Harmless.ts"
-import * as Member from "./Member.ts"
 import * as Origin from "./Origin.ts"
 import * as Primordials from "./Primordials.ts"
 import * as Snapshot from "./Snapshot.ts"
@@ -21,7 +21,7 @@ const guardSetters = (guard: ChangeGuard, exports: object, id: string): void => 
     if (typeof original !== "function") continue
     const path = `${id}.${key}`
     const guarded = (...values: ReadonlyArray<unknown>): unknown => {
-      const member = Harmless.isCall(path, values, process.pid) ? undefined : Member.current()
+      const member = Harmless.isCall(path, values, process.pid) ? undefined : GroupedFunction.current()
       if (member?.isLoading || member?.isUnloaded) member.refuse(`${Origin.subjectOf(member)} calls ${path}`)
       const result: unknown = Reflect.apply(original, exports, values)
       if (member !== undefined) FunctionScope.run(undefined, () => guard.abandon(member, `calls ${path}`))
@@ -56,7 +56,7 @@ const guardDefinitions = (guard: ChangeGuard): void => {
   /** Returns true if it has handled a definition. */
   const define = (object: object, name: PropertyKey, descriptor: PropertyDescriptor): boolean => {
     const owner = Snapshot.find(object)
-    const member = owner && Member.current()
+    const member = owner && GroupedFunction.current()
     if (owner === undefined || member === undefined) return false
     const key = typeof name === "symbol" ? name : `${name}`
     const actual = Primordials.describe(object, key)
@@ -91,7 +91,7 @@ const guardDefinitions = (guard: ChangeGuard): void => {
 const routeNewGlobals = (guard: ChangeGuard): void => {
   const global = globalThis
   const findOwn = (key: Primordials.Key): PropertyDescriptor | undefined => {
-    const member = Member.current()
+    const member = GroupedFunction.current()
     const owner = Snapshot.find(global)
     const own = member && owner && guard.overrides.of(member, owner)
     own?.onAccess?.(key)
@@ -104,7 +104,7 @@ const routeNewGlobals = (guard: ChangeGuard): void => {
       return own === undefined ? Primordials.get(target, key, receiver) : Primordials.read(own, receiver)
     },
     set: (target, key, value, receiver) => {
-      const member = Member.current()
+      const member = GroupedFunction.current()
       const owner = Snapshot.find(receiver)
       if (member === undefined || owner === undefined) return Primordials.set(target, key, value, receiver)
       const own = findOwn(key) ?? Primordials.assigned(value)

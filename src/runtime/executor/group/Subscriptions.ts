@@ -3,7 +3,7 @@ import * as DiagnosticsChannel from "node:diagnostics_channel"
 import { PerformanceObserver } from "node:perf_hooks"
 import process from "node:process"
 import * as FunctionScope from "../guest/FunctionScope.ts"
-import * as Member from "./Member.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 import * as Origin from "./Origin.ts"
 
 /** These entries describe the process or carry only a label. Others, such as `http`, hold the neighbors' requests. */
@@ -21,22 +21,23 @@ const findActivePrototype = (): object => {
 
 const separateChannels = (): void => {
   const prototype = findActivePrototype()
-  const filters = FunctionScope.local(() => new WeakMap<object, Member.Method>())
-  Member.patch(prototype, "subscribe", (member, channel, [listener], subscribe) => {
+  const filters = FunctionScope.local(() => new WeakMap<object, GroupedFunction.Method>())
+  GroupedFunction.patch(prototype, "subscribe", (member, channel, [listener], subscribe) => {
     if (typeof listener !== "function") return subscribe.call(channel, listener)
-    const filter = filters().get(listener) ?? ((...values) => Member.current() === member && listener(...values))
+    const filter = filters().get(listener) ??
+      ((...values) => GroupedFunction.current() === member && listener(...values))
     filters().set(listener, filter)
     member.resources.defer(filter, channel, () => invoke(channel, "unsubscribe", filter))
     return subscribe.call(channel, filter)
   })
-  Member.patch(prototype, "unsubscribe", (member, channel, [listener], unsubscribe) => {
+  GroupedFunction.patch(prototype, "unsubscribe", (member, channel, [listener], unsubscribe) => {
     const filter = filters().get(Object(listener))
     if (filter !== undefined) member.resources.cancel(filter, channel)
     return unsubscribe.call(channel, filter ?? listener)
   })
-  Member.patch(prototype, "bindStore", (member, channel, [store, transform], bindStore) => {
+  GroupedFunction.patch(prototype, "bindStore", (member, channel, [store, transform], bindStore) => {
     const own = (data: unknown): unknown =>
-      Member.current() !== member ? undefined : typeof transform === "function" ? transform(data) : data
+      GroupedFunction.current() !== member ? undefined : typeof transform === "function" ? transform(data) : data
     member.resources.defer(Object(store), channel, () => invoke(channel, "unbindStore", store))
     return bindStore.call(channel, store, own)
   })
@@ -44,7 +45,7 @@ const separateChannels = (): void => {
 
 export const install = (): void => {
   separateChannels()
-  Member.patch(PerformanceObserver.prototype, "observe", (member, observer, values, observe) => {
+  GroupedFunction.patch(PerformanceObserver.prototype, "observe", (member, observer, values, observe) => {
     const { entryTypes, type }: { readonly entryTypes?: unknown; readonly type?: unknown } = Object(values[0])
     const shared = [entryTypes ?? type].flat().find((each) => !harmlessEntries.has(each))
     if (typeof shared === "string") return member.leave(`${Origin.subjectOf(member)} observes all ${shared} entries`)
@@ -52,7 +53,7 @@ export const install = (): void => {
     return observe.apply(observer, [...values])
   })
   // A hook runs for every member's callbacks.
-  Member.patch(
+  GroupedFunction.patch(
     process.getBuiltinModule("node:async_hooks"),
     "createHook",
     (member) => member.refuse(`${Origin.subjectOf(member)} installs an async hook`)

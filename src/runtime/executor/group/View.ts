@@ -2,7 +2,7 @@
  * the member's `Overrides`, whichever context they happen in. */
 import * as Binding from "./Binding.ts"
 import type { ChangeGuard } from "./ChangeGuard.ts"
-import type { Member } from "./Member.ts"
+import type { GroupedFunction } from "./GroupedFunction.ts"
 import type { Own } from "./Overrides.ts"
 import * as Primordials from "./Primordials.ts"
 import type * as Snapshot from "./Snapshot.ts"
@@ -28,7 +28,7 @@ const copies = new WeakMap<object, object>()
 
 export interface Options {
   readonly guard: ChangeGuard
-  readonly member: Member
+  readonly member: GroupedFunction
   readonly owner: Snapshot.Shared
   /** Returns the member's counterpart of a shared value. */
   readonly translate: (key: Key, value: unknown) => unknown

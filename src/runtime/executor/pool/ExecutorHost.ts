@@ -82,7 +82,7 @@ export class ExecutorHost implements Host {
   readonly #send: (message: Control.ToHost) => void
   readonly #workers = new Map<number, ExecutorWorker>()
   /** The listener for each task's messages. Tasks and workers share one sequence of IDs. */
-  readonly #tasks = new Map<number, (message: Control.ToAgent) => void>()
+  readonly #tasks = new Map<number, (message: Control.ToNode) => void>()
   /** The process group of each app and task. */
   readonly #groups = new Map<number, number>()
   readonly #booting = new Map<number, Booting>()
@@ -183,7 +183,7 @@ export class ExecutorHost implements Host {
   }
 
   /** Returns the task's ID. The last message that `listener` receives is `Finished`, even if the supervisor dies. */
-  runTask(task: Omit<Control.Run, "_tag" | "id">, listener: (message: Control.ToAgent) => void): number {
+  runTask(task: Omit<Control.Run, "_tag" | "id">, listener: (message: Control.ToNode) => void): number {
     const id = ++this.#lastId
     this.#tasks.set(id, listener)
     this.#send({ ...task, _tag: "Run", id })
@@ -280,7 +280,7 @@ export class ExecutorHost implements Host {
     return this.#culprit
   }
 
-  #receive(message: Control.ToAgent): void {
+  #receive(message: Control.ToNode): void {
     this.#tasks.get(message.id)?.(message)
     switch (message._tag) {
       case "Output":

@@ -36,7 +36,7 @@ export interface Loan {
 export interface Launcher {
   /** Set if the node measures the host's memory itself. See `MemoryMonitor`. */
   readonly monitor?: { wake(): void; measure(): void } | undefined
-  launch(program: Program, env: Environment, onMessage: (message: Control.ToAgent) => void): Launched
+  launch(program: Program, env: Environment, onMessage: (message: Control.ToNode) => void): Launched
   /** Returns the path on which a new worker is to listen. */
   socketPath(): string
   connect(socket: Net.Socket, path: string): void

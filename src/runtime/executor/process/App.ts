@@ -34,10 +34,10 @@ export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
   readonly main: string
   readonly directories: Pick<WorkDirectories.WorkDirectories, "take" | "prepare" | "release">
   readonly sandbox?: Confinement | undefined
-  readonly send: (message: Control.ToAgent) => void
+  readonly send: (message: Control.ToNode) => void
 }
 
-type Exit = Omit<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "_tag" | "id" | "discarded">
+type Exit = Omit<Extract<Control.ToNode, { readonly _tag: "Exit" }>, "_tag" | "id" | "discarded">
 
 /** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000

@@ -52,7 +52,7 @@ export class HandlerProcess {
   readonly #child: ChildProcess
   readonly #pipe: Duplex
   readonly #closed: Promise<unknown>
-  readonly #report: (message: Control.ToAgent) => void
+  readonly #report: (message: Control.ToNode) => void
   #id = 0
   #pid: number | undefined
   #monitor: MemoryMonitor | undefined
@@ -66,7 +66,7 @@ export class HandlerProcess {
   #verdict: Verdict | undefined
 
   /** The node reads a plain pipe, because an IPC channel would buffer without limit, and throw on malformed input. */
-  constructor(sandbox: Enclosure, child: ChildProcess, report: (message: Control.ToAgent) => void, isGroup = false) {
+  constructor(sandbox: Enclosure, child: ChildProcess, report: (message: Control.ToNode) => void, isGroup = false) {
     this.#sandbox = sandbox
     this.#child = child
     this.#report = report

@@ -107,7 +107,7 @@ export class HandlerSandbox implements Launcher.Launcher {
   launch(
     { flags }: Launcher.Program,
     env: Launcher.Environment,
-    onMessage: (message: Control.ToAgent) => void
+    onMessage: (message: Control.ToNode) => void
   ): Launcher.Launched {
     const { boot, memoryMb } = this.#options
     const data: Control.SandboxData = { ...boot, path: this.#socket }

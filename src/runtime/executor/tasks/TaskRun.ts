@@ -32,7 +32,7 @@ export class TaskRun {
   /** Resolves once the task's processes and files are gone. */
   readonly done: Promise<void>
   readonly #spec: Control.Run
-  readonly #send: (message: Control.ToAgent) => void
+  readonly #send: (message: Control.ToNode) => void
   readonly #acknowledge = new Map<Stream, () => void>()
   readonly #output = new Output((line) => this.#send({ _tag: "Line", id: this.#spec.id, line }))
   /** Why the task is being stopped. */
@@ -42,7 +42,7 @@ export class TaskRun {
   #inputBytes = 0
   #wasKilled = false
 
-  constructor(spec: Control.Run, profile: Profile | undefined, send: (message: Control.ToAgent) => void) {
+  constructor(spec: Control.Run, profile: Profile | undefined, send: (message: Control.ToNode) => void) {
     this.#spec = spec
     this.#send = send
     this.done = this.#run(profile)

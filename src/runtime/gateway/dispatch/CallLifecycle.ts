@@ -10,7 +10,7 @@ export interface CallLifecycle {
   readonly calls: InFlightCalls
   readonly connections: { forEach(visit: (call: Call) => void): void }
   readonly pools: ReadonlyMap<string, Pool>
-  readonly directory: FunctionIndex
+  readonly functions: FunctionIndex
   readonly draining: boolean
   readonly hasLeft: boolean
   readonly sticky: { isElsewhere(manifest: Pool["manifest"]): boolean }

@@ -52,7 +52,7 @@ export class Dispatcher implements CallLifecycle {
   readonly setTimer: Clock.Clock["setTimer"]
   readonly calls = new InFlightCalls()
   readonly pools = new Map<string, Pool>()
-  readonly directory = FunctionIndex.make()
+  readonly functions = FunctionIndex.make()
   readonly connections: OpenConnections = new OpenConnections(this)
   readonly eviction: Eviction
   readonly local: LocalDispatch
@@ -332,7 +332,7 @@ export class Dispatcher implements CallLifecycle {
   #pressureOn({ arrivedAt, info, isFlushing, pool, slot }: Call): Lifetime.Pressure {
     if (arrivedAt <= this.closingUntil || pool.isStopped) return "closing"
     const isReplaced = slot?.use === "withdrawn" ||
-      (info.entry && !isFlushing && !FunctionIndex.selects(this.directory, pool.manifest, info.ref))
+      (info.entry && !isFlushing && !FunctionIndex.selects(this.functions, pool.manifest, info.ref))
     return isReplaced ? "replaced" : "none"
   }
 
@@ -384,7 +384,7 @@ export class Dispatcher implements CallLifecycle {
   /** Applies a change in the catalog. The instances of a removed version are stopped once idle. */
   updateStages(): void {
     for (const pool of this.pools.values()) {
-      pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
+      pool.stage = FunctionIndex.stageOf(this.functions, pool.manifest)
       this.#watch(pool)
       if (pool.stage !== "current") this.#include(pool)
       else pool.shortenHold()

@@ -86,7 +86,7 @@ export class LocalDispatch implements Owner<Call> {
       now: options.now,
       maskOutput: ({ name }, text) => options.masks?.text(name, text) ?? text,
       maskRequest: ({ version }, text) => {
-        const manifest = lifecycle.directory.versions.get(version) ?? lifecycle.pools.get(version)?.manifest
+        const manifest = lifecycle.functions.versions.get(version) ?? lifecycle.pools.get(version)?.manifest
         return manifest === undefined ? "unknown" : this.secrets.mask(manifest, text)
       }
     })

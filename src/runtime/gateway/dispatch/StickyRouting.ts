@@ -83,7 +83,7 @@ export class StickyRouting {
     const { info, pool: { isSingle, manifest: { limits, name, version } } } = call
     const failure = DispatchState.findStickyFailure(call.dispatchState, event)
     if (failure !== undefined) return { _tag: "Fail", reason: failure }
-    const live = this.#lifecycle.directory.entries.get(name)?.live
+    const live = this.#lifecycle.functions.entries.get(name)?.live
     if (isSingle && live !== undefined && live.version !== version) {
       if (info.ref !== undefined) return this.#reject(call, "only the live version can use the function's volume")
       this.#switchTo(call, live)

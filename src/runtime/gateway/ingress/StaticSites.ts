@@ -29,7 +29,7 @@ export interface Options {
   readonly self: string
   readonly dispatcher: Pick<Dispatcher, "now"> & {
     readonly local: Source
-    readonly directory: Pick<Dispatcher["directory"], "entries">
+    readonly functions: Pick<Dispatcher["functions"], "entries">
   }
   readonly metrics: Pick<GatewayMetrics, "record">
 }
@@ -123,7 +123,7 @@ export class StaticSites {
     path: string,
     originOf: (manifest: Link.Version) => Origin | false | undefined
   ): Promise<Site | undefined> {
-    const manifests = this.#options.dispatcher.directory.entries.get(name)?.function.manifests ?? []
+    const manifests = this.#options.dispatcher.functions.entries.get(name)?.function.manifests ?? []
     for (const manifest of manifests.toSorted((a, b) => b.createdAt - a.createdAt)) {
       const origin = manifest.bundle !== bundle && originOf(manifest)
       // The catalog reports versions whose files are lost. They must not make the live version fail.

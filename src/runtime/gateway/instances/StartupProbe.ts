@@ -80,7 +80,7 @@ export class StartupProbe {
     this.#outputs.delete(version)
     if (pool === undefined) return
     const awaitsProject = pool.manifest.options?.project !== undefined && !pool.isPinned &&
-      FunctionIndex.stageOf(dispatcher.directory, pool.manifest) !== "current"
+      FunctionIndex.stageOf(dispatcher.functions, pool.manifest) !== "current"
     pool.endCheck(outcome === "failed" ? 0 : awaitsProject ? projectGraceMs : graceMs)
     if (outcome === "live") return
     if (!isKnown(version)) pool.stage = "removed"

@@ -62,7 +62,7 @@ export class VolumeGate {
   /** Whether a version must not run now, because another one is live or is being deployed. */
   isDisplaced(manifest: Link.Version): boolean {
     if (!Volume.isExclusive(manifest)) return false
-    const live = this.#lifecycle.directory.entries.get(manifest.name)?.live?.version
+    const live = this.#lifecycle.functions.entries.get(manifest.name)?.live?.version
     const checked = this.#poolsOf(manifest.name)
       .filter((pool) => pool.manifest.version !== live && pool.isHeld(this.#options.now()))
     return manifest.version === live

@@ -69,7 +69,7 @@ export class JobDelivery {
   }
 
   deliver(delivery: Delivery): void {
-    const { dispatcher: { directory }, explainNotReady, link, resolveMs } = this.#options
+    const { dispatcher: { functions }, explainNotReady, link, resolveMs } = this.#options
     const request = JobLink.decodeRequest(delivery.job.request)
     if (request === undefined) return delivery.report({ _tag: "Dead", message: "the stored request is corrupt" })
     const name = delivery.job.function
@@ -77,8 +77,8 @@ export class JobDelivery {
     const since = this.#options.dispatcher.now()
     const notReady = explainNotReady()
     if (notReady !== undefined) return delivery.report(stalled(notReady))
-    const chosen = ref === undefined ? FunctionIndex.choose(directory, name, versionKey) : undefined
-    const manifest = chosen?.manifest ?? FunctionIndex.resolve(directory, name, ref)
+    const chosen = ref === undefined ? FunctionIndex.choose(functions, name, versionKey) : undefined
+    const manifest = chosen?.manifest ?? FunctionIndex.resolve(functions, name, ref)
     if (manifest !== undefined) return this.#admit({ delivery, request, manifest, counted: chosen?.counted, since })
     link.request("resolve", { name, ref }, { timeoutMs: resolveMs }, (manifest) => {
       if (manifest === undefined || manifest === "unavailable") {
@@ -138,7 +138,7 @@ export class JobDelivery {
 
   /** A job that was retried under a higher limit than today's still gets its next attempt. */
   #isExhaustedOnEveryVersion({ delivery: { attempt, job }, request: { deployedAt = 0 } }: Resolved): boolean {
-    const manifests = this.#options.dispatcher.directory.entries.get(job.function)?.function.manifests ?? []
+    const manifests = this.#options.dispatcher.functions.entries.get(job.function)?.function.manifests ?? []
     const since = Math.max(0, ...manifests.map(({ createdAt }) => createdAt).filter((time) => time <= deployedAt))
     return JobPolicy.isExhausted(manifests.filter(({ createdAt }) => createdAt >= since), attempt)
   }

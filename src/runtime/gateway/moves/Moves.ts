@@ -113,8 +113,8 @@ export class Moves {
 
   async move(move: Warm.Move): Promise<Warm.Outcome> {
     const { dispatcher, metrics } = this.#options
-    const manifest = dispatcher.directory.versions.get(move.warm.version)
-    const isCurrent = manifest !== undefined && FunctionIndex.stageOf(dispatcher.directory, manifest) === "current"
+    const manifest = dispatcher.functions.versions.get(move.warm.version)
+    const isCurrent = manifest !== undefined && FunctionIndex.stageOf(dispatcher.functions, manifest) === "current"
     if (!isCurrent) return "skipped"
     this.#departures.set(manifest.version, move)
     const outcome = await this.#move(dispatcher.pool(manifest), move)

@@ -57,12 +57,12 @@ export class Rotations {
   }
 
   #listCold(): ReadonlyArray<Rotation> {
-    const { directory, pools, stopped } = this.#options.dispatcher
+    const { functions, pools, stopped } = this.#options.dispatcher
     const cold = [...this.#unfinished.values()].filter(({ manifest }) =>
       (pools.get(manifest.version)?.slots.length ?? 0) === 0
     )
     return cold.filter(({ manifest }) => {
-      const isWanted = FunctionIndex.stageOf(directory, manifest) === "current" && !stopped.has(manifest.name)
+      const isWanted = FunctionIndex.stageOf(functions, manifest) === "current" && !stopped.has(manifest.name)
       if (!isWanted) this.#unfinished.delete(manifest.version)
       return isWanted
     })

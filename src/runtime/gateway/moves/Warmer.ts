@@ -58,7 +58,7 @@ interface Entry extends Request {
 }
 
 /** The parts of the `Dispatcher` that moves use. */
-interface Dispatcher extends Pick<CallLifecycle, "directory" | "draining" | "pool" | "pools"> {
+interface Dispatcher extends Pick<CallLifecycle, "functions" | "draining" | "pool" | "pools"> {
   readonly eviction: Eviction
   readonly forwarder: Forwarder
   readonly local: LocalDispatch
@@ -203,7 +203,7 @@ export class Warmer {
   #admit(entry: Entry): "start" | "unready" | Warm.Outcome {
     const { dispatcher, now, self } = this.#options
     const pool = dispatcher.pool(entry.manifest)
-    if (entry.reason !== "rotation") pool.stage = FunctionIndex.stageOf(dispatcher.directory, pool.manifest)
+    if (entry.reason !== "rotation") pool.stage = FunctionIndex.stageOf(dispatcher.functions, pool.manifest)
     const predecessor = pool.slots.length === 0 ? this.#describe(entry).history : undefined
     const obstacle = InstancePolicy.findObstacle(entry.reason, pool, predecessor)
     if (obstacle !== undefined && obstacle !== "standby") return obstacle === "draining" ? "refused" : "skipped"

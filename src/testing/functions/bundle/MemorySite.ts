@@ -57,7 +57,7 @@ export class MemorySite {
       metrics: { record: () => {} },
       dispatcher: {
         now: () => 0,
-        directory: { entries: new Map() },
+        functions: { entries: new Map() },
         local: { bundle: extract, repair: async () => false }
       }
     })

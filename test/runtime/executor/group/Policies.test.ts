@@ -128,7 +128,7 @@ describe("MemoryLedger", () => {
 })
 
 describe("GroupPolicy", () => {
-  const members = (count: number, first: Partial<GroupPolicy.Member>, rest: Partial<GroupPolicy.Member> = {}) =>
+  const members = (count: number, first: Partial<GroupPolicy.Usage>, rest: Partial<GroupPolicy.Usage> = {}) =>
     Array.from({ length: count }, (_, at) => ({
       version: `v${at}`,
       share: 0,
@@ -138,7 +138,7 @@ describe("GroupPolicy", () => {
       limitMb: 128,
       ...at === 0 ? first : rest
     }))
-  const summarize = (relief: GroupPolicy.Relief<GroupPolicy.Member>) =>
+  const summarize = (relief: GroupPolicy.Relief<GroupPolicy.Usage>) =>
     !("members" in relief) ? relief._tag : `${relief._tag} ${relief.members.length} from ${relief.members[0]?.version}`
   const busy = { total: 0.9, ms: 2000 }
 

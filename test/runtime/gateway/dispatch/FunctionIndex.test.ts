@@ -19,22 +19,22 @@ const hello = {
   aliases: { live: two.version, canary: one.version, gone: "f".repeat(64) },
   manifests: [one, two]
 }
-const directory = FunctionIndex.make()
-FunctionIndex.update(directory, { functions: [hello], removed: [] })
+const functions = FunctionIndex.make()
+FunctionIndex.update(functions, { functions: [hello], removed: [] })
 
 describe("FunctionIndex", () => {
   it("finds the live version, an alias, a version and an unambiguous prefix of one", () => {
-    assert.strictEqual(FunctionIndex.resolve(directory, "hello", undefined), two)
-    assert.strictEqual(FunctionIndex.resolve(directory, "hello", "canary"), one)
-    assert.strictEqual(FunctionIndex.resolve(directory, "hello", `@${one.version}`), one)
-    assert.strictEqual(FunctionIndex.resolve(directory, "hello", `@${two.version.slice(0, 12)}`), two)
+    assert.strictEqual(FunctionIndex.resolve(functions, "hello", undefined), two)
+    assert.strictEqual(FunctionIndex.resolve(functions, "hello", "canary"), one)
+    assert.strictEqual(FunctionIndex.resolve(functions, "hello", `@${one.version}`), one)
+    assert.strictEqual(FunctionIndex.resolve(functions, "hello", `@${two.version.slice(0, 12)}`), two)
   })
 
   it("finds nothing for unknown references or short or ambiguous prefixes", () => {
     for (const ref of ["beta", "gone", "toString", "@222222", "@111111", "@1"]) {
-      assert.isUndefined(FunctionIndex.resolve(directory, "hello", ref), ref)
+      assert.isUndefined(FunctionIndex.resolve(functions, "hello", ref), ref)
     }
-    assert.isUndefined(FunctionIndex.resolve(directory, "other", undefined))
+    assert.isUndefined(FunctionIndex.resolve(functions, "other", undefined))
     assert.isUndefined(FunctionIndex.resolve(FunctionIndex.make(), "hello", undefined))
   })
 
@@ -65,14 +65,14 @@ describe("a canary rollout", () => {
     createdAt: 0
   })
   const [former, next] = [version("a"), version("b")]
-  const directory = FunctionIndex.make()
+  const functions = FunctionIndex.make()
   const divide = (share: number, live = "a") => {
     const split = { from: digest("a"), to: digest("b"), share, stage: `s${share}` }
     const aliases = { live: digest(live), rollout: digest("b") }
     const hello = { name: "hello", aliases, manifests: [former, next], split }
-    FunctionIndex.update(directory, { functions: [hello], removed: [] })
+    FunctionIndex.update(functions, { functions: [hello], removed: [] })
   }
-  const isNext = (key?: string): boolean => FunctionIndex.choose(directory, "hello", key)?.manifest === next
+  const isNext = (key?: string): boolean => FunctionIndex.choose(functions, "hello", key)?.manifest === next
 
   it("gives the canary an exact share of unkeyed calls", () => {
     for (const share of [1, 333, 1000, 5000, 9999]) {
@@ -100,16 +100,16 @@ describe("a canary rollout", () => {
   it("counts both versions separately until another version goes live", () => {
     divide(5000)
     assert.sameMembers([isNext(), isNext()], [true, false])
-    const counted = new Set([1, 2, 3, 4].map(() => FunctionIndex.choose(directory, "hello", undefined)?.counted))
+    const counted = new Set([1, 2, 3, 4].map(() => FunctionIndex.choose(functions, "hello", undefined)?.counted))
     assert.sameMembers([...counted], ["s5000/former", "s5000/next"])
     divide(5000, "b")
-    assert.deepStrictEqual(FunctionIndex.choose(directory, "hello", "k"), { manifest: next, counted: undefined })
-    assert.isUndefined(FunctionIndex.choose(directory, "other", "k"))
+    assert.deepStrictEqual(FunctionIndex.choose(functions, "hello", "k"), { manifest: next, counted: undefined })
+    assert.isUndefined(FunctionIndex.choose(functions, "other", "k"))
   })
 
   it("does not affect calls that specify a version", () => {
     divide(9999)
-    assert.strictEqual(FunctionIndex.resolve(directory, "hello", "live"), former)
-    assert.strictEqual(FunctionIndex.resolve(directory, "hello", "rollout"), next)
+    assert.strictEqual(FunctionIndex.resolve(functions, "hello", "live"), former)
+    assert.strictEqual(FunctionIndex.resolve(functions, "hello", "rollout"), next)
   })
 })

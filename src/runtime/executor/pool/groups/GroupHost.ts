@@ -11,10 +11,10 @@ import type * as Control from "../../channel/Control.ts"
 import * as GroupControl from "../../channel/GroupControl.ts"
 import { stallMs } from "../../group/StallDetector.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"
+import { GroupedInstance, type Options as MemberOptions } from "./GroupedInstance.ts"
 import { GroupLink } from "./GroupLink.ts"
 import * as GroupPolicy from "./GroupPolicy.ts"
 import { LeakSuspects } from "./LeakSuspects.ts"
-import { MemberInstance, type Options as MemberOptions } from "./MemberInstance.ts"
 
 /** How long an unload may take beyond its grace period. The watchdog normally reports a stall much sooner. */
 const unloadMarginMs = 10_000
@@ -30,7 +30,7 @@ const releaseMb = 8
 const collectMs = 3000
 
 interface Weighing {
-  readonly member: MemberInstance
+  readonly member: GroupedInstance
   readonly detail: string
   peakMb: number
 }
@@ -39,7 +39,7 @@ export interface Options {
   readonly worker: ExecutorWorker
   readonly softMb: number
   /** Makes the member's version run outside the group from now on. */
-  readonly separate: (member: MemberInstance, cause: Group.Cause, detail: string) => void
+  readonly separate: (member: GroupedInstance, cause: Group.Cause, detail: string) => void
   /** Called when the process has failed, and no member is known to be the cause. */
   readonly onUnexplainedFailure: () => void
   /** Whether the node has no free memory. */
@@ -48,7 +48,7 @@ export interface Options {
   readonly canSplit: () => boolean
   /** Called when the members must start again, because the process has failed. */
   readonly onFailure: (failure: Pick<Group.Failure, "cause" | "members">) => void
-  readonly onLine: (member: MemberInstance | undefined, line: Control.Line) => void
+  readonly onLine: (member: GroupedInstance | undefined, line: Control.Line) => void
 }
 
 /** The process can put anything at this path, so it is opened without following a link or waiting for a writer. */
@@ -76,8 +76,8 @@ export class GroupHost {
   abortReason: Executor.ExitReason | undefined
   readonly #options: Options
   readonly #link: GroupLink
-  readonly #members = new Map<number, MemberInstance>()
-  readonly #unloaded = new Map<number, MemberInstance>()
+  readonly #members = new Map<number, GroupedInstance>()
+  readonly #unloaded = new Map<number, GroupedInstance>()
   readonly #leakSuspects = new LeakSuspects()
   /** The member that is being restarted to see how much memory that frees. */
   #weighing: Weighing | undefined
@@ -132,15 +132,15 @@ export class GroupHost {
     return this.#members.size
   }
 
-  add(options: Pick<MemberOptions, "graceMs" | "spec" | "start">): MemberInstance {
+  add(options: Pick<MemberOptions, "graceMs" | "spec" | "start">): GroupedInstance {
     const unload: MemberOptions["unload"] = (member, graceMs) => this.#unload(member, graceMs)
-    const member = new MemberInstance({ ...options, link: this.#link, member: ++this.#lastId, unload })
+    const member = new GroupedInstance({ ...options, link: this.#link, member: ++this.#lastId, unload })
     this.#members.set(member.member, member)
     return member
   }
 
   /** Call it when a member has loaded. */
-  count(member: MemberInstance): void {
+  count(member: GroupedInstance): void {
     this.#codeMb += member.codeMb
     void member.exited.then(() => this.#codeMb -= member.codeMb)
   }
@@ -166,7 +166,7 @@ export class GroupHost {
     await this.worker.exited
   }
 
-  async #unload(member: MemberInstance, graceMs: number): Promise<void> {
+  async #unload(member: GroupedInstance, graceMs: number): Promise<void> {
     const { member: id } = member
     const withinMs = graceMs + (this.#isOpen ? unloadMarginMs : 0) + overLimitMs
     this.#acquittal = undefined
@@ -213,7 +213,7 @@ export class GroupHost {
     }
   }
 
-  #onMisfit(member: MemberInstance, report: Exclude<GroupControl.Report, { _tag: "Usage" | "Sizes" }>): void {
+  #onMisfit(member: GroupedInstance, report: Exclude<GroupControl.Report, { _tag: "Usage" | "Sizes" }>): void {
     const { separate } = this.#options
     if (report._tag === "Exited") {
       separate(member, "exit", `it called process.exit(${report.code})`)
@@ -228,7 +228,7 @@ export class GroupHost {
     }
   }
 
-  #listServing(): ReadonlyArray<MemberInstance> {
+  #listServing(): ReadonlyArray<GroupedInstance> {
     return [...this.#members.values()].filter((member) => !member.isClosed && !member.isLoading)
   }
 
@@ -298,7 +298,7 @@ export class GroupHost {
     for (const member of this.#listServing()) member.onSuperseded?.()
   }
 
-  #expel(member: MemberInstance, detail: string): void {
+  #expel(member: GroupedInstance, detail: string): void {
     this.#options.separate(member, "memory", detail)
     void member.retire({ kind: "out-of-memory", message: detail }, overLimitMs)
   }
@@ -327,7 +327,7 @@ export class GroupHost {
   }
 
   /** Finds the member that is to blame for a failure. */
-  #findCulprit(named: number): MemberInstance | undefined {
+  #findCulprit(named: number): GroupedInstance | undefined {
     const id = named || (this.#readMarks()?.member ?? GroupControl.noMember)
     if (id === GroupControl.noMember) this.#options.onUnexplainedFailure()
     this.#suspect = id

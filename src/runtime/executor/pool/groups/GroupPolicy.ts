@@ -22,7 +22,8 @@ export const limitsOf = (nodeMb: number): { readonly hardMb: number; readonly so
   return { hardMb, softMb: Math.round(0.75 * hardMb) }
 }
 
-export interface Member {
+/** What one function takes from its group. */
+export interface Usage {
   readonly version: string
   /** Its share of the event loop's time, and its calls, in the latest window. */
   readonly share: number
@@ -57,7 +58,7 @@ const half = <A>(members: ReadonlyArray<A>, weigh: (member: A) => number): Reado
   members.filter((each) => weigh(each) > 0).sort((a, b) => weigh(b) - weigh(a)).filter((_, at) => at % 2 === 1)
 
 /** `total` is the share of all members in a window of `ms`. */
-export const relieveLoad = <A extends Member>(
+export const relieveLoad = <A extends Usage>(
   members: ReadonlyArray<A>,
   { ms, total }: { readonly total: number; readonly ms: number }
 ): Exclude<Relief<A>, { readonly _tag: "Weigh" }> => {
@@ -75,7 +76,7 @@ export const relieveLoad = <A extends Member>(
 }
 
 /** `totalMb` is the live memory of the process, and `softMb` its limit. */
-export const relieveMemory = <A extends Member>(
+export const relieveMemory = <A extends Usage>(
   members: ReadonlyArray<A>,
   { softMb, totalMb }: { readonly totalMb: number; readonly softMb: number }
 ): Relief<A> => {

@@ -17,10 +17,10 @@ import type * as Launcher from "../Launcher.ts"
 import type { LocalSwitch } from "../LocalSwitch.ts"
 import type { MemoryBudget } from "../MemoryBudget.ts"
 import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "../StartFailure.ts"
+import type { GroupedInstance, Refusal } from "./GroupedInstance.ts"
 import { GroupHost } from "./GroupHost.ts"
 import * as GroupPolicy from "./GroupPolicy.ts"
 import * as GroupProcess from "./GroupProcess.ts"
-import type { MemberInstance, Refusal } from "./MemberInstance.ts"
 
 const maxRemembered = 4096
 /** How long a busy version stays outside its group. Any other stays out until the node restarts. */
@@ -47,7 +47,7 @@ export interface Options {
   readonly hasGrant: (name: string) => boolean
   readonly timesOf: (spec: Executor.StartSpec) => { readonly startupMs: number; readonly graceMs: number }
   /** Waits until a new member is healthy. */
-  readonly admit: (spec: Executor.StartSpec, member: MemberInstance, withinMs: number) => Promise<void>
+  readonly admit: (spec: Executor.StartSpec, member: GroupedInstance, withinMs: number) => Promise<void>
   readonly onWork: NonNullable<Executor.Executor["onWork"]>
   readonly onLog: (log: Executor.Log) => void
   readonly listener: () => Group.Listener | undefined
@@ -125,7 +125,7 @@ export class Groups {
     await Promise.all([...this.#entries].flatMap(({ host }) => host?.stop("the executor closed") ?? []))
   }
 
-  async #try(spec: Executor.StartSpec, group: string, attempt: Attempt): Promise<MemberInstance | Refusal> {
+  async #try(spec: Executor.StartSpec, group: string, attempt: Attempt): Promise<GroupedInstance | Refusal> {
     if (this.#isClosed) throw closedError()
     const warnings: Array<string> = []
     const locate = (path: string) => this.#options.locate(spec.name, path)
@@ -171,7 +171,7 @@ export class Groups {
     memory.require({ ...spec, isSuccessor: true })
   }
 
-  async #load(host: GroupHost, member: MemberInstance, { began, extraMs }: Attempt): Promise<Refusal | undefined> {
+  async #load(host: GroupHost, member: GroupedInstance, { began, extraMs }: Attempt): Promise<Refusal | undefined> {
     const { spec } = member
     const { admit, clock, nice, timesOf } = this.#options
     const timeoutMs = timesOf(spec).startupMs + extraMs
@@ -272,7 +272,7 @@ export class Groups {
     spec.onLog?.({ instance: name, name, version, level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
   }
 
-  #log({ id, spec: { name, onLog, version } }: MemberInstance, { work, ...line }: Control.Line): void {
+  #log({ id, spec: { name, onLog, version } }: GroupedInstance, { work, ...line }: Control.Line): void {
     if (work !== undefined) this.#options.onWork({ name, version }, work)
     if (work !== undefined && line.dropped === 0) return
     const log = { ...line, instance: id, name, version }
@@ -300,7 +300,7 @@ const residentOf = (host: GroupHost): Parameters<MemoryBudget["follow"]>[1] => (
 })
 
 /** Returns the path at which the process finds a member's bundle. */
-const provide = async ({ worker: { host: { launcher } } }: GroupHost, member: MemberInstance): Promise<string> => {
+const provide = async ({ worker: { host: { launcher } } }: GroupHost, member: GroupedInstance): Promise<string> => {
   try {
     const { bundlePath } = member.spec
     return await launcher.lend?.({ bundlePath, directory: String(member.member), until: member.unloaded }) ?? bundlePath

@@ -37,12 +37,12 @@ type State =
 export interface Group {
   readonly report: (report: GroupControl.Report) => void
   /** Called before a member's code runs. */
-  readonly onEnter: (member: Member) => void
+  readonly onEnter: (member: GroupedFunction) => void
   /** Forgets an unloaded member, and fails the calls that it has started. */
-  readonly remove: (member: Member, message: string) => void
+  readonly remove: (member: GroupedFunction, message: string) => void
 }
 
-export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Owner {
+export class GroupedFunction implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Owner {
   readonly id: number
   readonly locals: FunctionScope.Scope["locals"] = new Map()
   readonly start: Control.StartHead
@@ -205,10 +205,10 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
 }
 
 /** Returns the member whose code is running. */
-export const current = (): Member | undefined => FunctionScope.current() as Member | undefined
+export const current = (): GroupedFunction | undefined => FunctionScope.current() as GroupedFunction | undefined
 
 export type Method = (this: object, ...values: ReadonlyArray<unknown>) => unknown
-type Patch = (member: Member, self: object, values: ReadonlyArray<unknown>, original: Method) => unknown
+type Patch = (member: GroupedFunction, self: object, values: ReadonlyArray<unknown>, original: Method) => unknown
 
 /** Replaces a shared method for members. */
 export const patch = (owner: object, name: string, forMember: Patch): void => {

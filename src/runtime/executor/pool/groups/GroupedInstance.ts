@@ -41,7 +41,7 @@ export interface Options {
   readonly start: Executor.Instance["start"]
   readonly graceMs: number
   /** Unloads the member. */
-  readonly unload: (member: MemberInstance, graceMs: number) => Promise<void>
+  readonly unload: (member: GroupedInstance, graceMs: number) => Promise<void>
 }
 
 const fail = (stream: Mux.MuxStream, code: string, message: string): void => {
@@ -50,7 +50,7 @@ const fail = (stream: Mux.MuxStream, code: string, message: string): void => {
   stream.onError?.(code, message)
 }
 
-export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
+export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
   readonly id: string
   /** Identifies the member within its process. */
   readonly member: number
@@ -66,7 +66,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   codeMb = GroupPolicy.unknownMemberMb
   dataMb = 0
   guessedMb = 0
-  /** See `GroupPolicy.Member`. */
+  /** See `GroupPolicy.Usage`. */
   share = 0
   calls = 0
   onLoad: (() => void) | undefined

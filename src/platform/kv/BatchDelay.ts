@@ -5,7 +5,7 @@ import * as Latch from "effect/Latch"
 
 const maxWaitMs = 10
 
-export class Gathering {
+export class BatchDelay {
   readonly #now: () => number
   readonly #gathered = Latch.makeUnsafe(true)
   #expected = 0

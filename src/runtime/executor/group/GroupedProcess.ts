@@ -10,8 +10,8 @@ import * as LogCapture from "../guest/LogCapture.ts"
 import * as Uncaught from "../guest/Uncaught.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Binding from "./Binding.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
 import * as Locks from "./Locks.ts"
-import * as Member from "./Member.ts"
 
 const listenerMethods = ("on once off addListener removeListener prependListener prependOnceListener " +
   "removeAllListeners listeners rawListeners listenerCount").split(" ")
@@ -19,9 +19,9 @@ const listenerMethods = ("on once off addListener removeListener prependListener
 /** Replaces a method of `process` for members. `shared` calls the original. */
 const override = (
   name: string,
-  method: (member: Member.Member, values: ReadonlyArray<unknown>, shared: () => unknown) => unknown
+  method: (member: GroupedFunction.GroupedFunction, values: ReadonlyArray<unknown>, shared: () => unknown) => unknown
 ): void =>
-  Member.patch(
+  GroupedFunction.patch(
     process,
     name,
     (member, _, values, original) => method(member, values, () => original.call(process, ...values))
@@ -31,7 +31,7 @@ const separateEnvironment = (): void => {
   const shared = process.env
   const asText: ProxyHandler<NodeJS.ProcessEnv> = { set: (target, key, value) => Reflect.set(target, key, `${value}`) }
   const own = FunctionScope.local(() => {
-    const start = Member.current()?.start
+    const start = GroupedFunction.current()?.start
     return { env: start === undefined ? shared : new Proxy({ ...shared, ...environmentOf(start) }, asText) }
   })
   Object.defineProperty(process, "env", { get: () => own().env, set: (env) => own().env = env })
@@ -43,7 +43,7 @@ const separateEnvironment = (): void => {
   WorkerThreads.Worker = new Proxy(WorkerThreads.Worker, {
     construct: (Worker, [file, options], Target) => {
       const isShared = options?.env === WorkerThreads.SHARE_ENV
-      if (isShared) Member.current()?.leave("it shares its variables with a thread")
+      if (isShared) GroupedFunction.current()?.leave("it shares its variables with a thread")
       Locks.noteUse("threads")
       const env = (isShared ? undefined : options?.env) ?? { ...process.env }
       return Reflect.construct(Worker, [file, { ...options, env }], Target)
@@ -55,7 +55,7 @@ const separateStreams = (): void => {
   for (const [name, descriptor] of [["stdout", 1], ["stderr", 2]] as const) {
     const shared = process[name]
     const get = FunctionScope.local((): Writable => {
-      const member = Member.current()
+      const member = GroupedFunction.current()
       if (member === undefined) return shared
       const write = Binding.bind(member, LogCapture.makeWrite(descriptor), undefined)
       return Object.assign(new Writable({ write: (_chunk, _encoding, done) => done() }), { write, fd: descriptor })
@@ -67,7 +67,7 @@ const separateStreams = (): void => {
 
 const separateListeners = (): void => {
   for (const name of listenerMethods) {
-    Member.patch(process, name, ({ events }, self, values) => {
+    GroupedFunction.patch(process, name, ({ events }, self, values) => {
       const result: unknown = Reflect.apply(Reflect.get(events, name), events, values)
       return result === events ? self : result
     })
@@ -80,7 +80,8 @@ const separateListeners = (): void => {
 }
 
 const separateExit = (): void => {
-  const exit = (member: Member.Member, code: unknown): never => member.exit(Math.trunc(Number(code)) || 0)
+  const exit = (member: GroupedFunction.GroupedFunction, code: unknown): never =>
+    member.exit(Math.trunc(Number(code)) || 0)
   for (const name of ["exit", "reallyExit"]) override(name, (member, [code]) => exit(member, code))
   override("abort", (member) => exit(member, 134))
   override("kill", (member, [pid, signal], shared) => {
@@ -94,7 +95,7 @@ const separateExit = (): void => {
 
 export interface Options {
   /** Finds the member that a stack trace belongs to. */
-  readonly findIn: (stack: string) => Member.Member | undefined
+  readonly findIn: (stack: string) => GroupedFunction.GroupedFunction | undefined
   /** Called for an uncaught exception that belongs to no member. */
   readonly onOrphan: (description: string) => void
 }
@@ -103,13 +104,15 @@ type FatalHandler = (error: unknown, isFromPromise: boolean) => boolean
 
 const routeErrors = ({ findIn, onOrphan }: Options): void => {
   /** The member whose error is being handled again, outside its scope. */
-  let failed: Member.Member | undefined
+  let failed: GroupedFunction.GroupedFunction | undefined
   const route = (event: string, handle: typeof Uncaught.onException) => (error: unknown, detail: unknown): void => {
-    const member = failed ?? Member.current() ?? findIn(StackTraces.describe(error))
+    const member = failed ?? GroupedFunction.current() ?? findIn(StackTraces.describe(error))
     if (member === undefined) return handle({ failStart: () => false, retire: onOrphan }, error)
     try {
       member.run(() => {
-        const isHandled = member.events.listeners(event).some((listener) => listener !== Member.defaultListener)
+        const isHandled = member.events.listeners(event).some((listener) =>
+          listener !== GroupedFunction.defaultListener
+        )
         if (isHandled && failed === undefined) member.events.emit(event, error, detail)
         else handle(member, error)
       })
@@ -123,7 +126,7 @@ const routeErrors = ({ findIn, onOrphan }: Options): void => {
   // Node.js ends the process if this handler throws, and it runs a member's monitors and its wrapper of `process.emit`.
   const handleFatal: FatalHandler = Reflect.get(process, "_fatalException")
   const survive: FatalHandler = (error, isFromPromise) => {
-    const member = Member.current()
+    const member = GroupedFunction.current()
     const retry = (cause: unknown): boolean => {
       failed = member
       // An unhandled error sets this flag, which turns off `process.nextTick`.

@@ -12,9 +12,9 @@ import * as GroupControl from "../channel/GroupControl.ts"
 import * as StackTraces from "../StackTraces.ts"
 import { BundleScope } from "./BundleScope.ts"
 import type { ChangeGuard } from "./ChangeGuard.ts"
+import * as GroupedFunction from "./GroupedFunction.ts"
+import * as GroupedUrl from "./GroupedUrl.ts"
 import { LoadTimeout } from "./LoadTimeout.ts"
-import * as Member from "./Member.ts"
-import * as MemberUrl from "./MemberUrl.ts"
 import * as Prelude from "./Prelude.ts"
 import { evaluateMs } from "./StallDetector.ts"
 import * as Starvation from "./Starvation.ts"
@@ -65,7 +65,7 @@ class Imports {
   readonly scope: BundleScope
   readonly #builtins = new Map<object, Builtin>()
 
-  constructor(member: Member.Member, guard: ChangeGuard) {
+  constructor(member: GroupedFunction.GroupedFunction, guard: ChangeGuard) {
     this.scope = new BundleScope(member, guard, () => this.#builtins.forEach((builtin) => builtin.sync()))
   }
 
@@ -97,10 +97,10 @@ const readSource = (path: string): string => {
   return path.endsWith(".ts") ? Module.stripTypeScriptTypes(text) : text
 }
 
-const compile = (member: Member.Member, imports: Imports, source: string): Vm.SourceTextModule => {
+const compile = (member: GroupedFunction.GroupedFunction, imports: Imports, source: string): Vm.SourceTextModule => {
   const { bundlePath: filename } = member.start
   const url = pathToFileURL(filename).href
-  const fragment = MemberUrl.fragmentOf(member.id)
+  const fragment = GroupedUrl.fragmentOf(member.id)
   member.sizeMb = baseMb + sourceFactor * source.length / 2 ** 20
   StackTraces.follow(filename, fragment)
   const resolve = (specifier: string): string =>
@@ -133,7 +133,7 @@ const resolveBare = (specifier: string, filename: string): string =>
 
 /** Resolves to the bundle's exports. Call it in the member's scope. `measure` wraps the top-level code. */
 export const load = async (
-  member: Member.Member,
+  member: GroupedFunction.GroupedFunction,
   guard: ChangeGuard,
   measure: (timeoutMs: number, evaluate: () => Promise<void>) => Promise<void>
 ): Promise<unknown> => {
@@ -175,7 +175,7 @@ export const install = async (): Promise<void> => {
   Module.registerHooks({
     resolve: (specifier, context, next) => {
       const resolved = next(specifier, context)
-      const member = Member.current()
+      const member = GroupedFunction.current()
       const isOwn = resolved.url.startsWith("node:") || StackTraces.isOwnFile(context.parentURL ?? "")
       if (member === undefined || isOwn) return resolved
       member.leave(loadsFiles)

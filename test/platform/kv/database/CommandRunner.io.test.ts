@@ -6,8 +6,8 @@ import * as Path from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import { onTestFinished } from "vitest"
 import * as CopyState from "../../../../src/platform/kv/CopyState.ts"
+import * as CommandRunner from "../../../../src/platform/kv/database/CommandRunner.ts"
 import { defaultLimits } from "../../../../src/platform/kv/database/Copy.ts"
-import * as Executor from "../../../../src/platform/kv/database/Executor.ts"
 import * as SqliteFile from "../../../../src/platform/kv/database/SqliteFile.ts"
 import { Table } from "../../../../src/platform/kv/database/Table.ts"
 import type { Write } from "../../../../src/platform/kv/KvSchemas.ts"
@@ -22,20 +22,23 @@ const put = (key: string): Write => ({ _tag: "Put", namespace, key, value: value
 const open = (limits = defaultLimits) => {
   const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
   const file = SqliteFile.make(dir)
-  let execute = Executor.make(file, SqliteFile.make, limits)
+  let execute = CommandRunner.make(file, SqliteFile.make, limits)
   let term = ""
   let number = 0
   onTestFinished(() => (file.close(), Fs.rmSync(dir, { recursive: true })))
-  const run = <Name extends keyof Executor.Commands>(name: Name, ...[input]: Parameters<Executor.Commands[Name]>) => {
+  const run = <Name extends keyof CommandRunner.Commands>(
+    name: Name,
+    ...[input]: Parameters<CommandRunner.Commands[Name]>
+  ) => {
     const reply = execute([name, input])
     if ("reason" in reply) throw new Error(`${reply.reason}: ${reply.message}`)
-    return reply.value as ReturnType<Executor.Commands[Name]>
+    return reply.value as ReturnType<CommandRunner.Commands[Name]>
   }
   return {
     dir,
     file,
     run,
-    close: () => void (file.close(), execute = Executor.make(file, SqliteFile.make, limits)),
+    close: () => void (file.close(), execute = CommandRunner.make(file, SqliteFile.make, limits)),
     begin: (copy = "a") => {
       const over = run("inspect").state?.promised ?? 0
       const layout = {
@@ -141,7 +144,7 @@ describe("a copy's file", () => {
     const copy = filled()
     copy.file.open().exec("DROP TABLE changes; DROP INDEX live")
     copy.close()
-    const nearlyFull = Executor.make({ ...copy.file, room: () => 1000 }, SqliteFile.make)
+    const nearlyFull = CommandRunner.make({ ...copy.file, room: () => 1000 }, SqliteFile.make)
     expect(nearlyFull(["inspect", undefined])).toMatchObject({ value: { state: { copy: "a" }, isIndexed: false } })
     copy.close()
     expect(copy.run("inspect").isIndexed).toBe(true)
@@ -250,7 +253,7 @@ describe("a copy's file", () => {
       faults.pop()?.(database)
       return database
     }
-    const reply = Executor.make({ ...file, open }, SqliteFile.make)(["inspect", undefined])
+    const reply = CommandRunner.make({ ...file, open }, SqliteFile.make)(["inspect", undefined])
     expect("reason" in reply ? `${reply.reason}: ${reply.message}` : "no failure").toMatch(expected)
     expect(run("inspect")).toMatchObject({ state: { copy: "a" }, damaged: [] })
   })
