@@ -165,7 +165,7 @@ interface HashCache {
   readonly hash: number
 }
 
-export const make = (options: {
+interface Options {
   readonly self: Member.Identity
   readonly params: Params.Params
   readonly seed: number
@@ -177,7 +177,9 @@ export const make = (options: {
   readonly identities?: Identities.Identities | undefined
   readonly capacity?: number | undefined
   readonly minorityTimeout?: number | undefined
-}): Core => {
+}
+
+export const make = (options: Options): Core => {
   const { capacity, identities, now, params } = options
   const { broadcastAge: maxAge, broadcastBytes: maxBytes, maxMembers } = params
   const random = Prng.make(options.seed)

@@ -246,15 +246,15 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
   "short-pause-unnoticed": mutant(
     "resume",
     "atomic",
-    "cluster/election/ElectionState",
-    "now - self.beatAt > limit",
+    "cluster/election/BeatSender",
+    "now - self.beats.sentAt > limit",
     "false"
   ),
   "roll-call-only-for-leaders": mutant(
     "few-survivors",
     "recovers",
     "swim/RollCall",
-    "leaders.concat(...core.replicas.values(), checked ?? [])",
+    "leaders.concat(...core.rollCalls.replicas.values(), checked ?? [])",
     "leaders"
   ),
   "former-master-shunned": mutant(
