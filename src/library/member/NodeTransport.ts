@@ -121,6 +121,9 @@ const listen = (tcp: Tcp.Tcp) =>
     const waiting = new Set<Net.Socket>()
     let accept: ((connection: Net.Socket) => void) | undefined
     const server = tcp.createServer((connection) => {
+      // A TLS handshake can finish after the close, which would then wait for a connection that nothing reads.
+      if (!server.listening) return void connection.destroy()
+
       connection.pause() // until the reader is acquired
       connection.setKeepAlive(true, keepAliveMs)
       closeLater(connection)

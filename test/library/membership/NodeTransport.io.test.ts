@@ -1,5 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
@@ -12,6 +13,7 @@ import * as NodeTransport from "../../../src/library/member/NodeTransport.ts"
 import type * as Config from "../../../src/library/membership/Config.ts"
 import * as Membership from "../../../src/library/membership/Membership.ts"
 import * as Transport from "../../../src/library/membership/Transport.ts"
+import * as Tcp from "../../../src/os/net/Tcp.ts"
 import { hangTimeoutMs } from "../../tools/Waiting.ts"
 
 const member = Effect.fnUntraced(function*(
@@ -139,6 +141,31 @@ describe("Membership on real loopback sockets", () => {
       }
       assert.strictEqual(heard, 100)
     }).pipe(Effect.scoped, Effect.provide(NodeTransport.layer)))
+
+  it.live("closes its listener although a handshake finishes afterward", () =>
+    Effect.gen(function*() {
+      const accepted = yield* Deferred.make<Net.Socket>()
+      const createServer: Tcp.Tcp["createServer"] = (onConnection) => {
+        const server = Net.createServer((socket) => {
+          const close = server.close.bind(server)
+          server.close = (done) => {
+            close(done)
+            onConnection(socket)
+            return server
+          }
+          Deferred.doneUnsafe(accepted, Effect.succeed(socket))
+        })
+        return server
+      }
+
+      const socket = yield* Effect.scoped(Effect.gen(function*() {
+        const transport = NodeTransport.make({ ...Tcp.plain, createServer })
+        const { address } = yield* transport.listen({ host: "127.0.0.1", port: 0 })
+        Net.connect(address).resume()
+        return yield* Deferred.await(accepted)
+      }))
+      assert.isTrue(socket.destroyed)
+    }))
 
   it.live("closes a half-closed connection when its reader is released", () =>
     Effect.gen(function*() {
