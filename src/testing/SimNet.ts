@@ -71,6 +71,9 @@ export class SimNet {
   /** The IP addresses of each host name.
    * @internal */
   readonly names = new Map<string, ReadonlyArray<string>>()
+  /** How long the lookups of a host take, in milliseconds, by its IP address.
+   * @internal */
+  readonly lookupDelays = new Map<string, number>()
   /** The ports on which every host's firewall blocks new connections.
    * @internal */
   readonly closedPorts = new Map<number, "drop" | "reject">()
@@ -92,9 +95,11 @@ export class SimNet {
       datagrams: (bind) => openDatagrams(this, host, bind),
       listen: (bind) => openListener(this, host, bind),
       resolve: ({ host: name, port }) =>
-        Effect.sync(() =>
-          this.lookUp(name).map((found) => ({ address: { host: found, port }, isLocal: found === ip }))
-        ),
+        Effect.suspend(() => {
+          const resolved = this.lookUp(name).map((found) => ({ address: { host: found, port }, isLocal: found === ip }))
+          const delay = this.lookupDelays.get(ip)
+          return delay === undefined ? Effect.succeed(resolved) : Effect.as(Effect.sleep(delay), resolved)
+        }),
       dial: (to, options) => {
         const [target = to.host] = this.lookUp(to.host)
         return Effect.succeed(dial(this, host, { host: target, port: to.port }, options?.openTimeoutMs ?? 1000))

@@ -272,7 +272,7 @@ const make = Effect.fnUntraced(function*(
     setItem: setItem(shell),
     roundTrips: shell.counters.roundTrips,
     isStranded: () => Swim.isStranded(swim),
-    isExploring: () => isExploring(swim),
+    isExploring: () => isExploring(swim, (host) => !Discovery.isIp(host)),
     follow: (key, leader, replicas) => RollCall.follow(swim, key, leader, replicas),
     check: (peer) => RollCall.check(swim, peer),
     answers: yield* ExitChecks.make(shell),

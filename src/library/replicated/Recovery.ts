@@ -5,7 +5,7 @@ import * as Grace from "../actor/Grace.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import type { PartUnavailable } from "../cluster/ClusterError.ts"
 import * as Version from "../cluster/state/Version.ts"
-import type { Run } from "../swim/Member.ts"
+import { isActive, type Member, type Run } from "../swim/Member.ts"
 import type * as Duty from "./Duty.ts"
 import * as Entries from "./Entries.ts"
 import * as Feed from "./Feed.ts"
@@ -67,6 +67,18 @@ export class Recovery {
     )
   })
 
+  /** Whether a survey that starts now may miss a member: one that this member is still looking for, or has just met but
+   * not yet passed on to the cluster manager. Ask before the survey, because the search may end during it. */
+  private readonly mayMissMembers: Effect.Effect<boolean> = Effect.suspend(() => {
+    const { actor } = this.holder
+    if (this.isStranded() && this.holder.settings.minMembers === undefined) return Effect.succeed(true)
+    if (actor.membership.isExploring?.() === true) return Effect.succeed(true)
+
+    const isUnlisted = ({ bootId, id, status }: Member): boolean =>
+      isActive(status) && actor.peek(({ topology }) => topology.nodes.get(id)?.bootId !== bootId)
+    return Effect.map(actor.membership.members, (members) => members.some(isUnlisted))
+  })
+
   /** A firewall refuses connections too, so a keeper's refusal does not justify an empty state while it answers pings. If
    * the firewall rejects those as well, only `minorityTimeout` tells this member to expect an outage. */
   private confirmExit(reply: Survey.Reply): Effect.Effect<Survey.Reply> {
@@ -85,6 +97,7 @@ export class Recovery {
       const began = holder.now()
       const { replaced, served } = holder.state
       let mayBeFound = served === undefined && (yield* Grace.MayHaveRestarted)
+      let isIncomplete = yield* this.mayMissMembers
       let replies = yield* this.askAll
       // The request may have shared a connection attempt that began before a partition healed.
       if (replies.some(({ _tag, member }) => _tag === "Silent" && member.bootId === replaced)) {
@@ -102,7 +115,7 @@ export class Recovery {
           hasCopy: holder.table.entries !== undefined,
           keepers: new Set(this.keepers.map(({ bootId }) => bootId)),
           isStranded: this.isStranded(),
-          isExploring: holder.actor.membership.isExploring?.() === true,
+          isIncomplete,
           minMembers: holder.settings.minMembers,
           startEmptyAfter: holder.settings.startEmptyAfter
         })
@@ -115,6 +128,7 @@ export class Recovery {
         hasAbandoned = verdict._tag === "StartEmpty" && verdict.abandons === true
         if (!isEarly && (isLoaded || verdict._tag === "StartEmpty")) break
         if (!(yield* Grace.sleep(verdict._tag === "Blocked" && !isEarly ? 500 : 100))) mayBeFound = false
+        isIncomplete = yield* this.mayMissMembers
         replies = yield* this.askAll
       }
       this.restoration.expect(replies)

@@ -74,8 +74,8 @@ export interface Recovery {
   readonly keepers: ReadonlySet<BootId>
   /** Whether this member has yet to reach its seeds, and is not one of them. */
   readonly isStranded: boolean
-  /** Whether addresses of a seed's host name are still untried. That ends by itself, after one timeout per address at most. */
-  readonly isExploring?: boolean | undefined
+  /** Whether this member was still finding the others when it asked them. That ends by itself. */
+  readonly isIncomplete?: boolean | undefined
   readonly minMembers: number | undefined
   /** How long to wait for silent keepers. Without it, the wait has no limit. */
   readonly startEmptyAfter?: number | undefined
@@ -96,7 +96,7 @@ export const lostKeepersRemedy: string =
   "on any member, or stop all remaining members before starting them again. `startEmptyAfter` limits this wait."
 
 export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verdict => {
-  const { epoch, hasCopy, isExploring, isStranded, keepers, minMembers, startEmptyAfter, waited } = recovery
+  const { epoch, hasCopy, isIncomplete, isStranded, keepers, minMembers, startEmptyAfter, waited } = recovery
   const copies = copiesOf(replies)
   const isEmpty = copies.length === 0 && !hasCopy
   const silent = replies.flatMap((reply) => reply._tag === "Silent" ? [reply] : [])
@@ -107,12 +107,10 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
   const [first] = missing
   const isOverdue = startEmptyAfter !== undefined && waited >= startEmptyAfter
   if (first !== undefined && !isOverdue) {
-    const names = missing.map(({ member }) => member.id).sort()
+    const names = missing.map(({ member }) => member.id).sort().join(", ")
     return {
       _tag: "Blocked",
-      problem: `may be held by members that cannot be reached (${
-        names.join(", ")
-      }); for ${first.member.id}, ${first.cause}`,
+      problem: `may be held by members that cannot be reached (${names}); for ${first.member.id}, ${first.cause}`,
       remedy: lostKeepersRemedy
     }
   }
@@ -123,7 +121,7 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
       remedy: "Start a seed, or list this member among its own seeds. To let it start alone, set `minMembers: 1`."
     }
   }
-  if (isExploring === true) return { _tag: "Wait" }
+  if (isIncomplete === true) return { _tag: "Wait" }
 
   const count = 1 + replies.filter(hasResponded).length
   if (count >= (minMembers ?? 1)) return { _tag: "StartEmpty", ...(missing.length > 0 && { abandons: true }) }

@@ -303,10 +303,16 @@ const activeAddresses = ({ table }: Core.Core): ReadonlyArray<Member.Address> =>
   return addresses
 }
 
-/** Whether this member has met peers, but has yet to try addresses of a seed's host name that may lead to an older cluster. */
-export const isExploring = ({ joining, now }: Core.Core): boolean =>
-  joining.hasJoined && !joining.isAlone &&
-  joining.seeds.some(({ isExplored, round, until }) => round !== undefined && !isExplored && now < until)
+/** Whether this member has met peers, but is still looking up a seed's host name or trying its addresses for the first
+ * time. They may lead to an older cluster. */
+export const isExploring = ({ joining, now }: Core.Core, isName: (host: string) => boolean): boolean => {
+  if (!joining.hasJoined || joining.isAlone) return false
+
+  return joining.seeds.some(({ address, busy, isExplored, nextAt, until }) => {
+    const isTrying = now < until && (busy || nextAt <= now)
+    return isTrying && !isExplored && isName(address.host)
+  })
+}
 
 const onFirstContact = (core: Core.Core): void => {
   if (core.joining.hasJoined) return

@@ -145,11 +145,11 @@ describe("Recovery", () => {
       const tried: Array<Member.Address> = []
       for (let output = machine.outputs.shift(); output !== undefined; output = machine.outputs.shift()) {
         if (output._tag !== "OpenStream") continue
-        assert.isTrue(Join.isExploring(machine.swim))
+        assert.isTrue(Join.isExploring(machine.swim, (host) => host === named.host))
         tried.push(output.to)
         machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, error: "refused" })
       }
-      assert.isFalse(Join.isExploring(machine.swim))
+      assert.isFalse(Join.isExploring(machine.swim, (host) => host === named.host))
       return tried
     }
 

@@ -33,8 +33,20 @@ const sharedName: Condition = Effect.fnUntraced(function*(run, check) {
 
 /** Two newcomers start together, and may meet each other before the running member. For some seeds, the name also lists
  * machines that are gone, each of which takes a timeout. */
-const scaleUp: Condition = Effect.fnUntraced(function*(run, check) {
+const scaleUp: Condition = (run, check) => joinTogether(run, check, { gone: run.seed % 2 === 0 ? 5 : 0 })
+
+/** The same over slow links. For every other seed, the older newcomer's first name server is down as well. */
+const slowScaleUp: Condition = (run, check) =>
+  joinTogether(run, check, { gone: 5, latency: 60, lookupDelay: run.seed % 2 === 0 ? 5000 : 0 })
+
+const joinTogether = Effect.fnUntraced(function*(
+  run: Trial.Run,
+  check: Check,
+  options: { readonly gone: number; readonly latency?: number; readonly lookupDelay?: number }
+) {
+  const { latency, lookupDelay } = options
   const { cluster, start } = yield* Trial.make(run, { isUnlisted: true })
+  if (latency !== undefined) cluster.net.conditions.latency = [latency / 2, latency]
   const first = yield* start("a")
   cluster.net.names.set(Trial.seedName, [first.ip])
   yield* TestClock.adjust("10 seconds")
@@ -42,10 +54,13 @@ const scaleUp: Condition = Effect.fnUntraced(function*(run, check) {
 
   // The name does not resolve until both newcomers are listening.
   cluster.net.names.delete(Trial.seedName)
-  const newcomers = yield* Effect.forEach(["x", "z"], (name) => start(name))
-  const gone = Array.from({ length: run.seed % 2 === 0 ? 5 : 0 }, (_, index) => `10.9.9.${index + 1}`)
-  cluster.net.names.set(Trial.seedName, [...newcomers.map(({ ip }) => ip), ...gone, first.ip])
-  for (const newcomer of newcomers) {
+  const older = yield* start("x")
+  const younger = yield* start("z")
+  if (lookupDelay !== undefined) cluster.net.lookupDelays.set(older.ip, lookupDelay)
+  const gone = Array.from({ length: options.gone }, (_, index) => `10.9.9.${index + 1}`)
+  cluster.net.names.set(Trial.seedName, [older.ip, younger.ip, ...gone, first.ip])
+
+  for (const newcomer of [older, younger]) {
     yield* newcomer.run(membership.use(({ ready }) => ready))
     const value = yield* newcomer.run(Effect.retry(read, { times: 5 }))
     check("joins", Option.isSome(value), `${newcomer.name} reported a key as absent`)
@@ -170,6 +185,7 @@ const smallMtu: Condition = Effect.fnUntraced(function*(run, check) {
 const conditions = {
   "shared-name": sharedName,
   "scale-up": scaleUp,
+  "slow-scale-up": slowScaleUp,
   flapping,
   "lost-holders": lostHolders,
   firewall,

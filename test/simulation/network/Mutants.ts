@@ -30,8 +30,22 @@ const bugs: Readonly<Record<string, Bug>> = {
     only: "scale-up",
     violates: "joins",
     file: "replicated/Survey.ts",
-    original: "isExploring === true",
+    original: "isIncomplete === true",
     replacement: "false"
+  },
+  "empty-during-lookup": {
+    only: "slow-scale-up",
+    violates: "joins",
+    file: "swim/Join.ts",
+    original: "isTrying && !isExplored",
+    replacement: "isTrying && joining.seeds.some(({ round }) => round !== undefined) && !isExplored"
+  },
+  "stale-survey": {
+    only: "slow-scale-up",
+    violates: "joins",
+    file: "replicated/Recovery.ts",
+    original: "isIncomplete,",
+    replacement: "isIncomplete: holder.actor.membership.isExploring?.(),"
   },
   "unreliable-verdict": {
     only: "flapping",
