@@ -161,6 +161,31 @@ const examples: ReadonlyArray<Example> = [
     ]
   },
   {
+    rule: Architecture.injectedClock,
+    holds: "the executor pool uses only its injected clock",
+    bad: [
+      ...[
+        "const began = performance.now()",
+        "const at = Date.now()",
+        "const began = process.hrtime.bigint()",
+        "setTimeout(stop, 1).unref()",
+        "globalThis.setInterval(poll, 1)",
+        `import * as Timers from "node:timers/promises"`,
+        `import { system } from "../../../../os/Clock.ts"`,
+        "const signal = AbortSignal.timeout(1)",
+        "execFile(path, { timeout: 1 })",
+        "const clock = options.clock ?? Clock.system"
+      ].map((text) => ({ "src/runtime/executor/pool/groups/Groups.ts": text })),
+      { "src/runtime/executor/pool/ExecutorPool.ts": "const cpu = new CpuWatch(Clock.system)" }
+    ],
+    good: [
+      { "src/runtime/executor/pool/ExecutorPool.ts": "const clock = options.clock ?? Clock.system" },
+      { "src/runtime/executor/pool/Spares.ts": "clock.setTimer(timeoutMs - clock.now(), stop, { ref: false })" },
+      { "src/runtime/executor/pool/Spares.ts": "await Clock.sleep(clock, 1)\nconst limits = options.system" },
+      { "src/runtime/executor/guest/Call.ts": "setTimeout(stop, deadline - Date.now())" }
+    ]
+  },
+  {
     rule: Architecture.sizes,
     holds: "files and functions stay short",
     bad: [

@@ -23,6 +23,12 @@ export const system: Clock = {
   }
 }
 
+export const isSystem = (clock: Clock): boolean => clock === system
+
+/** Milliseconds since the Unix epoch, for comparison with the times of files. No simulated clock drives those, so never
+ * use it for a timeout. */
+export const fileTime = (): number => Date.now()
+
 export const sleep = (clock: Clock, ms: number, options?: TimerOptions): Promise<undefined> =>
   new Promise((done) => clock.setTimer(ms, () => done(undefined), options))
 

@@ -212,6 +212,41 @@ export const pureGlobals: Rule = (files) =>
     return ambient || ambientNames.has(used["name"]) ? `a pure module does not use ${used["name"]}` : undefined
   })(files)
 
+const poolFolder = "src/runtime/executor/pool/"
+const realTimeNames = new Set("Date performance hrtime uptime setTimeout setInterval setImmediate".split(" "))
+const realTimeModules = /^(?:node:)?(?:timers|perf_hooks)\b/
+
+const nameOf = (node: unknown): string => isNode(node) && typeof node["name"] === "string" ? node["name"] : ""
+
+/** Returns the name by which a node reaches the real clock or a real timer, if it does. */
+const findRealTime = (node: Node): string | undefined => {
+  const { imported, key, object, property, source, type } = node
+  if (type === "Identifier") return realTimeNames.has(nameOf(node)) ? nameOf(node) : undefined
+  if (type === "ImportSpecifier") return nameOf(imported) === "system" ? "Clock.system" : undefined
+  // Node's own functions, such as `execFile`, set a real timer for this option.
+  if (type === "Property") return nameOf(key) === "timeout" ? "a timeout option" : undefined
+  if (isNode(source)) return realTimeModules.test(String(source["value"])) ? String(source["value"]) : undefined
+
+  const member = `${nameOf(object)}.${nameOf(property)}`
+  return member === "Clock.system" || member === "AbortSignal.timeout" ? member : undefined
+}
+
+/** Virtual time can drive the executor pool only if all of it uses the clock in its options. The system's clock
+ * appears only as the default of that option. */
+export const injectedClock: Rule = (files) =>
+  inSrc(files).filter(([file]) => file.startsWith(poolFolder)).flatMap(([file, text]) => {
+    const { lineOf, nodes } = parse(text)
+    const isEntrance = file === `${poolFolder}ExecutorPool.ts`
+    const defaults = nodes
+      .filter(({ left, operator }) => operator === "??" && isNode(left) && nameOf(left["property"]) === "clock")
+      .map(({ right }) => right)
+
+    return nodes.flatMap((node) => {
+      const found = isEntrance && defaults.includes(node) ? undefined : findRealTime(node)
+      return found === undefined ? [] : [`${file}: line ${lineOf(node)}: use the pool's clock instead of ${found}`]
+    })
+  })
+
 /** Programs written for earlier releases, which must not be edited. */
 const kept = "test/compat/"
 

@@ -7,6 +7,7 @@ import { createHash } from "node:crypto"
 import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as Clock from "../../../os/Clock.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 
@@ -32,7 +33,7 @@ export class CompileCache {
   async read(key: Key): Promise<Uint8Array | undefined> {
     if (await sizeOf(key.bundlePath) < minBundleBytes) return undefined
     const path = this.#pathOf(key)
-    const now = Math.floor(Date.now() / 1000)
+    const now = Math.floor(Clock.fileTime() / 1000)
     if (await sizeOf(path) > Control.MaxCompiledBytes) return new Uint8Array()
     return Fs.utimes(path, now, now).then(() => Fs.readFile(path)).catch(() => new Uint8Array())
   }

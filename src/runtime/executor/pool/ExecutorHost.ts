@@ -6,9 +6,8 @@
 import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"
-import * as Clock from "../../../os/Clock.ts"
+import type * as Clock from "../../../os/Clock.ts"
 import * as EntryPoint from "../../../os/EntryPoint.ts"
-import { CpuClock } from "../../../os/process/CpuClock.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
 import * as Memory from "../../../os/process/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
@@ -17,11 +16,13 @@ import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
 import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
+import * as CpuTimeout from "./CpuTimeout.ts"
 import { ExecutorWorker, type Host, lost } from "./ExecutorWorker.ts"
 import type * as Launcher from "./Launcher.ts"
 import { describeStarvation } from "./StartFailure.ts"
 
 export interface Options {
+  readonly clock: Clock.Clock
   readonly runtime: keyof typeof runtimes
   readonly launcher: Launcher.Launcher
   readonly env: Readonly<Record<string, string>>
@@ -115,6 +116,10 @@ export class ExecutorHost implements Host {
     })
   }
 
+  get clock(): Clock.Clock {
+    return this.#options.clock
+  }
+
   get runtime(): Options["runtime"] {
     return this.#options.runtime
   }
@@ -160,11 +165,11 @@ export class ExecutorHost implements Host {
       reject({ kind: "crashed", message: error instanceof Error ? error.message : String(error) })
       return promise
     }
-    const startedAt = performance.now()
+    const startedAt = this.clock.now()
     const meter = CpuWait.makeMeter(() =>
       CpuWait.threadsOf(this.runtime === "worker" ? this.pid : this.#groups.get(id))
     )
-    const clock = new CpuClock(Clock.system, meter, Lifecycle.maxCpuWaitMs)
+    const clock = CpuTimeout.makeClock(this.clock, meter, Lifecycle.maxCpuWaitMs)
     const timeoutMs = Math.max(runtimes[this.runtime].bootTimeoutMs, bootMargin * (firstBootMs ?? slowestBootMs))
     const cancelTimer = clock.setTimer(timeoutMs, () =>
       this.#failBoot(
@@ -175,7 +180,7 @@ export class ExecutorHost implements Host {
       ))
     if (this.runtime === "worker" && firstBootMs === undefined) {
       // The caller handles a failure.
-      promise.then(() => firstBootMs ??= Math.min(slowestBootMs, performance.now() - startedAt), () => {})
+      promise.then(() => firstBootMs ??= Math.min(slowestBootMs, this.clock.now() - startedAt), () => {})
     }
     this.#booting.set(id, { path, cancelTimer, resolve, reject, socket: undefined })
     this.#send({ _tag: "Spawn", id, path, memoryMb, ...boot, app })
@@ -260,13 +265,13 @@ export class ExecutorHost implements Host {
     const workers = [...this.#workers.values()]
     for (const worker of workers) worker.kill(reason)
     const graceMs = Math.max(0, ...workers.map(({ graceMs }) => graceMs))
-    const timer = setTimeout(() => this.kill(reason), graceMs + this.killMarginMs)
+    const cancelTimer = this.clock.setTimer(graceMs + this.killMarginMs, () => this.kill(reason))
     await Promise.all(workers.map(({ exited }) => exited))
     // The supervisor removes its working directories when it is disconnected.
     if (this.runtime === "process" && this.#child.connected) this.#child.disconnect()
     else this.kill(reason)
     await this.exited
-    clearTimeout(timer)
+    cancelTimer()
   }
 
   /** Kills the whole process because `worker` could not be terminated. */

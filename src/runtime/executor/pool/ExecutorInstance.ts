@@ -72,7 +72,7 @@ export class ExecutorInstance implements Executor.Instance {
     this.#cpu = made.cpu
     made.worker.onLoad = (payload) => {
       this.#report = LoadMeter.decode(payload)
-      this.#reportedAt = performance.now()
+      this.#reportedAt = this.#worker.clock.now()
       this.onLoad?.()
     }
   }
@@ -112,7 +112,7 @@ export class ExecutorInstance implements Executor.Instance {
 
   get utilization(): number {
     const { costMs, utilization } = this.#report
-    const silentMs = performance.now() - this.#reportedAt - SilentMs
+    const silentMs = this.#worker.clock.now() - this.#reportedAt - SilentMs
     if (silentMs > 0 && (this.backlog ?? 0) > 0) return 1
     // A worker reports only when it starts calls, so it can be silent while it is busy with calls that resumed after
     // I/O. Trust the last report for as long as the in-flight calls are expected to take.
@@ -150,7 +150,7 @@ export class ExecutorInstance implements Executor.Instance {
     }
     stream.onEnd = this.#worker.onListening = () => {
       cancelTimer()
-      this.#initMs = performance.now() - began
+      this.#initMs = this.#worker.clock.now() - began
       this.#worker.host.serve(this.#worker.id)
       resolve(chunks.length > 0 && room >= 0 ? Buffer.concat(chunks.splice(0)) : undefined)
     }
@@ -187,7 +187,7 @@ export class ExecutorInstance implements Executor.Instance {
 
   /** Counts a call that went directly to the app's port. Only the supervisor can measure the app's CPU time. */
   #measure(): void {
-    const now = performance.now()
+    const now = this.#worker.clock.now()
     this.#sent++
     if (now - this.#measuredAt <= LoadMeter.SampleMs) return
     this.#measuredAt = now

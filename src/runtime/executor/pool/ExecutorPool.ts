@@ -5,7 +5,7 @@
  * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`. Invariants: F1, F2, M5. */
 import * as Os from "node:os"
 import * as Clock from "../../../os/Clock.ts"
-import { CpuClock } from "../../../os/process/CpuClock.ts"
+import type { CpuClock } from "../../../os/process/CpuClock.ts"
 import * as Memory from "../../../os/process/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
@@ -14,6 +14,7 @@ import type * as Group from "../../../platform/functions/protocol/Group.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import { CompileCache } from "./CompileCache.ts"
+import * as CpuTimeout from "./CpuTimeout.ts"
 import { CpuWatch } from "./CpuWatch.ts"
 import type { ExecutorHost } from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
@@ -58,7 +59,7 @@ export interface Options {
   readonly graceMs?: number
   /** How long a start or a health check may wait for a core on top of its time limit. Default: 120,000. */
   readonly maxCpuWaitMs?: number
-  /** Times health checks, backoff and the supply of spare workers. Processes always run on the system's clock. */
+  /** Drives every timeout and delay of the pool. Hosts and functions keep their own time. Default: the system's. */
   readonly clock?: Clock.Clock
   /** Default: the machine's memory and the limits of the node's cgroups. */
   readonly readMemory?: () => Memory.Reading
@@ -104,7 +105,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly #spares: Spares
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
-  readonly #cpu = new CpuWatch(Clock.system)
+  readonly #cpu: CpuWatch
   readonly #localSwitch = new LocalSwitch()
   #compileCache: CompileCache | undefined
   #groups: Groups | undefined
@@ -123,6 +124,7 @@ export class ExecutorPool implements Executor.Executor {
       onLog: options.onLog ?? (() => {})
     }
     this.#clock = options.clock ?? Clock.system
+    this.#cpu = new CpuWatch(this.#clock)
     this.memory = new MemoryBudget(this.#clock, options.readMemory ?? Memory.makeReader(), Memory.countKills)
     this.#limit = new InstanceLimit(this.#clock, options.sandboxes !== undefined, options.system)
     this.#sandboxes = options.sandboxes
@@ -133,6 +135,7 @@ export class ExecutorPool implements Executor.Executor {
       maxInstances: () => this.limit.max
     })
     this.#hosts = new Hosts({
+      clock: this.#clock,
       folder: options.folder,
       sandboxes: options.sandboxes,
       isResting: () => this.#spares.isResting,
@@ -218,7 +221,7 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   start(spec: Executor.StartSpec): Promise<Executor.Instance> {
-    const began = performance.now()
+    const began = this.#clock.now()
     const group = isApp(spec) ? undefined : spec.options?.group
     return group === undefined ? this.#startAlone(spec, began) : this.#startMember(spec, group, began)
   }
@@ -315,26 +318,25 @@ export class ExecutorPool implements Executor.Executor {
     const cancel = (): void => void instance.stop("the instance's startup was canceled")
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
-    const makeClock = (): CpuClock => new CpuClock(Clock.system, worker.makeCpuMeter(), this.#settings.maxCpuWaitMs)
+    const makeClock = (): CpuClock =>
+      CpuTimeout.makeClock(this.#clock, worker.makeCpuMeter(), this.#settings.maxCpuWaitMs)
     const loading = makeClock()
-    // Waits for a core are real time, which means nothing on a simulated clock.
-    const clocks = this.#clock === Clock.system ? { admission: loading, makeClock } : undefined
-    const { now } = clocks?.admission ?? this.#clock
+    const clocks = { admission: loading, makeClock }
     try {
       const { initTimeoutMs, nice } = this.#settings
       const { startupMs: configured } = spec.options ?? {}
-      const deadline = now() + startupMs
+      const deadline = loading.now() + startupMs
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
       this.#save(worker, spec, await instance.init({ began, nice, timeoutMs, clock: loading, compiled: await cached }))
-      await this.#admit(spec, instance, deadline - now(), (reason) => worker.retire(reason), clocks)
+      await this.#admit(spec, instance, deadline - loading.now(), (reason) => worker.retire(reason), clocks)
     } catch (error) {
       if (this.#closed) throw closedError()
       const stopped = instance.stop("the instance failed to start")
       await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
       if (loading.hasLost(startupMs)) throw startError("capacity", describeStarvation(loading.waitedMs))
-      throw isApp(spec) ? error : await addSyntaxLocation(error, spec)
+      throw isApp(spec) ? error : await addSyntaxLocation(this.#clock, error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }
@@ -359,16 +361,7 @@ export class ExecutorPool implements Executor.Executor {
     if (excused !== undefined) {
       const text = `started late, because its health path only redirects and ${excused}; make it return 2xx`
       const { id, version } = instance
-      this.#settings.onLog({
-        level: "warn",
-        text,
-        at: Date.now(),
-        callId: undefined,
-        dropped: 0,
-        instance: id,
-        name,
-        version
-      })
+      this.#settings.onLog({ ...Control.warning(text), instance: id, name, version })
     }
     HealthCheck.watch(
       target,
@@ -414,7 +407,8 @@ export class ExecutorPool implements Executor.Executor {
       if (!isReason(reason)) throw reason
       const cause = env === undefined || this.#closed
         ? undefined
-        : await (sandboxes?.checkEnvironment(spec.name, env).catch(() => undefined) ?? NodeCheck.environment(env))
+        : await (sandboxes?.checkEnvironment(spec.name, env).catch(() => undefined) ??
+          NodeCheck.environment(this.#clock, env))
       if (cause !== undefined && env?.["NODE_OPTIONS"] !== undefined) {
         warnings.add(`NODE_OPTIONS is ignored: ${cause}`)
         return this.#worker({ ...spec, env: { ...spec.env, NODE_OPTIONS: "" } }, warnings)
@@ -450,7 +444,7 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   #warn(worker: ExecutorWorker, text: string): void {
-    this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
+    this.#log(worker, Control.warning(text))
   }
 
   #log(worker: ExecutorWorker, line: Control.Line): void {

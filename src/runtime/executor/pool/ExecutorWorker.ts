@@ -2,7 +2,6 @@
 import type * as Net from "node:net"
 import * as Clock from "../../../os/Clock.ts"
 import * as BufferPool from "../../../os/net/BufferPool.ts"
-import { CpuClock } from "../../../os/process/CpuClock.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../mux/Mux.ts"
@@ -11,10 +10,12 @@ import * as Control from "../channel/Control.ts"
 import type * as GroupControl from "../channel/GroupControl.ts"
 import { WriteBuffer } from "../channel/WriteBuffer.ts"
 import type { Activity } from "../process/ProcessGroup.ts"
+import * as CpuTimeout from "./CpuTimeout.ts"
 import type { Launcher } from "./Launcher.ts"
 
 /** The host operations that a worker needs. */
 export interface Host {
+  readonly clock: Clock.Clock
   readonly launcher: Launcher
   readonly runtime: "worker" | "process"
   /** If a worker outlives its grace period by this long, its whole host is killed. */
@@ -42,6 +43,7 @@ export class ExecutorWorker {
   readonly id: number
   readonly mux: Mux.Mux
   readonly host: Host
+  readonly clock: Clock.Clock
   readonly exited: Promise<Executor.ExitReason>
   /** Resolves when the worker stops accepting calls. */
   readonly retired: Promise<Executor.ExitReason>
@@ -74,6 +76,7 @@ export class ExecutorWorker {
   constructor(host: Host, id: number, socket: Net.Socket, latePath?: string) {
     this.#latePath = latePath
     this.host = host
+    this.clock = host.clock
     this.id = id
     this.#socket = socket
     const exited = Promise.withResolvers<Executor.ExitReason>()
@@ -96,7 +99,7 @@ export class ExecutorWorker {
     socket.on("error", () => {})
     socket.on("close", () => {
       // Wait for the host to report why the worker exited, which usually takes only a moment.
-      if (!this.#gone) this.#cancelTimer ??= Clock.system.setTimer(ExitReasonTimeoutMs, () => this.kill(lost))
+      if (!this.#gone) this.#cancelTimer ??= this.clock.setTimer(ExitReasonTimeoutMs, () => this.kill(lost))
     })
   }
 
@@ -139,9 +142,9 @@ export class ExecutorWorker {
   ping(timeoutMs?: number): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>()
     const failed = (): void => settle(false)
-    const timer = timeoutMs === undefined ? undefined : setTimeout(failed, timeoutMs)
+    const cancelTimer = timeoutMs === undefined ? undefined : this.clock.setTimer(timeoutMs, failed)
     const settle = (alive: boolean): void => {
-      clearTimeout(timer)
+      cancelTimer?.()
       this.#pings.delete(failed)
       resolve(alive)
     }
@@ -155,14 +158,14 @@ export class ExecutorWorker {
     const { promise, resolve } = Promise.withResolvers<string | undefined>()
     const stream = this.mux.open(Buffer.from(question))
     if (stream === undefined) return Promise.resolve(undefined)
-    const timer = setTimeout(() => {
+    const cancelTimer = this.clock.setTimer(withinMs, () => {
       stream.cancel()
       resolve(undefined)
-    }, withinMs)
+    })
     stream.onEnd = (trailer) => resolve(Buffer.from(trailer).toString())
     stream.onError = () => resolve(undefined)
     stream.end()
-    return promise.finally(() => clearTimeout(timer))
+    return promise.finally(cancelTimer)
   }
 
   #failCalls(reason: Executor.ExitReason): void {
@@ -181,7 +184,7 @@ export class ExecutorWorker {
     this.#cancelTimer?.()
     this.host.killWorker(this.id, this.graceMs)
     this.#failCalls(this.reason)
-    const clock = new CpuClock(Clock.system, this.makeCpuMeter(), maxExitWaitMs)
+    const clock = CpuTimeout.makeClock(this.clock, this.makeCpuMeter(), maxExitWaitMs)
     this.#cancelTimer = clock.setTimer(this.graceMs + this.host.killMarginMs, () => this.host.killFor(this))
   }
 
@@ -196,10 +199,10 @@ export class ExecutorWorker {
   retire(reason: Executor.ExitReason): void {
     if (this.reason !== undefined) return
     this.#retire(reason)
-    const poll = setInterval(() => {
+    const stopPolling = Clock.repeat(this.clock, DrainPollMs, () => {
       if (this.inflight === 0) this.kill(reason)
-      if (this.reason !== undefined) clearInterval(poll)
-    }, DrainPollMs)
+      if (this.reason !== undefined) stopPolling()
+    })
   }
 
   /** Called when the host reports that the thread has exited. */

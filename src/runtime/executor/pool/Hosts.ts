@@ -11,7 +11,7 @@ import * as Launcher from "./Launcher.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
 import { closedError, sandboxFailure } from "./StartFailure.ts"
 
-export interface Options extends Pick<ExecutorHost.Options, "hasKernelKilled" | "onLine"> {
+export interface Options extends Pick<ExecutorHost.Options, "clock" | "hasKernelKilled" | "onLine"> {
   readonly folder: string | undefined
   readonly sandboxes: Sandboxes | undefined
   /** Whether the shared host may exit when it has no workers. */
@@ -133,6 +133,7 @@ export class Hosts {
     launcher = Launcher.plain(this.#folder)
   ): ExecutorHost.ExecutorHost {
     const host: ExecutorHost.ExecutorHost = new ExecutorHost.ExecutorHost({
+      clock: this.#options.clock,
       runtime,
       launcher,
       env: env ?? {},

@@ -3,31 +3,46 @@ import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import type * as Clock from "../../../os/Clock.ts"
 
 const MaxOutput = 4096
 const TimeoutMs = 5000
 
 const captureStderr = (
+  clock: Clock.Clock,
   args: ReadonlyArray<string>,
   { env = {}, input }: { readonly env?: Readonly<Record<string, string>>; readonly input?: string }
 ): Promise<string> =>
   new Promise((resolve) => {
-    const options = { env: { ...env }, timeout: TimeoutMs }
-    const { stdin } = execFile(process.execPath, args, options, (_, __, stderr) => resolve(stderr.slice(0, MaxOutput)))
+    const child = execFile(process.execPath, args, { env: { ...env } }, (_, __, stderr) => {
+      cancelTimer()
+      resolve(stderr.slice(0, MaxOutput))
+    })
+    const cancelTimer = clock.setTimer(TimeoutMs, () => {
+      // The result waits for the pipes, which a process that the child has started could keep open.
+      child.stdout?.destroy()
+      child.stderr?.destroy()
+      child.kill()
+    })
+
+    const { stdin } = child
     stdin?.on("error", () => {})
     if (input === undefined || !stdin) stdin?.end()
     else Fs.createReadStream(input).on("error", () => stdin.end()).pipe(stdin)
   })
 
 /** Returns the bundle's syntax error with its location, if it has one. */
-export const syntax = async (bundlePath: string): Promise<string | undefined> => {
-  const output = await captureStderr(["--input-type=module", "--check", "-"], { input: bundlePath })
+export const syntax = async (clock: Clock.Clock, bundlePath: string): Promise<string | undefined> => {
+  const output = await captureStderr(clock, ["--input-type=module", "--check", "-"], { input: bundlePath })
   const [report = ""] = output.split(/\n {4}at /)
   return report.startsWith("[stdin]") ? report.replace("[stdin]", Path.basename(bundlePath)) : undefined
 }
 
 /** Returns the error if Node.js cannot start with these environment variables. */
-export const environment = async (env: Readonly<Record<string, string>>): Promise<string | undefined> => {
-  const output = (await captureStderr(["--eval", "0"], { env })).trim()
+export const environment = async (
+  clock: Clock.Clock,
+  env: Readonly<Record<string, string>>
+): Promise<string | undefined> => {
+  const output = (await captureStderr(clock, ["--eval", "0"], { env })).trim()
   return output === "" ? undefined : output.replace(/^\S*node\S*: /, "")
 }

@@ -1,5 +1,6 @@
 /** Describes why an instance failed to start. */
 import * as Path from "node:path"
+import type * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import * as NodeCheck from "./NodeCheck.ts"
@@ -34,10 +35,14 @@ export const sandboxFailure = (error: unknown): Executor.ExitReason => ({
 })
 
 /** Adds the location of a syntax error, which `import` does not report. */
-export const addSyntaxLocation = async (error: unknown, { bundlePath }: Executor.StartSpec): Promise<unknown> => {
+export const addSyntaxLocation = async (
+  clock: Clock.Clock,
+  error: unknown,
+  { bundlePath }: Executor.StartSpec
+): Promise<unknown> => {
   if (!Executor.isStartError(error) || !error.message.startsWith("SyntaxError")) return error
   if (error.message.includes(Path.basename(bundlePath))) return error
-  const place = await NodeCheck.syntax(bundlePath)
+  const place = await NodeCheck.syntax(clock, bundlePath)
   return place === undefined ? error : startError(error.reason, place)
 }
 

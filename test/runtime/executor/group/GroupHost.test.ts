@@ -1,5 +1,6 @@
 /** How a group's host interprets the reports of its process. */
 import { describe, expect, it, onTestFinished, vi } from "vitest"
+import * as Clock from "../../../../src/os/Clock.ts"
 import * as GroupControl from "../../../../src/runtime/executor/channel/GroupControl.ts"
 import { GroupHost } from "../../../../src/runtime/executor/pool/groups/GroupHost.ts"
 
@@ -10,6 +11,7 @@ const makeHost = () => {
   const failures: Array<string> = []
   const blamed: Array<string> = []
   const worker = {
+    clock: Clock.system,
     host: { launcher: { socketPath: () => "/nonexistent/socket" }, lowerPriority: vi.fn() },
     kill: vi.fn(),
     mux: {

@@ -3,8 +3,8 @@
  * A process that has stalled keeps the calls that cannot be repeated, in case its event loop recovers. Its members start
  * again in another one. Invariants: F1, F2. */
 import * as Fs from "node:fs"
-import { setTimeout as sleep } from "node:timers/promises"
 import * as Bounded from "../../../../os/Bounded.ts"
+import * as Clock from "../../../../os/Clock.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"
 import type * as Control from "../../channel/Control.ts"
@@ -167,6 +167,7 @@ export class GroupHost {
   }
 
   async #unload(member: GroupedInstance, graceMs: number): Promise<void> {
+    const { clock } = this.worker
     const { member: id } = member
     const withinMs = graceMs + (this.#isOpen ? unloadMarginMs : 0) + overLimitMs
     this.#acquittal = undefined
@@ -180,11 +181,11 @@ export class GroupHost {
     this.#link.backlogged.delete(member)
     this.#unloaded.set(id, member)
     Bounded.set(this.#formerNames, id, member.spec.name, GroupControl.maxListed)
-    setTimeout(() => this.#unloaded.delete(id), lateLinesMs).unref()
+    clock.setTimer(lateLinesMs, () => this.#unloaded.delete(id), { ref: false })
     if (!isUnloaded && this.#isOpen) this.worker.kill({ kind: "host-crash", message: "its process stopped responding" })
     if (this.#members.size > 0) {
       // An eviction that did not wait for its memory would be followed by many more.
-      if (isNeeded) await Promise.race([this.#collected.promise, sleep(collectMs, undefined, { ref: false })])
+      if (isNeeded) await Promise.race([this.#collected.promise, Clock.sleep(clock, collectMs, { ref: false })])
       return
     }
     this.#isOpen = false
@@ -260,7 +261,7 @@ export class GroupHost {
     }
     this.#weigh(report)
     this.#findStranded([...report.sizes, ...report.guesses.filter(([id]) => !this.#leakSuspects.isMisjudged(id))])
-    const now = performance.now()
+    const now = this.worker.clock.now()
     this.#leakSuspects.review(
       members.map(({ member, version }) => ({ version, mb: guesses.get(member) ?? 0 })),
       { now, totalMb: report.total }
@@ -316,7 +317,7 @@ export class GroupHost {
     if (weighing.peakMb - total < member.memoryMb / 2) {
       if (isRecheck) return
       this.#acquittal = weighing
-      return this.#leakSuspects.clear(member, { now: performance.now(), totalMb: total })
+      return this.#leakSuspects.clear(member, { now: this.worker.clock.now(), totalMb: total })
     }
     this.#options.separate(member, "memory", detail)
     for (const copy of this.#listServing()) if (copy.version === member.version) copy.onSuperseded?.()

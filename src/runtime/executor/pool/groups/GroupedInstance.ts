@@ -1,7 +1,7 @@
 /** The node's handle to one member of a group's process.
  *
  * Invariants: F1 (a call is reported as `unread` only if the process will never start it). */
-import { setTimeout as sleep } from "node:timers/promises"
+import * as Clock from "../../../../os/Clock.ts"
 import * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../mux/Mux.ts"
 import * as CallText from "../../channel/CallText.ts"
@@ -73,6 +73,7 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
   onSuperseded: (() => void) | undefined
   readonly #options: Options
   readonly #link: GroupLink
+  readonly #clock: Clock.Clock
   readonly #prefix: string
   readonly #exit: (reason: Executor.ExitReason) => void
   /** Owns the calls that are safe to repeat, and the others. */
@@ -97,6 +98,7 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
     this.#exit = resolve
     this.#options = options
     this.#link = options.link
+    this.#clock = options.link.worker.clock
     this.#prefix = `${options.member}\n`
   }
 
@@ -145,12 +147,14 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
     if (this.isClosed) return Promise.resolve({ _tag: "HostLost" })
     const stream = this.#loading = this.#link.open({ _tag: "Load", member: this.member, start })
     if (stream === undefined) return Promise.reject(oversized())
-    let timer: NodeJS.Timeout | undefined
+    let cancelTimer: Clock.Cancel | undefined
     // The time behind other members' loads does not count.
-    stream.onHead = () =>
-      timer = setTimeout(() => fail(stream, "timeout", `${name} did not load within ${timeoutMs} ms`), timeoutMs)
+    stream.onHead = () => {
+      const message = `${name} did not load within ${timeoutMs} ms`
+      cancelTimer = this.#clock.setTimer(timeoutMs, () => fail(stream, "timeout", message))
+    }
     stream.onEnd = (trailer) => {
-      this.initMs = performance.now() - began
+      this.initMs = this.#clock.now() - began
       this.codeMb = Math.min(memoryMb, Number(Buffer.from(trailer).toString()) || this.codeMb)
       resolve(undefined)
     }
@@ -166,7 +170,7 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
       } else reject(loadError(code, message, this.#reason))
     }
     stream.end()
-    return promise.finally(() => clearTimeout(timer))
+    return promise.finally(() => cancelTimer?.())
   }
 
   call(head: Executor.CallHead): Mux.MuxStream {
@@ -185,8 +189,9 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
 
   async ping(timeoutMs?: number): Promise<boolean> {
     if (this.isUnloading) return false
-    const timeouts = timeoutMs === undefined ? [] : [sleep(timeoutMs, false, { ref: false })]
-    return await Promise.race([this.#link.ping(), ...timeouts])
+
+    const timeouts = timeoutMs === undefined ? [] : [Clock.sleep(this.#clock, timeoutMs, { ref: false })]
+    return await Promise.race([this.#link.ping(), ...timeouts]) ?? false
   }
 
   async isIdle(withinMs: number): Promise<boolean> {
@@ -225,11 +230,11 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
   async retire(reason: Executor.ExitReason, withinMs = Infinity): Promise<void> {
     if (this.isClosed) return
     this.close(reason)
-    let deadline = performance.now() + withinMs
-    const mayWait = (): boolean => !this.isUnloading && performance.now() < deadline
-    while (this.inflight > 0 && mayWait()) await sleep(drainPollMs)
-    deadline = Math.min(deadline, performance.now() + backgroundMs)
-    while (mayWait() && await this.#ask("IsIdle", idleWithinMs) === "") await sleep(idleWithinMs)
+    let deadline = this.#clock.now() + withinMs
+    const mayWait = (): boolean => !this.isUnloading && this.#clock.now() < deadline
+    while (this.inflight > 0 && mayWait()) await Clock.sleep(this.#clock, drainPollMs)
+    deadline = Math.min(deadline, this.#clock.now() + backgroundMs)
+    while (mayWait() && await this.#ask("IsIdle", idleWithinMs) === "") await Clock.sleep(this.#clock, idleWithinMs)
     await this.kill(reason)
   }
 

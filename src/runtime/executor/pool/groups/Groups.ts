@@ -8,7 +8,7 @@ import * as Clock from "../../../../os/Clock.ts"
 import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import * as Group from "../../../../platform/functions/protocol/Group.ts"
-import type * as Control from "../../channel/Control.ts"
+import * as Control from "../../channel/Control.ts"
 import * as LoadTimeout from "../../group/LoadTimeout.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"
 import * as HostEnvironment from "../HostEnvironment.ts"
@@ -148,9 +148,7 @@ export class Groups {
     }
     if (!host.isOpen) return { _tag: "HostLost" }
     const member = host.add({ spec, start, graceMs: this.#options.timesOf(spec).graceMs })
-    for (const text of warnings) {
-      this.#log(member, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
-    }
+    for (const text of warnings) this.#log(member, Control.warning(text))
     return await this.#load(host, member, attempt) ?? member
   }
 
@@ -192,8 +190,8 @@ export class Groups {
       return undefined
     } catch (error) {
       void member.stop("the instance failed to start")
-      await new Promise((resolve) => setTimeout(resolve, lastLinesMs))
-      throw this.#isClosed ? closedError() : await addSyntaxLocation(error, spec)
+      await Clock.sleep(clock, lastLinesMs)
+      throw this.#isClosed ? closedError() : await addSyntaxLocation(clock, error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }
@@ -269,7 +267,7 @@ export class Groups {
     Bounded.set(this.#separations, version, { separation, at: this.#options.clock.now() }, maxRemembered)
     this.#options.listener()?.onSeparation(separation)
     const text = Lifecycle.warningPrefix + Group.describe(separation)
-    spec.onLog?.({ instance: name, name, version, level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
+    spec.onLog?.({ ...Control.warning(text), instance: name, name, version })
   }
 
   #log({ id, spec: { name, onLog, version } }: GroupedInstance, { work, ...line }: Control.Line): void {
