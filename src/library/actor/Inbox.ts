@@ -1,5 +1,6 @@
-/** The bounded queue and request tracking behind `Mailbox.layer`. The protocol's actor uses it directly, because it does
- * some of its work once per batch. Invariants: M5, A1. */
+/** The bounded queue and request tracking behind `Mailbox.layer`. The protocol's actor uses it directly, because it
+ * does some of its work once per batch. Invariants: M5 (queues and tables are bounded), A1 (no call ends while another
+ * is starting). */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"

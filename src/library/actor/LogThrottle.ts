@@ -1,5 +1,5 @@
-/** Limits warnings to one per minute for each peer, with an overall cap so that spoofed addresses cannot flood the
- * log. Invariants: M5. PURE. */
+/** Limits warnings to one per minute for each peer, with an overall cap so that spoofed addresses cannot flood the log.
+ * Invariants: M5 (queues and tables are bounded). PURE. */
 
 const everyMs = 60_000
 /** The maximum number of peers tracked, which also caps the log lines per minute. */

@@ -1,7 +1,7 @@
 /** A bounded mailbox with typed requests and replies, an overflow policy and a supervised consumer.
  *
  * Messages are handled one at a time, in the order in which they were accepted. A message is never redelivered, and
- * every request ends with its reply or with a `MailboxError`. Invariants: M5. */
+ * every request ends with its reply or with a `MailboxError`. Invariants: M5 (queues and tables are bounded). */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"

@@ -2,7 +2,8 @@
  * and executes the resulting outputs.
  *
  * After a defect, the actor rebuilds the state from the current reign, the member list and this node's routes, and
- * continues with the next message. Invariants: R1, R2, R5. */
+ * continues with the next message. Invariants: R1 (messages from a lower reign are rejected), R2 (the reign never
+ * decreases), R5 (replicas match the master's routing table). */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"

@@ -1,7 +1,8 @@
 /** A node's control plane API: the cluster view, route registration and lookup, start leases and calls to the
  * master.
  *
- * `ClusterActor` owns the state. This module adds retries and timeouts. Invariants: R1, R2, R5. */
+ * `ClusterActor` owns the state. This module adds retries and timeouts. Invariants: R1 (messages from a lower reign
+ * are rejected), R2 (the reign never decreases), R5 (replicas match the master's routing table). */
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,7 @@
 /** The control plane's RPC definitions. The connection identifies the caller, so payloads do not name a sender.
  *
- * Nodes on different releases exchange these messages, so new fields must be optional. Invariants: R1. */
+ * Nodes on different releases exchange these messages, so new fields must be optional. Invariants: R1 (messages from a
+ * lower reign are rejected). */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"

@@ -2,7 +2,7 @@
  *
  * A turn processes one batch of messages on a single fiber. The actor only records what the core asked for: datagrams
  * to send, streams to open, events to log and the next timer deadline. `Loops` performs these actions when the turn
- * ends. Invariants: M5, M6. */
+ * ends. Invariants: M5 (queues and tables are bounded), M6 (no datagram exceeds its budget). */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Judge from "../swim/Judge.ts"
 import { type Address, sameBytes } from "../swim/Member.ts"

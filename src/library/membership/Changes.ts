@@ -1,8 +1,8 @@
 /** Streams membership changes as a snapshot followed by deltas.
  *
- * Each reader has a bounded buffer, and receives a fresh snapshot if that buffer overflows. Snapshots are taken between
- * the actor's steps, so each snapshot includes all earlier changes and is followed by all later ones.
- * Invariants: M5. */
+ * Each reader has a bounded buffer, and receives a fresh snapshot if that buffer overflows. Snapshots are taken
+ * between the actor's steps, so each snapshot includes all earlier changes and is followed by all later ones.
+ * Invariants: M5 (queues and tables are bounded). */
 import * as Arr from "effect/Array"
 import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"

@@ -1,9 +1,9 @@
 /** Implements short-lived reliable streams on the gossip socket. They carry state exchanges when the transport is
  * datagram-only.
  *
- * Segments use the same envelope as gossip, and are retransmitted until acknowledged. An incoming stream is served only
- * after the peer echoes the stream's random ID. This proves that the peer's address is not spoofed before the member
- * list is sent to it. Invariants: M5, M6. */
+ * Segments use the same envelope as gossip, and are retransmitted until acknowledged. An incoming stream is served
+ * only after the peer echoes the stream's random ID. This proves that the peer's address is not spoofed before the
+ * member list is sent to it. Invariants: M5 (queues and tables are bounded), M6 (no datagram exceeds its budget). */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import type * as Clock from "effect/Clock"

@@ -1,5 +1,5 @@
 /** Runs and supervises a member's actor, receive, send and accept loops. If one loop crashes, they all stop and the
- * defect is reported. Invariants: M5. */
+ * defect is reported. Invariants: M5 (queues and tables are bounded). */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import type * as Clock from "effect/Clock"

@@ -1,7 +1,8 @@
 /** SWIM membership as an Effect service. It runs the pure `swim` core over a `Transport`.
  *
  * A defect in a background loop is logged as fatal and propagates to `conflict`, `ready`, `leave` and `changes`.
- * Invariants: M5, M6, M7 (given a seeded `Random` and a virtual clock). */
+ * Invariants: M5 (queues and tables are bounded), M6 (no datagram exceeds its budget), M7 (given a seeded `Random` and
+ * a virtual clock). */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"

@@ -1,7 +1,7 @@
 /** Delivers user messages to readers, and acknowledgments to senders.
  *
  * Delivery runs inside the core's step, so it must never block. If a reader's buffer overflows, its stream fails.
- * Messages that have no reader are counted and skipped. Invariants: M5. */
+ * Messages that have no reader are counted and skipped. Invariants: M5 (queues and tables are bounded). */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -3,7 +3,7 @@
  *
  * There can be `maxStreams` incoming and `maxStreams` outgoing connections, each limited by `maxBytes` and
  * `timeoutMs`. A malformed frame closes only the connection that it arrived on. Incoming streams have odd IDs and
- * outgoing streams have even IDs. Invariants: M5. */
+ * outgoing streams have even IDs. Invariants: M5 (queues and tables are bounded). */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import type * as Clock from "effect/Clock"

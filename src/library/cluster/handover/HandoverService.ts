@@ -2,7 +2,8 @@
  *
  * The successor copies the master's state while the master still accepts writes. The master then pauses writes and
  * grants the next reign, and the successor copies the last changes. `HandoverState` is the protocol for both sides,
- * `HandoverDriver` connects it to the election, and `HandoverParts` copies the state. Invariants: H1. */
+ * `HandoverDriver` connects it to the election, and `HandoverParts` copies the state. Invariants: H1 (a handover loses
+ * no write, and never has two writers). */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

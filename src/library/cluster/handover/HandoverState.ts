@@ -4,9 +4,9 @@
  * drains writes and grants the new reign to the target (`Commit`, `Accepted`). Messages may be lost, duplicated or
  * reordered, so the master resends until it gets a response.
  *
- * Invariants: H1. The master may abort until it sends `Commit`. After that, the master resumes its reign only if the
- * target rejects the grant. It claims a higher reign only if the target is gone. The target accepts no writes before
- * `Commit` and never revives an abandoned attempt. */
+ * Invariants: H1 (a handover loses no write, and never has two writers). The master may abort until it sends `Commit`.
+ * After that, the master resumes its reign only if the target rejects the grant. It claims a higher reign only if the
+ * target is gone. The target accepts no writes before `Commit` and never revives an abandoned attempt. */
 import type { Run } from "../../swim/Member.ts"
 import * as Reign from "../election/Reign.ts"
 import type { Context, Event, Outcome, Output } from "./HandoverEvent.ts"

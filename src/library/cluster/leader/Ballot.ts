@@ -2,7 +2,8 @@
  *
  * A member leads while it holds leases from a majority of voters. The member measures each lease from the moment it
  * sent the request. It steps down before the lease expires, which allows for 5% clock drift and gives its work time to
- * stop. The oldest member campaigns first, but never displaces an existing leader. Invariants: L1, L2. */
+ * stop. The oldest member campaigns first, but never displaces an existing leader. Invariants: L1 (two leaders never
+ * run at once), L2 (each term has a higher fence). */
 import type { MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Fence from "./Fence.ts"

@@ -1,7 +1,8 @@
 /** The voter's state machine, which grants one lease per election and tracks the highest fencing token. PURE.
  *
  * Leases are kept only in memory, so a restarted voter may have forgotten a lease that is still valid. It therefore
- * waits for one lease period before it grants any. Invariants: L1, L2. */
+ * waits for one lease period before it grants any. Invariants: L1 (two leaders never run at once), L2 (each term has a
+ * higher fence). */
 import type { MemberId } from "../../swim/Member.ts"
 
 /** The request type: query the lease, acquire or renew it, or release it. */

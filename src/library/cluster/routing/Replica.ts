@@ -1,8 +1,9 @@
 /** Replicates the routing table as a snapshot followed by numbered updates. A gap or digest mismatch triggers a new
  * snapshot. PURE.
  *
- * Early in a reign, snapshots are merged into the replica's table instead of replacing it, because the new master
- * may still be missing routes. Invariants: R1, R5. */
+ * Early in a reign, snapshots are merged into the replica's table instead of replacing it, because the new master may
+ * still be missing routes. Invariants: R1 (messages from a lower reign are rejected), R5 (replicas match the master's
+ * routing table). */
 import type { Run } from "../../swim/Member.ts"
 import * as Reign from "../election/Reign.ts"
 import type * as Topology from "../election/Topology.ts"

@@ -1,7 +1,7 @@
 /** Streams the master's heartbeats to witnesses and its routing updates to replicas.
  *
  * A full buffer drops its oldest message, so a slow subscriber misses messages instead of blocking the master.
- * Invariants: R1, R5. */
+ * Invariants: R1 (messages from a lower reign are rejected), R5 (replicas match the master's routing table). */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -267,7 +267,8 @@ const applyElection = (
   }
 }
 
-/** Passes a message's reign to the election, and returns whether this node now follows that reign. Invariants: R1. */
+/** Passes a message's reign to the election, and returns whether this node now follows that reign. Invariants: R1
+ * (messages from a lower reign are rejected). */
 const admit = (
   self: ClusterState,
   reign: Reign.Reign | undefined,
@@ -337,7 +338,8 @@ const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>
   out.push({ _tag: "Log", message: "accepted the first route registration since becoming master", fields })
 }
 
-/** Queues new writes while a handover is being committed. Invariants: H1. */
+/** Queues new writes while a handover is being committed. Invariants: H1 (a handover loses no write, and never has two
+ * writers). */
 const applyWrite = (self: ClusterState, input: Of<"WriteAsked">, out: Array<Output>): void => {
   const { reign } = self.election
   if (reign === undefined || !ElectionState.isMaster(self.election)) return refuse(self, input.ask, out)
