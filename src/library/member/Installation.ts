@@ -78,10 +78,8 @@ export const check: Effect.Effect<void> = Effect.withFiber((fiber) => {
   if (warned) return Effect.void
   warned = true
   const own = Version.getCurrentVersion()
-  const other = versionAt("effect", pathToFileURL(process.argv[1] ?? `${process.cwd()}/`).href)
+  const other = versionAt("effect", pathToFileURL(process.argv[1] ?? `${process.cwd()}/`).href) ?? "another"
   return own === other ? Effect.void : Effect.logWarning(
-    `two versions of Effect are installed, ${own} for shoal and ${
-      other ?? "another"
-    } for the program: ${remedy}, then \`npm dedupe\``
+    `two versions of Effect are installed, ${own} for shoal and ${other} for the program: ${remedy}, then \`npm dedupe\``
   )
 })

@@ -68,10 +68,9 @@ export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema"
   detail: Schema.String
 }) {
   override get message(): string {
-    return `"${this.member}" runs an incompatible version of "${this.service}": ${
-      mismatches[this.reason]
-    } "${this.procedure}" `
-      + `(${this.detail}). Run the same release on both members, and make new fields optional`
+    const mismatch = `${mismatches[this.reason]} "${this.procedure}" (${this.detail})`
+    return `"${this.member}" runs an incompatible version of "${this.service}": ${mismatch}. ` +
+      "Run the same release on both members, and make new fields optional"
   }
 }
 

@@ -67,12 +67,12 @@ export const failures = (series: Series.Series): Array<string> =>
 /** Describes a plan with one line per action. */
 export const story = (plan: Plan.Plan): Array<string> => [
   `${pluralize(plan.nodes, "member")}, ${time(plan.duration)}`,
-  ...plan.actions.map(({ _tag, at, ...rest }) =>
-    `${time(at)}: ${_tag} ${
-      Object.entries(rest).map(([name, value]) => `${name} ${Array.isArray(value) ? value.join(" ") : String(value)}`)
-        .join(", ")
-    }`
-  )
+  ...plan.actions.map(({ _tag, at, ...rest }) => {
+    const fields = Object.entries(rest).map(([name, value]) =>
+      `${name} ${Array.isArray(value) ? value.join(" ") : String(value)}`
+    )
+    return `${time(at)}: ${_tag} ${fields.join(", ")}`
+  })
 ]
 
 /** The report as plain data, for JSON. */

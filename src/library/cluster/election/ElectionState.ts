@@ -185,7 +185,7 @@ export interface Options {
 export const make = (options: Options): ElectionState => {
   const { joining, now, reign, self } = options
   const generator = { random: options.seed >>> 0 }
-  const joinWait = joining ? Timing.joinTimeout + Math.floor(draw(generator) * Timing.joinJitter) : 0
+  const notBefore = joining ? now + Timing.joinTimeout + Math.floor(draw(generator) * Timing.joinJitter) : now
 
   return {
     self,
@@ -212,7 +212,7 @@ export const make = (options: Options): ElectionState => {
       claim: undefined,
       claimAt: undefined,
       basis: undefined,
-      notBefore: now + joinWait,
+      notBefore,
       hasContact: !joining,
       settleUntil: now,
       mustRenew: options.rebuilt === true && Reign.isHeldBy(reign, self)
