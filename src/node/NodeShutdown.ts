@@ -1,7 +1,7 @@
 /** The steps that a node takes to leave the cluster without dropping calls, for real and simulated nodes.
  *
- * Each step has a time limit that holds even if the step cannot be interrupted. A step that fails or is stuck is logged
- * and skipped, so shutdown always ends. Invariants: F3. */
+ * Each step has a time limit that holds even if the step cannot be interrupted. A step that fails or is stuck is
+ * logged and skipped, so shutdown always ends. Invariants: F3 (a planned change drops no call). */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"

@@ -1,4 +1,5 @@
-/** Keeps a stopping member running until a member that is staying has its copy. Invariants: S2, S3, S4. */
+/** Keeps a stopping member running until a member that is staying has its copy. Invariants: S2 (a graceful stop loses
+ * no update), S3 (a member that has left accepts no writes), S4 (every loss is reported). */
 import * as Effect from "effect/Effect"
 import * as Reign from "../cluster/election/Reign.ts"
 import * as Version from "../cluster/state/Version.ts"

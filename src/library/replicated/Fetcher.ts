@@ -1,7 +1,8 @@
 /** Fetches the keys that a worker's cache lacks from its replica. Concurrent reads of a key share one fetch.
  *
- * A request has no timeout of its own. The cache's feed uses the same connection, so while that keeps arriving, the replica
- * still has the request, and a retry would only queue behind it. Invariants: S5. */
+ * A request has no timeout of its own. The cache's feed uses the same connection, so while that keeps arriving, the
+ * replica still has the request, and a retry would only queue behind it. Invariants: S5 (a read is recent, and
+ * includes its member's own writes). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

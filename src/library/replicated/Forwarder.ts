@@ -1,5 +1,5 @@
-/** Sends a member's writes to whichever member is master, and remembers them until they come back.
- * Invariants: S7, S8. */
+/** Sends a member's writes to whichever member is master, and remembers them until they come back. Invariants: S7 (a
+ * surviving member's writes outlast the master), S8 (a member's writes to a key keep their order). */
 import * as Effect from "effect/Effect"
 import { NoMaster, type NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"

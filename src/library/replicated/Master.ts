@@ -1,5 +1,6 @@
 /** The master's side of a state, once it has recovered: it accepts writes, expires entries and merges the copies that
- * other members offer. Invariants: H1, S1, S3. */
+ * other members offer. Invariants: H1 (a handover loses no write, and never has two writers), S1 (the state never goes
+ * back to an older copy), S3 (a member that has left accepts no writes). */
 import * as Effect from "effect/Effect"
 import { NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
 import * as ElectionState from "../cluster/election/ElectionState.ts"

@@ -1,8 +1,8 @@
 /** Merges two copies of a map that have diverged, one key at a time. PURE.
  *
- * A copy's version lists the writes that it has seen. If it has seen the other copy's entry, its own entry, or the lack
- * of one, is the later state of the key. So a removed key cannot return, even once its tombstone is gone. Only writes
- * that neither side has seen conflict. Invariants: S6. */
+ * A copy's version lists the writes that it has seen. If it has seen the other copy's entry, its own entry, or the
+ * lack of one, is the later state of the key. So a removed key cannot return, even once its tombstone is gone. Only
+ * writes that neither side has seen conflict. Invariants: S6 (a merge keeps every write that it does not report). */
 import type { Version } from "../cluster/state/Version.ts"
 import { absent, type Entry, isAbsent } from "./Entries.ts"
 

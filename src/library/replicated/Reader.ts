@@ -1,5 +1,5 @@
-/** Reads a state on any member. A read includes this member's own writes, never goes back, and is at most `maxStaleness`
- * old. Otherwise it fails. Invariants: S5. */
+/** Reads a state on any member. A read includes this member's own writes, never goes back, and is at most
+ * `maxStaleness` old. Otherwise it fails. Invariants: S5 (a read is recent, and includes its member's own writes). */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"

@@ -1,5 +1,5 @@
 /** Brings other members' copies into the master's: before it serves, and whenever a member turns up with writes that it
- * lacks. Invariants: S1, S4. */
+ * lacks. Invariants: S1 (the state never goes back to an older copy), S4 (every loss is reported). */
 import * as Effect from "effect/Effect"
 import * as Grace from "../actor/Grace.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"

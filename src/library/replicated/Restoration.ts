@@ -1,5 +1,6 @@
-/** Takes in the writes that a failed master acknowledged but never copied, from the members that made them. A new master
- * accepts no other write until the members that it reached have restored theirs. Invariants: S7. */
+/** Takes in the writes that a failed master acknowledged but never copied, from the members that made them. A new
+ * master accepts no other write until the members that it reached have restored theirs. Invariants: S7 (a surviving
+ * member's writes outlast the master). */
 import * as Effect from "effect/Effect"
 import * as Version from "../cluster/state/Version.ts"
 import type { Write } from "../cluster/StateRpc.ts"

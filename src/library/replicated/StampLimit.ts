@@ -2,8 +2,8 @@
  *
  * A request that got no response may still be applied, by a master that was paused or cut off. So each request carries
  * the highest sequence number that its writes may get, and a master refuses those that it would stamp later. Once a
- * member gives up on a request, its next writes are stamped above that limit. Clocks and delays therefore decide only how
- * often a write is sent again. Invariants: S8. */
+ * member gives up on a request, its next writes are stamped above that limit. Clocks and delays therefore decide only
+ * how often a write is sent again. Invariants: S8 (a member's writes to a key keep their order). */
 import { tick } from "../cluster/state/HybridClock.ts"
 
 /** Bounds each of the allowances for delay, in milliseconds, because an abandoned request advances the stamps by them. */

@@ -1,7 +1,7 @@
 /** Draws conclusions from the other members' replies: whether a new master may serve, and whether a stopping member may
  * go. PURE.
  *
- * Invariants: S1, S2. */
+ * Invariants: S1 (the state never goes back to an older copy), S2 (a graceful stop loses no update). */
 import * as Version from "../cluster/state/Version.ts"
 import type { BootId, Run } from "../swim/Member.ts"
 

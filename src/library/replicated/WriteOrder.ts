@@ -1,5 +1,6 @@
 /** Sends a member's writes to a key one at a time, in call order, because batches can overtake each other. Of the
- * unconditional writes that wait together, only the last is sent, so a busy key keeps up. Invariants: S8. */
+ * unconditional writes that wait together, only the last is sent, so a busy key keeps up. Invariants: S8 (a member's
+ * writes to a key keep their order). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

@@ -1,11 +1,12 @@
 /** The envelope around every datagram. It carries the supported protocol versions and a hash of the cluster label (the
  * label hint), and can encrypt the payload. PURE.
  *
- *   "SE" | kind u8 | min u4, max u4 | label hint u32be                                          kind 0: payload follows
+ * "SE" | kind u8 | min u4, max u4 | label hint u32be                                          kind 0: payload follows
  *   ... | key hint u16be | nonce 12 | ciphertext | tag 16                                       kind 1: AES-GCM
  *
  * Encryption (see `membership/Sealing`) also authenticates the header and the full label. The label hint only keeps
- * clusters from mixing by accident and provides no security. Envelopes never nest. Invariants: M6. */
+ * clusters from mixing by accident and provides no security. Envelopes never nest. Invariants: M6 (no datagram exceeds
+ * its budget). */
 import * as Result from "effect/Result"
 import * as Bytes from "./Bytes.ts"
 

@@ -2,7 +2,7 @@
  *
  * Changes are pushed immediately (see `Delivery`). Nodes also compare digests and pull any differences (see
  * `SyncRounds`). Records can be merged in any order, so a failed exchange is harmless. Pulling works without a master.
- * Invariants: R4. */
+ * Invariants: R4 (an acknowledged write survives a crash of all nodes). */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"

@@ -1,7 +1,7 @@
 /** Manages the files that are deployed along with a function's code.
  *
- * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy.
- * Invariants: R4. */
+ * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy. Invariants: R4 (an
+ * acknowledged write survives a crash of all nodes). */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

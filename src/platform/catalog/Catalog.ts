@@ -1,7 +1,8 @@
 /** The replicated catalog of deployed functions.
  *
  * Writes are forwarded to the master. Lookups read the local records first. If a function is not found there, the node
- * checks with the master and two other nodes before reporting that it does not exist. Invariants: R4. */
+ * checks with the master and two other nodes before reporting that it does not exist. Invariants: R4 (an acknowledged
+ * write survives a crash of all nodes). */
 import * as Cache from "effect/Cache"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"

@@ -1,8 +1,8 @@
 /** The catalog operations behind backup and restore.
  *
- * A restore first copies a function's bundles to min(N, 3) disks. The master then writes all the function's
- * versions and aliases as one change, so callers never see an intermediate version and a failure changes nothing.
- * Invariants: R4. */
+ * A restore first copies a function's bundles to min(N, 3) disks. The master then writes all the function's versions
+ * and aliases as one change, so callers never see an intermediate version and a failure changes nothing. Invariants:
+ * R4 (an acknowledged write survives a crash of all nodes). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

@@ -1,7 +1,7 @@
 /** The catalog's node-to-node RPCs and their errors.
  *
- * Different releases share these schemas, so the only allowed change is adding an optional field. Invariants: R1,
- * R4. */
+ * Different releases share these schemas, so the only allowed change is adding an optional field. Invariants: R1
+ * (messages from a lower reign are rejected), R4 (an acknowledged write survives a crash of all nodes). */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"

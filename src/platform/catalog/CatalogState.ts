@@ -4,9 +4,9 @@
  * idempotent: the latest move of an alias wins, and a removal hides every write with an equal or lower stamp. Nodes
  * find differences by comparing digests.
  *
- * A record retains its aliased versions and its newest `keptVersions` versions. Older versions can be dropped safely: a
- * record that points an alias to a version always contains that version, so a later merge restores the version if it is
- * needed. Invariants: R4. */
+ * A record retains its aliased versions and its newest `keptVersions` versions. Older versions can be dropped safely:
+ * a record that points an alias to a version always contains that version, so a later merge restores the version if it
+ * is needed. Invariants: R4 (an acknowledged write survives a crash of all nodes). */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"

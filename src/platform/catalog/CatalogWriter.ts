@@ -4,8 +4,8 @@
  * nodes store a write, it is marked as aborted so that its prepared copies are never committed. If the master crashes
  * after preparing a write, the next master decides whether to commit it.
  *
- * Invariants: R1, R4 (an acknowledged write is on min(N, 3) disks, including the master's, where N excludes nodes
- * that have exited or whose disks refused it). */
+ * Invariants: R1 (messages from a lower reign are rejected), R4 (an acknowledged write is on min(N, 3) disks,
+ * including the master's, where N excludes nodes that have exited or whose disks refused it). */
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"

@@ -2,7 +2,8 @@
  *
  * A leaving node says so in its response to every census, and other nodes then stop counting its copies. Nodes that
  * leave at the same time therefore never rely on each other's copies. If a recipient leaves later, it hands the data
- * over again. If all nodes are leaving, the handover ends immediately. Invariants: R4. */
+ * over again. If all nodes are leaving, the handover ends immediately. Invariants: R4 (an acknowledged write survives
+ * a crash of all nodes). */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

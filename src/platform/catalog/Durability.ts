@@ -1,7 +1,7 @@
 /** Decides how many copies a write needs, and tells the caller when it got fewer than usual.
  *
  * A node that has exited, or whose disk refuses writes, counts as absent, so it does no more harm than one that gossip
- * has declared dead. Invariants: R4. */
+ * has declared dead. Invariants: R4 (an acknowledged write survives a crash of all nodes). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"

@@ -5,7 +5,7 @@
  * failed writes are retried.
  *
  * Functions use `records/` and `prepared/`. Values use `values/` and `values-prepared/`, which 0.1.0 ignores.
- * Invariants: R4. */
+ * Invariants: R4 (an acknowledged write survives a crash of all nodes). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

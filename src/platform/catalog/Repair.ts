@@ -2,7 +2,8 @@
  *
  * The master and replicas store every retained bundle. A worker node stores a bundle if fewer than three other nodes
  * have a confirmed copy, not counting nodes that are leaving. Each node fetches its own share, so repair needs no
- * coordinator and works on both sides of a partition. Invariants: R4. */
+ * coordinator and works on both sides of a partition. Invariants: R4 (an acknowledged write survives a crash of all
+ * nodes). */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"

@@ -1,8 +1,8 @@
 /** Stores the ownership of one domain as a catalog value. PURE.
  *
- * Every write is a compare-and-swap on the master, so a domain normally has one claim. It can have several only if both
- * sides of a partition assigned it. The earliest claim then wins, and the others are kept so that the conflict can be
- * reported. Invariants: R4. */
+ * Every write is a compare-and-swap on the master, so a domain normally has one claim. It can have several only if
+ * both sides of a partition assigned it. The earliest claim then wins, and the others are kept so that the conflict
+ * can be reported. Invariants: R4 (an acknowledged write survives a crash of all nodes). */
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"

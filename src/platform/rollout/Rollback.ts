@@ -1,7 +1,7 @@
 /** Rolls a function back to an earlier version, including its assets, limits and environment.
  *
  * During a rollout, the default target is the baseline. In-flight calls finish on the version they started on.
- * Invariants: F3. */
+ * Invariants: F3 (a planned change drops no call). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"

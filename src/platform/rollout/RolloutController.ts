@@ -1,7 +1,8 @@
 /** Runs canary rollouts by executing the actions that `RolloutState` chooses.
  *
- * The master reconciles active rollouts every second, and a node that receives a command reconciles immediately.
- * Every step is persisted, so a new master can resume at any point. Invariants: F3, D1 to D5. */
+ * The master reconciles active rollouts every second, and a node that receives a command reconciles immediately. Every
+ * step is persisted, so a new master can resume at any point. Invariants: F3 (a planned change drops no call), D1 to
+ * D5. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

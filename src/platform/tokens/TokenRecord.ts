@@ -1,6 +1,7 @@
 /** The catalog record of an access token. It stores the token's hash, never the token itself. PURE.
  *
- * After it is created, a record can only be revoked or retired. A merge never undoes either change. Invariants: R4. */
+ * After it is created, a record can only be revoked or retired. A merge never undoes either change. Invariants: R4 (an
+ * acknowledged write survives a crash of all nodes). */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"

@@ -1,5 +1,5 @@
-/** Applies operator commands to the upgrade record. Invariants: D2. A failed release is only attempted again through
- * `retry`. PURE. */
+/** Applies operator commands to the upgrade record. Invariants: D2 (a decision is recorded before it takes effect). A
+ * failed release is only attempted again through `retry`. PURE. */
 import * as Result from "effect/Result"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"

@@ -1,5 +1,5 @@
 /** Creates volumes, takes their snapshots and changes their records. The caller must hold the volume's lock.
- * Invariants: V1, V2. */
+ * Invariants: V1 (an app uses only the current copy), V2 (the only copy of a write is never deleted). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

@@ -1,9 +1,10 @@
 /** Moves and restores volumes, both of which put a new copy in the place of the old one. The caller must hold the
  * volume's lock.
  *
- * The new copy is written while the app runs. The app is then stopped, the old copy is sealed on disk, and only then is
- * the record changed. A failure before the seal leaves the volume where it was. After the seal, `settle` completes the
- * change, even after a crash. Invariants: V1, V2. */
+ * The new copy is written while the app runs. The app is then stopped, the old copy is sealed on disk, and only then
+ * is the record changed. A failure before the seal leaves the volume where it was. After the seal, `settle` completes
+ * the change, even after a crash. Invariants: V1 (an app uses only the current copy), V2 (the only copy of a write is
+ * never deleted). */
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"

@@ -1,7 +1,7 @@
 /** Keeps each volume's snapshots on three machines.
  *
  * A node that is no longer responsible for a volume keeps its blobs until every node that is has confirmed its own
- * copy. Invariants: V2. */
+ * copy. Invariants: V2 (the only copy of a write is never deleted). */
 import * as Effect from "effect/Effect"
 import * as Background from "../../library/actor/Background.ts"
 import * as Problems from "../../library/actor/Problems.ts"

@@ -1,5 +1,6 @@
-/** Runs the volumes of one node: it serializes their operations, takes scheduled snapshots, completes interrupted moves,
- * and reports the copies that the cluster no longer uses. Invariants: V1, V2. */
+/** Runs the volumes of one node: it serializes their operations, takes scheduled snapshots, completes interrupted
+ * moves, and reports the copies that the cluster no longer uses. Invariants: V1 (an app uses only the current copy),
+ * V2 (the only copy of a write is never deleted). */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Digest from "effect/crypto/Digest"

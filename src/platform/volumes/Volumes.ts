@@ -1,6 +1,7 @@
 /** Gives apps directories that outlive their instances. The implementation is loaded once the cluster has a volume.
  *
- * A volume is on one node, and only an operator moves it. Invariants: V1, V2. */
+ * A volume is on one node, and only an operator moves it. Invariants: V1 (an app uses only the current copy), V2 (the
+ * only copy of a write is never deleted). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

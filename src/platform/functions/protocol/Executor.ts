@@ -3,7 +3,8 @@
  * The gateway is responsible for choosing instances, enforcing concurrency and timeouts, and killing unresponsive
  * instances.
  *
- * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2. */
+ * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2 (one function cannot starve
+ * its node). */
 import type { Options } from "../options/Options.ts"
 import type * as Group from "./Group.ts"
 import type { HeaderBlock } from "./HeaderBlock.ts"

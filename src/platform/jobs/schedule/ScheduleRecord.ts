@@ -2,7 +2,7 @@
  *
  * A record has a cursor for each schedule, and every scheduled time up to that cursor has been handled. If both sides
  * of a partition write the record, a merge can therefore keep the later version and discard the earlier one. Times are
- * in milliseconds since the Unix epoch. Invariants: R4. */
+ * in milliseconds since the Unix epoch. Invariants: R4 (an acknowledged write survives a crash of all nodes). */
 import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
