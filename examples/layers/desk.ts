@@ -1,6 +1,11 @@
 // desk.ts: whichever member is master issues a ticket every second
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
-import { Console, Context, Effect, Layer, Schedule, Schema } from "effect"
+import * as Console from "effect/Console"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import { Handover, Mailbox, NodeMember, Roles } from "shoal"
 
 class Last extends Context.Service<Last, Handover.State<number>>()("Last") {}
