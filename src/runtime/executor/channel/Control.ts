@@ -161,15 +161,6 @@ export type ToNode =
     readonly discarded?: ReadonlyArray<string>
   }
 
-/** To ask whether a worker has background work, the node opens a stream with `isIdle` as its head. A worker with no
- * such work responds with `idle` as the trailer. */
-export const isIdle = "{\"isIdle\":true}"
-/** Like `isIdle`, but the worker must also have nothing that could wake it. */
-export const isDormant = "{\"isDormant\":true}"
-export const idle = "idle"
-/** The head of a stream that calls `LocalServer.activate`, and ends with its result. It may precede the `StartHead`. */
-export const useLocalListener = "{\"useLocalListener\":true}"
-
 /** Sent by a worker to its host. */
 export type FromWorker =
   | { readonly _tag: "Ready"; readonly thread?: number | undefined }
@@ -273,7 +264,7 @@ export interface WorkerData extends SandboxData {
   readonly sources: Readonly<Record<string, string>>
 }
 
-/** The head of a worker's first stream, which names the function to load. */
+/** Names the function that a `Requests.Load` stream loads. */
 export interface StartHead {
   readonly name: string
   readonly version: string

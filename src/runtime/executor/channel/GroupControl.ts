@@ -1,6 +1,4 @@
-/** The messages between the node and a group's process, whose members share one connection. PURE.
- *
- * A call's head starts with its member's ID, on a line of its own. Every other stream has a `Request` as its head. */
+/** The settings and reports of a group's process. `Requests` describes the connection that its members share. PURE. */
 
 /** The settings of a group's process. */
 export interface Settings {
@@ -21,14 +19,6 @@ export const isRepeatable = (method: string): boolean => method === "GET" || met
 
 /** Returns the path of the `Marker` of the process that listens on `socketPath`. */
 export const markerOf = (socketPath: string): string => `${socketPath}.marker`
-
-/** The head of a stream that is not a call. A `Load` stream gets its response head when the member begins to load, and
- * ends with the size of its source. */
-export type Request<Start> =
-  | { readonly _tag: "Load"; readonly member: number; readonly start: Start }
-  /** If `isWeighed` is set, the process then returns its free memory to the system, and sends a `Sizes` report. */
-  | { readonly _tag: "Unload"; readonly member: number; readonly graceMs: number; readonly isWeighed: boolean }
-  | { readonly _tag: "IsIdle" | "IsDormant"; readonly member: number }
 
 /** The error code of a `Load` stream whose member must run alone. The message says why. */
 export const unshareable = "unshareable"

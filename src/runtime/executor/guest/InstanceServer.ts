@@ -1,15 +1,19 @@
 /** Serves one function to the gateway, in both runtimes.
  *
- * The first stream loads the function, and later streams carry calls. Invariants: F1. */
+ * A `Load` request loads the function, and later streams carry its calls. See `Requests`.
+ *
+ * Invariants: F1 (every call ends exactly once, so one that arrives before the function has loaded is failed). */
 import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
-import * as Control from "../channel/Control.ts"
+import type * as Control from "../channel/Control.ts"
+import * as Requests from "../channel/Requests.ts"
 import * as StackTraces from "../StackTraces.ts"
 import { Call } from "./Call.ts"
 import * as Handler from "./Handler.ts"
 import * as HandlerDetection from "./HandlerDetection.ts"
 import * as LocalServer from "./LocalServer.ts"
 import { NodeConnection, type Options as ConnectionOptions } from "./NodeConnection.ts"
+import * as Queries from "./Queries.ts"
 
 export interface Options extends Pick<ConnectionOptions, "onClose" | "turnMs"> {
   /** `stream` carries the compiled code, if `head.isCached` is set. */
@@ -27,6 +31,8 @@ const hintFor = (error: unknown): string =>
       "or set \"command\" in function.json to run Deno or Bun."
     : ""
 
+const notReady = "the instance has not started yet"
+
 /** Fails the stream that was loading a function. */
 export const failLoad = (stream: Mux.MuxStream, error: unknown): void => {
   const reason = error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed"
@@ -34,15 +40,28 @@ export const failLoad = (stream: Mux.MuxStream, error: unknown): void => {
   stream.error(code, StackTraces.describe(error) + hintFor(error))
 }
 
-export class InstanceServer {
+export class InstanceServer implements Queries.Subject {
   readonly #options: Options
   readonly #connection: NodeConnection
   #handler: Handler.Handler | undefined
+  /** The stream of the `Load` request, once it has arrived. */
   #starting: Mux.MuxStream | undefined
 
   constructor(options: Options) {
     this.#options = options
-    this.#connection = new NodeConnection({ ...options, onOpen: (stream, text) => this.#onOpen(stream, text) })
+    this.#connection = new NodeConnection({
+      ...options,
+      onCall: (stream, head) => this.#onCall(stream, head),
+      onRequest: (stream, head) => this.#onRequest(stream, Requests.decode(head))
+    })
+  }
+
+  get isIdle(): boolean {
+    return !this.#options.hasBackgroundWork()
+  }
+
+  get isDormant(): boolean {
+    return this.isIdle && this.#options.isDormant?.() === true
   }
 
   /** Accepts a single connection on a Unix socket. */
@@ -65,36 +84,39 @@ export class InstanceServer {
     return this.#handler === undefined
   }
 
-  async #start(stream: Mux.MuxStream, head: Control.StartHead): Promise<void> {
+  #onCall(stream: Mux.MuxStream, head: string): void {
+    const handler = this.#handler
+    if (handler === undefined) return stream.error("not-ready", notReady)
+
+    // The call is created before its turn, because it must buffer the request body from now on.
+    const call = new Call(stream, CallText.decode(head))
+    this.#connection.enqueue(() => Handler.start(handler, call))
+  }
+
+  #onRequest(stream: Mux.MuxStream, request: Requests.ToInstance): void {
+    if (request._tag !== "Load") return stream.end(Queries.answer(request, this))
+
+    // An instance runs one function in its life.
+    if (this.#starting !== undefined) return stream.error("not-ready", notReady)
+    void this.#load(stream, request.start)
+  }
+
+  async #load(stream: Mux.MuxStream, head: Control.StartHead): Promise<void> {
     this.#starting = stream
     LocalServer.route(head.env)
+
     try {
       const handler = await this.#options.load(head, stream)
+
       // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
       await new Promise((resolve) => setImmediate(resolve))
       if (stream.finished) return
+
       this.#handler = handler
       stream.end()
       this.#connection.mux?.flush()
     } catch (error) {
       this.failStart(error)
     }
-  }
-
-  #onOpen(stream: Mux.MuxStream, text: string): void {
-    const { hasBackgroundWork, isDormant } = this.#options
-    if (text === Control.useLocalListener) return stream.end(LocalServer.activate())
-    if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
-    if (text === Control.isDormant) {
-      return stream.end(Buffer.from(!hasBackgroundWork() && isDormant?.() === true ? Control.idle : ""))
-    }
-    const handler = this.#handler
-    if (handler !== undefined) {
-      // The call starts buffering its request body at once.
-      const call = new Call(stream, CallText.decode(text))
-      return this.#connection.enqueue(() => Handler.start(handler, call))
-    }
-    if (this.#starting !== undefined) return stream.error("not-ready", "the instance has not started yet")
-    void this.#start(stream, JSON.parse(text))
   }
 }

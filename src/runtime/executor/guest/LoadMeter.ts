@@ -21,6 +21,11 @@ export interface Report {
   readonly utilization: number
 }
 
+export const noLoad: Report = { started: 0, costMs: 0, utilization: 0 }
+
+/** Counts the calls that were `sent` but had not started at the time of a report, whose count wraps at 32 bits. */
+export const countWaiting = ({ started }: Report, sent: number): number => (sent - started) >>> 0
+
 export const decode = (bytes: Uint8Array): Report => ({
   started: Frame.readU32(bytes, 0),
   costMs: Frame.readU32(bytes, 4) / 1000,

@@ -5,12 +5,15 @@ import * as TickShape from "../../../os/v8/TickShape.ts"
 import * as Frame from "../../mux/Frame.ts"
 import * as Mux from "../../mux/Mux.ts"
 import * as Control from "../channel/Control.ts"
+import * as Requests from "../channel/Requests.ts"
 import { WriteBuffer } from "../channel/WriteBuffer.ts"
 import { CallBatcher } from "./CallBatcher.ts"
 import { LoadMeter } from "./LoadMeter.ts"
 
 export interface Options {
-  readonly onOpen: (stream: Mux.MuxStream, head: string) => void
+  readonly onCall: (stream: Mux.MuxStream, head: string) => void
+  /** Receives every other stream. See `Requests`. */
+  readonly onRequest: (stream: Mux.MuxStream, head: string) => void
   /** Called when the gateway disconnects or violates the protocol. */
   readonly onClose: () => void
   /** How long a batch of calls may occupy the event loop. See `CallBatcher`. */
@@ -67,12 +70,16 @@ export class NodeConnection {
 
   #serve(socket: Net.Socket): void {
     this.#server.close() // unlinks the socket file
-    const { onClose, onOpen, schedule } = this.#options
+    const { onCall, onClose, onRequest, schedule } = this.#options
     const outgoing = new WriteBuffer(socket, () => mux)
     const mux: Mux.Mux = new Mux.Mux({
       role: "server",
       maxStreams: Control.MaxStreams,
-      onOpen: (stream, head) => onOpen(stream, decode(head)),
+      onOpen: (stream, bytes) => {
+        const head = decode(bytes)
+        if (Requests.isCall(head)) onCall(stream, head)
+        else onRequest(stream, head)
+      },
       write: outgoing.write,
       onBroken: () => socket.destroy(),
       onPending: schedule?.(outgoing.onPending) ?? outgoing.onPending

@@ -17,13 +17,14 @@ import { CompileCache } from "./CompileCache.ts"
 import * as CpuTimeout from "./CpuTimeout.ts"
 import { CpuWatch } from "./CpuWatch.ts"
 import type { ExecutorHost } from "./ExecutorHost.ts"
-import { ExecutorInstance } from "./ExecutorInstance.ts"
+import { nextId } from "./ExecutorInstance.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
 import type { Groups } from "./groups/Groups.ts"
 import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
 import { Hosts } from "./Hosts.ts"
 import { InstanceLimit, type System } from "./InstanceLimit.ts"
+import * as InstanceLoader from "./InstanceLoader.ts"
 import type * as Launcher from "./Launcher.ts"
 import { LocalSwitch } from "./LocalSwitch.ts"
 import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
@@ -85,6 +86,12 @@ interface Settings {
   readonly onLog: (log: Executor.Log) => void
 }
 
+/** The function that a worker is loading or running. */
+interface Tenant {
+  readonly id: string
+  readonly spec: Executor.StartSpec
+}
+
 type Track = (worker: Resident) => void
 
 export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(options)
@@ -100,7 +107,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly #clock: Clock.Clock
   readonly #limit: InstanceLimit
   readonly #sandboxes: Sandboxes | undefined
-  readonly #instances = new Map<ExecutorWorker, ExecutorInstance>()
+  readonly #tenants = new Map<ExecutorWorker, Tenant>()
   readonly #hosts: Hosts
   readonly #spares: Spares
   readonly #queue: StartQueue
@@ -196,7 +203,7 @@ export class ExecutorPool implements Executor.Executor {
 
   /** Counts a group's process as one instance. */
   get #running(): number {
-    return this.#instances.size + (this.#groups?.processes ?? 0)
+    return this.#tenants.size + (this.#groups?.processes ?? 0)
   }
 
   get members(): number {
@@ -303,21 +310,25 @@ export class ExecutorPool implements Executor.Executor {
     const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
     track(worker)
     slot.measure = () => worker.host.activityOf(worker)
-    const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start, cpu: this.#cpu })
-    this.#instances.set(worker, instance)
+
+    const tenant = { spec: provide(worker, spec), id: nextId(spec.name) }
+    this.#tenants.set(worker, tenant)
     this.#localSwitch.add(worker)
     void worker.exited.then(() => {
-      this.#instances.delete(worker)
+      this.#tenants.delete(worker)
       this.#spares.noteExit()
     })
     for (const text of warnings) this.#warn(worker, text)
+
     const { graceMs, startupMs } = this.#timesOf(spec)
     worker.graceMs = graceMs
     worker.maxMemoryMb = 2 * spec.limits.memoryMb + 256
     worker.host.assign(worker.id, spec.limits.memoryMb)
-    const cancel = (): void => void instance.stop("the instance's startup was canceled")
+
+    const cancel = (): void => void worker.stop("the instance's startup was canceled")
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
+
     const makeClock = (): CpuClock =>
       CpuTimeout.makeClock(this.#clock, worker.makeCpuMeter(), this.#settings.maxCpuWaitMs)
     const loading = makeClock()
@@ -329,18 +340,21 @@ export class ExecutorPool implements Executor.Executor {
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
-      this.#save(worker, spec, await instance.init({ began, nice, timeoutMs, clock: loading, compiled: await cached }))
+      const options = { ...tenant, worker, start, began, nice, timeoutMs, cpu: this.#cpu, clock: loading }
+      const { compiled, instance } = await InstanceLoader.load({ ...options, compiled: await cached })
+      this.#save(worker, spec, compiled)
+
       await this.#admit(spec, instance, deadline - loading.now(), (reason) => worker.retire(reason), clocks)
+      return instance
     } catch (error) {
       if (this.#closed) throw closedError()
-      const stopped = instance.stop("the instance failed to start")
+      const stopped = worker.stop("the instance failed to start")
       await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
       if (loading.hasLost(startupMs)) throw startError("capacity", describeStarvation(loading.waitedMs))
       throw isApp(spec) ? error : await addSyntaxLocation(this.#clock, error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }
-    return instance
   }
 
   /** Waits until an instance passes its health check, if it has one, and keeps checking it. */
@@ -432,8 +446,11 @@ export class ExecutorPool implements Executor.Executor {
   #hostEnded(host: ExecutorHost, reason: Executor.ExitReason, isShared: boolean): void {
     this.#spares.noteHostExit(host, isShared && reason.kind !== "stopped")
     if (reason.kind !== "host-crash") return
-    const affected = [...this.#instances].filter(([worker]) => worker.host === host).map(([, instance]) => instance)
-    this.#quarantine.blame(affected, host.culprit && this.#instances.get(host.culprit))
+
+    const affected = [...this.#tenants]
+      .filter(([worker]) => worker.host === host)
+      .map(([worker, { spec }]) => ({ worker, version: spec.version, inflight: worker.inflight }))
+    this.#quarantine.blame(affected, affected.find(({ worker }) => worker === host.culprit))
   }
 
   #save(worker: ExecutorWorker, spec: Executor.StartSpec, compiled: Uint8Array | undefined): void {
@@ -448,14 +465,16 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   #log(worker: ExecutorWorker, line: Control.Line): void {
-    const instance = this.#instances.get(worker)
-    if (instance === undefined) return this.#groups?.log(worker, line)
-    const { id, name, version } = instance
+    const tenant = this.#tenants.get(worker)
+    if (tenant === undefined) return this.#groups?.log(worker, line)
+
+    const { id, spec } = tenant
+    const { name, version } = spec
     const { work, ...output } = line
-    if (work !== undefined) this.onWork?.(instance, work)
+    if (work !== undefined) this.onWork?.({ name, version }, work)
     if (work !== undefined && line.dropped === 0) return
     const log = { ...output, instance: id, name, version }
-    instance.log(log)
+    spec.onLog?.(log)
     this.#settings.onLog(log)
   }
 }

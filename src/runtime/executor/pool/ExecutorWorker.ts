@@ -8,6 +8,7 @@ import * as Mux from "../../mux/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"
 import * as Control from "../channel/Control.ts"
 import type * as GroupControl from "../channel/GroupControl.ts"
+import * as Requests from "../channel/Requests.ts"
 import { WriteBuffer } from "../channel/WriteBuffer.ts"
 import type { Activity } from "../process/ProcessGroup.ts"
 import * as CpuTimeout from "./CpuTimeout.ts"
@@ -154,9 +155,9 @@ export class ExecutorWorker {
   }
 
   /** Resolves to the trailer of the response, or to undefined on failure or timeout. */
-  ask(question: string, withinMs: number): Promise<string | undefined> {
+  ask(request: Requests.Request, withinMs: number): Promise<string | undefined> {
     const { promise, resolve } = Promise.withResolvers<string | undefined>()
-    const stream = this.mux.open(Buffer.from(question))
+    const stream = this.mux.open(Requests.encode(request))
     if (stream === undefined) return Promise.resolve(undefined)
     const cancelTimer = this.clock.setTimer(withinMs, () => {
       stream.cancel()
@@ -166,6 +167,11 @@ export class ExecutorWorker {
     stream.onError = () => resolve(undefined)
     stream.end()
     return promise.finally(cancelTimer)
+  }
+
+  /** Asks a yes-or-no question. A failure or a timeout counts as no. */
+  async confirm(query: Requests.Query, withinMs: number): Promise<boolean> {
+    return await this.ask(query, withinMs) === Requests.yes
   }
 
   #failCalls(reason: Executor.ExitReason): void {
@@ -186,6 +192,12 @@ export class ExecutorWorker {
     this.#failCalls(this.reason)
     const clock = CpuTimeout.makeClock(this.clock, this.makeCpuMeter(), maxExitWaitMs)
     this.#cancelTimer = clock.setTimer(this.graceMs + this.host.killMarginMs, () => this.host.killFor(this))
+  }
+
+  /** Resolves once the worker has exited. */
+  async stop(message: string): Promise<void> {
+    this.kill({ kind: "stopped", message })
+    await this.exited
   }
 
   /** Like `kill`, but without the grace period. */

@@ -1,5 +1,4 @@
 /** Switches Node.js instances to the local listener once the node is stopping. See `LocalServer`. */
-import * as Control from "../channel/Control.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
 
 /** An instance can be blocked for as long as the longest call. The caller decides how long to wait. */
@@ -7,7 +6,7 @@ const withinMs = 3_600_000
 
 const notify = async (worker: ExecutorWorker): Promise<ReadonlyArray<number>> => {
   if (worker.upstream !== undefined) return []
-  const ports = await worker.ask(Control.useLocalListener, withinMs)
+  const ports = await worker.ask({ _tag: "UseLocalListener" }, withinMs)
   return ports?.match(/\d+/g)?.map(Number) ?? []
 }
 

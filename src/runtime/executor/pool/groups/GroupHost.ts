@@ -176,7 +176,8 @@ export class GroupHost {
     const isWeighed = this.#weighing === undefined ? isNeeded : member === this.#weighing.member
     this.#isCollecting ||= isWeighed
     if (isWeighed) this.#releasedMb = 0
-    const isUnloaded = await this.#link.ask({ _tag: "Unload", member: id, graceMs, isWeighed }, withinMs) !== undefined
+    const answer = await this.worker.ask({ _tag: "Unload", member: id, graceMs, isWeighed }, withinMs)
+    const isUnloaded = answer !== undefined
     this.#members.delete(id)
     this.#link.backlogged.delete(member)
     this.#unloaded.set(id, member)

@@ -1,14 +1,15 @@
 /** The node's handle to one member of a group's process.
  *
- * Invariants: F1 (a call is reported as `unread` only if the process will never start it). */
+ * Invariants: F1 (every call ends exactly once, and is reported as `unread` only if the process will never start
+ * it). */
 import * as Clock from "../../../../os/Clock.ts"
 import * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../mux/Mux.ts"
 import * as CallText from "../../channel/CallText.ts"
-import * as Control from "../../channel/Control.ts"
 import * as GroupControl from "../../channel/GroupControl.ts"
+import * as Requests from "../../channel/Requests.ts"
 import { failedStream, nextId } from "../ExecutorInstance.ts"
-import { loadError, oversized } from "../StartFailure.ts"
+import { loadError, oversized, startError } from "../StartFailure.ts"
 import type { GroupLink } from "./GroupLink.ts"
 import * as GroupPolicy from "./GroupPolicy.ts"
 
@@ -48,6 +49,30 @@ const fail = (stream: Mux.MuxStream, code: string, message: string): void => {
   if (stream.finished) return
   stream.cancel()
   stream.onError?.(code, message)
+}
+
+/** Returns the refusal that a failed `Load` stream stands for, unless the member's own code has failed. */
+const refusalOf = (code: string, detail: string): Refusal | undefined => {
+  switch (code) {
+    case Executor.displaced:
+      return { _tag: "HostLost" }
+    case GroupControl.starved:
+      return { _tag: "Starved", detail }
+    case GroupControl.tooSlow:
+      return { _tag: "Unshareable", cause: "blocking", detail }
+    case GroupControl.unshareable:
+      return { _tag: "Unshareable", cause: "unshareable", detail }
+    default:
+      return undefined
+  }
+}
+
+const errorOf = (code: string, message: string, ended: Executor.ExitReason | undefined): Executor.StartError => {
+  if (code === "timeout") return startError("init-timeout", message)
+  if (code !== "exited") return loadError(code, message, ended)
+
+  const exitCode = Number(message)
+  return startError("crashed", `it exited with code ${exitCode}`, exitCode)
 }
 
 export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
@@ -120,7 +145,11 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
 
   get backlog(): number {
     const { inflight } = this
-    return inflight === 0 ? 0 : Math.max(0, Math.min(inflight, this.#link.backlog - this.#link.sent + this.#position))
+    if (inflight === 0) return 0
+
+    // The process starts calls in order, so the waiting calls that came after this member's latest one are not its own.
+    const laterCalls = this.#link.sent - this.#position
+    return Math.max(0, Math.min(inflight, this.#link.backlog - laterCalls))
   }
 
   get memoryMb(): number {
@@ -141,48 +170,54 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
 
   /** Loads the bundle. Rejects with `StartError`. */
   init({ began, bundlePath, nice, timeoutMs }: Loading): Promise<Refusal | undefined> {
-    const { env, limits: { memoryMb }, name, options, version } = this.spec
-    const { promise, reject, resolve } = Promise.withResolvers<Refusal | undefined>()
-    const start = { name, version, bundlePath, env, memoryMb, nice, isSampled: options?.groupChecks === "sampled" }
     if (this.isClosed) return Promise.resolve({ _tag: "HostLost" })
-    const stream = this.#loading = this.#link.open({ _tag: "Load", member: this.member, start })
+
+    const { env, limits: { memoryMb }, name, options, version } = this.spec
+    const start = { name, version, bundlePath, env, memoryMb, nice, isSampled: options?.groupChecks === "sampled" }
+    const stream = this.#link.worker.mux.open(Requests.encode({ _tag: "Load", member: this.member, start }))
     if (stream === undefined) return Promise.reject(oversized())
+    this.#loading = stream
+
+    // The timeout starts with the response's head, because the time behind other members' loads does not count.
     let cancelTimer: Clock.Cancel | undefined
-    // The time behind other members' loads does not count.
     stream.onHead = () => {
       const message = `${name} did not load within ${timeoutMs} ms`
       cancelTimer = this.#clock.setTimer(timeoutMs, () => fail(stream, "timeout", message))
     }
+
+    const { promise, reject, resolve } = Promise.withResolvers<Refusal | undefined>()
     stream.onEnd = (trailer) => {
+      const reportedMb = Number(Buffer.from(trailer).toString())
       this.initMs = this.#clock.now() - began
-      this.codeMb = Math.min(memoryMb, Number(Buffer.from(trailer).toString()) || this.codeMb)
+      this.codeMb = Math.min(memoryMb, reportedMb || this.codeMb)
       resolve(undefined)
     }
     stream.onError = (code, message) => {
-      if (code === Executor.displaced) resolve({ _tag: "HostLost" })
-      else if (code === GroupControl.starved) resolve({ _tag: "Starved", detail: message })
-      else if (code === GroupControl.tooSlow) resolve({ _tag: "Unshareable", cause: "blocking", detail: message })
-      else if (code === GroupControl.unshareable) resolve({ _tag: "Unshareable", cause: code, detail: message })
-      else if (code === "timeout") reject(new Executor.StartError({ reason: "init-timeout", message }))
-      else if (code === "exited") {
-        const exitCode = Number(message)
-        reject(new Executor.StartError({ reason: "crashed", message: `it exited with code ${exitCode}`, exitCode }))
-      } else reject(loadError(code, message, this.#reason))
+      const refusal = refusalOf(code, message)
+      if (refusal !== undefined) resolve(refusal)
+      else reject(errorOf(code, message, this.#reason))
     }
+
     stream.end()
     return promise.finally(() => cancelTimer?.())
   }
 
   call(head: Executor.CallHead): Mux.MuxStream {
-    const link = this.#link
     if (this.#reason !== undefined) return failedStream(this.#reason.kind, this.#reason.message)
+
+    const link = this.#link
     const stream = link.worker.mux.open(this.#prefix + CallText.encode(head), head.hasBody === false)
     if (stream === undefined) {
       return failedStream("capacity", "the group has too many calls in flight, or the request headers are too large")
     }
+
+    // If the process stalls, a read can be retried elsewhere at once, but a write only if it has not started.
     stream.assign?.(GroupControl.isRepeatable(head.method) ? this.#reads : this.#writes)
-    this.#position = ++link.sent
+
+    link.sent++
+    this.#position = link.sent
     this.calls++
+    // A load report wakes only the members in this set, since a process can have hundreds of idle ones.
     if (this.inflight > 1) link.backlogged.add(this)
     return stream
   }
@@ -195,15 +230,11 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
   }
 
   async isIdle(withinMs: number): Promise<boolean> {
-    return this.inflight === 0 && await this.#ask("IsIdle", withinMs) === Control.idle
+    return this.inflight === 0 && await this.#link.worker.confirm({ _tag: "IsIdle", member: this.member }, withinMs)
   }
 
   async isDormant(withinMs: number): Promise<boolean> {
-    return this.inflight === 0 && await this.#ask("IsDormant", withinMs) === Control.idle
-  }
-
-  #ask(_tag: "IsIdle" | "IsDormant", withinMs: number): Promise<string | undefined> {
-    return this.#link.ask({ _tag, member: this.member }, withinMs)
+    return this.inflight === 0 && await this.#link.worker.confirm({ _tag: "IsDormant", member: this.member }, withinMs)
   }
 
   stop(message: string): Promise<void> {
@@ -215,6 +246,7 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
     const { kind, message } = this.close(reason)
     if (this.#loading !== undefined) fail(this.#loading, kind, message)
     for (const stream of this.#listStreams(this.#reads, this.#writes)) fail(stream, kind, message)
+
     if (!this.#isUnloading) this.#unloading.resolve(this.#options.unload(this, graceMs))
     this.#isUnloading = true
     return this.unloaded
@@ -222,7 +254,8 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
 
   /** Stops accepting calls. Returns the first reason that was given. */
   close(reason: Executor.ExitReason): Executor.ExitReason {
-    this.#exit(this.#reason ??= reason)
+    this.#reason ??= reason
+    this.#exit(this.#reason)
     return this.#reason
   }
 
@@ -230,25 +263,35 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
   async retire(reason: Executor.ExitReason, withinMs = Infinity): Promise<void> {
     if (this.isClosed) return
     this.close(reason)
+
     let deadline = this.#clock.now() + withinMs
     const mayWait = (): boolean => !this.isUnloading && this.#clock.now() < deadline
     while (this.inflight > 0 && mayWait()) await Clock.sleep(this.#clock, drainPollMs)
+
     deadline = Math.min(deadline, this.#clock.now() + backgroundMs)
-    while (mayWait() && await this.#ask("IsIdle", idleWithinMs) === "") await Clock.sleep(this.#clock, idleWithinMs)
+    while (mayWait() && await this.#hasBackgroundWork()) await Clock.sleep(this.#clock, idleWithinMs)
+
     await this.kill(reason)
+  }
+
+  /** Unlike in `isIdle`, silence counts as having no work, so that a stalled process cannot delay an unload. */
+  async #hasBackgroundWork(): Promise<boolean> {
+    return await this.#link.worker.ask({ _tag: "IsIdle", member: this.member }, idleWithinMs) === Requests.no
   }
 
   /** Hands back the calls after the stream `started`, which the process will never start. */
   handBackUnread(started: number, scope: "all" | "writes"): void {
-    for (const stream of this.#listStreams(this.#writes, ...scope === "all" ? [this.#reads] : [])) {
+    const owners = scope === "all" ? [this.#writes, this.#reads] : [this.#writes]
+    for (const stream of this.#listStreams(...owners)) {
       if (!GroupControl.isStarted(stream.id, started)) fail(stream, Executor.unread, lostProcess)
     }
   }
 
   /** Gives up on the member's load, and on those of its calls that `scope` names, so that they can be retried. */
   displace(scope: "load" | "reads" | "all"): void {
-    const owners = { load: [], reads: [this.#reads], all: [this.#reads, this.#writes] }[scope]
     if (this.#loading !== undefined) fail(this.#loading, Executor.displaced, lostProcess)
+
+    const owners = { load: [], reads: [this.#reads], all: [this.#reads, this.#writes] }[scope]
     for (const stream of this.#listStreams(...owners)) fail(stream, Executor.displaced, lostProcess)
   }
 
