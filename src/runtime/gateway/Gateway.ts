@@ -2,7 +2,8 @@
  *
  * The gateway runs in its own thread and reaches the control plane only through the methods in `LinkApi`.
  *
- * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
+ * Invariants: F1 (every accepted call ends exactly once), F3 (`drain` loses no accepted call), M5 (queues, tables and
+ * timers are bounded). */
 import { LogThrottle } from "../../library/actor/LogThrottle.ts"
 import * as Hello from "../../library/peers/Hello.ts"
 import type * as Channel from "../../os/Channel.ts"

@@ -1,7 +1,8 @@
 /** Keeps `SHOAL_SERVER` working during a drain, for the servers that are called on their port. Unlike Node.js instances,
  * they really connect to the HTTP listener, so it may close only between their calls.
  *
- * Invariants: F3, M5 (the wait is bounded by the calls' deadlines, `pauseMs` and one replacement). */
+ * Invariants: F3 (a graceful shutdown drops no call), M5 (the wait is bounded by the calls' deadlines, `pauseMs` and
+ * one replacement). */
 import type * as Clock from "../../os/Clock.ts"
 import type { Call, Pool } from "./dispatch/Call.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"

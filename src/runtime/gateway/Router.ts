@@ -1,7 +1,7 @@
 /** Routes HTTP requests to functions, the admin API, the dashboard, health checks and metrics. A request body is not
  * read until its route is known.
  *
- * Invariants: F1. */
+ * Invariants: F1 (every accepted call ends exactly once: it is either rejected here or handed on). */
 import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
 import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
@@ -100,6 +100,7 @@ export class Router {
     this.functions = options.dispatcher.functions
     this.values = options.values
     this.withJobs = LazyJobs.make(options)
+
     this.#admin = new AdminRelay({
       ...options,
       answerMetrics: (exchange) => this.#metrics(exchange),
@@ -116,6 +117,7 @@ export class Router {
       ({ fields, message }) => options.dispatcher.local.log("warn", message, fields)
     )
     this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
+
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
     const acceptCall = (exchange: Exchange.Exchange<Exchange.ResponseSink>) => this.acceptCall(exchange)
@@ -138,9 +140,13 @@ export class Router {
   /** Queues calls until the node can route them, starts draining, or reaches the deadline. */
   #hold(until: number): void {
     const { canRoute, dispatcher } = this.#options
-    const held = this.#held = new Array<Exchange.Exchange<Exchange.ResponseSink>>()
+    const held: Array<Exchange.Exchange<Exchange.ResponseSink>> = []
+    this.#held = held
+
     const cancel = Clock.repeat(dispatcher, readyPollMs, () => {
-      if (!canRoute() && !dispatcher.draining && dispatcher.now() < until) return
+      const keepsHolding = !canRoute() && !dispatcher.draining && dispatcher.now() < until
+      if (keepsHolding) return
+
       cancel()
       this.#held = undefined
       dispatcher.local.catchUp()
@@ -149,6 +155,7 @@ export class Router {
     this.server.once("close", cancel)
   }
 
+  /** The entry point for function calls. A call passes `#invoke`, `#admit`, `#serve` and `#call`, in that order. */
   acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {
     if (this.#held === undefined) this.#invoke(exchange, exchange.url)
     else this.#held.push(exchange)
@@ -171,6 +178,7 @@ export class Router {
     if (path.startsWith(adminPrefix)) {
       return this.#admin.accept(exchange, path, query === -1 ? "" : url.slice(query + 1))
     }
+
     switch (path) {
       case "/healthz":
         return exchange.answer(200, "application/json", "{\"status\":\"ok\"}")
@@ -185,6 +193,7 @@ export class Router {
       case "*":
         return exchange.answer(200, "text/plain", "", ["Allow", HttpServer.methods])
       default:
+        // `#invoke` tells an unknown domain from one that this node has not received yet.
         if (mayBeDomain(hostOf(exchange))) return this.acceptCall(exchange)
         return exchange.error("not-found", {
           message: "no such route; functions are at /function/NAME and the dashboard is at /ui"
@@ -194,16 +203,19 @@ export class Router {
 
   #ready(exchange: Exchange.Exchange): void {
     const { isYielded, explainNotReady, dispatcher } = this.#options
+    // Once a successor has the listening socket, the address stays ready although this process drains.
     if (dispatcher.draining && !isYielded()) return exchange.error("draining")
     const message = dispatcher.draining ? undefined : explainNotReady()
     if (message !== undefined) return exchange.error("unavailable", { message })
     exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
   }
 
+  /** Resolves a request to a function, and then to a version. */
   #invoke(exchange: Exchange.Exchange<Exchange.ResponseSink>, url: string): void {
     const arrivedAt = this.#options.dispatcher.now()
     const { headers, method } = exchange.request
     this.requests.watch(exchange, arrivedAt)
+
     const isPublic = exchange.connection?.ingress !== undefined
     const host = hostOf(exchange)
     const resolution = isPublic ? this.routes.resolveDomain(host, url) : this.routes.resolve(host, url)
@@ -211,20 +223,30 @@ export class Router {
     if (headers.origin !== undefined) {
       exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
     }
+
     if (method === "TRACE") {
       return this.#reject(exchange, arrivedAt, "method-not-allowed", {}, ["Allow", HttpServer.methods])
     }
-    if (resolution === undefined) {
-      // A node that is still starting may not have received the domain yet.
-      const delay = this.#options.explainNotReady()
-      if (isPublic) return this.#reject(exchange, arrivedAt, delay ? "unavailable" : "not-found", unknownSite)
-      return this.#reject(exchange, arrivedAt, delay === undefined ? "not-found" : "unavailable", {
-        message: delay ?? "no domain matches this host; functions are at /function/NAME and the dashboard is at /ui"
-      })
-    }
+    if (resolution === undefined) return this.#rejectUnknownHost(exchange, arrivedAt, isPublic)
     if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+
     const chosen = this.#choose(exchange, target)
     if (chosen !== undefined) return this.#admit(exchange, { target, arrivedAt, ...chosen })
+    this.#resolveRemotely(exchange, target, arrivedAt)
+  }
+
+  #rejectUnknownHost(exchange: Exchange.Exchange<Exchange.ResponseSink>, arrivedAt: number, isPublic: boolean): void {
+    // A node that is still starting may not have received the domain yet.
+    const delay = this.#options.explainNotReady()
+    if (isPublic) return this.#reject(exchange, arrivedAt, delay ? "unavailable" : "not-found", unknownSite)
+
+    this.#reject(exchange, arrivedAt, delay === undefined ? "not-found" : "unavailable", {
+      message: delay ?? "no domain matches this host; functions are at /function/NAME and the dashboard is at /ui"
+    })
+  }
+
+  /** Asks the control plane for a version that the index lacks, because a recent deploy may not have reached it. */
+  #resolveRemotely(exchange: Exchange.Exchange<Exchange.ResponseSink>, target: Match, arrivedAt: number): void {
     const { link, resolveMs } = this.#options
     link.request("resolve", { name: target.name, ref: target.ref }, { timeoutMs: resolveMs }, (manifest) => {
       if (exchange.response.destroyed) return
@@ -260,23 +282,36 @@ export class Router {
     if (ref === undefined && !isAsync) {
       return FunctionIndex.choose(this.functions, name, keyOf(headers))
     }
+
     const manifest = FunctionIndex.resolve(this.functions, name, ref)
     return manifest && { manifest, counted: undefined }
   }
 
+  /** Lets a call start in this turn of the event loop or a later one, so that a flood cannot stall other functions. */
   #admit(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
     const { admission } = this.#options.dispatcher
     if (exchange.visit !== undefined) exchange.visit.name = routed.manifest.name
+
     if (admission.admit(routed.manifest)) this.#serve(exchange, routed)
     else if (admission.isFull) this.#reject(exchange, routed.arrivedAt, "no-capacity")
     else admission.defer(routed.manifest, () => exchange.response.destroyed || this.#serve(exchange, routed))
   }
 
   #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
-    const { arrivedAt, counted, manifest, target } = routed
-    const message = target.isAsync ? undefined : this.#options.dispatcher.stopped.get(target.name)
+    const { arrivedAt, manifest, target } = routed
+    // An async call only stores a job, so it needs neither a running function nor a static file.
+    if (target.isAsync) return this.#call(exchange, routed)
+
+    const message = this.#options.dispatcher.stopped.get(target.name)
     if (message !== undefined) return this.#reject(exchange, arrivedAt, "unavailable", { message })
-    if (target.isAsync || !StaticRequest.mayBeFile(manifest, exchange)) return this.#call(exchange, routed)
+
+    if (StaticRequest.mayBeFile(manifest, exchange)) this.#serveFile(exchange, routed)
+    else this.#call(exchange, routed)
+  }
+
+  /** Passes a request to the static file server, which is loaded on first use, and may call the function after all. */
+  #serveFile(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
+    const { arrivedAt, counted, manifest, target } = routed
     const rollout = counted === undefined ? undefined : this.functions.entries.get(target.name)
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live
     const base = () => {
@@ -285,21 +320,25 @@ export class Router {
     }
     const call = (make?: MakeCall) => this.#call(exchange, routed, make)
     const keepsPrefix = Mount.keepsPrefix(manifest.options, target)
+
     this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
     this.#sites.then(
       (sites) =>
         sites.serve({ exchange, manifest, peer, url: target.url, keepsPrefix, base, counted, arrivedAt, call }),
       () => {
+        // The next request tries the import again.
         this.#sites = undefined
         this.#reject(exchange, arrivedAt, "unavailable", { message: "cannot load the static file server" })
       }
     )
   }
 
+  /** Validates a request, and hands it to the dispatcher or to the job queue. */
   #call(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall = makeCall): void {
     const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
     const { request, response } = exchange
+
     const depth = Headers.depth(request.headers["x-shoal-depth"]?.toString())
     if (DispatchState.detectLoop({ self, hops: 0, depth, path: [] }) !== undefined) {
       return this.#reject(exchange, arrivedAt, "loop", {
@@ -308,6 +347,7 @@ export class Router {
       })
     }
     if (exchange.hasBody && !this.#takeBody(exchange, wanted, make)) return
+
     const { headers: sent, caller } = this.#identifyCaller(exchange)
     if (exchange.visit !== undefined) exchange.visit.client = caller?.client
     if (caller === undefined) {
@@ -317,10 +357,12 @@ export class Router {
       const message = `the request has more than ${Hop.maxHeaders - 1} headers`
       return this.#reject(exchange, arrivedAt, "headers-too-large", { message })
     }
+
     if (target.isAsync) {
       return this.withJobs(({ intake }) => intake.accept({ exchange, target, manifest, headers: sent, caller }))
     }
     if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
+
     const { base, headers, url } = Mount.apply({
       match: target,
       url: exchange.url,
@@ -358,6 +400,7 @@ export class Router {
       driver: dispatcher,
       grants: this.#grants
     })
+
     response.driver = dispatcher
     dispatcher.begin(call)
   }
@@ -366,6 +409,22 @@ export class Router {
   #takeBody(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall): boolean {
     const { dispatcher } = this.#options
     const { arrivedAt, manifest, target } = wanted
+    if ((exchange.bodyLength ?? 0) > manifest.limits.bodyBytes) {
+      dispatcher.rejections.tooLarge(manifest, exchange.callId)
+      const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
+      this.#reject(exchange, arrivedAt, "body-too-large", { message })
+      return false
+    }
+
+    // The job queue reads the body of an async call itself.
+    const isBuffered = exchange.request.body !== undefined || exchange.body !== undefined
+    if (isBuffered || target.isAsync) return true
+
+    if (dispatcher.isFull) {
+      this.#reject(exchange, arrivedAt, "no-capacity")
+      return false
+    }
+
     const onRelease = (body: Body): void => {
       exchange.body = body
       if (exchange.response.headersSent || exchange.response.destroyed) return
@@ -373,13 +432,7 @@ export class Router {
       if (!FunctionIndex.selects(this.functions, manifest, target.ref)) return this.#invoke(exchange, exchange.url)
       this.#call(exchange, { ...wanted, arrivedAt: dispatcher.now() }, make)
     }
-    if ((exchange.bodyLength ?? 0) > manifest.limits.bodyBytes) {
-      dispatcher.rejections.tooLarge(manifest, exchange.callId)
-      const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
-      this.#reject(exchange, arrivedAt, "body-too-large", { message })
-    } else if (exchange.request.body !== undefined || exchange.body !== undefined || target.isAsync) return true
-    else if (dispatcher.isFull) this.#reject(exchange, arrivedAt, "no-capacity")
-    else dispatcher.beginUpload({ exchange, manifest, arrivedAt, onRelease })
+    dispatcher.beginUpload({ exchange, manifest, arrivedAt, onRelease })
     return false
   }
 
@@ -406,6 +459,7 @@ export class Router {
   #identifyCaller(exchange: Exchange.Exchange<Exchange.ResponseSink>) {
     const { authority, connection, request } = exchange
     if (connection?.ingress !== undefined) return connection.ingress.identify(exchange)
+
     const { headers, socket } = request
     const peer = connection?.peer ?? ""
     const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)

@@ -1,5 +1,8 @@
 /** The state of one in-flight call. `HttpCall` and `PeerCall` extend it to respond to a client or a peer.
  *
+ * The fields are flat for speed. They are grouped by the stage that writes them, and a retry repeats the placement and
+ * the attempt.
+ *
  * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
 import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../mux/Mux.ts"
@@ -60,47 +63,72 @@ export const clearCallbacks = (stream: Mux.MuxStream): void => {
 }
 
 export abstract class Call implements Lifetime.View {
+  // Arrival: written by the constructors, unless noted.
+
   readonly info: CallInfo
+  /** Advanced by `DispatchState` at each event. */
   readonly dispatchState: DispatchState.DispatchState
   readonly arrivedAt: number
+  /** Advanced by `Lifetime` as the call proceeds. */
   readonly lifetime: Lifetime.Lifetime
-  /** Changes only for a call that is waiting for a volume, when its version is replaced. */
+  /** `StickyRouting` changes it for a call that is waiting for a volume, when its version is replaced. */
   pool: Pool
   body: Body.Body | undefined
-  /** Position in `InFlightCalls`. */
+  /** Position in `InFlightCalls`, which writes it. */
   index = 0
-  done = false
-  start: Hop.Start = "warm"
-  initMs = 0
-  /** How long the call waited for an instance to start, whether or not it caused the start. */
-  startWaitMs = 0
-  /** Explains the failure of a start that the call waited for. */
-  startFailure: string | undefined
-  /** When the call was queued, run or forwarded. */
+
+  // Placement: written while the call looks for an instance.
+
+  /** Set by `StickyRouting` if the function uses session affinity. */
+  session: SessionTag.Session | undefined
+  /** Set by `StickyRouting`. Returns the instance that holds the call's session. */
+  findSlot: (() => Slot | undefined) | undefined
+  /** When `Dispatcher` queued or ran the call, or `Forwarder` forwarded it. */
   placedAt = 0
+  /** Set by `InstancePool` on the call that caused a start, or by `ranRemotely`. */
+  start: Hop.Start = "warm"
+  /** How long that start took. Set by `InstancePool`. */
+  initMs = 0
+  /** How long the call waited for an instance to start, whether or not it caused the start. `InstancePool` and
+   * `RouteLookup` set it, and `ranRemotely` adds the wait on the peer. */
+  startWaitMs = 0
+  /** Explains the failure of a start that the call waited for. Set by `LocalDispatch`. */
+  startFailure: string | undefined
+
+  // Attempt: written by `LocalDispatch` or `Forwarder`. `Dispatcher.release` lets go of the stream, slot and peer.
+
   startedAt = 0
-  /** When the response began, and how long the function and the client's upload had taken by then. */
-  respondedAt = 0
-  execMs = 0
-  uploadMs = 0
+  /** The stream to the instance or the peer. */
   upstream: Mux.MuxStream | undefined
+  /** `Dispatcher` sets it too, for a call that it queues. */
+  isOnCanary = false
+  /** The local instance that runs the call. */
   slot: Slot | undefined
-  /** True if the slot counts the call among its `connections` instead of `inflight`. */
+  /** True if the slot counts the call among its `connections` instead of `inflight`. Set by `yieldSlot`. */
   hasYielded = false
-  /** True if the body is withheld until the peer accepts the call. */
-  offered = false
   /** The peer that the call was forwarded to. */
   node: string | undefined
-  /** The load report for the peer that received this call. Its `inflight` count includes the call. */
+  /** The load report for that peer. Its `inflight` count includes the call, until `OpenConnections` takes it over. */
   report: ScalingPolicy.Report | undefined
-  isOnCanary = false
-  /** Set while `OpenConnections` tracks the call. */
+  /** True if the body is withheld until the peer accepts the call. */
+  offered = false
+
+  // Response: written from the response head onward.
+
+  /** When the response began. Set by `Dispatcher.replied`. */
+  respondedAt = 0
+  /** How long the function had taken by then. Set by `LocalDispatch` or `ranRemotely`. */
+  execMs = 0
+  /** How long the client's upload had taken by then. Set by `Dispatcher.replied`. */
+  uploadMs = 0
+  /** Set by `OpenConnections` while it tracks the call. A WebSocket is `reserved` from its arrival. */
   connection: "reserved" | "open" | undefined
+  /** Counted by `deliver`. */
   deliveredBytes = 0
-  /** Set if the function uses session affinity. */
-  session: SessionTag.Session | undefined
-  findSlot: (() => Slot | undefined) | undefined
+  /** The bytes that `deliver` has not acknowledged, because the destination was full. */
   #owed = 0
+  /** Set once, by `Dispatcher.settle`. */
+  done = false
 
   constructor(
     info: CallInfo,
@@ -152,8 +180,10 @@ export abstract class Call implements Lifetime.View {
 
   get awaited(): "upload" | "download" | undefined {
     if (this.#owed > 0 || this.isFlushing) return "download"
+
     const { body } = this
-    return body === undefined || body.hasEnded || body.isPaused || this.info.upgrade === true ? undefined : "upload"
+    const isReceiving = body !== undefined && !body.hasEnded && !body.isPaused
+    return isReceiving && this.info.upgrade !== true ? "upload" : undefined
   }
 
   /** Whether the function has finished, but part of its response is still buffered. */
@@ -200,6 +230,7 @@ export abstract class Call implements Lifetime.View {
     return this.body === undefined || this.body.replayable
   }
 
+  /** Disconnects the call from its stream and its peer, without canceling the stream. */
   detach(): void {
     const stream = this.upstream
     this.body?.detach()

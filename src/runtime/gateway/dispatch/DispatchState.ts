@@ -193,28 +193,32 @@ export const detectLoop = (call: {
   call.hops > maxHops || call.depth > maxDepth || call.path.includes(call.self) ? "loop" : undefined
 
 export const step = (self: DispatchState, event: Event, routing: RoutingView): Action => {
+  // These flags describe one attempt, which any event ends.
   const { isOverflow: wasOverflow, triesCanary: triedCanary } = self
-  self.isOverflow = self.triesCanary = false
+  self.isOverflow = false
+  self.triesCanary = false
+
   switch (event._tag) {
     case "Begin":
       return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), event.draining)
     case "Located":
       return onLocated(self, event.lease, routing)
     case "Refused":
+      // A canary's refusal says nothing about the other nodes, so the call is routed as if it were new.
       if (triedCanary && event.replayable) {
         self.tried.push(event.node)
         return place(self, routing)
       }
-      return wasOverflow && event.replayable && event.refusal !== "failing"
-        ? place(self, routing)
-        : onRefused(self, event, routing)
+      // The peer only lacked room. It is not marked as tried, because it may still be asked to evict an instance.
+      if (wasOverflow && event.replayable && event.refusal !== "failing") return place(self, routing)
+      return onRefused(self, event, routing)
     case "PeerLost":
       self.tried.push(event.node)
-      if (event.sent && !self.idempotent) return fail("peer-lost")
-      if (!event.replayable) return fail("peer-lost")
-      return place(self, routing)
+      return mayResend(self, event) ? place(self, routing) : fail("peer-lost")
     case "InstanceLost":
-      if (!event.replayable || ++self.losses > maxLosses) return fail("crashed")
+      if (!event.replayable) return fail("crashed")
+      self.losses++
+      if (self.losses > maxLosses) return fail("crashed")
       return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), false)
     case "NoRoom":
       if (!self.entry) return refusals.busy
@@ -224,16 +228,23 @@ export const step = (self: DispatchState, event: Event, routing: RoutingView): A
   }
 }
 
+/** A peer that may have received a call may also have run it, so only an idempotent call can then be sent again. */
+const mayResend = (self: DispatchState, { replayable, sent }: Event & { readonly _tag: "PeerLost" }): boolean =>
+  replayable && (!sent || self.idempotent)
+
 /** Decides whether an event fails a sticky call, which cannot move to another node. Returns the error reason, or
  * undefined if the call can be retried. */
 export const findStickyFailure = (self: DispatchState, event: Event): CallError.Reason | undefined => {
   switch (event._tag) {
     case "Refused":
-      return event.refusal === "failing" ? "start-failed" : event.replayable ? undefined : "no-capacity"
+      if (event.refusal === "failing") return "start-failed"
+      return event.replayable ? undefined : "no-capacity"
     case "PeerLost":
-      return !event.replayable || (event.sent && !self.idempotent) ? "peer-lost" : undefined
+      return mayResend(self, event) ? undefined : "peer-lost"
     case "InstanceLost":
-      return !event.replayable || ++self.losses > maxLosses ? "crashed" : undefined
+      if (!event.replayable) return "crashed"
+      self.losses++
+      return self.losses > maxLosses ? "crashed" : undefined
     case "NoRoom":
       return "no-capacity"
     case "StartFailed":
@@ -258,6 +269,7 @@ const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): A
     case "failing":
       return refusals.failing
     case "none":
+      // The peer's route is stale, and this refusal removes it.
       if (!self.starts) return refusals["not-warm"]
       return draining ? refusals.draining : join
     case "unable":
@@ -269,15 +281,18 @@ const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): A
  * nowhere, so that a canary with room may as well start it. */
 const forwardToCanary = (self: DispatchState, routing: RoutingView, isCold = false): Action | undefined => {
   if (!self.wantsCanary || self.canaryAttempts >= maxCanaryAttempts) return undefined
+
   const starts = isCold || self.needsCanary
   const node = routing.warmCanary(self.tried) ?? (starts ? routing.coldCanary(self.tried) : undefined)
   if (node === undefined) return undefined
+
   self.canaryAttempts++
   self.triesCanary = true
   self.isOverflow = isCold && !self.needsCanary
   return { _tag: "Forward", node, starts }
 }
 
+/** Only a call's first placement may be an offload, so that it does not bounce between loaded nodes. */
 export const mayOffload = (self: DispatchState): boolean => self.entry && self.forwards === 0 && self.losses === 0
 
 /** Sends a call that could have run locally to a less loaded peer. */
@@ -293,7 +308,8 @@ export const bypass = (
   routing: RoutingView,
   tried: ReadonlyArray<string>
 ): Action & { readonly _tag: "Forward" } | undefined => {
-  const node = self.entry && !self.refused && self.forwards < maxForwards ? routing.bypass?.(tried) : undefined
+  const mayBypass = self.entry && !self.refused && self.forwards < maxForwards
+  const node = mayBypass ? routing.bypass?.(tried) : undefined
   return node === undefined ? undefined : offload(self, node)
 }
 
@@ -301,21 +317,28 @@ export const bypass = (
 const place = (self: DispatchState, routing: RoutingView): Action => {
   const canary = forwardToCanary(self, routing)
   if (canary !== undefined) return canary
+
   const peer = mayOffload(self) ? routing.offload?.() : undefined
   if (peer !== undefined) return offload(self, peer)
+
   const local = routing.local()
   if (cannotStart(self, local)) return findWarm(self, routing)
   const here = runHere(local)
-  if (here !== undefined) return (here === join ? bypass(self, routing, self.tried) : undefined) ?? here
+  // The queue may be waiting for a cold start, which a warm peer would beat.
+  if (here === join) return bypass(self, routing, self.tried) ?? join
+  if (here !== undefined) return here
+
   const there = forward(self, routing)
   if (there !== undefined) return there
-  if (self.lookups < maxLookups) {
-    self.lookups++
-    return local === "full" || local === "stuck" || local === "unable" ? locateToForward : locateToStart
-  }
-  return fallBack(self, local, routing)
+
+  if (self.lookups >= maxLookups) return fallBack(self, local, routing)
+  self.lookups++
+  // A lease makes other nodes wait, so only a node that could start the version asks for one.
+  const wouldStart = local !== "full" && local !== "stuck" && local !== "unable"
+  return wouldStart ? locateToStart : locateToForward
 }
 
+/** Whether the call would need a start, although one has just failed here or on a peer. */
 const cannotStart = ({ start }: DispatchState, local: Local): boolean =>
   local === "failing" || (start !== "possible" && (local === "none" || local === "unable"))
 
@@ -324,6 +347,8 @@ const findWarm = (self: DispatchState, routing: RoutingView): Action => {
   if (self.start === "possible") self.start = "failed"
   const there = forward(self, routing)
   if (there !== undefined) return there
+
+  // The route cache may not know every running instance, so look once before failing.
   if (self.start === "searched" || self.lookups >= maxLookups) return fail("start-failed")
   self.start = "searched"
   self.lookups++
@@ -342,6 +367,7 @@ const overflow = (self: DispatchState, routing: RoutingView): Action | undefined
 const delegate = (self: DispatchState, routing: RoutingView): Action => {
   const node = self.forwards < maxForwards ? routing.pickAny(self.tried) : undefined
   if (node === undefined) return fail("no-capacity")
+
   self.forwards++
   self.delegated = true
   return { _tag: "Forward", node, starts: true }
@@ -353,6 +379,7 @@ const fallBack = (self: DispatchState, local: Local, routing: RoutingView): Acti
     case "full":
       return routing.canQueue?.() === true ? join : fail("concurrency")
     case "stuck":
+      // A blocked instance either recovers or is killed and replaced.
       return join
     case "unable":
       return delegate(self, routing)
@@ -361,6 +388,7 @@ const fallBack = (self: DispatchState, local: Local, routing: RoutingView): Acti
   }
 }
 
+/** Returns undefined if the call should look for a peer. */
 const runHere = (local: Local): Action | undefined => {
   switch (local) {
     case "ready":
@@ -375,23 +403,30 @@ const runHere = (local: Local): Action | undefined => {
   }
 }
 
+/** Sends the call to a peer that the route cache lists as warm, if there is one. */
 const forward = (self: DispatchState, routing: RoutingView): Action | undefined => {
   if (self.forwards >= maxForwards) return undefined
   const node = routing.pick(self.tried)
   if (node === undefined) return undefined
+
   self.forwards++
   self.missed = false
   return { _tag: "Forward", node, starts: false }
 }
 
 const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView): Action => {
+  // The local capacity may have changed during the lookup.
   const local = routing.local()
   if (cannotStart(self, local)) return findWarm(self, routing)
   const here = runHere(local)
   if (here !== undefined) return here
+
+  // This node may start the version, but a canary or a peer with room may be the better place.
   if (lease === "granted" && local === "none") {
     return forwardToCanary(self, routing, true) ?? overflow(self, routing) ?? start
   }
+
+  // A start may take longer than `maxLookups` lookups, and giving up would start the version twice.
   self.awaiting = lease === "wait"
   if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
   // The lease holder may not know yet that it has the lease, so wait before forwarding to it again.
@@ -399,29 +434,42 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
     self.missed = false
     return wait
   }
-  const there = (lease === "none" ? forwardToCanary(self, routing) : undefined) ?? forward(self, routing)
+
+  // The lookup may have found the version running on a canary.
+  const canary = lease === "none" ? forwardToCanary(self, routing) : undefined
+  const there = canary ?? forward(self, routing)
   if (there !== undefined) return there
-  return lease === "wait" && (local === "none" || local === "unable") ? wait : fallBack(self, local, routing)
+
+  const hasNoInstance = local === "none" || local === "unable"
+  return lease === "wait" && hasNoInstance ? wait : fallBack(self, local, routing)
 }
 
 const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
   self.refused = true
   if (!event.replayable) return fail(event.refusal === "failing" ? "start-failed" : "no-capacity")
+
+  // After a failed start, only a running instance may take the call. An offloaded call is exempt, because this node
+  // could have run it.
   if (event.refusal === "failing" && !self.offloaded && self.start === "possible") self.start = "failed"
   if (event.refusal === "failing" || self.start !== "possible") {
     self.tried.push(event.node)
     return place(self, routing)
   }
+
+  // This node cannot start the version, so the next peer is asked to.
   if (self.delegated) {
     self.tried.push(event.node)
     return delegate(self, routing)
   }
+
+  // The peer is not marked as tried, because it may hold the lease and be about to start the version.
   if (event.refusal === "not-warm") {
     self.missed = true
     // The lease holder has not begun to start the version yet, so this attempt does not count toward the limit.
     if (self.awaiting) self.forwards--
     return place(self, routing)
   }
+
   self.tried.push(event.node)
   const action = place(self, routing)
   if (action._tag !== "Locate" || event.refusal !== "busy") return action

@@ -47,6 +47,11 @@ const shortQueueMs = 40
 /** The least time between two sweeps of all pools and open connections. */
 const restingSweepMs = 500
 
+const explainFailure = (call: Call, event: DispatchState.Event, reason: CallError.Reason): string | undefined => {
+  if (event._tag === "PeerLost") return `the connection to ${event.node} was lost during the call`
+  return reason === "start-failed" ? call.startFailure : undefined
+}
+
 export class Dispatcher implements CallLifecycle {
   readonly now: () => number
   readonly setTimer: Clock.Clock["setTimer"]
@@ -105,6 +110,7 @@ export class Dispatcher implements CallLifecycle {
   pool(manifest: Link.Version): Pool {
     const known = this.pools.get(manifest.version)
     if (known !== undefined) return known
+
     const peers = this.forwarder.makePeers(manifest.version, () => this.hasRoom(manifest))
     const pool = new InstancePool<Call>(manifest, this.local, peers)
     pool.usedAt = this.now()
@@ -129,6 +135,7 @@ export class Dispatcher implements CallLifecycle {
     if (call.info.entry) call.pool.balancer.calledAt = call.arrivedAt
     KeepWarm.recordCall(call.pool.usage, call.arrivedAt)
     this.#options.tracing?.arrived(call)
+
     if (call.pool.manifest.options?.web === false) {
       return this.fail(call, "not-found", { message: "the function runs only background processes" })
     }
@@ -137,8 +144,11 @@ export class Dispatcher implements CallLifecycle {
   }
 
   #admitWebSocket(call: Call): void {
+    // Nodes older than 0.3.0 cannot receive a WebSocket.
     call.dispatchState.tried.push(...this.#options.peers.listLegacy())
     if (this.connections.reserve(call)) return
+
+    // The entry node can try another peer, unless the call is bound to this one.
     if (!call.info.entry && !call.pool.isSticky) return this.#refuse(call, "busy")
     const limit = limitOf(call.pool.manifest)
     this.fail(call, "no-capacity", {
@@ -149,13 +159,16 @@ export class Dispatcher implements CallLifecycle {
 
   replied(call: Call, now: number): void {
     Lifetime.respond(call.lifetime, now)
+    // A whole response ends right after its head. Any other has a client whose pace the sweeps must watch.
     if (call.upstream?.isWhole !== true) this.#options.wake()
     call.respondedAt = now
     if (call.slot?.isOnProbation === true) this.#judge(call, call.slot, call.status ?? 0)
     call.uploadMs = call.lifetime.clientMs
+
     if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, now)
   }
 
+  /** Ends an instance's probation with the status of its first real call. */
   #judge({ info, pool }: Call, slot: Slot, status: number): void {
     if (info.isProbe !== true) pool.endProbation(slot, status >= 500)
   }
@@ -166,6 +179,7 @@ export class Dispatcher implements CallLifecycle {
     this.calls.remove(call)
     this.#options.tracing?.ended(call, "ok")
     this.#record(call, "ok", now)
+
     this.#options.metrics.connectionsOpened++
     Lifetime.stream(call.lifetime)
     this.connections.open(call, now)
@@ -175,15 +189,19 @@ export class Dispatcher implements CallLifecycle {
   settle(call: Call, outcome: Outcome): void {
     if (call.done) return
     call.done = true
+
     const now = this.now()
     this.local.work.onCallEnded(call, outcome, now)
     call.close()
     this.onSettled?.(call, outcome)
+
     if (call.connection !== undefined) this.connections.remove(call)
     if (call.connection === "open") {
+      // `#keepOpen` has already recorded the call itself.
       this.#options.metrics.closeConnection(outcome)
       return this.release(call, now)
     }
+
     this.calls.remove(call)
     const counted = call.hasHiddenFailure ? "handler-error" : outcome
     this.#options.tracing?.ended(call, counted)
@@ -201,16 +219,21 @@ export class Dispatcher implements CallLifecycle {
   #assignSide(call: Call): string | undefined {
     const { canaries, entry } = call.info
     if (!entry || canaries === undefined) return undefined
+
     const { canaryCopies } = this.moves
     const { canaryAttempts, wantsCanary } = call.dispatchState
-    if (wantsCanary && canaryAttempts === 0 && call.startedAt > 0) canaryCopies.onMissed(call)
-    return call.isOnCanary ? canaries.next : canaryCopies.isExcluded(call.pool) ? undefined : canaries.former
+    const hasMissedCanaries = wantsCanary && canaryAttempts === 0 && call.startedAt > 0
+    if (hasMissedCanaries) canaryCopies.onMissed(call)
+
+    if (call.isOnCanary) return canaries.next
+    return canaryCopies.isExcluded(call.pool) ? undefined : canaries.former
   }
 
   fail(call: Call, reason: CallError.Reason, detail: CallError.Detail = {}): void {
     if (call.done) return
     call.upstream?.cancel()
     if (call.slot?.isOnProbation === true) this.#judge(call, call.slot, CallError.status(reason))
+
     this.rejections.failed(call, reason)
     const idempotent = call.dispatchState.idempotent
     call.fail(reason, { ...detail, idempotent })
@@ -221,12 +244,14 @@ export class Dispatcher implements CallLifecycle {
   abandon(call: Call): void {
     if (call.done) return
     call.upstream?.cancel()
+
     // The handler may be stuck in a loop, so check the instance at the call's deadline.
     if (call.slot !== undefined) {
       const checkAt = call.connection === "open" ? this.now() + call.pool.manifest.limits.timeoutMs : call.deadline
       call.slot.scheduleCheck(checkAt)
       this.#watch(call.pool)
     }
+
     this.settle(call, "aborted")
   }
 
@@ -246,13 +271,16 @@ export class Dispatcher implements CallLifecycle {
       this.#sweptAllAt = now
       this.connections.forEach((call) => this.#sweepCall(call, now))
       this.#sweepRested(now, isLate)
-    } else for (const pool of this.#busy) this.#sweepPool(pool, now, isLate)
+    } else {
+      for (const pool of this.#busy) this.#sweepPool(pool, now, isLate)
+    }
 
     // Successors need the headroom only until their predecessors have stopped.
     const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
     if (this.eviction.allowsLingering && !isOverlapping) void this.eviction.restoreHeadroom()
 
-    return this.#busy.size + this.uploads.size > 0 || this.draining ? now : dueAt
+    const needsEverySweep = this.#busy.size + this.uploads.size > 0 || this.draining
+    return needsEverySweep ? now : dueAt
   }
 
   /** Visits the pools that have been used or have something due, so that a function without calls costs nothing. */
@@ -283,10 +311,14 @@ export class Dispatcher implements CallLifecycle {
   #sweepPool(pool: Pool, now: number, late: boolean): void {
     if (pool.isPinned) this.sticky.sweep(pool, this, now)
     pool.sweep(now, late)
-    if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
+
+    // Peers get their chance to take the queued calls before any are rejected.
+    const awaitsColdStart = pool.slots.length === 0 && pool.queue.size > 0
+    if (awaitsColdStart && !pool.isSticky) this.#bypassColdStart(pool, now)
     if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
     if (!this.draining && pool.stage !== "removed" && !pool.isPinned) pool.balancer.sweep(now)
     if (pool.queue.size > 0) this.#shed(pool, now)
+
     const { limits, version } = pool.manifest
     const isUnused = pool.isIdle && pool.parked === undefined &&
       (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)
@@ -311,15 +343,7 @@ export class Dispatcher implements CallLifecycle {
       case "buffer":
         return call.bufferResponse()
       case "stream":
-        if (call.connection === undefined && this.connections.reserve(call)) {
-          // The function may be silent because it is stuck in a loop.
-          if (slot !== undefined && now - lifetime.activeAt >= pool.rules.timeoutMs / 2 && now >= lifetime.timeoutAt) {
-            pool.check(slot)
-          }
-          return this.#keepOpen(call, now)
-        }
-        if (call.awaited === "download") call.bufferResponse()
-        return Lifetime.isOverdue(lifetime, call, tick) ? this.#timeOut(call, "too-long") : undefined
+        return this.#sweepStream(call, tick)
       case "slow-client":
         return this.fail(call, "request-timeout", { message: Pace.tooSlow, begun: true })
       case "drained":
@@ -329,8 +353,26 @@ export class Dispatcher implements CallLifecycle {
     }
   }
 
+  /** Turns a long response into an open connection. If the connection limit forbids that, it remains a call, with a
+   * call's deadline. */
+  #sweepStream(call: Call, tick: Lifetime.Tick): void {
+    const { lifetime, pool, slot } = call
+    const { now } = tick
+    if (call.connection === undefined && this.connections.reserve(call)) {
+      // The function may be silent because it is stuck in a loop.
+      const isSilent = now - lifetime.activeAt >= pool.rules.timeoutMs / 2 && now >= lifetime.timeoutAt
+      if (slot !== undefined && isSilent) pool.check(slot)
+      return this.#keepOpen(call, now)
+    }
+
+    if (call.awaited === "download") call.bufferResponse()
+    if (Lifetime.isOverdue(lifetime, call, tick)) this.#timeOut(call, "too-long")
+  }
+
   #pressureOn({ arrivedAt, info, isFlushing, pool, slot }: Call): Lifetime.Pressure {
     if (arrivedAt <= this.closingUntil || pool.isStopped) return "closing"
+
+    // Only the entry node knows which alias or version the client asked for.
     const isReplaced = slot?.use === "withdrawn" ||
       (info.entry && !isFlushing && !FunctionIndex.selects(this.functions, pool.manifest, info.ref))
     return isReplaced ? "replaced" : "none"
@@ -346,6 +388,7 @@ export class Dispatcher implements CallLifecycle {
   #bypassColdStart(pool: Pool, now: number): void {
     this.#lookup.discover(pool, now)
     this.#lookup.refresh(pool, now)
+
     for (const call of Array.from(pool.queue)) {
       const action = DispatchState.bypass(call.dispatchState, pool.routing, [])
       if (action === undefined) continue
@@ -358,8 +401,10 @@ export class Dispatcher implements CallLifecycle {
   #rebalance(pool: Pool, now: number): void {
     this.#lookup.discover(pool, now)
     for (const call of pool.queue) {
+      // Keep one call for each local instance.
       if (pool.queue.size <= pool.slots.length) return
       if (!DispatchState.mayOffload(call.dispatchState) || call.findSlot !== undefined) continue
+
       const node = pool.balancer.offload(shortQueueMs + 2 * pool.load.costMs)
       if (node === undefined) return
       this.release(call)
@@ -370,8 +415,10 @@ export class Dispatcher implements CallLifecycle {
   /** Rejects queued calls that have waited too long because every instance is at its concurrency limit. */
   #shed(pool: Pool, now: number): void {
     for (const call of pool.findExpired(now)) {
-      if (call.info.entry || pool.isPinned || call.findSlot !== undefined) this.fail(call, "concurrency")
-      else this.#refuse(call, "busy")
+      // A peer can retry its call elsewhere, unless only this node or one of its instances may run it.
+      const mayRunElsewhere = !call.info.entry && !pool.isPinned && call.findSlot === undefined
+      if (mayRunElsewhere) this.#refuse(call, "busy")
+      else this.fail(call, "concurrency")
     }
   }
 
@@ -396,6 +443,7 @@ export class Dispatcher implements CallLifecycle {
     for (const pool of this.pools.values()) if (pool.isPinned) this.#watch(pool)
   }
 
+  /** Reports an event to the call's state machine, and carries out the resulting action. */
   step(call: Call, event: DispatchState.Event): void {
     if (call.done) return
     this.#route(call, event)
@@ -408,6 +456,8 @@ export class Dispatcher implements CallLifecycle {
   #route(call: Call, event: DispatchState.Event): void {
     const sticky = call.pool.isSticky ? this.sticky.step(call, event) : undefined
     if (sticky === "parked") return
+
+    // `StickyRouting` may have moved the call to another pool.
     const { pool } = call
     const action = sticky ?? DispatchState.step(call.dispatchState, event, pool.routing)
     switch (action._tag) {
@@ -433,26 +483,25 @@ export class Dispatcher implements CallLifecycle {
       case "Refuse":
         return this.#refuse(call, action.refusal)
       case "Fail":
-        return this.fail(call, action.reason, {
-          message: event._tag === "PeerLost"
-            ? `the connection to ${event.node} was lost during the call`
-            : action.reason === "start-failed"
-            ? call.startFailure
-            : undefined
-        })
+        return this.fail(call, action.reason, { message: explainFailure(call, event, action.reason) })
     }
   }
 
+  /** Takes a call away from its queue, instance or peer, so that it can settle or be placed again. */
   release(call: Call, now?: number): void {
     const { pool, slot } = call
     call.detach()
     if (pool.queue.size > 0) pool.queue.delete(call)
     if (slot === undefined) return
+
     call.slot = undefined
     if (!call.hasYielded) return pool.release(slot, now)
+
+    // `Call.yieldSlot` has already released the slot, and counted the call as a connection instead.
     call.hasYielded = false
     slot.connections--
-    pool.usedAt = slot.idleSince = now ?? this.now()
+    slot.idleSince = now ?? this.now()
+    pool.usedAt = slot.idleSince
   }
 
   #refuse(call: Call, refusal: DispatchState.Refusal): void {
@@ -461,6 +510,7 @@ export class Dispatcher implements CallLifecycle {
       call.pool.locating.push(call)
       return
     }
+
     this.#options.metrics.refused++
     call.refuse(refusal)
     this.settle(call, "refused")
@@ -471,8 +521,10 @@ export class Dispatcher implements CallLifecycle {
     if (!call.replied) {
       return this.fail(call, "bad-reply", { message: "the response ended before its headers were sent" })
     }
+
     call.finish(trailer)
     if (!call.isFlushing) return this.settle(call, "ok")
+
     // The call settles itself once its client has read the rest, but no longer needs its instance.
     this.#options.tracing?.ran(call, "ok")
     Lifetime.flush(call.lifetime)

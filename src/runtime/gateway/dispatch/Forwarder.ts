@@ -63,9 +63,16 @@ export class Forwarder {
   updateCanaries(config: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
     const { peers, self } = this.#options
     const before = this.canaries
-    const canaries = this.canaries = config && Canaries.make(config, { self, members })
-    this.#load = canaries === undefined ? peers.load : (node) => canaries.avoids(node.id) ? -1 : peers.load(node)
-    if (canaries !== undefined) canaries.owed = before?.owed ?? 0
+    const canaries = config && Canaries.make(config, { self, members })
+    this.canaries = canaries
+    if (canaries === undefined) {
+      this.#load = peers.load
+      return
+    }
+
+    // A negative load rules a node out.
+    this.#load = (node) => canaries.avoids(node.id) ? -1 : peers.load(node)
+    canaries.owed = before?.owed ?? 0
   }
 
   #pickWarmCanary(version: string, tried: ReadonlyArray<string>): Link.NodeRef | undefined {
@@ -77,6 +84,7 @@ export class Forwarder {
   #pickCanary(version: string, tried: ReadonlyArray<string>): Link.NodeRef | undefined {
     const { canaries } = this
     if (canaries === undefined) return undefined
+
     const { peers } = this.#options
     const load = (id: string): number => {
       const node = peers.find(id)
@@ -90,16 +98,21 @@ export class Forwarder {
     const { metrics, peers, self } = this.#options
     const { version } = call.pool.manifest
     const { upgrade } = call.info
+    // Nodes older than 0.3.0 cannot receive a WebSocket.
     if (upgrade === true && peers.listLegacy().includes(node.id)) return this.#onPeerLost(call, node, { sent: false })
+
     call.node = node.id
     call.report = call.pool.balancer.report(node.id)
     call.report.inflight++
     call.isOnCanary = call.info.canaries?.nodes.has(node.id) === true
-    call.startedAt = call.placedAt = now
+    call.placedAt = now
+    call.startedAt = now
     call.offered = call.body?.large === true
+
     metrics.forwarded++
     this.#followVisitors(call, peers.distanceMs(node.id), now)
     this.#options.tracing?.leaves(call)
+
     const { base, callId, client, depth, headers, hops, method, origin, path, url } = call.info
     const head = Hop.encodeRequest({
       callId,
@@ -134,17 +147,20 @@ export class Forwarder {
   }
 
   #onOpen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream | undefined): void {
+    // The call may have ended or moved on while the connection was being opened.
     if (call.done || call.node !== node.id) {
       stream?.cancel()
       return
     }
     if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
+
     call.upstream = stream
     stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : this.#onHead(call, raw))
     stream.onData = young((chunk, release) => call.deliver(chunk, release))
     stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
     stream.onCancel = young(() => this.#onPeerLost(call, node, { sent: true }))
     stream.onError = young((code, message) => this.#onError(call, node, { code, message }))
+
     if (call.offered) this.#offer(call, stream)
     else call.sendBody(stream)
   }
@@ -152,12 +168,14 @@ export class Forwarder {
   /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
   #offer(call: Call, stream: Mux.MuxStream): void {
     const reader = new Hop.PrefixReader()
+    // The stream's head only accepts the offer. The response's head precedes the body in the data.
     stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : call.body?.attach(stream))
     stream.onData = young((chunk) => {
       if (call.done) return
       const read = reader.push(chunk)
       if (read === "more") return stream.consumed(chunk.length)
       if (read === "broken") return this.#lifecycle.fail(call, "bad-reply")
+
       stream.consumed(chunk.length - read.rest.length)
       stream.onData = (next, release) => call.deliver(next, release)
       this.#onHead(call, read.head)
@@ -178,25 +196,32 @@ export class Forwarder {
       case "Lost":
         return this.#onPeerLost(call, node, { sent: error.code !== unsentCode })
       case "Failed":
-        // The peer shut down during the call, which is equivalent to a lost connection.
-        if (outcome.reason === "draining") return this.#onPeerLost(call, node, { sent: true })
-        // The peer never ran the call, so it is safe to retry on another node.
-        if (outcome.reason === "start-failed") return this.#onRefused(call, node, "failing")
-        return this.#lifecycle.fail(call, CallError.isReason(outcome.reason) ? outcome.reason : "peer-lost", {
-          path: outcome.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined,
-          message: outcome.reason === "unavailable" && error.message !== "" ? error.message : undefined
-        })
+        return this.#onFailed(call, node, outcome.reason, error.message)
       case "Refused":
         return this.#onRefused(call, node, outcome.refusal)
     }
   }
 
+  #onFailed(call: Call, node: Link.NodeRef, reason: string, message: string): void {
+    // The peer shut down during the call, which is equivalent to a lost connection.
+    if (reason === "draining") return this.#onPeerLost(call, node, { sent: true })
+    // The peer never ran the call, so it is safe to retry on another node.
+    if (reason === "start-failed") return this.#onRefused(call, node, "failing")
+
+    this.#lifecycle.fail(call, CallError.isReason(reason) ? reason : "peer-lost", {
+      path: reason === "loop" ? message.split(" ").slice(0, 16) : undefined,
+      message: reason === "unavailable" && message !== "" ? message : undefined
+    })
+  }
+
   #onRefused(call: Call, node: Link.NodeRef, refusal: DispatchState.Refusal): void {
+    // Only a busy peer still serves the version, so any other's load report is obsolete.
     if (refusal !== "busy" && call.report !== undefined) call.report.load = undefined
     if (call.dispatchState.isOverflow) this.overflow.markFull(node.id)
     if (refusal === "not-warm" || refusal === "failing") {
       RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
     }
+
     const { replayable } = call
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }
@@ -207,6 +232,7 @@ export class Forwarder {
     this.#lifecycle.calls.forEach((call) => {
       if (call.node !== node || call.upstream === undefined || call.replied) return
       if (!call.dispatchState.idempotent || !call.replayable) return
+
       call.upstream.cancel()
       // The peer may just be overloaded, so do not count this as a canary error. Crashes are detected separately.
       this.#onPeerLost(call, { id: node }, { sent: true, isFault: false })
@@ -218,6 +244,7 @@ export class Forwarder {
     readonly isFault?: boolean
   }): void {
     if (call.done) return
+    // The client already has part of this response, so no other can replace it.
     if (call.replied) return this.#lifecycle.fail(call, "peer-lost")
     const { replayable } = call
     this.#retry(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
@@ -230,6 +257,7 @@ export class Forwarder {
     this.#options.metrics.retried++
     this.#lifecycle.release(call)
     this.#lifecycle.step(call, event)
+
     // If the call failed instead of being retried, `settle` has already counted the error.
     if (!isFault || !isOnCanary || canaries?.next === undefined || call.done) return
     this.#options.metrics.functions.count(canaries.next, this.#options.now() - arrivedAt, true)

@@ -39,6 +39,8 @@ export interface Options extends Clock.Clock, Pick<SecretOptions, "kv" | "masks"
 
 /** How long to wait after a stream error for the instance's exit reason. */
 const exitReasonMs = 200
+/** Roughly how many calls the moving average of a pool's queue time covers. */
+const queueMeanCalls = 16
 
 const devFailure = "the function failed; its stack trace is in the terminal that runs `shoal dev`"
 
@@ -76,6 +78,7 @@ export class LocalDispatch implements Owner<Call> {
     this.now = options.now
     this.setTimer = options.setTimer
     this.log = options.log
+
     this.secrets = new SecretInjector({
       ...options,
       clock: options,
@@ -91,11 +94,13 @@ export class LocalDispatch implements Owner<Call> {
       }
     })
     this.executor.onWork = (version, report) => this.work.onReport(version, report)
+
     this.routes = options.values.view("domain")
     this.stopped = options.values.view("stopped")
     this.clearedQueues = options.values.view("queue")
     this.volumes = new VolumeGate(options, lifecycle)
     options.values.subscribe<Volume.Location>("volume", (name, location) => this.volumes.update(name, location))
+
     this.executor.groupListener = GroupLog.make(options.log)
     const { memory } = this.executor
     if (memory === undefined) return
@@ -121,15 +126,20 @@ export class LocalDispatch implements Owner<Call> {
 
   run(call: Call, slot: Slot): void {
     const now = this.now()
+    // The ping goes first, so that a missing answer proves that the instance has not read the call.
     if (slot.isQuiet(now)) call.pool.ping(slot, now)
+
     slot.inflight++
     slot.calls++
     call.slot = slot
     call.isOnCanary = call.info.canaries?.isHere === true
     call.accept()
     call.startedAt = now
-    call.pool.queueMs += (Math.max(0, now - call.placedAt - call.initMs) - call.pool.queueMs) / 16
+
+    const queueMs = Math.max(0, now - call.placedAt - call.initMs)
+    call.pool.queueMs += (queueMs - call.pool.queueMs) / queueMeanCalls
     this.#options.tracing?.runs(call)
+
     const { base, callId, client, depth, headers, method, origin, url } = call.info
     const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
     const stream = ServerProbe.asksRuntime(call.info) ? ServerProbe.answerFor(slot) : slot.instance.call({
@@ -144,6 +154,7 @@ export class LocalDispatch implements Owner<Call> {
       client,
       hasBody: call.body !== undefined || call.info.upgrade === true
     })
+
     call.upstream = stream
     stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : this.#onHead(call, raw))
     stream.onData = young((chunk, release) => call.deliver(chunk, release))
@@ -157,9 +168,13 @@ export class LocalDispatch implements Owner<Call> {
   stuck(slot: Slot): void {
     this.#lifecycle.calls.forEach((call) => {
       const { idempotent, losses } = call.dispatchState
-      if (call.slot !== slot || call.replied || !slot.ignored(call.startedAt)) return
+      const isUnread = call.slot === slot && !call.replied && slot.ignored(call.startedAt)
+      if (!isUnread) return
+      // No other instance may run such a call.
       if (call.pool.isSingle || call.findSlot !== undefined) return
+      // The instance may still read the call when it recovers, so the call must be safe to run twice.
       if (!idempotent || !call.replayable || losses >= DispatchState.maxLosses) return
+
       call.upstream?.cancel()
       this.#retry(call)
     })
@@ -177,6 +192,7 @@ export class LocalDispatch implements Owner<Call> {
     if (call.done) return
     const now = this.now()
     if (call.slot !== undefined) call.pool.heard(call.slot, now)
+
     const execution = {
       start: call.start,
       node: this.#options.self,
@@ -186,16 +202,17 @@ export class LocalDispatch implements Owner<Call> {
       wait: call.startWaitMs
     }
     call.execMs = execution.exec
-    if (call.localHead(this.#tagSession(call, raw), execution)) this.#lifecycle.replied(call, now)
-    else {this.#lifecycle.fail(call, "bad-reply", {
-        message: "the function returned an invalid status or invalid headers"
-      })}
+
+    const isValid = call.localHead(this.#tagSession(call, raw), execution)
+    if (isValid) return this.#lifecycle.replied(call, now)
+    this.#lifecycle.fail(call, "bad-reply", { message: "the function returned an invalid status or invalid headers" })
   }
 
   #tagSession({ info, pool, session, slot }: Call, raw: Uint8Array): Uint8Array {
     if (session === undefined || slot === undefined) return raw
     const head = Hop.decodeReplyHead(raw, info.upgrade)
     if (head === undefined) return raw
+
     const tag = { node: SessionTag.ofNode(this.#options.self), instance: slot.tag }
     const headers = SessionTag.add(pool.manifest, head.headers, { session, tag })
     return new TextEncoder().encode(JSON.stringify({ ...head, headers }))
@@ -212,16 +229,29 @@ export class LocalDispatch implements Owner<Call> {
     }
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
     if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")
+    this.#onInstanceLost(call, slot, error.code)
+  }
+
+  /** Retries a call whose instance has gone, if that is safe, and otherwise fails it with the best known reason. */
+  #onInstanceLost(call: Call, slot: Slot, code: string): void {
     const { health } = slot
     const { idempotent } = call.dispatchState
-    if (slot.instance.isShared === true && (error.code === Executor.unread || error.code === Executor.displaced)) {
-      const mayRetry = !call.replied && (idempotent || error.code === Executor.unread)
+    const isShared = slot.instance.isShared === true
+
+    // A group says itself whether the call may have started.
+    if (isShared && (code === Executor.unread || code === Executor.displaced)) {
+      const mayRetry = !call.replied && (idempotent || code === Executor.unread)
       return mayRetry ? this.#retry(call) : this.#lifecycle.fail(call, "host-crash")
     }
-    const isRepeatable = idempotent || (slot.ignored(call.startedAt) && slot.instance.isShared !== true)
+
+    // A killed instance never runs a call that it had not read. A group's process lives on, and still might.
+    const isRepeatable = idempotent || (slot.ignored(call.startedAt) && !isShared)
     if (health._tag === "Killed" && !call.replied && isRepeatable) return this.#retry(call)
-    if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
+
+    if (CallError.isReason(code)) return this.#lifecycle.fail(call, code)
     if (health._tag === "Ended") return this.#onExit(call, health.reason)
+
+    // The stream can break before the exit is reported.
     const cancel = this.setTimer(exitReasonMs, () => this.#lifecycle.fail(call, "crashed"))
     void slot.instance.exited.then((reason) => {
       cancel()
@@ -236,20 +266,25 @@ export class LocalDispatch implements Owner<Call> {
   onStartFailed(call: Call, error: Executor.StartError): void {
     const message = this.stopped.get(call.pool.manifest.name)
     if (message !== undefined) return this.#lifecycle.fail(call, "unavailable", { message })
+
     if (error.reason === "no-volume") {
       const { manifest } = call.pool
-      if (!this.volumes.isDisplaced(manifest) && this.volumes.isHere(manifest.name)) {
-        return this.#lifecycle.fail(call, "unavailable", { message: error.message })
-      }
+      const belongsHere = !this.volumes.isDisplaced(manifest) && this.volumes.isHere(manifest.name)
+      if (belongsHere) return this.#lifecycle.fail(call, "unavailable", { message: error.message })
+
+      // The call is routed again, to wherever the volume is now.
       this.#lifecycle.release(call)
       return this.#lifecycle.step(call, DispatchState.begin(this.#lifecycle.draining))
     }
+
+    // The fault is this node's and not the function's, so a peer may be able to start it.
     const isFull = error.reason === "capacity" || error.reason === "closed"
     if (isFull || this.isExecutorDown) {
       const { replayable } = call
       this.#lifecycle.release(call)
       return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
     }
+
     call.startFailure =
       `the function failed to start (${error.reason}); see the logs on ${this.#options.self} for details`
     this.#lifecycle.release(call)
@@ -274,8 +309,10 @@ export class LocalDispatch implements Owner<Call> {
   onCapacityError({ message, missingMb }: Executor.StartError, isFirst: boolean): void {
     if (missingMb !== undefined && isFirst) return this.link.notify("shortage", { isKill: false, message })
     if (!this.#logThrottle.due("capacity", this.now())) return
+
     const { isFull, limit } = this.executor
-    const remedy = missingMb !== undefined ? "add memory or a node" : isFull ? limit.remedy : "add a node"
+    const remedyForLimit = isFull ? limit.remedy : "add a node"
+    const remedy = missingMb === undefined ? remedyForLimit : "add memory or a node"
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
   }
 
@@ -287,6 +324,7 @@ export class LocalDispatch implements Owner<Call> {
   async bundle(manifest: Link.Version, directory?: string): Promise<string> {
     const path = await this.link.ask("bundle", { digest: manifest.bundle, directory }, this.#options.bundleMs)
     if (typeof path === "string") return path
+
     if (path === undefined && this.#lifecycle.draining) {
       throw new Executor.StartError({ reason: "closed", message: "the node is shutting down" })
     }

@@ -27,19 +27,24 @@ export class RouteLookup {
     this.#lifecycle = lifecycle
   }
 
+  /** Starts a lookup or joins the pending one. `lease` is set if this node would start the version. */
   locate(call: Call, lease: boolean): void {
     const { pool } = call
     if (pool.locating !== undefined) {
       pool.locating.push(call)
       return
     }
-    const waiting = pool.locating = [call]
+
+    const waiting = [call]
+    pool.locating = waiting
     this.#request(pool, lease, (response) => {
       pool.locating = undefined
       for (const each of waiting) {
+        // A peer's call only waited to see whether this node gets the lease. See `Dispatcher.#refuse`.
         if (each.dispatchState.entry) this.#lifecycle.step(each, { _tag: "Located", lease: response })
         else this.#lifecycle.step(each, DispatchState.begin(this.#lifecycle.draining))
       }
+
       // A peer that was asked to start the version takes the lease over. Until then, it keeps other nodes waiting.
       if (!waiting.some(({ dispatchState }) => dispatchState.isOverflow)) this.#releaseUnused(pool, response)
     })
@@ -49,7 +54,9 @@ export class RouteLookup {
   wait(call: Call): void {
     const { pool } = call
     pool.waiting.push(call)
+    // The first call has set the timer.
     if (pool.waiting.length > 1) return
+
     this.#options.setTimer(this.#options.waitMs, () => {
       const waiting = pool.waiting
       pool.waiting = []
@@ -83,8 +90,8 @@ export class RouteLookup {
   /** Searches in the background for peers that run a busy or starting version, if the route cache lists none. */
   discover(pool: Pool, now: number): void {
     const { routes } = this.#options
-    if (now - pool.discoveredAt < routes.freshMs || RouteCache.nodes(routes, pool.manifest.version).length > 0) return
-    this.#refresh(pool)
+    if (now - pool.discoveredAt < routes.freshMs) return
+    if (RouteCache.nodes(routes, pool.manifest.version).length === 0) this.#refresh(pool)
   }
 
   #refresh(pool: Pool): void {
@@ -101,12 +108,15 @@ export class RouteLookup {
     const { version } = pool.manifest
     pool.discoveredAt = this.#options.now()
     metrics.lookups++
+
     link.request("locate", version, { timeoutMs: locateMs }, (response) => {
       const now = this.#options.now()
       if (response === undefined) {
         metrics.lookupsTimedOut++
+        // Calls must not depend on the control plane, so a timeout risks a second start instead of failing them.
         return done("granted")
       }
+
       pool.isLeased = response.lease === "wait"
       const nodes = response.nodes.filter((node) => node.id !== self)
       // An empty result may just mean that no replica responded, so keep the cached routes. A stale route is removed

@@ -1,6 +1,6 @@
 /** Accepts data connections from peers, validates their calls and passes them to the dispatcher.
  *
- * Invariants: M5 (at most `maxConnections`), F1. */
+ * Invariants: M5 (at most `maxConnections`), F1 (every accepted call ends exactly once). */
 import type * as Net from "node:net"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"

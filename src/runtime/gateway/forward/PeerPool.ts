@@ -4,7 +4,8 @@
  * A peer is skipped for `skipMs` after a connection failure, and disconnected as soon as it dies or restarts. An
  * unresponsive peer (see `PeerLiveness`) receives no calls until it recovers.
  *
- * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1. */
+ * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1 (every
+ * accepted call ends exactly once). */
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import * as HostPort from "../../../library/membership/HostPort.ts"
 import type * as Hello from "../../../library/peers/Hello.ts"
@@ -80,7 +81,9 @@ class Peer {
 
   get inflight(): number {
     let inflight = this.connection?.mux.inflight ?? 0
-    if (this.spares.size > 0) { for (const { mux } of this.spares) inflight += mux.inflight }
+    if (this.spares.size > 0) {
+      for (const { mux } of this.spares) inflight += mux.inflight
+    }
     return inflight
   }
 }

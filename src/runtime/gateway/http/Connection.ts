@@ -3,7 +3,8 @@
  * Closing a socket while the client is still sending causes a reset, which can discard the response. To avoid that,
  * we close our side first and drain a bounded amount of input (RFC 9112 9.6).
  *
- * Invariants: F1, M5 (every open connection has either a response in progress or a timeout). */
+ * Invariants: F1 (every accepted call ends exactly once), M5 (every open connection has either a response in progress
+ * or a timeout). */
 import type * as Net from "node:net"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
@@ -190,9 +191,9 @@ export class Connection implements ClientConnection {
       const body = CallError.body(reason, callId, { message })
       const status = CallError.status(reason)
       socket.write(
-        `HTTP/1.1 ${status} ${NodeHttp.STATUS_CODES[status]}\r\nContent-Type: application/json\r\nContent-Length: ${
-          Buffer.byteLength(body)
-        }\r\nX-Call-Id: ${callId}\r\n${headers}Connection: close\r\n\r\n${body}`
+        `HTTP/1.1 ${status} ${NodeHttp.STATUS_CODES[status]}\r\nContent-Type: application/json\r\n` +
+          `Content-Length: ${Buffer.byteLength(body)}\r\nX-Call-Id: ${callId}\r\n` +
+          `${headers}Connection: close\r\n\r\n${body}`
       )
     }
     this.#linger()

@@ -3,7 +3,7 @@
  * At the limit, the longest-idle connections are closed to make room. If none is idle, a few extra connections
  * receive a 503 and the rest are dropped.
  *
- * Invariants: F2, M5 (the number of clients is bounded). */
+ * Invariants: F2 (a busy function has only a bounded effect on others), M5 (the number of clients is bounded). */
 import type * as Net from "node:net"
 import * as OpenFiles from "../../../os/process/OpenFiles.ts"
 import type { Log } from "../Log.ts"

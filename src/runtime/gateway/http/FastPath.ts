@@ -4,7 +4,8 @@
  * half-closes or draining, the connection moves to `node:http` permanently. A call in progress keeps running while
  * `node:http` reparses its request and takes over the response.
  *
- * Invariants: F1, F4. */
+ * Invariants: F1 (every accepted call ends exactly once, even across that move), F4 (the fast parser and `node:http`
+ * agree on every request that the former accepts). */
 import { EventEmitter } from "node:events"
 import type * as Http from "node:http"
 import type * as Net from "node:net"
@@ -54,6 +55,7 @@ let dateLine = ""
 /** Returns the `Date` header line, cached for the current second. */
 const date = (): string => {
   const now = Date.now()
+  // The second test notices a clock that was set back.
   if (now >= dateUntil || now < dateUntil - 1000) {
     dateUntil = now - now % 1000 + 1000
     dateLine = `Date: ${new Date(now).toUTCString()}\r\n`
@@ -113,9 +115,11 @@ class FastResponse implements Exchange.ResponseSink {
         NodeHttp.validateHeaderValue(name, value)
       }
       head += `${name}: ${value}\r\n`
+      // The gateway adds this header only to close the connection.
       if (name === "Connection") this.#isLast = true
       else isDated ||= name.length === 4 && name.toLowerCase() === "date"
     }
+
     if (!isDated) head += date()
     this.#head = this.#isLast ? `${head}\r\n` : `${head}Connection: keep-alive\r\n\r\n`
     this.#isBodiless = this.req.method === "HEAD" || status === 204 || status === 304
@@ -128,19 +132,29 @@ class FastResponse implements Exchange.ResponseSink {
     const { length } = body
     this.writableEnded = true
     this.#connection.answered()
+
     const content = length === 0 || this.#isBodiless ? "" : body
     if (typeof content !== "string") {
+      // Corking sends the head and the body in one write.
       socket.cork()
       socket.write(this.#head, "latin1")
       socket.write(content, release === "latin1" ? undefined : release)
       socket.uncork()
     } else if (!this.#isLast && SocketBatch.hold(socket)) {
-      return void socket.write(this.#head + content, "latin1", () => this.#finish())
-    } else socket.write(this.#head + content, "latin1")
-    if (socket.writableLength > 0) socket.write("", () => this.#finish())
-    else {
-      this.writableFinished = this.destroyed = true
+      // The socket stays corked until the batch is sent, so the response cannot finish now.
+      socket.write(this.#head + content, "latin1", () => this.#finish())
+      return
+    } else {
+      socket.write(this.#head + content, "latin1")
+    }
+
+    if (socket.writableLength === 0) {
+      this.writableFinished = true
+      this.destroyed = true
       this.exchange?.ended()
+    } else {
+      // The callback of an empty write runs once everything before it has been flushed.
+      socket.write("", () => this.#finish())
     }
     if (this.#isLast) socket.destroySoon()
   }
@@ -168,6 +182,7 @@ class FastResponse implements Exchange.ResponseSink {
     this.#events?.emit("close")
   }
 
+  /** Moves the connection to `node:http`, and returns the response that can be streamed there. */
   parts(): Exchange.Response | undefined {
     this.#connection.leave(nothing)
     const response = this.exchange?.response
@@ -223,20 +238,25 @@ class FastConnection {
     const { accept, isCall, read = FastParser.read, state } = this.#options
     const socket = this.#socket
     const connection = Connection.of(socket)
-    if (this.#answer !== undefined || socket.writableLength > 0 || state.draining || connection?.surplus !== false) {
-      return this.leave(bytes)
-    }
+    // `node:http` keeps pipelined responses in order, and handles draining and connections beyond the limit.
+    const isPipelined = this.#answer !== undefined || socket.writableLength > 0
+    if (isPipelined || state.draining || connection?.surplus !== false) return this.leave(bytes)
+
     const text = bytes.toString("latin1", 0, maxHead)
-    const request = read(text, bytes.length)
-    if (request === undefined || !isCall(request)) return this.leave(bytes)
+    const parsed = read(text, bytes.length)
+    if (parsed === undefined || !isCall(parsed)) return this.leave(bytes)
+
+    // `headMs` applies only to the first request.
     if (socket.timeout !== 0) socket.setTimeout(0, onTimeout)
-    if (++this.#calls === lendAfterCalls) LargeReads.lend(socket, (chunk) => onData.call(socket, chunk))
-    const body = request.bodyLength === 0 ? nothing : Buffer.from(bytes.subarray(request.head))
-    const answer = this.#answer = new FastResponse(
-      this,
-      new Request(socket, request, text.slice(0, request.head), body)
-    )
-    accept(answer.req, answer)
+    this.#calls++
+    if (this.#calls === lendAfterCalls) LargeReads.lend(socket, (chunk) => onData.call(socket, chunk))
+
+    // The body is copied, because the next read may overwrite `bytes`.
+    const body = parsed.bodyLength === 0 ? nothing : Buffer.from(bytes.subarray(parsed.head))
+    const request = new Request(socket, parsed, text.slice(0, parsed.head), body)
+    const answer = new FastResponse(this, request)
+    this.#answer = answer
+    accept(request, answer)
   }
 
   answered(): void {
@@ -252,6 +272,8 @@ class FastConnection {
     socket.off("data", onData).off("end", onEnd).off("close", onClose).off("error", onError)
     this.#serve()
     if (answer === undefined) return void socket.emit("data", Buffer.from(more))
+
+    // The replayed request must take over the running call, and not start a second one.
     const connection = Connection.of(socket)
     if (connection !== undefined) connection.moving = answer.exchange
     socket.emit("data", Buffer.concat([Buffer.from(answer.req.head, "latin1"), answer.req.body, more]))
@@ -259,6 +281,8 @@ class FastConnection {
 
   ended(): void {
     if (this.#answer === undefined) return void this.#socket.end()
+
+    // The client has half-closed the connection during a call, which is left to `node:http`.
     this.leave(nothing)
     this.#socket.emit("end")
   }

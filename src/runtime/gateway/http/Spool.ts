@@ -3,7 +3,7 @@
  * A file is unlinked before anything is written to it. No other process can open it, and the kernel frees it even if
  * the node crashes.
  *
- * Invariants: M5 (see `limits`). */
+ * Invariants: M5 (buffered bodies are bounded; see `limits`). */
 import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Os from "node:os"

@@ -1,7 +1,8 @@
 /** Serves static sites and the static files of apps from the gateway, without an instance. A hashed asset that a version
  * lacks is taken from the function's other versions, so that a deploy does not break open tabs. Loaded on first use.
  *
- * Invariants: F1, M5 (pending requests and open files are limited, and a client that stops reading is disconnected). */
+ * Invariants: F1 (every accepted request ends exactly once), M5 (pending requests and open files are limited, and a
+ * client that stops reading is disconnected). */
 import * as Fs from "node:fs/promises"
 import * as HashedAsset from "../../../platform/functions/HashedAsset.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"

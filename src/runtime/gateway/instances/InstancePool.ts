@@ -103,11 +103,13 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits, 0)
     this.policy = ScalingPolicy.make(owner.now())
     this.rules = Lifetime.rulesOf(manifest, this.isSingle)
+
     this.balancer = new Balancer(this, peers)
     this.routing = {
       local: () => this.local(),
       canQueue: () => this.#canQueue(),
       offload: () => this.balancer.offload(),
+      // A peer that holds the lease is listed as a route, but is no warmer than this node.
       bypass: (tried) => this.slots.length > 0 || this.isLeased ? undefined : this.balancer.pickHealthy(tried),
       pick: (tried) => this.balancer.pick(tried),
       pickAny: (tried) => peers.peers.pickAny(tried),
@@ -186,8 +188,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       && this.waiting.length === 0 && this.#floor === 0 && this.connections === 0
   }
 
-  /** Whether the pool may have to scale, or to judge or hand over an instance, so that an occasional sweep is not enough. One call at a
-   * time gives it no reason to, unless it has instances to spare. */
+  /** Whether the pool may have to scale, or to judge or hand over an instance, so that an occasional sweep is not
+   * enough. One call at a time gives it no reason to, unless it has instances to spare. */
   get isBusy(): boolean {
     const { parked, policy, slots } = this
     if (this.starting + this.queue.size > 0 || policy.isHot || policy.utilization >= restingUtilization) return true
@@ -216,30 +218,39 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       (slot === undefined || (slot.use === "serving" && slot.inflight + slot.connections === 0))
     if (!isPlain || !isCalm) return
 
-    const timeoutAt = slot?.isLingering === true ? Infinity : (slot?.idleSince ?? this.usedAt) + this.idleMs
+    const idleSince = slot?.idleSince ?? this.usedAt
+    const timeoutAt = slot?.isLingering === true ? Infinity : idleSince + this.idleMs
     this.#restsUntil = Math.min(timeoutAt, now + maxRestMs)
   }
 
+  /** Reports this node's capacity for one more call. */
   local(): DispatchState.Local {
-    const { concurrency } = this.manifest.limits
+    // A new call must not overtake the queued ones.
     if (this.queue.size === 0 && this.place() !== undefined) return "ready"
     if (this.policy.isOverloaded && ScalingPolicy.sheds(this.policy, this.load)) return "overloaded"
     if (this.queue.size < this.#countPendingCapacity()) return "starting"
-    if (this.slots.length + this.starting >= this.limit) {
-      const behind = this.slots.reduce((sum, slot) => slot.isStuck ? sum + concurrency - slot.inflight : sum, 0)
-      if (this.queue.size < behind) return "stuck"
-      // Under heavy load, the balancer has already looked for a faster peer, so queue the call instead of trying each
-      // peer.
-      const queues = this.#isCpuBound && (this.policy.isHot || ScalingPolicy.isQueueShort(this.load))
-      return queues && this.#canQueue() ? "starting" : "full"
-    }
+    if (this.slots.length + this.starting >= this.limit) return this.#localAtLimit()
+
+    // The call needs another instance, which a backoff may forbid.
     const now = this.#owner.now()
-    const failing = this.failedUntil > now
+    const isFailing = this.failedUntil > now
     if (this.slots.length === 0 && this.starting === 0) {
       if (this.#owner.isExecutorDown) return "unable"
-      return failing ? "failing" : "none"
+      return isFailing ? "failing" : "none"
     }
-    return failing || this.fullUntil > now ? "full" : "grow"
+    return isFailing || this.fullUntil > now ? "full" : "grow"
+  }
+
+  /** The capacity when every instance is busy, and the limit allows no other. */
+  #localAtLimit(): DispatchState.Local {
+    const { concurrency } = this.manifest.limits
+    const blockedPlaces = this.slots.reduce((sum, slot) => slot.isStuck ? sum + concurrency - slot.inflight : sum, 0)
+    if (this.queue.size < blockedPlaces) return "stuck"
+
+    // Under heavy load, the balancer has already looked for a faster peer, so queue the call instead of trying each
+    // peer.
+    const prefersQueue = this.#isCpuBound && (this.policy.isHot || ScalingPolicy.isQueueShort(this.load))
+    return prefersQueue && this.#canQueue() ? "starting" : "full"
   }
 
   /** Returns the least loaded instance that can take a call. Pass `only` to pin the call to one instance. */
@@ -249,11 +260,16 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     let least = Infinity
     for (const slot of this.slots) {
       if (only !== undefined && slot !== only) continue
+
       const { backlog = 0, costMs = 0, isClosed = false } = slot.instance
       const load = backlog + slot.inflight / concurrency
-      if (slot.inflight >= concurrency || slot.use === "surplus" || isClosed || load >= least) continue
+      const hasRoom = slot.inflight < concurrency && slot.use !== "surplus" && !isClosed
+      if (!hasRoom || load >= least) continue
+      // A call that waits in the pool instead of the instance can still run elsewhere.
       if (backlog >= ScalingPolicy.backlogLimit(costMs || this.#costMs)) continue
+      // The tag is tested first, so that the normal case does not read the clock.
       if (slot.health._tag !== "Responsive" && !slot.takes(this.#owner.now())) continue
+
       best = slot
       least = load
     }
@@ -264,8 +280,11 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   #canQueue(): boolean {
     const [oldest] = this.queue
     if (oldest === undefined) return true
-    return this.queue.size < this.#countPendingCapacity() + this.maxQueue
-      && this.#waitedMs(oldest, this.#owner.now()) < this.#maxQueueMs / (this.#isCpuBound ? 1 : 2)
+    if (this.queue.size >= this.#countPendingCapacity() + this.maxQueue) return false
+
+    // `findExpired` rejects I/O-bound calls at the full limit, so their queue closes well before that.
+    const maxWaitMs = this.#isCpuBound ? this.#maxQueueMs : this.#maxQueueMs / 2
+    return this.#waitedMs(oldest, this.#owner.now()) < maxWaitMs
   }
 
   /** How long a call has waited for busy instances. Waiting for a cold start or a restart is not a sign of overload. */
@@ -288,7 +307,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** Starts an instance in spare room, for local placement. Calls go to other nodes until it is ready. */
   startSpare(): void {
     if (this.slots.length + this.starting > 0 || !this.admits("local")) return
-    if (this.parked === undefined && !(this.canStart() && this.#owner.eviction.offers("spare", this.manifest))) return
+    // A parked instance is resumed, and needs no room.
+    const hasRoom = this.parked !== undefined ||
+      (this.canStart() && this.#owner.eviction.offers("spare", this.manifest))
+    if (!hasRoom) return
 
     this.locality.isSpare = true
     void this.startInBackground(1, "local", "spare")
@@ -298,13 +320,15 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   shrink(count: number): ReadonlyArray<Slot> {
     const active = this.slots.filter(({ use }) => use === "serving")
       .sort((a, b) => b.connections - a.connections || b.inflight - a.inflight)
-    const extra = active.slice(Math.max(1, this.#floor, active.length - count))
+    const kept = Math.max(1, this.#floor, active.length - count)
+    const extra = active.slice(kept)
     for (const slot of extra) slot.changeUse("surplus")
     return extra
   }
 
-  /** Samples the instances and applies the policy's decision. */
-  #scale(now: number): void {
+  /** Updates the estimates of the instances' cost and load. Returns the mean share of their event loop or of their
+   * concurrency that is in use, whichever is greater. */
+  #sample(now: number): number {
     const count = this.slots.length
     let busy = 0
     let used = 0
@@ -313,19 +337,29 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     for (const { connections, idleSince, inflight, instance } of this.slots) {
       const { costMs = 0 } = instance
       // Open connections cannot move to a new instance, so their load alone must not trigger a scale-up.
-      const utilization = connections > 0 && inflight === 0 && now - idleSince > 100 ? 0 : instance.utilization ?? 0
+      const hasOnlyConnections = connections > 0 && inflight === 0 && now - idleSince > 100
+      const utilization = hasOnlyConnections ? 0 : instance.utilization ?? 0
       busy += utilization
       used += Math.max(utilization, inflight / this.#concurrency)
       cost += costMs
       if (costMs > 0) measured++
     }
+
     if (measured > 0) this.#costMs = cost / measured
     this.#isCpuBound = busy > count / 2
     const rise = busy / Math.max(1, count) - this.#busy
     this.#busy += rise * Math.min(1, ScalingPolicy.weightMs(this.policy, now, rise > 0) / busyMs)
     this.#updateConcurrency()
     if (used === 0) this.queueMs /= 2
-    const { isOverloaded } = this.policy
+    return used / Math.max(1, count)
+  }
+
+  /** Samples the instances and applies the policy's decision. */
+  #scale(now: number): void {
+    const count = this.slots.length
+    const utilization = this.#sample(now)
+
+    const wasOverloaded = this.policy.isOverloaded
     const { load } = this
     const change = ScalingPolicy.observe(this.policy, {
       ...load,
@@ -333,16 +367,18 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       starting: this.starting,
       // The limit matters only if calls are waiting, and on a full node, finding room visits every pool.
       limit: load.waiting > 0 && this.canStart() ? this.scaleLimit : count,
-      utilization: used / Math.max(1, count),
+      utilization,
       isCapped: this.#isCapped,
       isCatchingUp: now < this.#owner.catchUpUntil
     })
-    if (this.policy.isOverloaded && !isOverloaded) this.#owner.onOverload(this.manifest)
+    if (this.policy.isOverloaded && !wasOverloaded) this.#owner.onOverload(this.manifest)
+
     // Do not scale up soon after a crash, because the new instances would probably crash too.
     if (now - this.crashedAt < maxBackoffMs) this.policy.isSaturated = false
     else if (change > 0) void this.warmTo(count + change, "call")
     // An instance that may hold sessions stops only after its idle timeout.
     if (change < 0 && !this.isSticky && !this.isHeld(now)) this.shrink(-change)
+
     if (count + this.starting < this.#floor && now - this.crashedAt >= IdlePolicy.workMs) {
       void this.warmTo(this.#floor, "minimum")
     }
@@ -377,25 +413,34 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
   release(slot: Slot, now = this.#owner.now()): void {
     slot.inflight--
-    this.usedAt = slot.idleSince = now
+    slot.idleSince = now
+    this.usedAt = now
     if (this.queue.size > 0) this.#drainQueue()
   }
 
   /** Scales the pool and detects blocked instances. `late` is true if the gateway's event loop stalled. */
   sweep(now: number, late: boolean): void {
     if (this.slots.length > 0 || this.minimum > 0 || this.policy.isHot) this.#scale(now)
+
     let aboveFloor = this.slots.filter(({ work }) => work._tag !== "Checking").length - this.#floor
     for (const slot of this.slots.slice()) {
       this.#checkHealth(slot, now, late)
       const action = slot.hasEnded ? "keep" : IdlePolicy.decide(this, slot, now)
       if (action === "keep") continue
+
       if (action === "resume") slot.changeUse("serving")
       else if (slot.use === "surplus") void this.stopIfIdle(slot, "no longer needed")
-      else if (aboveFloor-- > 0) void (action === "stop" ? this.stopIfIdle(slot, "idle") : this.lingerOrStop(slot))
+      else if (aboveFloor > 0) {
+        aboveFloor--
+        if (action === "stop") void this.stopIfIdle(slot, "idle")
+        else void this.lingerOrStop(slot)
+      }
     }
     if (this.parked !== undefined) this.#sweepParked(this.parked, now, late)
+
     if (this.queue.size > 0) this.#drainQueue()
-    if (this.#needsInstance() && this.failedUntil <= now && this.fullUntil <= now) void this.start({ reason: "call" })
+    const isBackingOff = this.failedUntil > now || this.fullUntil > now
+    if (this.#needsInstance() && !isBackingOff) void this.start({ reason: "call" })
   }
 
   #sweepParked(slot: Slot, now: number, late: boolean): void {
@@ -404,12 +449,16 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   }
 
   #checkHealth(slot: Slot, now: number, late: boolean): void {
-    if (this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0 && slot.isQuiet(now)) this.ping(slot, now)
+    // An instance with a backlog may get no further call, and so no ping from `Owner.run`.
+    const holdsUpQueue = this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0
+    if (holdsUpQueue && slot.isQuiet(now)) this.ping(slot, now)
     if (late) slot.resetPingTimeout(now)
     if (slot.takeDueCheck(now)) this.check(slot)
+
     const action = slot.diagnose(now, this.#owner.executor.cpuShortage !== undefined)
     if (action === "kill") void this.kill(slot)
     if (action !== "reroute") return
+
     if (slot.markStuck()) {
       this.#owner.log("warn", "instance is blocking its event loop; rerouting new calls", this.fields(slot))
     }
@@ -427,17 +476,20 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     const slots = this.parked === undefined ? this.slots : [this.parked]
     // Never evict an instance during its startup check.
     if (this.queue.size > 0 || this.isBeingChecked || slots.length <= this.#floor) return []
+
     const now = this.#owner.now()
-    return slots.filter((slot) => slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now))
-      .sort((a, b) => a.idleSince - b.idleSince).slice(0, slots.length - this.#floor)
+    const idle = slots.filter((slot) => slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now))
+    return idle.sort((a, b) => a.idleSince - b.idleSince).slice(0, slots.length - this.#floor)
   }
 
   #drainQueue(): void {
     for (const call of this.queue) {
       const only = call.findSlot?.()
       const slot = this.place(only)
+      // A call that waits for its session's instance must not hold up the calls behind it.
       if (slot === undefined && only !== undefined) continue
       if (slot === undefined) return
+
       this.queue.delete(call)
       this.#owner.run(call, slot)
     }
@@ -448,6 +500,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     this.#readyAt = this.#owner.now()
     this.#updateConcurrency()
     instance.onLoad = () => this.#drainQueue()
+
     for (const call of this.queue) call.startWaitMs = this.#readyAt - call.arrivedAt
     // Only the first queued call reports the start as its own. The others count as warm.
     const [first] = this.queue
@@ -457,6 +510,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       first.initMs = instance.initMs
       if (this.slots.length === 1) this.#owner.onColdStart(this.manifest)
     }
+
     this.#drainQueue()
   }
 

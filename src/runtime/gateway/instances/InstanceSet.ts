@@ -109,9 +109,11 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     this.usage = owner.eviction.usageOf(manifest.name)
     this.isSingle = manifest.options?.singleInstance === true || Volume.isExclusive(manifest)
     this.isPinned = this.isSingle || manifest.options?.volumes !== undefined
+
     const { instances } = manifest.limits
     const maxInstances = this.isSingle ? 1 : manifest.limits.maxInstances
-    this.scaleLimit = maxInstances ?? (instances === Volume.defaultInstances ? cores : instances)
+    const usefulInstances = instances === Volume.defaultInstances ? cores : instances
+    this.scaleLimit = maxInstances ?? usefulInstances
     this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
   }
 
@@ -206,9 +208,11 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   /** Starts instances until `count` are running, subject to limits and backoff. */
   async warmTo(count: number, reason: InstancePolicy.StartReason): Promise<void> {
     const evicts = reason === "minimum"
+    // A parked instance is resumed, so it needs neither room nor the end of a backoff.
     const mayStart = this.admits(reason) && (this.parked !== undefined || this.canStart(evicts))
     const missing = mayStart ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
     if (missing <= 0 && this.slots.length >= count) return
+
     for (let i = 0; i < missing; i++) void this.start({ reason, room: evicts ? undefined : "reclaimable" })
     await Promise.all(this.#starts.values())
   }
@@ -250,6 +254,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   async replace(slot: Slot): Promise<Executor.StartError | undefined> {
     const started = await this.start({ reason: "replacement" })
     if (Executor.isStartError(started)) return started
+
     // A slow transfer may keep the old instance running for much longer than a restart should take.
     const patience = Clock.sleep(this.#owner, this.manifest.limits.timeoutMs + restartPatienceMs, { ref: false })
     await Promise.race([this.retire(slot, "replaced"), patience])
@@ -262,10 +267,14 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     const pause = () => Clock.sleep(this.#owner, drainPollMs, { ref: false })
     this.#remove(slot)
     this.#owner.exiting.set(slot, this.manifest.name)
+
     // Calls and connections have their own deadlines.
     while (!slot.hasEnded && slot.inflight + slot.connections > 0) await pause()
+
+    // Background work gets as long as a call.
     const deadline = now() + this.manifest.limits.timeoutMs
     while (!slot.hasEnded && now() < deadline && !await slot.instance.isIdle(drainPollMs)) await pause()
+
     if (!slot.hasEnded) await slot.instance.stop(reason)
     this.#owner.exiting.delete(slot)
   }
@@ -281,6 +290,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   resume(): Executor.Instance | undefined {
     const slot = this.parked
     if (slot === undefined) return undefined
+
     this.parked = undefined
     this.slots.push(slot)
     this.#owner.link.notify("started", this.manifest.version)
@@ -294,6 +304,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     if (hasFailed && this.isSingle && slot.inflight + slot.connections > 1) return
     slot.isOnProbation = false
     if (!hasFailed || slot.use === "withdrawn") return
+
     this.#owner.log("info", "replacing a restored instance whose first call failed", this.fields(slot))
     void this.retire(slot, "its first call failed")
     this.refill()
@@ -329,6 +340,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     slot.recordWork({ _tag: "Checking" })
     const idle = await slot.instance.isIdle(idleWithinMs)
     slot.recordWork({ _tag: "Working", until: this.#owner.now() + workMs })
+
     // The instance may have received a call or exited during the check.
     if (!idle || slot.inflight + slot.connections > 0 || slot.use === "withdrawn") return false
     await this.stop(slot, reason)
@@ -341,6 +353,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     slot.recordWork({ _tag: "Checking" })
     const activity = await slot.inspect()
     slot.recordWork({ _tag: "Unknown" })
+
+    // The answer is obsolete if the instance received a call during the check.
     if (slot.idleSince !== idleSince || slot.inflight > 0) return
     if (activity === "dormant") slot.recordWork({ _tag: "Dormant", idleSince })
     else await this.stopIfIdle(slot, "idle")
@@ -369,10 +383,15 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
       this.parked = undefined
       return slot.changeUse("withdrawn")
     }
+
     const at = this.slots.indexOf(slot)
     if (at === -1) return
     this.slots.splice(at, 1)
-    if (slot.use !== "surplus") { for (const other of this.slots) other.changeUse("serving") }
+
+    // The pool was counting on this instance, so the surplus ones return to service.
+    if (slot.use !== "surplus") {
+      for (const other of this.slots) other.changeUse("serving")
+    }
     slot.changeUse("withdrawn")
     if (this.slots.length === 0) this.#owner.link.notify("stopped", this.manifest.version)
   }
@@ -408,28 +427,43 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
       this.#giveUp(error)
       return Promise.resolve(error)
     }
+
     const resumed = this.resume()
     if (resumed !== undefined) return Promise.resolve(resumed)
+
     const started = this.#begin(options)
     this.#starts.set(options, started)
     return started
   }
 
-  async #begin(options: StartOptions): Promise<Started> {
-    const { background, hooks = background && { signal: background.signal } } = options
+  /** Describes a start's need for room, which changes as calls arrive and other instances start. */
+  #requestRoom({ background, room }: StartOptions): InstanceStart.RoomRequest {
     const since = this.#owner.now()
-    const room: InstanceStart.RoomRequest = {
+    return {
       manifest: this.manifest,
       since,
       need: () => {
-        const isAwaited = background !== undefined && this.slots.length === 0 && this.queue.size > 0
-        return (isAwaited ? undefined : options.room) ?? (this.slots.length === 0 ? "first" : "more")
+        const isFirst = this.slots.length === 0
+        // Once calls depend on a background start, it may evict like any other.
+        const isAwaited = background !== undefined && isFirst && this.queue.size > 0
+        if (room !== undefined && !isAwaited) return room
+        return isFirst ? "first" : "more"
       },
       waiting: () => this.queue.size,
       // Leave the oldest call half of its time to run, here or on another node.
-      patienceMs: () => ((this.queue.values().next().value?.deadline ?? since + deployPatienceMs) - since) / 2
+      patienceMs: () => {
+        const [oldest] = this.queue
+        const deadline = oldest?.deadline ?? since + deployPatienceMs
+        return (deadline - since) / 2
+      }
     }
+  }
+
+  async #begin(options: StartOptions): Promise<Started> {
+    const { background, hooks = background && { signal: background.signal } } = options
+    const room = this.#requestRoom(options)
     const stopRenewing = this.#owner.leases.add(room)
+
     try {
       const isEssential = this.slots.length === 0 && !this.isBeingChecked
       const how = { hooks, room, isEssential, domains: this.#domains, isBackground: background !== undefined }
@@ -441,8 +475,10 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
       const error = InstanceStart.asStartError(cause)
       const isCanceled = error.reason === "stopped" && hooks?.signal?.aborted === true
       this.#starts.delete(options)
+
+      const hasGivenWay = background !== undefined && InstanceStart.isCapacity(error)
       if (isCanceled && background === undefined) this.#logFailure("info", error)
-      if (isCanceled || (background !== undefined && InstanceStart.isCapacity(error))) this.#onGivenUp()
+      if (isCanceled || hasGivenWay) this.#onGivenUp()
       else this.#onStartFailed(error)
       return error
     } finally {
@@ -454,20 +490,24 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     if (this.slots.length === 0) this.settledAt = this.#owner.now()
     this.#failures = 0
     KeepWarm.recordStart(this.usage, instance.initMs)
+
     const slot = new Slot(instance, this.#owner.now(), startReason)
     slot.isOnProbation = InstancePolicy.needsProbation(startReason)
     this.slots.push(slot)
     instance.onSuperseded = () => void this.#supersede(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
     void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))
+
     this.#owner.link.notify("started", this.manifest.version)
     this.onReady(instance)
   }
 
   /** Moves an instance out of its group's process. If the successor fails to start, the executor asks again. */
   async #supersede(slot: Slot): Promise<void> {
+    // A parked instance gets no calls, so it needs no successor.
     if (this.parked === slot) return this.retire(slot, "replaced")
     if (this.#superseded.has(slot) || !this.slots.includes(slot) || !this.canStart(true)) return
+
     this.#superseded.add(slot)
     await this.replace(slot)
     this.#superseded.delete(slot)
@@ -477,18 +517,21 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     slot.markEnded(reason)
     this.#remove(slot)
     this.#noteUnsaved(slot.instance.discarded ?? [], true)
-    if (reason.kind !== "stopped") {
-      this.crashedAt = this.#owner.now()
-      const { message: cause, ...details } = reason
-      this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...details, cause })
-      // Some apps deliberately exit after serving a request.
-      const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
-      const isStarved = reason.isSilent === true && this.#owner.executor.cpuShortage !== undefined
-      if (!isDeliberate && !isStarved && reason.lacksRoom !== true) {
-        this.#noteCrash({ reason: reason.kind, message: cause, hadStarted: true })
-      }
-    }
+    if (reason.kind !== "stopped") this.#onUnexpectedExit(slot, reason)
     this.refill()
+  }
+
+  #onUnexpectedExit(slot: Slot, reason: Executor.ExitReason): void {
+    this.crashedAt = this.#owner.now()
+    const { message: cause, ...details } = reason
+    this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...details, cause })
+
+    // Some apps deliberately exit after serving a request.
+    const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
+    // A shortage of CPU or memory is the node's problem, and must not be reported as the function's crash loop.
+    const isStarved = reason.isSilent === true && this.#owner.executor.cpuShortage !== undefined
+    if (isDeliberate || isStarved || reason.lacksRoom === true) return
+    this.#noteCrash({ reason: reason.kind, message: cause, hadStarted: true })
   }
 
   #noteUnsaved(paths: ReadonlyArray<string>, isLost: boolean): void {
@@ -509,12 +552,15 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   }
 
   #onStartFailed(error: Executor.StartError): void {
-    // The control plane reports what is wrong with a volume.
-    if (error.reason === "no-volume") this.fullUntil = this.#owner.now() + minBackoffMs
-    else if (InstanceStart.isCapacity(error)) {
+    if (error.reason === "no-volume") {
+      // The control plane reports what is wrong with a volume.
+      this.fullUntil = this.#owner.now() + minBackoffMs
+    } else if (InstanceStart.isCapacity(error)) {
       this.fullUntil = this.#owner.now() + minBackoffMs
       this.#owner.onCapacityError(error, this.slots.length === 0)
-    } else this.#backOff(error)
+    } else {
+      this.#backOff(error)
+    }
     this.#giveUp(error)
   }
 

@@ -61,9 +61,11 @@ export class Slot {
   wasDormant = false
   /** When it was last asked whether it is dormant. */
   inspectedAt = -Infinity
+  /** The calls that count toward its concurrency limit. */
   inflight = 0
   /** Open WebSockets, long-lived streams and slow uploads, which `inflight` excludes. */
   connections = 0
+  /** When it last finished a call, or else when it started. A move carries this time over from its predecessor. */
   idleSince: number
   #health = responsive
   #use: Use = "serving"
@@ -77,7 +79,9 @@ export class Slot {
   constructor(instance: Executor.Instance, now: number, reason: StartReason = "call") {
     this.instance = instance
     this.reason = reason
-    this.startedAt = this.idleSince = this.#heardAt = now
+    this.startedAt = now
+    this.idleSince = now
+    this.#heardAt = now
   }
 
   get health(): Health {
@@ -126,7 +130,9 @@ export class Slot {
     const { calls } = this
     const isDormant = this.inflight + this.connections === 0 && await this.instance.isDormant?.(dormantWithinMs)
     this.wasDormant ||= isDormant === true
+
     if (this.connections > 0) return "connected"
+    // A call that arrived during the check may have left work running.
     if (isDormant === true && this.calls === calls) return "dormant"
     return this.reason === "check" && this.calls === 0 ? "unused" : "active"
   }
@@ -152,10 +158,14 @@ export class Slot {
   diagnose(now: number, isShortOfCpu = false): "none" | "reroute" | "kill" {
     const health = this.#health
     if (health._tag !== "Pinged" && health._tag !== "Stuck") return "none"
-    if (this.instance.isShared === true) return health.isDoomed && this.#silence(now) >= sharedDeadMs ? "kill" : "none"
-    if (isShortOfCpu && this.#silence(now) < starvedMs) return "none"
-    if (health.isDoomed && this.#silence(now) >= deadMs) return "kill"
-    return health._tag === "Pinged" && this.#silence(now) >= stuckMs ? "reroute" : "none"
+
+    const silentMs = this.#silence(now)
+    // Rerouting would not help a group's member, because another copy would share its event loop.
+    if (this.instance.isShared === true) return health.isDoomed && silentMs >= sharedDeadMs ? "kill" : "none"
+    if (isShortOfCpu && silentMs < starvedMs) return "none"
+    if (health.isDoomed && silentMs >= deadMs) return "kill"
+    // The calls of an instance that is already `Stuck` have been rerouted.
+    return health._tag === "Pinged" && silentMs >= stuckMs ? "reroute" : "none"
   }
 
   /** Records that the instance must answer a ping. Returns true if none is pending, so that one has to be sent. */
@@ -212,16 +222,18 @@ export class Slot {
 
   /** Applies a change of use, if it is allowed. Only a surplus instance returns to service. */
   changeUse(next: Use): void {
-    const isAllowed = next === "withdrawn" || this.#use === (next === "serving" ? "surplus" : "serving")
-    if (isAllowed) this.#use = next
+    const required = next === "serving" ? "surplus" : "serving"
+    if (next === "withdrawn" || this.#use === required) this.#use = next
   }
 
   recordWork(work: Work): void {
     this.#work = work
   }
 
+  /** How long the instance has sent nothing while a ping was pending. */
   #silence(now: number): number {
     const health = this.#health
-    return health._tag === "Responsive" || health._tag === "Ended" ? 0 : now - Math.max(health.pingedAt, this.#heardAt)
+    if (health._tag === "Responsive" || health._tag === "Ended") return 0
+    return now - Math.max(health.pingedAt, this.#heardAt)
   }
 }

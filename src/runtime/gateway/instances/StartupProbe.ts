@@ -3,8 +3,8 @@
  * The instance belongs to the version's normal pool, so it is warm when the version goes live. The check fails if the
  * instance exits right after loading. A new process version without a health check is watched for a few seconds.
  *
- * Invariants: F2, M5 (concurrent checks of workers are limited so that hanging functions cannot starve cold starts, and
- * each check keeps at most `maxLines` log lines). */
+ * Invariants: F2 (a function has only a bounded effect on others), M5 (concurrent checks of workers are limited so
+ * that hanging functions cannot starve cold starts, and each check keeps at most `maxLines` log lines). */
 import type * as Channel from "../../../os/Channel.ts"
 import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"

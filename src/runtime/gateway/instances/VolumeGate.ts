@@ -2,7 +2,8 @@
  *
  * Unless the user asked for several instances, one stops before the next starts, even during a deploy, because many
  * apps keep their data in memory or lock their files. Calls wait in the meantime; see `Cutover`.
- * Invariants: V1. */
+ * Invariants: V1 (an app uses only the copy that the volume's record names, and only while it is complete, up to date
+ * and not handed to another node). */
 import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"

@@ -1,7 +1,8 @@
 /** Serves `POST /async-function/NAME`: hands the request to the job store, and responds with 202 once the job is stored
  * durably.
  *
- * Invariants: F1, M5 (the number, total size and age of unanswered requests are bounded). */
+ * Invariants: F1 (every accepted request ends exactly once), M5 (the number, total size and age of unanswered
+ * requests are bounded). */
 import * as Crypto from "node:crypto"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"

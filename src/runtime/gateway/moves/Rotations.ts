@@ -4,7 +4,8 @@
  * start. In a gradual rotation, they keep serving until a successor is ready. A version's gradual rotation is
  * unfinished until it has started with the new value, because only that shows that the old one can be revoked.
  *
- * Invariants: F3, M5 (one entry per version in the catalog, and a limited number of retries). */
+ * Invariants: F3 (replacing an instance drops no call), M5 (one entry per version in the catalog, and a limited
+ * number of retries). */
 import * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"

@@ -4,7 +4,8 @@
  * of calls by opening streams and resetting them (CVE-2023-44487). To prevent this, resets are rate-limited per
  * connection.
  *
- * Invariants: F1, F3, M5. */
+ * Invariants: F1 (every accepted call ends exactly once), F3 (a graceful shutdown drops no call), M5 (queues and timers
+ * are bounded). */
 import * as Http2 from "node:http2"
 import type * as Tls from "node:tls"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"

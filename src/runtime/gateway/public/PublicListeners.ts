@@ -4,7 +4,7 @@
  * connection limit and drain logic. Each connection is tagged with a `PublicRouter`, which restricts the routes that
  * the connection can reach.
  *
- * Invariants: F3, M5. */
+ * Invariants: F3 (a graceful shutdown drops no call), M5 (queues, tables and timers are bounded). */
 import * as Net from "node:net"
 import { CertificateStore } from "../certificates/CertificateStore.ts"
 import type { Admission } from "../http/Admission.ts"
