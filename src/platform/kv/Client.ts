@@ -56,6 +56,8 @@ const getLarge = Effect.fnUntraced(
       const result = transfers === 0 ? first : yield* again
       if (result._tag !== "Found" || result.blob === undefined) return result
       if (result.blob.size > maxBytes) return { _tag: "Oversized", size: result.blob.size }
+
+      // The download yields nothing if the value has been replaced meanwhile.
       const value = yield* download(
         (blob, index) => send("read", () => (peer) => peer.KvDownload({ hops: 1, blob, index })),
         result.blob
@@ -76,6 +78,7 @@ const putLarge = Effect.fnUntraced(function*(
     // The first attempt has no parts, so a write that is rejected uses no disk space.
     const result = yield* submit({ ...put, value: new Uint8Array(), blob: { id: blob, size: value.length } })
     if (result._tag !== "Missing") return result
+
     for (const index of Paths.partsOf(value.length)) {
       const data = new Uint8Array(value.subarray(index * Paths.partBytes, (index + 1) * Paths.partBytes))
       yield* send("write", (term) => (peer) => peer.KvUpload({ term, hops: 1, part: { blob, index, data } }))
@@ -126,7 +129,8 @@ const makeWrites = (store: Pick<StoreView, "fork" | "now">, route: Route, id: st
     const sent = route("write", (engine, pass) => {
       pipeline.engine = engine
       const submit = engine.send({ kind: "write", since }, (term) => {
-        const submission = { session, number, writes, pass, attempt: ++attempts, after: pipeline.predecessorOf(flight) }
+        attempts++
+        const submission = { session, number, writes, pass, attempt: attempts, after: pipeline.predecessorOf(flight) }
         return (peer) => peer.KvWrite({ term, hops: 1, submission })
       })
       // The engine may have changed since the submission left.
@@ -156,13 +160,17 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
   const consistentReads = makeReads("KvReadConsistently")
   const writes = makeWrites(store, route, session)
 
-  const toResult = <A>(exit: Exit.Exit<A, KvLink.Failure>): A | KvLink.Failure =>
-    Exit.isSuccess(exit) ? exit.value : Option.getOrElse(Cause.findErrorOption(exit.cause), () => {
-      if (!Cause.hasInterruptsOnly(exit.cause)) store.fork(Effect.logError("a key-value operation failed", exit.cause))
-      return unavailable("the operation was aborted; see the node's log")
-    })
+  const toResult = <A>(exit: Exit.Exit<A, KvLink.Failure>): A | KvLink.Failure => {
+    if (Exit.isSuccess(exit)) return exit.value
+    const failure = Cause.findErrorOption(exit.cause)
+    if (Option.isSome(failure)) return failure.value
+
+    if (!Cause.hasInterruptsOnly(exit.cause)) store.fork(Effect.logError("a key-value operation failed", exit.cause))
+    return unavailable("the operation was aborted; see the node's log")
+  }
   const submit = <A>(queue: Queue<A>, operation: A) =>
     Effect.suspend(() => queue.submit({ operation, since: store.now() }))
+
   return (operation, done, caller) => {
     const finish = (exit: Exit.Exit<Outcome, KvLink.Failure>): void => done(toResult(exit))
     if (operation._tag === "Get" || operation._tag === "List") {
@@ -170,16 +178,19 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
       return reads[operation._tag].post({ operation, caller, since: store.now() }, (exit) => {
         const result = toResult(exit)
         if (result._tag !== "Found" || result.blob === undefined || operation._tag === "List") return done(result)
-        store.fork(Effect.map(Effect.exit(getLarge(send, operation, result, submit(reads.Get, operation))), finish))
+
+        // The value is stored in parts, which have to be downloaded.
+        const get = getLarge(send, operation, result, submit(reads.Get, operation))
+        store.fork(Effect.map(Effect.exit(get), finish))
       })
     }
-    if (
-      operation._tag !== "Put" || operation.value.length <= Paths.maxInlineBytes ||
-      operation.namespace === Paths.receipts
-    ) {
-      return writes.post({ operation, caller, since: store.now() }, finish)
-    }
-    const put = putLarge(send, operation, `${session}.${++blobs}`, (write) => submit(writes, write))
+
+    const needsParts = operation._tag === "Put" && operation.value.length > Paths.maxInlineBytes &&
+      operation.namespace !== Paths.receipts
+    if (!needsParts) return writes.post({ operation, caller, since: store.now() }, finish)
+
+    blobs++
+    const put = putLarge(send, operation, `${session}.${blobs}`, (write) => submit(writes, write))
     store.fork(Effect.map(Effect.exit(put), finish))
   }
 }

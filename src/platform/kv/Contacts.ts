@@ -2,7 +2,8 @@
  * Times are monotonic, in milliseconds. PURE.
  *
  * A response to a ping is a lease: the responder lets no term start without the caller until it has expired.
- * Invariants: K4. */
+ * Invariants: K4 (a holder serves reads only while it has a lease, or is cut off, and consistent reads only with a
+ * lease). */
 import * as Bounded from "../../os/Bounded.ts"
 import type * as Layout from "./Layout.ts"
 

@@ -51,18 +51,22 @@ const refuse = ({ known }: StoreView.StoreView): Effect.Effect<never, KvError> =
 /** Starts or ends the primary to match the copy's state. */
 const assignPrimary = (holder: Holder): void => {
   const { local: { isFenced, layout, state }, store, watch } = holder
-  const wanted = !isFenced && layout?.active[0]?.copy === state?.copy ? layout : undefined
+  // The first active copy is the primary, until it promises a later term.
+  const isNamed = !isFenced && layout?.active[0]?.copy === state?.copy
+  const wanted = isNamed ? layout : undefined
   if (wanted?.id === holder.primary?.layout.id) return
+
   holder.primary?.end()
   if (wanted === undefined) return
-  const primary = holder.primary = new Primary(wanted, { ...holder, now: watch.now })
+
+  const primary = new Primary(wanted, { ...holder, now: watch.now })
+  holder.primary = primary
   store.fork(
     Effect.raceFirst(Transfer.run(primary, holder.fillDelayMs), store.superseded(wanted)).pipe(
-      Effect.catch(({ message: cause, reason }) =>
-        Effect.annotateLogs((reason === "stale" ? Effect.logDebug : Effect.logInfo)("a key-value term ended"), {
-          cause
-        })
-      ),
+      Effect.catch(({ message: cause, reason }) => {
+        const log = reason === "stale" ? Effect.logDebug : Effect.logInfo
+        return Effect.annotateLogs(log("a key-value term ended"), { cause })
+      }),
       Effect.tapDefect((defect) => Effect.logError("a background task failed", defect)),
       Effect.ensuring(watch.wake.open)
     )
@@ -172,7 +176,11 @@ const toHolder = <A>(holder: Holder, hops: number, request: StoreView.Request<A>
   const { store, turn } = holder
   const node = chooseHolder(holder)
   if (hops <= 0 || node === undefined) return refuse(store)
-  return Effect.onError(store.call(node, request, options), () => Effect.sync(() => holder.turn = turn + 1))
+
+  return Effect.onError(store.call(node, request, options), () =>
+    Effect.sync(() => {
+      holder.turn = turn + 1
+    }))
 }
 
 /** A holder that is cut off or merging serves other reads without a lease. */
@@ -214,8 +222,11 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
     return term === undefined ? toHolder(holder, hops, forward) : serve({ term, pass, now: watch.now() })
   }
   const openScan = (reader: Reader, namespace: string) => {
-    const scan = `${store.view.bootId}.${++holder.scans}`
+    holder.scans++
+    const scan = `${store.view.bootId}.${holder.scans}`
+    // Until diverged copies are merged, this one may lack acknowledged writes.
     if (store.known?.diverged.length !== 0) return refuse(store)
+
     // A backup or a move may end up as the only copy.
     return local.finishVerification.pipe(
       Effect.andThen(local.disk.openScan({ ...reader, namespace, scan })),
@@ -295,10 +306,12 @@ export const make = Effect.fnUntraced(function*(
     scans: 0
   }
   local.onChange = () => assignPrimary(holder)
+
   // Indexing a file from 0.8.0 takes seconds. Calls wait for that only if no other holder could serve them.
   const hasOthers = store.known?.active.some(({ node }) => node !== store.self) === true
   if (hasOthers) store.fork(Effect.andThen(local.inspect, watch.wake.open))
   else yield* local.inspect
+
   yield* Background.fork("key-value verification", verifyInBackground(holder))
   yield* Background.fork("key-value pings", watch.run)
   yield* Background.fork("key-value maintenance", maintain(holder))
@@ -320,6 +333,7 @@ export const make = Effect.fnUntraced(function*(
         }
       }),
     KvReport: () => report(holder),
+    // The response waits out the leases of the holders that the master could not fence, which may still serve reads.
     KvPrepare: (payload) =>
       Effect.tap(
         Effect.map(local.disk.prepare(payload), local.update),

@@ -72,6 +72,7 @@ export class LocalCopy {
     return state?.isOpenSinceTerm === true && state.layout?.id === this.#store.known?.id ? state.layout : undefined
   }
 
+  /** Whether the copy has no current term, or has promised a later one. */
   get isFenced(): boolean {
     return (this.state?.promised ?? 0) > (this.layout?.term ?? -1)
   }
@@ -87,7 +88,9 @@ export class LocalCopy {
       this.#thread.post(command, (reply) => {
         const isUnbounded = unbounded.has(name) || this.#isReopening
         this.#isReopening = name === "close" || ("reason" in reply && reply.reason === "mismatch")
-        this.pace.end(this.#store.now(), name === "probe" ? name : isUnbounded ? "unbounded" : "bounded")
+        const duration = isUnbounded ? "unbounded" : "bounded"
+        this.pace.end(this.#store.now(), name === "probe" ? name : duration)
+
         resume(Effect.suspend(() => this.#read(reply)))
       })
     })
@@ -100,6 +103,8 @@ export class LocalCopy {
     if (reply.reason === "mismatch" || reply.reason === "closed") {
       return Effect.fail(new KvError({ reason: reply.reason, message: reply.message }))
     }
+
+    // Any other failure keeps this node from holding a copy for a while, so the master should review the holders.
     const message = `${this.#store.self} ${reply.message}`
     this.#failure = { message, isDiskFault: reply.reason === "disk", until: this.#store.now() + failureMs }
     this.#store.nudge()
@@ -147,6 +152,12 @@ export class LocalCopy {
       if (found.verification !== undefined) this.unverified.openUnsafe()
       this.update(found.state)
     }
+
+    yield* Problems.replace("kv disk", this.#listProblems(found), { isListed: true })
+    return found
+  })
+
+  #listProblems(found: Inspection | undefined): Array<Problems.Problem> {
     const problems: Array<Problems.Problem> = (found?.damaged ?? []).map((file) => ({
       check: "kv",
       subject: file,
@@ -163,13 +174,13 @@ export class LocalCopy {
         isWarning: true
       })
     }
+
     const isFull = this.state !== undefined && this.room <= 0
     const message = this.failure ?? (isFull ? "its disk is too full for the key-value store" : undefined)
     if (message !== undefined) {
       const remedy = this.#blamesDisk ? "Free some space, or repair the disk." : "Fix the cause, and keep the file."
       problems.push({ check: "kv", subject: "disk", message, remedy })
     }
-    yield* Problems.replace("kv disk", problems, { isListed: true })
-    return found
-  })
+    return problems
+  }
 }

@@ -2,7 +2,7 @@
  * round trip. Between distant nodes, a busy write would otherwise take four round trips instead of three.
  *
  * Each submission in flight has a session of its own for its receipt, and names its predecessor, so that retries cannot
- * change their order. Invariants: M5. */
+ * change their order. Invariants: M5 (the submissions in flight are bounded). */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type { Submission } from "./KvSchemas.ts"

@@ -1,8 +1,10 @@
 /** Orders the writes of one term. One batch is in flight at a time, and the first failure ends the term, so the active
- * copies never differ by more than one unacknowledged batch. Invariants: K1.
+ * copies never differ by more than one unacknowledged batch.
  *
  * `#write` is the normal case. A batch takes the submissions of all nodes, because a batch for each would cost two fifths
- * more CPU time at full load. */
+ * more CPU time at full load.
+ *
+ * Invariants: K1 (a write is acknowledged only after every active holder has synced it, and is applied once). */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -94,6 +96,7 @@ export class Primary {
     if (this.layout.diverged.length > 0) return Effect.fail(stale("its copies are being merged"))
     if (!this.parts.isRecorded()) return Effect.fail(stale("the catalog has not recorded it yet"))
     if (attempt <= (this.#attempts.get(session) ?? 0)) return Effect.fail(stale())
+
     Bounded.set(this.#attempts, session, attempt, maxTracked)
     return Effect.callback((resume) => {
       this.#batcher.post(submission, (exit) => resume(Effect.flatten(exit)))
@@ -172,7 +175,8 @@ export class Primary {
 
   /** A holder whose disk is nearly full. */
   get fullNode(): string | undefined {
-    return this.parts.local.room <= 0 ? this.parts.store.self : [...this.#rooms].find(([, room]) => room <= 0)?.[0]
+    if (this.parts.local.room <= 0) return this.parts.store.self
+    return [...this.#rooms].find(([, room]) => room <= 0)?.[0]
   }
 
   end(error: KvError = stale()): void {
@@ -216,12 +220,13 @@ export class Primary {
     return selected
   }
 
+  /** Returns a write's blob, if every holder has recently received all of its parts. */
   #uploaded(write: Write): ReadonlyArray<string> {
     if (write._tag !== "Put" || write.blob === undefined) return []
+
     const { at = 0, count } = this.#uploads.get(write.blob.id) ?? {}
-    return count === Paths.partsOf(write.blob.size).length && this.parts.store.now() < at + uploadMs
-      ? [write.blob.id]
-      : []
+    const isComplete = count === Paths.partsOf(write.blob.size).length
+    return isComplete && this.parts.store.now() < at + uploadMs ? [write.blob.id] : []
   }
 
   /** Stores a part on every holder. Parts count only if they arrive in order. */
@@ -229,6 +234,7 @@ export class Primary {
     const { store } = this.parts
     // The write that follows is rejected.
     if (this.fullNode !== undefined) return Effect.void
+
     const send = ({ node }: { readonly node: string }) =>
       store.call(node, (peer) => peer.KvPutPart({ term: this.layout.id, part }), { isBulk: true })
     return Effect.map(Effect.forEach(this.layout.active, send, { concurrency: "unbounded" }), () => {
@@ -244,6 +250,7 @@ export class Primary {
 
     const began = store.now()
     const { length: removed } = (yield* this.#write([])).batch.removed
+    // More rows are probably waiting.
     if (removed >= 500) return yield* Effect.sleep(10)
 
     // On a slow disk, a sweep before every batch would double the wait of each write.

@@ -10,7 +10,8 @@
  *
  * A layout with a tiebreaker gives up the first two: of two holders, only the tiebreaker may continue alone.
  *
- * Invariants: K2. */
+ * Invariants: K2 (with these exceptions, a term starts only after a majority of the last term's holders have stopped
+ * accepting its writes). */
 import * as CopyState from "./CopyState.ts"
 import type { Report } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"

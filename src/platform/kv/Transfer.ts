@@ -1,5 +1,7 @@
 /** The primary's work on whole copies: it fills the incomplete ones, and merges those that have diverged. Each step runs
- * between two batches, so it compares copies that stand still. Invariants: K3. */
+ * between two batches, so it compares copies that stand still.
+ *
+ * Invariants: K3 (an incomplete or damaged copy has no history, and so deletes nothing). */
 import * as Effect from "effect/Effect"
 import * as ChangedPaths from "./ChangedPaths.ts"
 import * as CopyState from "./CopyState.ts"

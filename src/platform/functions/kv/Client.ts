@@ -104,12 +104,16 @@ export class Client {
     for (const lane of [this.#reads, this.#writes, this.#large]) lane.isClosed = true
   }
 
+  #laneOf(head: Operations.Head, value: Uint8Array): Lane {
+    if (Operations.bytesOf(head, value.length) > Operations.smallBytes) return this.#large
+    return Operations.isRead(head) ? this.#reads : this.#writes
+  }
+
   /** Never rejects. */
   readonly run: Run = (head, value) =>
     new Promise((resolve) => {
-      const isLarge = Operations.bytesOf(head, value.length) > Operations.smallBytes
-      const lane = isLarge ? this.#large : Operations.isRead(head) ? this.#reads : this.#writes
-      lane.send(head, value, (result) => {
+      this.#laneOf(head, value).send(head, value, (result) => {
+        // The value is larger than the read allowed for, so the read is repeated with a higher limit.
         const isShort = result._tag === "Oversized" && head._tag === "Get"
         resolve(isShort ? this.run(Operations.enlarge(head, result), value) : result)
       })

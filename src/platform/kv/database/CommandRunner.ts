@@ -1,5 +1,7 @@
 /** Runs commands on a node's copy. It opens the file on demand, and sets a damaged one aside whole: a copy that kept its
- * history without all its rows would delete those rows everywhere. Invariants: K3. */
+ * history without all its rows would delete those rows everywhere.
+ *
+ * Invariants: K3 (an incomplete or damaged copy has no history, and so deletes nothing). */
 import type { DatabaseSync } from "node:sqlite"
 import * as SqliteError from "../../../os/SqliteError.ts"
 import * as SystemError from "../../../os/SystemError.ts"

@@ -1,5 +1,8 @@
 /** One node's copy of the store. Each method is one synced transaction, and checks the caller's term first, so a fenced
- * primary can change nothing. Invariants: K1, K2. */
+ * primary can change nothing.
+ *
+ * Invariants: K1 (a write is synced before it is acknowledged, and is applied once), K2 (a term starts only after a
+ * majority of the last term's holders have stopped accepting its writes). */
 import type { DatabaseSync } from "node:sqlite"
 import type * as KvLink from "../../functions/protocol/KvLink.ts"
 import type { CopyState, History } from "../CopyState.ts"

@@ -1,5 +1,7 @@
 /** Makes an incomplete copy equal to the primary's. A later write applies at once. Any other change would destroy a row
- * that a damaged primary may merely have lost, so it waits until the totals prove it right. Invariants: K3. */
+ * that a damaged primary may merely have lost, so it waits until the totals prove it right.
+ *
+ * Invariants: K3 (an incomplete or damaged copy has no history, and so deletes nothing). */
 import type { Changes, Difference } from "../KvSchemas.ts"
 import * as Comparison from "./Comparison.ts"
 import type { Table } from "./Table.ts"

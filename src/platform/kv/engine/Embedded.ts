@@ -60,7 +60,9 @@ const awaitSilence = Effect.fnUntraced(function*(
   store: StoreView.StoreView,
   { mayDetour, server, timeoutMs }: Attempt
 ): Effect.fn.Return<never, KvError> {
+  // Behind a relay, there is no known server to ping.
   if (server === undefined) return yield* Effect.delay(silence(), timeoutMs / 2)
+
   while (true) {
     const ping = store.call(server, (peer) => peer.KvPing({ copy: "" }), { timeoutMs: timeoutMs / 2 })
     // A node before 0.9.0 says nothing about its disk.
@@ -90,10 +92,12 @@ const relayOf = ({ self, view }: StoreView.StoreView, { absent }: Layout, turn: 
 }
 
 /** The master's obstacle, once it has lasted so long that calls should no longer wait for it. */
-const lastingObstacle = ({ now, obstacle, reviewedAt }: StoreView.StoreView): string | undefined =>
-  obstacle !== undefined && now() > obstacle.since + obstacleMs && now() < reviewedAt + obstacleMs
-    ? obstacle.message
-    : undefined
+const lastingObstacle = ({ now, obstacle, reviewedAt }: StoreView.StoreView): string | undefined => {
+  if (obstacle === undefined) return undefined
+  const hasLasted = now() > obstacle.since + obstacleMs
+  // Without a recent review, the obstacle may be gone.
+  return hasLasted && now() < reviewedAt + obstacleMs ? obstacle.message : undefined
+}
 
 const giveUp = (store: StoreView.StoreView, cause: string): Effect.Effect<never, Refusal> => {
   store.nudge()

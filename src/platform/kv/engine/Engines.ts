@@ -59,8 +59,10 @@ export const makeRoute = (engines: Engines): Route => {
 
     const now = engines.store.now()
     const { generation } = tried
+    // All calls share one waiting time for each move, which begins with the first refusal.
     if (closedAt.get(kind)?.generation !== generation) closedAt.set(kind, { at: now, generation })
-    if (now <= (closedAt.get(kind)?.at ?? now) + patienceMs) return yield* Effect.as(Effect.sleep(pollMs), record)
+    const waitsUntil = (closedAt.get(kind)?.at ?? now) + patienceMs
+    if (now <= waitsUntil) return yield* Effect.as(Effect.sleep(pollMs), record)
 
     const moving = "it is being moved to another engine; nothing changed, so try again later"
     return yield* Effect.fail(unavailable(record.move === undefined ? describeMismatch(record) : moving))
@@ -89,6 +91,7 @@ export const make = Effect.fnUntraced(function*(
   const sealing = yield* Sealing
   const name = Manifest.FunctionName.make(EngineRecord.recordName)
   const record = Effect.map(catalog.value(EngineRecord.kind, name), Option.getOrElse(() => EngineRecord.initial))
+
   const countsBySession = (): boolean => FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0
   const connect = ({ label, url: sealed }: EngineRecord.Database, isReplaced: Effect.Effect<boolean>) =>
     sealing.open(sealed).pipe(
@@ -97,33 +100,35 @@ export const make = Effect.fnUntraced(function*(
         withPostgres(({ make }) => Effect.succeed(make({ label, url, now: store.now, countsBySession, isReplaced })))
       )
     )
+
   let current: { readonly url: string; readonly postgres: Postgres } | undefined
   yield* Effect.addFinalizer(() => current?.postgres.close ?? Effect.void)
+
   return {
     store,
     embedded,
     record,
     latest: Effect.andThen(catalog.refresh, record),
-    update: (seen, change) =>
-      catalog.update(
-        EngineRecord.kind,
-        name,
-        (found = EngineRecord.initial) =>
-          found.generation === seen.generation && found.move?.pass === seen.move?.pass
-            ? Result.succeed({ ...found, ...change, revision: found.revision + 1 })
-            : Result.fail({ message: "a move has begun or ended meanwhile; see `shoal kv status`" })
-      )
-        .pipe(Effect.mapError(({ message }) => KvLink.failure("unavailable", message))),
-    // A replaced pool finishes its calls, and then closes its idle connections by itself.
+    update: (seen, change) => {
+      const updated = catalog.update(EngineRecord.kind, name, (found = EngineRecord.initial) => {
+        const isUnchanged = found.generation === seen.generation && found.move?.pass === seen.move?.pass
+        return isUnchanged
+          ? Result.succeed({ ...found, ...change, revision: found.revision + 1 })
+          : Result.fail({ message: "a move has begun or ended meanwhile; see `shoal kv status`" })
+      })
+      return Effect.mapError(updated, ({ message }) => KvLink.failure("unavailable", message))
+    },
     postgres: (database) =>
-      Effect.suspend(() =>
-        current?.url === database.url
-          ? Effect.succeed(current.postgres)
-          : Effect.map(
-            connect(database, Effect.map(record, (_) => _.database?.url !== database.url)),
-            (postgres) => (current = { url: database.url, postgres }).postgres
-          )
-      ),
+      Effect.suspend(() => {
+        if (current?.url === database.url) return Effect.succeed(current.postgres)
+
+        // A replaced pool finishes its calls, and then closes its idle connections by itself.
+        const isReplaced = Effect.map(record, (latest) => latest.database?.url !== database.url)
+        return Effect.map(connect(database, isReplaced), (postgres) => {
+          current = { url: database.url, postgres }
+          return postgres
+        })
+      }),
     visit: (database) => Effect.acquireRelease(connect(database, Effect.succeed(false)), ({ close }) => close)
   }
 })

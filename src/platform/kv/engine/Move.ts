@@ -1,5 +1,8 @@
 /** Moves the store to the other engine, on the master. Retiring the source's gate commits the move. An attempt that
- * ends before that is started over, and one that ends after it is completed. Invariants: K5. */
+ * ends before that is started over, and one that ends after it is completed.
+ *
+ * Invariants: K5 (at most one engine accepts writes: the destination opens only after it has been verified, and the
+ * source retired). */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as KvLink from "../../functions/protocol/KvLink.ts"

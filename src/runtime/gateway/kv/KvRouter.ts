@@ -1,7 +1,8 @@
 /** Sends each operation to the thread that serves it. While this node has a lease, single keys are read from its database
  * thread. Everything else goes to the control plane, which finds a holder and retries.
  *
- * Invariants: K4, M5 (one batch is in flight, and the functions' shares bound the queue). */
+ * Invariants: K4 (the copy is read directly only under a lease), M5 (one batch is in flight, and the functions' shares
+ * bound the queue). */
 import type * as Clock from "../../../os/Clock.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
@@ -41,17 +42,23 @@ export class KvRouter {
 
   constructor(options: Options) {
     this.#options = options
-    options.link.handle({ kvLease: (lease) => void (this.#lease = lease) })
+    options.link.handle({
+      kvLease: (lease) => {
+        this.#lease = lease
+      }
+    })
   }
 
   /** A large value must fill its `ArrayBuffer`, because the link takes all of that. May return a function that tells the
    * store that the caller has gone. `done` runs even then. */
   run(operation: KvLink.Operation, done: Done): (() => void) | undefined {
-    const isLeased = operation._tag === "Get" && operation.maxBytes === Operations.smallBytes &&
-      this.#lease !== undefined && this.#sent?.reads.length !== 0
-    if (!isLeased) return this.#pass(operation, done)
+    const isSmallGet = operation._tag === "Get" && operation.maxBytes === Operations.smallBytes
+    const isStalled = this.#sent?.reads.length === 0
+    if (!isSmallGet || this.#lease === undefined || isStalled) return this.#pass(operation, done)
 
-    if (this.#queued.push({ get: operation, done }) === 1 && this.#sent === undefined) this.#options.defer(this.#send)
+    // While a batch is in flight, its response sends the next one.
+    this.#queued.push({ get: operation, done })
+    if (this.#queued.length === 1 && this.#sent === undefined) this.#options.defer(this.#send)
     return undefined
   }
 
@@ -59,8 +66,10 @@ export class KvRouter {
     const value = operation._tag === "Put" ? operation.value : undefined
     const isBatched = Operations.bytesOf(operation, value?.length ?? 0) <= Operations.smallBytes
     const transfer = !isBatched && value?.buffer instanceof ArrayBuffer ? [value.buffer] : undefined
-    return this.#options.link.request("kv", operation, { isBatched, transfer }, (result) => done(result ?? unanswered))
-      .stop
+
+    const { link } = this.#options
+    const request = link.request("kv", operation, { isBatched, transfer }, (result) => done(result ?? unanswered))
+    return request.stop
   }
 
   #passAll(reads: Array<Read>): void {
@@ -80,9 +89,13 @@ export class KvRouter {
 
     this.#options.readCopy({ lease, names }, (results) => {
       this.#sent = undefined
-      if (results === undefined && this.#lease === lease) this.#lease = undefined
-      if (results === undefined) this.#passAll(reads)
-      else reads.forEach(({ done }, at) => done(results[at] ?? unanswered))
+      if (results !== undefined) {
+        reads.forEach(({ done }, at) => done(results[at] ?? unanswered))
+      } else {
+        // The copy has refused the lease, or has failed. A newer lease may have arrived meanwhile.
+        if (this.#lease === lease) this.#lease = undefined
+        this.#passAll(reads)
+      }
       this.#send()
     })
   }
@@ -93,7 +106,12 @@ export class KvRouter {
     const sent = this.#sent
     const leftMs = sent === undefined ? 0 : Math.round(sent.at + stallMs - clock.now())
     this.#isWatching = leftMs > 0
-    if (this.#isWatching) clock.setTimer(leftMs, this.#watch, { ref: false })
-    else if (sent !== undefined) { for (const reads of [sent.reads, this.#queued]) this.#passAll(reads) }
+    if (this.#isWatching) {
+      clock.setTimer(leftMs, this.#watch, { ref: false })
+    } else if (sent !== undefined) {
+      // This empties the batch, which marks it as stalled, and keeps a late response from answering a read twice.
+      this.#passAll(sent.reads)
+      this.#passAll(this.#queued)
+    }
   }
 }

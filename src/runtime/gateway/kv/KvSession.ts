@@ -76,6 +76,8 @@ export class KvSession {
     if (bytes <= Operations.smallBytes) {
       return (Operations.isRead(head) ? reads : writes).take(Operations.unitsOf(head), onAdmitted)
     }
+
+    // A large value needs room in its function's share, and then in the node's budget.
     let releaseNode: Release | undefined
     const releaseOwn = largeBytes.take(bytes, () => {
       releaseNode = this.#options.largeBytes.take(bytes, () => queueMicrotask(onAdmitted))

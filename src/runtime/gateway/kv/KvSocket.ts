@@ -76,8 +76,11 @@ export class KvSocket {
 
   #read(): void {
     const { drop, session } = this.#options
-    while (!this.#socket.destroyed && (this.#incoming ??= this.#accept()) !== undefined) {
+    while (!this.#socket.destroyed) {
+      this.#incoming ??= this.#accept()
       const job = this.#incoming
+      if (job === undefined) break
+      // `#onAdmitted` continues from here.
       if (job.state === "waiting") return void this.#socket.pause()
 
       const { size } = job.header
@@ -88,7 +91,8 @@ export class KvSocket {
       }
 
       this.#cancelUpload?.()
-      this.#incoming = this.#cancelUpload = undefined
+      this.#cancelUpload = undefined
+      this.#incoming = undefined
       if (job.state === "parked") job.value = value
       else this.#run(job, value)
     }
@@ -102,8 +106,10 @@ export class KvSocket {
     if (session === undefined && typeof token === "string") {
       session = find(token)
       if (session !== undefined) Bounded.set(this.#sessions, token, session, maxTokens)
+      // The connection is shared, so it must outlive the session that opened it.
       opener.share.sockets.set(this.#socket, undefined)
     }
+
     if (session?.isRevoked !== false) throw new KvError(unauthorized.reason, unauthorized.message)
     return session
   }
@@ -135,6 +141,7 @@ export class KvSocket {
       : session.admit(head, header.size, onAdmitted)
     this.#jobs.add(job)
 
+    // Parking reads the value ahead of its share, so it is only for small values on a shared connection.
     const mayPark = this.#sessions.size > 0 && header.size <= Operations.smallBytes && share.parked < maxParked
     if (job.state === "waiting" && mayPark) {
       job.state = "parked"
