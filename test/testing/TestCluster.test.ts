@@ -48,7 +48,10 @@ class Users extends Context.Service<Users, {
       )
       return Users.of({
         get: (id) =>
-          Effect.sync(() => cache.has(id) ? cache.get(id) : (cache.set(id, database.get(id)), cache.get(id))),
+          Effect.sync(() => {
+            if (!cache.has(id)) cache.set(id, database.get(id))
+            return cache.get(id)
+          }),
         rename: (id, name) =>
           Effect.andThen(Effect.sync(() => database.set(id, name)), Effect.orDie(membership.broadcast(Evict, id)))
       })

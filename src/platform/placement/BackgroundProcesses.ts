@@ -142,7 +142,10 @@ export const start = Effect.fnUntraced(function*(
     tasks.copies.set(copy, manifest.name)
     const slot = { manifest, copy, fiber: runFork(keep(parts, manifest, copy, `process ${++started}`)) }
     fibers.add(slot.fiber)
-    slot.fiber.addObserver(() => void (tasks.copies.delete(copy), fibers.delete(slot.fiber)))
+    slot.fiber.addObserver(() => {
+      tasks.copies.delete(copy)
+      fibers.delete(slot.fiber)
+    })
     slots.set(key, slot)
     return slot
   }

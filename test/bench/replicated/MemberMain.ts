@@ -29,7 +29,10 @@ const countReads = Effect.map(RunningManager.get, ({ actor }) => {
     get: (
       key: string,
       others?: ReadonlyArray<string>
-    ) => (served[actor.peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++, get?.(key, others))
+    ) => {
+      served[actor.peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++
+      return get?.(key, others)
+    }
   })
   return served
 })

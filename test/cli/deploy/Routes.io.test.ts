@@ -103,7 +103,10 @@ describe("A project with routes", () => {
     assert.strictEqual((await app.call("/cut")).status, 500)
     assert.lengthOf((await app.call("POST /large", { body: "y".repeat(1e5) })).body, 1e6)
     const stream = Calls.open(app.instance, "/stream")
-    await new Promise((resolve) => (stream.onData = resolve, stream.end()))
+    await new Promise((resolve) => {
+      stream.onData = resolve
+      stream.end()
+    })
     stream.cancel()
     assert.strictEqual(await app.text("/"), "200 false 192.0.2.7 shop.test")
   })

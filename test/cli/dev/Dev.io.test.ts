@@ -122,7 +122,8 @@ describe("shoal dev", () => {
 
   it("exits 1 with the node's output when it fails to start", async () => {
     const first = startDev(["--nodes", "1"])
-    const port = new URL(`http://${only((await first.ready, first.stdout()), "started")[0]?.http}`).port
+    await first.ready
+    const port = new URL(`http://${only(first.stdout(), "started")[0]?.http}`).port
     const taken = await Spawned.run(["dev", "--nodes", "1", "--port", port])
     assert.strictEqual(taken.code, 1)
     assert.match(taken.stderr, new RegExp(`--port: port ${port} is in use`))

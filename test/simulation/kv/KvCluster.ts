@@ -134,7 +134,10 @@ export class KvCluster extends Fleet {
     let holders: Status["holders"] = []
     this.until("settle [converges]", () => {
       const views = this.running.map((each) => this.request(each, "/system/members").body.split("\"alive\"").length - 1)
-      if (views.some((alive) => alive !== this.running.length)) return this.world.runFor(300), false
+      if (views.some((alive) => alive !== this.running.length)) {
+        this.world.runFor(300)
+        return false
+      }
       const status = this.review(this.pick(this.running))
       holders = status?.holders.filter(({ state }) => state !== "missing") ?? []
       const count = Math.min(3, this.running.length)

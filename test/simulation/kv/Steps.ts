@@ -385,7 +385,10 @@ export const steps = {
       wait(8000)
       if (cluster.below(2) === 0) cluster.start(third.splice(0))
       cluster.world.runFor(10_000)
-      const writes = (machine: number) => (cluster.world.runFor(500), write(cluster, machine)._tag === "Written")
+      const writes = (machine: number) => {
+        cluster.world.runFor(500)
+        return write(cluster, machine)._tag === "Written"
+      }
       cluster.until("let one side write [tie]", () => writes(first) || writes(second))
       expect(!writes(first) || !writes(second), "[tie] both sides wrote")
       cluster.heal()

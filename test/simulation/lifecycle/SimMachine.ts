@@ -260,7 +260,10 @@ export class SimMachine {
           Context.add(
             Notifier.Http,
             ({ body }) =>
-              Effect.sync(() => (this.#environment.webhook?.push(body as string), { status: 200, body: "" }))
+              Effect.sync(() => {
+                this.#environment.webhook?.push(body as string)
+                return { status: 200, body: "" }
+              })
           ),
           Context.add(Background.Fault, this.#environment.defects.await),
           Context.add(ReleaseSource, source),

@@ -163,8 +163,16 @@ const invokeFaas = (handler: Adapter.Method, env: object, event: object): Promis
     resolve(() => faasResponse(status, {}, Adapter.methodOf(error, "toString")?.() ?? error))
   }
   const context = {
-    status: (code?: number): unknown => code ? (state.status = code, context) : state.status,
-    headers: (fields?: object): unknown => fields ? (state.headers = fields, context) : state.headers,
+    status: (code?: number): unknown => {
+      if (!code) return state.status
+      state.status = code
+      return context
+    },
+    headers: (fields?: object): unknown => {
+      if (!fields) return state.headers
+      state.headers = fields
+      return context
+    },
     succeed: (result: unknown): void => answer(undefined, result),
     fail: (error: unknown): void => {
       if (state.status === 200) state.status = 500

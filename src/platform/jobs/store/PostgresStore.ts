@@ -109,7 +109,11 @@ const makeClaims = (
         yield* settle(lock, job, { _tag: "Dead", error: "the node stopped during the attempt" })
       } else {
         return yield* Effect.acquireRelease(
-          Effect.sync(() => (running++, idle.closeUnsafe(), job)),
+          Effect.sync(() => {
+            running++
+            idle.closeUnsafe()
+            return job
+          }),
           (_, exit) =>
             Settlement.outcomeOf(exit, job.attempts, options).pipe(
               Effect.flatMap((outcome) => settle(lock, job, outcome)),
@@ -135,14 +139,15 @@ const makeConnection = Effect.fnUntraced(function*({ label, pollInterval = "250 
     lockRefreshInterval: "10 seconds",
     lockExpiration
   })
-  const widen = Problems.track("jobs/postgres/sequence", (error: SqlError) => ({
-    check: "jobs",
-    message: `the job table is limited to 2,147,483,647 jobs in total: ${
-      PostgresErrors.toStoreError(label, error).message
-    }`,
-    remedy: `Run \`${PostgresQueries.wideningStatement}\` as the table's owner, then restart the node.`,
-    isWarning: true
-  }))(PostgresQueries.widenSequence(sql))
+  const widen = Problems.track("jobs/postgres/sequence", (error: SqlError) => {
+    const cause = PostgresErrors.toStoreError(label, error).message
+    return {
+      check: "jobs",
+      message: `the job table is limited to 2,147,483,647 jobs in total: ${cause}`,
+      remedy: `Run \`${PostgresQueries.wideningStatement}\` as the table's owner, then restart the node.`,
+      isWarning: true
+    }
+  })(PostgresQueries.widenSequence(sql))
   const create = Effect.gen(function*() {
     yield* PostgresQueries.skipWideningMigration(sql)
     // Opening a store runs its migrations.

@@ -52,7 +52,10 @@ const start = (dataDir: string) => {
       })
     },
     connect: (port: MessagePort): void => channel.notify("connect", port, [port]),
-    close: Effect.promise(() => (channel.notify("close", undefined), exited)).pipe(
+    close: Effect.promise(() => {
+      channel.notify("close", undefined)
+      return exited
+    }).pipe(
       Effect.interruptible,
       Effect.timeoutOrElse({ duration: closeTimeout, orElse: () => Effect.sync(() => worker.unref()) })
     )

@@ -74,7 +74,10 @@ export const download = Effect.fnUntraced(function*(part: Snapshot["part"], { id
 })
 
 const toEntry = Effect.fnUntraced(function*({ part }: Snapshot, { blob, ...entry }: Item) {
-  const counted: Snapshot["part"] = (id, index) => (BufferGarbage.addLean(Paths.partBytes), part(id, index))
+  const counted: Snapshot["part"] = (id, index) => {
+    BufferGarbage.addLean(Paths.partBytes)
+    return part(id, index)
+  }
   BufferGarbage.addLean(rowBytes + entry.value.length)
   const value = blob === undefined ? entry.value : yield* download(counted, blob)
   return value === undefined ? yield* Effect.fail(unavailable("a large value is missing")) : { ...entry, value }

@@ -64,13 +64,21 @@ it("confirms an update in a full store", async () => {
 
 it("runs an unchanged update again if the key has changed since the read", async () => {
   const { kv } = await open()
-  expect(await kv.update("a", (text) => (text === "1" && void kv.put("a", "2"), text))).toBe("2")
+  const updated = await kv.update("a", (text) => {
+    if (text === "1") void kv.put("a", "2")
+    return text
+  })
+  expect(updated).toBe("2")
 })
 
 it("does not run it again after a renewal", async () => {
   const { kv } = await open()
   let runs = 0
-  await kv.update("a", (text) => (runs++, void kv.touch("a", { expirationTtl: 90 }), text))
+  await kv.update("a", (text) => {
+    runs++
+    void kv.touch("a", { expirationTtl: 90 })
+    return text
+  })
   expect(runs).toBe(1)
 })
 

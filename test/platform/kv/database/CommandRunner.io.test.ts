@@ -25,7 +25,10 @@ const open = (limits = defaultLimits) => {
   let execute = CommandRunner.make(file, SqliteFile.make, limits)
   let term = ""
   let number = 0
-  onTestFinished(() => (file.close(), Fs.rmSync(dir, { recursive: true })))
+  onTestFinished(() => {
+    file.close()
+    Fs.rmSync(dir, { recursive: true })
+  })
   const run = <Name extends keyof CommandRunner.Commands>(
     name: Name,
     ...[input]: Parameters<CommandRunner.Commands[Name]>
@@ -38,7 +41,10 @@ const open = (limits = defaultLimits) => {
     dir,
     file,
     run,
-    close: () => void (file.close(), execute = CommandRunner.make(file, SqliteFile.make, limits)),
+    close: () => {
+      file.close()
+      execute = CommandRunner.make(file, SqliteFile.make, limits)
+    },
     begin: (copy = "a") => {
       const over = run("inspect").state?.promised ?? 0
       const layout = {

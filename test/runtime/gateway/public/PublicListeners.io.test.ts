@@ -84,7 +84,10 @@ describe.each(["http", "https", "h2"] as const)("a public listener, over %s", (p
   it("streams request bodies of unknown length, and rejects oversized ones", async () => {
     await using site = await Site.start((_, stream) => {
       let size = 0
-      stream.onData = (chunk) => stream.consumed((size += chunk.length, chunk.length))
+      stream.onData = (chunk) => {
+        size += chunk.length
+        stream.consumed(chunk.length)
+      }
       stream.onEnd = () => Fakes.reply(stream, String(size))
     })
     const half = Buffer.alloc(400_000)

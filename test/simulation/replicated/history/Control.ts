@@ -39,9 +39,15 @@ export const pass = Effect.fnUntraced(function*(shop: Shop.Shop, millis: number)
 })
 
 export const freeze = (shop: Shop.Shop, name: string) =>
-  Effect.suspend(() => (shop.frozen.add(name), shop.member(name).pause))
+  Effect.suspend(() => {
+    shop.frozen.add(name)
+    return shop.member(name).pause
+  })
 export const thaw = (shop: Shop.Shop, name: string) =>
-  Effect.suspend(() => (shop.frozen.delete(name), shop.member(name).resume))
+  Effect.suspend(() => {
+    shop.frozen.delete(name)
+    return shop.member(name).resume
+  })
 export const split = (shop: Shop.Shop, side: ReadonlyArray<string>) =>
   shop.cluster.partition(side.map((name) => ({ name, ip: Shop.ipOf(name) })), others(shop, ...side).map(shop.member))
 
