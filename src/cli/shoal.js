@@ -53,9 +53,6 @@ try {
 } catch (error) {
   const missing = error?.code === "ERR_MODULE_NOT_FOUND" && /^Cannot find package '([^']+)'/.exec(error.message)?.[1]
   if (!missing) throw error
-  fail(
-    `the package ${missing} is missing; run \`npm ${isClone ? "ci" : "install"}\` in ${
-      fileURLToPath(at(isClone ? "../../" : "./")).replace(/node_modules\/.*/, "")
-    }`
-  )
+  const installation = fileURLToPath(at(isClone ? "../../" : "./")).replace(/node_modules\/.*/, "")
+  fail(`the package ${missing} is missing; run \`npm ${isClone ? "ci" : "install"}\` in ${installation}`)
 }

@@ -221,13 +221,12 @@ export const importFile = Effect.fn("D1.importFile")(
     })
     const label = (): string => `importing ${DeployReport.size(sent)} of ${DeployReport.size(total)}`
     const result = yield* Progress.unless(flags.json, label, Effect.scoped(importing))
+    const statementCount = pluralize(result.statements, "statement")
     yield* Inspect.report(
       flags,
       result,
       [
-        `imported ${
-          pluralize(result.statements, "statement")
-        } into ${result.database}; snapshot ${result.snapshot} has the previous data`,
+        `imported ${statementCount} into ${result.database}; snapshot ${result.snapshot} has the previous data`,
         ...result.marked.map((each) => `marked the migration ${each} as applied`),
         ...result.migrations.map((each) => `applied the migration ${each}`)
       ].join("\n")

@@ -378,10 +378,9 @@ const reportResults = Effect.fnUntraced(
       yield* Effect.forEach(failures, ({ failure }) => session.printError(`${render(failure)}\n`), { discard: true })
     }
     if (failures.length === 0) return
+    const verb = failures.length === 1 ? "was" : "were"
     return yield* new CommandError({
-      message: `${failures.length} of ${results.length} functions ${
-        failures.length === 1 ? "was" : "were"
-      } not deployed`,
+      message: `${failures.length} of ${results.length} functions ${verb} not deployed`,
       printed: true
     })
   }
@@ -411,7 +410,6 @@ const describe = (
   const direct = server === undefined ? `call it with: shoal invoke ${name}` : new URL(`/function/${name}`, server).href
   const lines = options.web === false ? [] : [...own, direct]
   const runs = ScheduleOption.describe(schedules)
-  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${
-    lines.map((line) => `${line}\n`).join("")
-  }`
+  const remarks = lines.map((line) => `${line}\n`).join("")
+  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${remarks}`
 }

@@ -195,13 +195,12 @@ const translate = Effect.fnUntraced(function*(
   const environments = [...translated.environments.keys()]
   const chosen = draft.stage ?? draft.defaultStage
   const others = environments.filter((each) => each !== chosen)
+  const othersHeading = others.length === 0 ? "" : " The others are environments:"
   const stages = others.length === 0 && chosen === undefined ? [] : [
     [
       chosen === undefined
         ? "The project's stages are environments:"
-        : `The top-level settings are from the stage ${chosen}.${
-          others.length === 0 ? "" : " The others are environments:"
-        }`,
+        : `The top-level settings are from the stage ${chosen}.${othersHeading}`,
       ...others.map((each) => `  shoal deploy ${quote(directory)} --environment ${quote(each)}`)
     ].map(Table.clean).join("\n")
   ]
@@ -324,18 +323,16 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   const plan = template === undefined
     ? yield* Progress.unless(flags.json, "planning a deploy", DryRun.plan(directory, plain))
     : undefined
+  const runnable = template?.member === undefined ? "function" : "project"
+  const environmentFlag = environment === undefined ? "" : ` --environment ${environment}`
   const steps = [
     `created ${new Intl.ListFormat("en-GB").format(files)}${summary}`,
     ...setup === undefined ? [] : [`Prepare it:\n  (cd ${quote(directory)} && ${setup})`],
-    `Run the ${
-      template?.member === undefined ? "function" : "project"
-    } locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
+    `Run the ${runnable} locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
     ...path === null
       ? []
       : [`Call it from another terminal:\n  curl ${defaultServer}/function/${template?.member ?? name}${path}`],
-    `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${
-      environment === undefined ? "" : ` --environment ${environment}`
-    }` +
+    `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${environmentFlag}` +
     (current === Contexts.local ? " --server URL" : ""),
     ...plan === undefined ? [] : [DryRun.format(directory, plan)]
   ]

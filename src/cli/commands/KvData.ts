@@ -204,13 +204,12 @@ export const exportKeys = Effect.fn("KvData.exportKeys")(function*({ file, names
   const { print } = yield* Session
   const server = yield* AdminClient.server(flags)
   const output = file === "-" ? undefined : yield* BackupFile.create(file)
+  const consequence = output === undefined ? "the output is incomplete" : "no file was written"
   const incomplete = (): CommandError =>
     new CommandError({
       reason: "truncated",
       retryable: true,
-      message: `the export was interrupted; ${
-        output === undefined ? "the output is incomplete" : "no file was written"
-      }`,
+      message: `the export was interrupted; ${consequence}`,
       remedy: "Check `shoal kv status` and the node's log, and try again."
     })
   const request = AdminRequest.make("GET /system/kv/export", { query: { namespace } })

@@ -28,6 +28,11 @@ const nameOf = ({ database, name }: Engine, which: "current" | "other"): string 
 const progressOf = ({ move }: Engine): string =>
   move === null || move.phase === "preparing" ? "preparing" : `${move.phase} ${move.keys} of ${move.totalKeys} keys`
 
+const describeLeftover = (engine: Engine): string => {
+  const caveat = engine.failure ? ", possibly incomplete" : ""
+  return `old copy   in ${nameOf(engine, "other")}${caveat}; delete it with \`shoal kv prune\``
+}
+
 /** The lines of `shoal kv status`. */
 export const describe = (engine: Engine): ReadonlyArray<string> => [
   `engine     ${engine.name === "embedded" ? "embedded" : nameOf(engine, "current")}`,
@@ -35,12 +40,8 @@ export const describe = (engine: Engine): ReadonlyArray<string> => [
   ...engine.failure === null
     ? []
     : [`last move  ${engine.move ? "is stuck or being undone" : "was undone"}: ${engine.failure}`],
-  ...engine.hasLeftover
-    ? [
-      `old copy   in ${nameOf(engine, "other")}${
-        engine.failure ? ", possibly incomplete" : ""
-      }; delete it with \`shoal kv prune\``
-    ]
+  ...engine.hasLeftover ?
+    [describeLeftover(engine)]
     : []
 ]
 

@@ -252,9 +252,8 @@ const prepare = Effect.fnUntraced(function*(found: Found) {
 /** Returns the login's token. For a new login, creates one and saves the cluster's keys. */
 const authorize = Effect.fnUntraced(
   function*({ flags, keys, link, login }: Found, { machine, program }: Rolling.Change) {
-    const tokenName = `ssh-${(yield* Session).hostname.replace(/[^\w-].*/, "").slice(0, 24)}-${
-      randomBytes(3).toString("hex")
-    }`
+    const randomSuffix = randomBytes(3).toString("hex")
+    const tokenName = `ssh-${(yield* Session).hostname.replace(/[^\w-].*/, "").slice(0, 24)}-${randomSuffix}`
     const token = login.context?.token ??
       String(yield* Ssh.run(link, Scripts.createToken(program, tokenName, machine.http))).trim()
     const id = yield* KeyToken.fingerprint(Result.getOrThrow(ClusterKey.parse(keys[0] ?? "")))
@@ -328,12 +327,11 @@ export const add = Effect.fn("MachineAdd.add")(
     const { keyFile, token } = yield* authorize(found, change)
     const members = yield* Cluster.step(flags, "verify the node", Effect.tap(record(found, prepared, token), tell))
     const cli = (yield* Session).version
+    const readiness = restarts ? "ready" : "up to date"
     yield* Inspect.report(
       flags,
       { ...summary, changed: restarts, steps: labels, members, keyFile },
-      `${name} is ${
-        restarts ? "ready" : "up to date"
-      } at ${address}, with Shoal ${version} on Node.js ${node.version}\n` +
+      `${name} is ${readiness} at ${address}, with Shoal ${version} on Node.js ${node.version}\n` +
         `The ${created ? "new " : ""}cluster has ${pluralize(members, "member")}, ` +
         `and commands now reach it over SSH (context ${login.name}).` +
         (members === 2 ? `\nBy default, ${Tiebreaker.advice}.` : "") +

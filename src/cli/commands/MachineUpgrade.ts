@@ -163,12 +163,11 @@ export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
     const summary = { from: from ?? version, to: version, machines, ...nodeVersion && { node: nodeVersion } }
     if (flags.dryRun) {
       const text = from === undefined ? `every machine runs ${version}` : `would upgrade from ${from} to ${version}`
+      const nodeUpdate = patched.length === 0 ? "" : `; would install Node.js ${nodeVersion} on ${patched.join(", ")}`
       return yield* Inspect.report(
         flags,
         { dryRun: true, ...summary },
-        `${text}${
-          patched.length === 0 ? "" : `; would install Node.js ${nodeVersion} on ${patched.join(", ")}`
-        }; nothing was changed`
+        `${text}${nodeUpdate}; nothing was changed`
       )
     }
     if (isRunning || begun !== undefined) yield* follow(flags, found, begun ?? before)

@@ -64,10 +64,10 @@ export const select = Effect.fnUntraced(function*(flags: Flags) {
   if (paths.length > 1) return yield* usage(`${directory} is a project, so deploy it without other paths`)
   const flag = givenIn(flags).find((name) => !projectFlags.includes(name) && !sharedFlags.includes(name))
   if (flag === undefined) return directory
+  const option = flagName(flag)
   return yield* usage(
-    `--${
-      flagName(flag)
-    } does not apply to a whole project: use "defaults" in ${Project.fileName}, or deploy one function's directory`
+    `--${option} does not apply to a whole project: use "defaults" in ${Project.fileName}, ` +
+      `or deploy one function's directory`
   )
 })
 
@@ -86,11 +86,12 @@ export const parseLifetime = ({ expires, preview }: Flags): Effect.Effect<number
 export const checkMigrations = ({ functions }: Project.Project, flags: Flags): Effect.Effect<void, UsageError> => {
   const flag = givenIn(flags).find((name) => name === "markApplied" || name === "runMigrations")
   const [first, second] = functions.filter(({ settings }) => settings.workerd !== undefined)
-  return flag === undefined || first === undefined || second === undefined ? Effect.void : Effect.fail(
+  if (flag === undefined || first === undefined || second === undefined) return Effect.void
+
+  const option = flagName(flag)
+  return Effect.fail(
     usage(
-      `--${
-        flagName(flag)
-      } would apply to every Worker of the project: deploy the one that needs it, such as ${first.path}`
+      `--${option} would apply to every Worker of the project: deploy the one that needs it, such as ${first.path}`
     )
   )
 }

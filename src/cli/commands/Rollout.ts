@@ -121,11 +121,10 @@ const describeNextStep = ({ byHand, calls, deadline, name, paused, phase, shares
 export const describe = (rollout: Rollout, style: Table.Style): string => {
   const { from, name, numbers, paused, phase, share, to, verdict } = rollout
   const isOver = phase === "over"
+  const pauseNote = paused === null ? "" : `, ${pauses[paused] ?? paused}`
   const state = isOver
     ? outcomeOf(rollout)
-    : `${Report.shortVersion(to)} receives ${share}% of traffic${
-      paused === null ? "" : `, ${pauses[paused] ?? paused}`
-    }`
+    : `${Report.shortVersion(to)} receives ${share}% of traffic${pauseNote}`
   const { former, next } = isOver && verdict !== null ? verdict.numbers : numbers
   const lines: ReadonlyArray<readonly [string, string]> = [
     [name, state],

@@ -43,10 +43,9 @@ const report = Effect.fnUntraced(function*(flags: Inspect.Flags, changed: Change
   const { printError } = yield* Session
   yield* Inspect.report(flags, changed, summary)
   if (changed.pending.length === 0) return
+  const pendingNodes = changed.pending.join(", ")
   yield* printError(
-    `shoal: warning: ${
-      changed.pending.join(", ")
-    } did not confirm the change and may still use the old value; run \`shoal doctor\`\n`
+    `shoal: warning: ${pendingNodes} did not confirm the change and may still use the old value; run \`shoal doctor\`\n`
   )
 })
 

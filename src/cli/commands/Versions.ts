@@ -130,10 +130,10 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
       : `rolled back ${name} to ${target}${former === null ? "" : ` from ${Report.shortVersion(former)}`}\n`
   )
   if (unconfirmed.length === 0) return
+  const silentNodes = unconfirmed.join(", ")
   yield* session.printError(
-    `shoal: ${
-      unconfirmed.join(", ")
-    } did not confirm the rollback in time and may keep serving the replaced version until connectivity is restored\n`
+    `shoal: ${silentNodes} did not confirm the rollback in time and may keep serving the replaced version ` +
+      "until connectivity is restored\n"
   )
 })
 
@@ -155,10 +155,9 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   const { json, read } = yield* Effect.mapError(send, explainOldNode)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(json)}\n`)
   const { unconfirmed, version } = yield* read(Erased, "the removal")
+  const shortVersion = Report.shortVersion(version)
   yield* session.print(
-    `erased ${name}@${
-      Report.shortVersion(version)
-    }; code that no other version uses will be deleted in about 10 minutes\n`
+    `erased ${name}@${shortVersion}; code that no other version uses will be deleted in about 10 minutes\n`
   )
   if (unconfirmed.length === 0) return
   yield* session.printError(

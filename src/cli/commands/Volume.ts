@@ -67,9 +67,8 @@ export const sendBlob = (server: URL, digest: string, payload: Uint8Array): Effe
 /** Formats a time and its age, as in "2027-01-31 03:00:00 UTC, 1h 5m ago". */
 export const formatAge = (iso: string, now: number): string => {
   const minutes = Math.floor((now - DateTime.toEpochMillis(DateTime.makeUnsafe(iso))) / 60_000)
-  return `${iso.slice(0, 19).replace("T", " ")} UTC, ${
-    minutes < 1 ? "<1m" : Duration.format(Duration.minutes(minutes))
-  } ago`
+  const age = minutes < 1 ? "<1m" : Duration.format(Duration.minutes(minutes))
+  return `${iso.slice(0, 19).replace("T", " ")} UTC, ${age} ago`
 }
 
 export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { readonly name?: string | undefined }) {
@@ -264,12 +263,11 @@ export const save = Effect.fn("Volume.save")(function*({ file, ...flags }: Flags
     Stream.runForEach(Client.streamBody(response), output.append)
   )
   const { bytes } = yield* output.commit({ keepsExisting: false })
+  const fileSize = DeployReport.size(bytes)
   yield* Inspect.report(
     flags,
     { file, snapshot, bytes },
-    `wrote ${snapshot === undefined ? "the current files" : `snapshot ${snapshot}`} to ${file} (${
-      DeployReport.size(bytes)
-    })`
+    `wrote ${snapshot === undefined ? "the current files" : `snapshot ${snapshot}`} to ${file} (${fileSize})`
   )
 }, Effect.scoped)
 

@@ -28,8 +28,7 @@ export const formatSkippedPackages = (
 ): string => {
   const packages = [...new Set(warnings.map(({ message }) => packageOf(message) ?? message))].sort()
   const owners = [...new Set(warnings.map(({ file }) => ownerOf(file) ?? file))].sort()
-  return `shoal: skipped packages that are not installed: ${packages.join(", ")} (imported conditionally by ${
-    owners.join(", ")
-  }; ` +
+  return `shoal: skipped packages that are not installed: ${packages.join(", ")} ` +
+    `(imported conditionally by ${owners.join(", ")}; ` +
     `pass --external NAME to silence this warning)\n`
 }

@@ -41,11 +41,11 @@ const describePublic = ({ directory, files }: NonNullable<Plan["public"]>): stri
 
 export const describeRoutes = (routes: NonNullable<Plan["routes"]>): ReadonlyArray<string> => {
   const width = Math.max(...routes.map(({ trigger }) => trigger.length))
-  return routes.map(({ blocked, export: name, file, trigger, type }) =>
-    `  ${trigger.padEnd(width)}  ${
-      blocked === undefined ? `${file}${name === undefined ? "" : `#${name}`} (${type})` : `blocked: ${blocked}`
-    }`
-  )
+  return routes.map(({ blocked, export: name, file, trigger, type }) => {
+    const handler = name === undefined ? file : `${file}#${name}`
+    const target = blocked === undefined ? `${handler} (${type})` : `blocked: ${blocked}`
+    return `  ${trigger.padEnd(width)}  ${target}`
+  })
 }
 
 /** Formats the lines that say how a function will run and why, and what will be public. */
@@ -161,6 +161,7 @@ export const formatPlan = ({ bytes, domains, env, files, name, public: site }: R
     files,
     ({ path }) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+\//.exec(path)?.[0] ?? path
   )
+  const contentSize = files.length === 0 ? `${bytes} bytes` : countFiles(files.length, bytes)
   const lines = [
     ...[...groups].map(([path, group]) =>
       `${size(group.reduce((sum, file) => sum + file.bytes, 0)).padStart(10)}  ${Table.clean(path)}`
@@ -174,9 +175,7 @@ export const formatPlan = ({ bytes, domains, env, files, name, public: site }: R
       ],
     ...(env.length === 0 ? [] : [`variables: ${env.join(", ")}`]),
     ...(domains.length === 0 ? [] : [`domains: ${domains.join(", ")}`]),
-    `would deploy ${name} (${
-      files.length === 0 ? `${bytes} bytes` : countFiles(files.length, bytes)
-    }); nothing was changed`
+    `would deploy ${name} (${contentSize}); nothing was changed`
   ]
   return `${lines.join("\n")}\n`
 }

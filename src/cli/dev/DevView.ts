@@ -198,10 +198,11 @@ export const describe = (event: Event): string => {
   switch (event.event) {
     case "started":
       return `node      ${event.name} runs as process ${event.pid}, http://${event.http}`
-    case "deployed":
-      return `deployed  ${event.name} (${event.version}, ${event.bytes} bytes)${
-        event.node === undefined ? "" : `, started on ${event.node} in ${StartupReport.duration(event.tookMs ?? 0)}`
-      }`
+    case "deployed": {
+      const { node, tookMs } = event
+      const started = node === undefined ? "" : `, started on ${node} in ${StartupReport.duration(tookMs ?? 0)}`
+      return `deployed  ${event.name} (${event.version}, ${event.bytes} bytes)${started}`
+    }
     case "address":
       return `address   ${event.url} serves ${event.name} (${event.domain})`
     case "saved":
@@ -211,33 +212,33 @@ export const describe = (event: Event): string => {
         `${at === 0 ? "broken    " : "          "}${Table.clean(line)}`
       )
         .join("\n")
-    case "ready":
+    case "ready": {
+      const seconds = (event.millis / 1000).toFixed(1)
       return [
-        `ready     ${event.nodes} ${event.nodes === 1 ? "node" : "nodes"} in ${
-          (event.millis / 1000).toFixed(1)
-        } s, data in ${event.dataDir}`,
+        `ready     ${event.nodes} ${event.nodes === 1 ? "node" : "nodes"} in ${seconds} s, data in ${event.dataDir}`,
         ...event.urls.map((url) => `          curl ${url}`)
       ].join("\n")
-    case "member":
-      return `member    ${Table.clean(event.id)} is ${event.status}${
-        Report.isGone(event.status) ? "" : `, ${event.role}`
-      }`
+    }
+    case "member": {
+      const role = Report.isGone(event.status) ? "" : `, ${event.role}`
+      return `member    ${Table.clean(event.id)} is ${event.status}${role}`
+    }
     case "reign":
       return `reign     ${event.master ?? "no node"} is master, epoch ${event.epoch}`
-    case "function":
-      return `function  ${event.name} (${event.version}) is warm ${
-        event.nodes.length === 0 ? "nowhere" : `on ${event.nodes.join(", ")}`
-      }`
+    case "function": {
+      const where = event.nodes.length === 0 ? "nowhere" : `on ${event.nodes.join(", ")}`
+      return `function  ${event.name} (${event.version}) is warm ${where}`
+    }
     case "removed":
       return `function  ${event.name} was removed`
     case "output":
       return event.text.split("\n").map((line) => `${event.name.padEnd(9)} ${event.node} | ${Table.clean(line)}`).join(
         "\n"
       )
-    case "log":
-      return `log       ${event.node} | ${event.level}: ${Table.clean(event.message)}${
-        Object.entries(event.fields).map(([key, value]) => ` ${key}=${Table.clean(value)}`).join("")
-      }`
+    case "log": {
+      const fields = Object.entries(event.fields).map(([key, value]) => ` ${key}=${Table.clean(value)}`).join("")
+      return `log       ${event.node} | ${event.level}: ${Table.clean(event.message)}${fields}`
+    }
     case "lost":
       return `${event.name.padEnd(9)} ${event.node} | ${event.lines} lines are missing`
     case "ended":
@@ -252,9 +253,8 @@ export const describe = (event: Event): string => {
     case "released": {
       const { calls, from, lost, millis, outcome, slowestMs, to } = event
       const what = outcome === "promoted" ? `${to} replaced ${from}` : `${to} was rolled back to ${from}`
-      return `finished  ${what} in ${
-        (millis / 1000).toFixed(1)
-      } s: ${calls} calls, ${lost} lost, slowest ${slowestMs} ms`
+      const seconds = (millis / 1000).toFixed(1)
+      return `finished  ${what} in ${seconds} s: ${calls} calls, ${lost} lost, slowest ${slowestMs} ms`
     }
     case "leaving":
       return `leaving   ${event.nodes} ${event.nodes === 1 ? "node" : "nodes"}`

@@ -184,12 +184,11 @@ export const inspect = (draft: Draft, reach: Reach): void => {
     !draft.variables.has(name) && !draft.variables.explained.has(name) && !/^(?:NODE_ENV|PORT|ASSETS)$/.test(name)
   )
   if (unset.length > 0) {
+    const caveat = computesNames ? ", and maybe more by computed names" : ""
     draft.note(
       "todo",
       "the handlers",
-      `they read ${unset.sort().join(", ")}${
-        computesNames ? ", and maybe more by computed names" : ""
-      }. Add any that they need to "env" or "secrets"`
+      `they read ${unset.sort().join(", ")}${caveat}. Add any that they need to "env" or "secrets"`
     )
   }
 }

@@ -33,7 +33,6 @@ export const replace = (directory: string, text: string): string => {
 
   const after = read(directory)
   const changed = Object.keys(before).filter((name) => JSON.stringify(before[name]) !== JSON.stringify(after[name]))
-  return `the previous settings are in ${copy}${
-    changed.length === 0 ? "" : `. These have changed: ${changed.join(", ")}`
-  }`
+  const changeNote = changed.length === 0 ? "" : `. These have changed: ${changed.join(", ")}`
+  return `the previous settings are in ${copy}${changeNote}`
 }

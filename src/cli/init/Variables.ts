@@ -93,15 +93,13 @@ export class Variables {
       }
     }
     for (const [source, names] of unknown) {
+      const listed = names.join(", ")
+      const origin = "another file, a service or your shell"
       const message = names.length === 1
-        ? `${
-          names[0]
-        } comes from another file, a service or your shell, so its value is not copied. Set it with \`shoal secret set ${
-          names[0]
-        }${suffix}\``
-        : `${
-          names.join(", ")
-        } come from another file, a service or your shell, so their values are not copied. Set each with \`shoal secret set NAME${suffix}\``
+        ? `${listed} comes from ${origin}, so its value is not copied. ` +
+          `Set it with \`shoal secret set ${listed}${suffix}\``
+        : `${listed} come from ${origin}, so their values are not copied. ` +
+          `Set each with \`shoal secret set NAME${suffix}\``
       notes.push({
         level: "todo",
         source,

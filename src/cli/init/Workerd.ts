@@ -15,11 +15,12 @@ const applied = new Set(
   wasm_modules text_blobs data_blobs kv_namespaces d1_databases r2_buckets durable_objects`.split(/\s+/)
 )
 
+const describeNeeds = (needs: ReadonlyArray<string>): string =>
+  needs.length === 0 ? "" : `, because it uses ${needs.join(", ")}`
+
 /** Explains the choice, and its cost. */
 export const explain = (needs: ReadonlyArray<string>): string =>
-  `the Worker runs on workerd${
-    needs.length === 0 ? "" : `, because it uses ${needs.join(", ")}`
-  }. It has one instance, ` +
+  `the Worker runs on workerd${describeNeeds(needs)}. It has one instance, ` +
   "which lives on one node with its data, without failover, and needs about 100 MB of memory and 650 MB of disk. The " +
   "first deploy downloads Wrangler. For a handler on every node, run `shoal init --force --runtime handler` instead"
 
@@ -50,11 +51,10 @@ const addBindings = (draft: Draft, { own }: Wrangler.Worker): void => {
       ? [key]
       : [...names, ...consumed]
     if (absent.length > 0) {
+      const without = JSON.stringify(absent)
       draft.drop(
         setting,
-        `Shoal has no ${Wrangler.kindOf(key, setting)}, so a deploy needs "without": ${
-          JSON.stringify(absent)
-        } under "workerd"`
+        `Shoal has no ${Wrangler.kindOf(key, setting)}, so a deploy needs "without": ${without} under "workerd"`
       )
     } else if (Wrangler.isKv(key) && names.length > 0) draft.note("changed", setting, Wrangler.kvNote)
   }

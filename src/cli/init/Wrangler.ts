@@ -116,11 +116,9 @@ const addBindings = (draft: Draft, { own }: Worker): void => {
     const outcome = `${names.map((name) => `env.${name}`).join(", ")} will be undefined`
     const need = Object.hasOwn(storage, key) ? storage[key] : undefined
     if (need !== undefined) draft.workerdNeeds.add(need)
+    const subject = need === undefined ? "Shoal" : "a handler"
     if (isKv(key)) addNamespaces(draft, setting)
-    else {draft.drop(
-        setting,
-        `${need === undefined ? "Shoal" : "a handler"} has no ${kindOf(key, setting)}, so ${outcome}`
-      )}
+    else draft.drop(setting, `${subject} has no ${kindOf(key, setting)}, so ${outcome}`)
   }
 }
 
@@ -137,21 +135,19 @@ export const addAccess = (draft: Draft, { get }: Worker): void => {
     const partial = patterns.filter((pattern) => /[^/:]\/(?!\*$)/.test(pattern))
     // Cloudflare passes on the whole URL.
     if (partial.length > 0) draft.fields.keepDomainPrefix = true
-    if (partial.length === 0) draft.note("todo", each, `is not applied. List its hosts under "domains"`)
-    else {draft.note(
-        "broken",
-        each,
-        `the Worker now answers every path, and not only ${partial.join(", ")}. ${
-          hasRoutes ? `Narrow its "routes", and list its hosts` : "List its hosts and paths"
-        } under "domains"`
-      )}
+    if (partial.length === 0) {
+      draft.note("todo", each, `is not applied. List its hosts under "domains"`)
+    } else {
+      const advice = hasRoutes ? `Narrow its "routes", and list its hosts` : "List its hosts and paths"
+      const problem = `the Worker now answers every path, and not only ${partial.join(", ")}`
+      draft.note("broken", each, `${problem}. ${advice} under "domains"`)
+    }
   }
   if (get("workers_dev").raw === false && routes.length === 0) {
+    const advice = hasRoutes ? `add "blocked" to each route that has a path` : "check its callers in the Worker"
     draft.drop(
       get("workers_dev"),
-      `the Worker had no public address in this file, but anyone can call it on Shoal. To keep it private, ${
-        hasRoutes ? `add "blocked" to each route that has a path` : "check its callers in the Worker"
-      }`
+      `the Worker had no public address in this file, but anyone can call it on Shoal. To keep it private, ${advice}`
     )
   }
 }

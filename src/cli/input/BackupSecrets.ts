@@ -48,9 +48,8 @@ export const open = Effect.fnUntraced(function*(file: string | undefined, server
 export const describe = (secrets: ReadonlyArray<Saved>): string => {
   const keys = [...new Set(secrets.map(({ key }) => key))].join(" and ")
   const hasPassphrase = secrets.every(({ passphrase }) => passphrase !== undefined)
-  return `restoring the secrets in this backup requires the cluster key ${keys}${
-    hasPassphrase ? " or the passphrase" : ""
-  }`
+  const alternative = hasPassphrase ? " or the passphrase" : ""
+  return `restoring the secrets in this backup requires the cluster key ${keys}${alternative}`
 }
 
 const suggestSkipping = (error: CommandError): CommandError =>

@@ -69,13 +69,12 @@ export const requireUp = ({ flags, machines }: Omit<Fleet, "login">, members: Cl
     ...members.flatMap((_) => _.status === "dead" && _.metadata !== null ? _.id : [])
   ])
   const down = [...names].filter((name) => name !== except && explainAbsence(name, members) !== undefined)
+  const forceHint = flags.force === false ? ", or pass --force" : ""
   return down.length === 0 || flags.force === true ? Effect.void : Effect.fail(
     new CommandError({
       reason: "machine-down",
       message: `${down.join(", ")} ${down.length === 1 ? "is" : "are"} down, so no other machine may restart`,
-      remedy: `\`shoal doctor\` shows why. Repair or remove it first${
-        flags.force === false ? ", or pass --force" : ""
-      }.`
+      remedy: `\`shoal doctor\` shows why. Repair or remove it first${forceHint}.`
     })
   )
 }

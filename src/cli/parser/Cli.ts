@@ -127,10 +127,10 @@ const describe = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<string>
       return `flag --${error.option} is missing`
     case "MissingArgument":
       return `argument ${error.argument.toUpperCase()} is missing for "${command}"`
-    case "UnexpectedArgument":
-      return `"${command}" does not accept the argument ${
-        error.arguments.map((argument) => `"${argument}"`).join(", ")
-      }`
+    case "UnexpectedArgument": {
+      const quoted = error.arguments.map((argument) => `"${argument}"`).join(", ")
+      return `"${command}" does not accept the argument ${quoted}`
+    }
     case "InvalidValue":
       return error.value === "" && error.kind === "flag"
         ? `flag --${error.option} needs a value`

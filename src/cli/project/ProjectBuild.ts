@@ -66,11 +66,10 @@ export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Pr
   const failed = functions.filter((_, at) => results[at]?._tag === "Failure")
   const names = failed.map(({ name }) => name)
   const helper = failed.find(({ path }) => helperName.test(basename(path)))
+  const exclusionOf = (path: string): string => `!${relative(directory, path)}`
   const hint = helper === undefined
     ? ""
-    : ` If ${helper.path} is not a function, add "!${
-      relative(directory, helper.path)
-    }" to "functions" in ${Project.fileName}.`
+    : ` If ${helper.path} is not a function, add "${exclusionOf(helper.path)}" to "functions" in ${Project.fileName}.`
   return yield* failures.find(({ answer, reason }) => answer !== undefined || reason === "unreachable") ??
     new CommandError({
       message: messages.join("\n"),

@@ -59,6 +59,9 @@ const writablePaths = ({ grants = [] }: Settings): string =>
   grants.filter(({ writable }) => writable === true)
     .map(({ path }) => `ReadWritePaths=${JSON.stringify(`-${path}`).replaceAll("%", "%%")}\n`).join("")
 
+const upFlags = "--admin-auth required --config ${CREDENTIALS_DIRECTORY}/node.json " +
+  "--key-file ${CREDENTIALS_DIRECTORY}/cluster.key --data-dir ${STATE_DIRECTORY}"
+
 const serviceUnit = (command: ReadonlyArray<string>, settings: Settings): string =>
   `# Runs one node. \`systemctl restart\` waits until it is ready, so you can restart machines one after another.
 [Unit]
@@ -73,9 +76,7 @@ StartLimitIntervalSec=0
 Type=notify
 # Notifications are sent by a child process.
 NotifyAccess=all
-ExecStart=${
-    command.map(quote).join(" ")
-  } up --admin-auth required --config \${CREDENTIALS_DIRECTORY}/node.json --key-file \${CREDENTIALS_DIRECTORY}/cluster.key --data-dir \${STATE_DIRECTORY}
+ExecStart=${command.map(quote).join(" ")} up ${upFlags}
 # Only root needs to read these files. The settings can contain passwords.
 LoadCredential=node.json:${configFile}
 LoadCredential=cluster.key:${keyFile}

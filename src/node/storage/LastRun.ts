@@ -41,9 +41,8 @@ const trackCrashes = Effect.fnUntraced(function*(dataDir: string) {
     () => attempt(() => Fs.rm(file, { force: true }))
   )
   if (times.length === 0) return
-  const last = `the node restarted at ${
-    DateTime.formatIso(DateTime.makeUnsafe(now))
-  } after a crash, a kill or a power loss`
+  const restartTime = DateTime.formatIso(DateTime.makeUnsafe(now))
+  const last = `the node restarted at ${restartTime} after a crash, a kill or a power loss`
   yield* Background.once(
     "crash report",
     Effect.gen(function*() {

@@ -104,9 +104,8 @@ const joinFailure = ({ logStore, member }: RunningNode): Effect.Effect<string | 
     if (members.filter(({ status }) => status === "alive").length > 1) return undefined
     const { lines } = logStore.since(0, { most: 500, size: 64 * 1024 })
     const error = lines.findLast(({ fields }) => fields?.["seed"] !== undefined)?.fields?.["error"]
-    return `could not join the cluster: ${
-      error ?? "no seed answered"
-    }; check the cluster key, the cluster label and the firewall`
+    const joinFailure = error ?? "no seed answered"
+    return `could not join the cluster: ${joinFailure}; check the cluster key, the cluster label and the firewall`
   })
 
 const makeLocalNode = (

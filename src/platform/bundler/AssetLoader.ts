@@ -50,9 +50,8 @@ const moduleOf = async (file: string, kind: Kind): Promise<string> => {
   if (kind === "text") return `export default ${JSON.stringify(decode(file, bytes))}`
   if (kind === "json") return `export default ${JSON.stringify(parseJson(file, decode(file, bytes)))}`
   if (kind === "bytes") {
-    return `import { Buffer } from "node:buffer"\nexport default new Uint8Array(Buffer.from(${
-      inline(bytes)
-    }, "base64"))`
+    const encoded = inline(bytes)
+    return `import { Buffer } from "node:buffer"\nexport default new Uint8Array(Buffer.from(${encoded}, "base64"))`
   }
   if (!WebAssembly.validate(bytes)) throw fileError(file, "is not a WebAssembly module")
   return `import { Buffer } from "node:buffer"

@@ -255,11 +255,10 @@ export class Compiler {
     if (this.#inspectPort === undefined || Packages.isInstalled(file)) return source
     // A build's own source map names its sources relative to the original file.
     const [, map] = /^\/\/# sourceMappingURL=(?!data:)(\S+)\s*$(?![^])/m.exec(source) ?? []
-    return map === undefined
-      ? source + mapComment(file, Debugger.sameLines(source), this.#inspectPort)
-      : `${source}\n${Debugger.opener(this.#inspectPort)}//# sourceMappingURL=${
-        new URL(map, pathToFileURL(file)).href
-      }\n`
+    if (map === undefined) return source + mapComment(file, Debugger.sameLines(source), this.#inspectPort)
+
+    const mapUrl = new URL(map, pathToFileURL(file)).href
+    return `${source}\n${Debugger.opener(this.#inspectPort)}//# sourceMappingURL=${mapUrl}\n`
   }
 
   /** Generates the module that stands in for an asset, a CommonJS module or a compiler helper. */

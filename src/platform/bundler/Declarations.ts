@@ -93,9 +93,8 @@ export const ofPlatforms = (project: string, { directory, excluded = [] }: Optio
           `Run each function as a server that listens on $PORT, with a Procfile or "command" in function.json`
         return fileError(file, `is not applied: it has no JavaScript handler. ${remedy}`).problems
       }
-      const remedy = `run \`shoal init ${Scripts.quote(displayPath(project))}\`${
-        directory === undefined ? "" : " without function.json"
-      }`
+      const condition = directory === undefined ? "" : " without function.json"
+      const remedy = `run \`shoal init ${Scripts.quote(displayPath(project))}\`${condition}`
       const silence = id === "google" ? "" : ` To silence this, add "!${marker}" to "files" in function.json`
       const subject = id === "google" ? "is set up for Google Cloud" : `is not applied`
       return fileError(
@@ -117,10 +116,11 @@ export const phpNotices = (project: string, { command }: Bundled): ReadonlyArray
       )
     )
   const outcome = /\.php\b/.test(rest) ? "only the router script protects" : "anyone can download the files in"
-  return denied.length === 0 ? [] : [
-    `\`php -S\` ignores .htaccess, so ${outcome} ${
-      listPaths([...new Set(denied.map((file) => Path.dirname(file)))], 20)
-    }. ` +
+  if (denied.length === 0) return []
+
+  const directories = listPaths([...new Set(denied.map((file) => Path.dirname(file)))], 20)
+  return [
+    `\`php -S\` ignores .htaccess, so ${outcome} ${directories}. ` +
     `Serve only a public directory with -t DIRECTORY, or check each request in a router script`
   ]
 }

@@ -46,8 +46,8 @@ export const describe = (
         ? "Each instance starts from this copy, and its changes are lost when it stops"
         : "A new volume starts from this copy")
       : `files that Git ignores: ${listPaths(paths, 50)}`
-    return `the deploy includes ${what}. Exclude a path with "files": ["!${
-      FileTree.relativeTo(cwd, paths[0] ?? cwd)
-    }"] in function.json, or list it under "files" to silence this warning`
+    const example = FileTree.relativeTo(cwd, paths[0] ?? cwd)
+    return `the deploy includes ${what}. Exclude a path with "files": ["!${example}"] in function.json, ` +
+      `or list it under "files" to silence this warning`
   })
 }

@@ -43,10 +43,9 @@ export const advise = (packages: ReadonlyArray<NativePackage>, target: string): 
     return `${names}. This command adds those builds beside your own, until the next \`npm install\`:\n` +
       `  (cd ${project} && npm install --no-save --force ${[...new Set(builds.flat())].join(" ")})\nThen deploy again.`
   }
+  const libcVariable = libc === undefined ? "" : ` npm_config_libc=${libc}`
   // These packages keep a single build, which their install scripts download.
-  const variables = `npm_config_platform=${os} npm_config_arch=${cpu}${
-    libc === undefined ? "" : ` npm_config_libc=${libc}`
-  }`
+  const variables = `npm_config_platform=${os} npm_config_arch=${cpu}${libcVariable}`
   const copy = Scripts.quote(`${lacking[0].project}-${os}`)
   return `${names}, in place of your own build. This command does that in a copy of the project:\n` +
     `  mkdir -p ${copy} && tar -C ${project} --exclude ./node_modules -cf - . | tar -C ${copy} -xf - && ` +

@@ -96,12 +96,11 @@ export const of = (
   const modules = [...bundle.modules].reverse()
   const needs: Array<Need> = [
     ...modules.flatMap(([module]) => Packages.isInstalled(module) ? [] : ownNeeds(module, entry, bundle)),
-    ...bundle.unbundled.map(({ isOptional, name, platforms }): Need => ({
-      reason: `${Path.isAbsolute(name) ? displayPath(name) : name} is ${
-        platforms.length > 0 ? "native code" : "external"
-      }`,
-      worker: isOptional ? "optional-files" : "files"
-    })),
+    ...bundle.unbundled.map(({ isOptional, name, platforms }): Need => {
+      const shown = Path.isAbsolute(name) ? displayPath(name) : name
+      const kind = platforms.length > 0 ? "native code" : "external"
+      return { reason: `${shown} is ${kind}`, worker: isOptional ? "optional-files" : "files" }
+    }),
     ...modules.flatMap(([module, code]) => {
       const root = Packages.rootOf(module)
       return root === undefined ? [] : packageNeeds(module, code, root)

@@ -186,11 +186,11 @@ const addStatic = (tree: FileTree.FileTree, files: string, { cwd, ...options }: 
     : []
   const code = decisions.filter(Decisions.withholds).map(({ path }) => path)
   for (const path of code) sources.delete(path)
+  const listCode = (): string => listPaths(code.map((path) => Path.join(files, path)), Publication.maxListed)
   const notices = code.length === 0 ? candidates.notices : [
     ...candidates.notices,
-    `these files are not public, because the server uses them: ${
-      listPaths(code.map((path) => Path.join(files, path)), Publication.maxListed)
-    }. To publish one, add its exact path to "public" in function.json`
+    `these files are not public, because the server uses them: ${listCode()}. ` +
+    `To publish one, add its exact path to "public" in function.json`
   ]
   for (const [path, source] of PublicTree.copiesOf(candidates, cwd, sources, decisions)) tree.add(path, source)
 

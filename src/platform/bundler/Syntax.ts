@@ -53,7 +53,9 @@ export const walk = (root: Node, visit: (node: Node, around: ReadonlyArray<Node>
     for (const key in node) {
       const value = node[key]
       if (isNode(value)) enter(value)
-      else if (Array.isArray(value)) { for (const child of value) if (isNode(child)) enter(child) }
+      else if (Array.isArray(value)) {
+        for (const child of value) if (isNode(child)) enter(child)
+      }
     }
     around.pop()
   }

@@ -76,16 +76,15 @@ const adviseLinux = (project: string, site: string, version: string, extensions:
   }).map((info) => info.replace(/-(?=[^-]+\.dist-info$)/, "==").replace(/\.dist-info$/, ""))
   const copy = `${project}-linux`
   const platforms = ["2014", "_2_28"].map((tag) => `--platform manylinux${tag}_x86_64`)
-  return wheels.length === 0 ? [] : [
-    `${wheels.join(", ")} in the virtual environment ${
-      wheels.length === 1 ? "is" : "are"
-    } compiled for macOS. For Linux nodes, run ` +
-    `\`mkdir -p ${quote(copy)} && cp -RP ${quote(`${project}/.`)} ${
-      quote(copy)
-    } && python3 -m pip install --upgrade --no-deps --only-binary :all: ` +
-    `--python-version ${version} ${platforms.join(" ")} --target ${
-      quote(Path.join(copy, Path.relative(project, site)))
-    } ${wheels.join(" ")}\`, ` +
+  if (wheels.length === 0) return []
+
+  const verb = wheels.length === 1 ? "is" : "are"
+  const target = quote(Path.join(copy, Path.relative(project, site)))
+  return [
+    `${wheels.join(", ")} in the virtual environment ${verb} compiled for macOS. For Linux nodes, run ` +
+    `\`mkdir -p ${quote(copy)} && cp -RP ${quote(`${project}/.`)} ${quote(copy)} && ` +
+    "python3 -m pip install --upgrade --no-deps --only-binary :all: " +
+    `--python-version ${version} ${platforms.join(" ")} --target ${target} ${wheels.join(" ")}\`, ` +
     "with aarch64 in place of x86_64 for Arm, and deploy that copy with the same --name"
   ]
 }

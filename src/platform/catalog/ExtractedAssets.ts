@@ -58,13 +58,13 @@ export const platformProblem = (
   folders: Dependencies["folders"],
   { platforms }: AssetIndex.Stored,
   node: string
-): string | undefined =>
-  platforms === undefined || platforms.includes(folders.platform)
-    ? undefined
-    : `the function has native add-ons for ${
-      platforms.join(", ") || "conflicting platforms"
-    }, but ${node} runs on ${folders.platform}: ` +
-      "install the function's packages for that platform (npm install --os=OS --cpu=CPU --libc=LIBC), then deploy again"
+): string | undefined => {
+  if (platforms === undefined || platforms.includes(folders.platform)) return undefined
+
+  const builtFor = platforms.join(", ") || "conflicting platforms"
+  return `the function has native add-ons for ${builtFor}, but ${node} runs on ${folders.platform}: ` +
+    "install the function's packages for that platform (npm install --os=OS --cpu=CPU --libc=LIBC), then deploy again"
+}
 
 const readPart = Effect.fnUntraced(function*({ parts }: Bundles, digest: string) {
   // If the first read finds a corrupt file, it sets the file aside, and the second attempt fetches the part again.

@@ -32,10 +32,11 @@ const directories = { records: ["records/", "values/"], prepared: ["prepared/", 
 
 const fileOf = (id: string): string => `${directories.records[id.includes("/") ? 1 : 0]}${id}`
 
-const preparedFile = (change: CatalogState.CatalogRecord): string =>
-  `${directories.prepared[change.kind === undefined ? 0 : 1]}${CatalogState.idOf(change).replace("/", "-")}-${
-    CatalogState.keyOf(change)
-  }`
+const preparedFile = (change: CatalogState.CatalogRecord): string => {
+  const directory = directories.prepared[change.kind === undefined ? 0 : 1]
+  const id = CatalogState.idOf(change).replace("/", "-")
+  return `${directory}${id}-${CatalogState.keyOf(change)}`
+}
 
 const Text = Schema.fromJsonString(CatalogState.CatalogRecord)
 const encode = Schema.encodeUnknownExit(Text)

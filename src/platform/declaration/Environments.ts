@@ -56,15 +56,14 @@ export const select = (
   const missing = own.envFile === undefined ? variablesOf(base).filter((each) => !variablesOf(own).includes(each)) : []
   const reused = secretsOf(own).filter((secret) => others.some((each) => secretsOf(each).includes(secret)))
   const unset = [...missing, ...own.envFile === undefined ? [envFile ?? []].flat() : []]
+  const reusedNames = reused.join(", ")
   const notices = [
     unset.length > 0 &&
     `the ${name} environment does not inherit ${unset.join(", ")}. Set "env", "envFile" or "secrets" in it`,
     unshared.length > 0 &&
     `the ${name} environment gets a private namespace for ${unshared.join(", ")}. To share one, set "kv" in it`,
     reused.length > 0 &&
-    `the ${name} environment shares the secret ${
-      reused.join(", ")
-    } with another. To give it its own, use VARIABLE=@NAME`
+    `the ${name} environment shares the secret ${reusedNames} with another. To give it its own, use VARIABLE=@NAME`
   ]
   return { fields, notices: notices.filter((notice) => notice !== false) }
 }

@@ -66,11 +66,11 @@ export const cancelJobs = Effect.fnUntraced(function*(queue: string) {
   return cancelled
 })
 
-const describePending = ({ queue, running, waiting }: Job.Counts): string =>
-  `${queue} has ${
-    pluralize(waiting + running, "pending job")
-  }, which will fail, or reach a new function of that name. ` +
-  `To cancel them, run \`shoal remove ${queue} --cancel-jobs\``
+const describePending = ({ queue, running, waiting }: Job.Counts): string => {
+  const jobs = pluralize(waiting + running, "pending job")
+  return `${queue} has ${jobs}, which will fail, or reach a new function of that name. ` +
+    `To cancel them, run \`shoal remove ${queue} --cancel-jobs\``
+}
 
 /** Warns about the jobs that removed functions leave behind. A failing job store does not fail the removal. */
 export const warnOfJobs = (names: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, never, JobStore> =>

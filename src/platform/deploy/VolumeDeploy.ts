@@ -98,11 +98,9 @@ export const chooseNode = Effect.fnUntraced(
     }
     const platformAt = (id: string): string | undefined => surveyed.find((each) => each.id === id)?.platform ?? platform
     return running.find((id) => platform === undefined || platformAt(id) === platform) ?? (yield* badRequest(
-      `the function's workerd is built for ${platform}, but ${first} runs on ${
-        platformAt(first)
-      }. Use a node with that ` +
-        `platform, or change "workerd.platform" in function.json. To move the data to another platform, remove the ` +
-        "function, move or restore its volume, and deploy again"
+      `the function's workerd is built for ${platform}, but ${first} runs on ${platformAt(first)}. ` +
+        `Use a node with that platform, or change "workerd.platform" in function.json. ` +
+        "To move the data to another platform, remove the function, move or restore its volume, and deploy again"
     ))
   }
 )
@@ -211,9 +209,8 @@ export const checkRollback = Effect.fnUntraced(function*(placer: Placer["Service
   const live = yield* findLive(name)
   const missing = live?.options?.volumes?.filter((path) => options?.volumes?.includes(path) !== true) ?? []
   if (missing.length === 0) return yield* Effect.asVoid(prepareWorkerd(placer, target, []))
+  const missingPaths = missing.join(", ")
   return yield* badRequest(
-    `version ${version.slice(0, 12)} would run without the volume for ${
-      missing.join(", ")
-    }. Deploy its code again instead`
+    `version ${version.slice(0, 12)} would run without the volume for ${missingPaths}. Deploy its code again instead`
   )
 })

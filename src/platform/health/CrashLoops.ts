@@ -73,9 +73,8 @@ const describeLoop = (crash: Crash & Blame.Culprit, reasons: ReadonlyArray<strin
 
 const describeStart = (crash: Crash & Blame.Culprit): Check.Problem => {
   const { name, reason } = crash
-  const message = `${name} failed to start, and has not run since (${Blame.describe(crash)}); reason: ${reason}${
-    describeError(crash)
-  }`
+  const cause = `reason: ${reason}${describeError(crash)}`
+  const message = `${name} failed to start, and has not run since (${Blame.describe(crash)}); ${cause}`
   const remedy = `${adviseOn(crash, [reason])} Its next call tries again.`
   return Blame.assign(crash, Check.warning("functions", name, message, remedy))
 }

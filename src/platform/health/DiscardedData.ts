@@ -21,11 +21,10 @@ export const make = (findLive: (name: string) => Effect.Effect<Manifest.Manifest
       !isLinked && paths.every((path) => Volume.toStored(live.options?.volumes ?? [], path) !== undefined)
     // A running instance without a live version belongs to a first deploy.
     const isFixed = Effect.map(findLive(name), (live) => live === undefined ? isLost : isKept(live))
+    const fate = isLost ? "was lost when its instance stopped" : "will be lost when its instance stops"
     const report = Problems.report(key, {
       check: "volumes",
-      message: `${name} wrote to ${paths.join(", ")}, and the data ${
-        isLost ? "was lost when its instance stopped" : "will be lost when its instance stops"
-      }`,
+      message: `${name} wrote to ${paths.join(", ")}, and the data ${fate}`,
       remedy: UnsavedData.advise(data, name),
       isWarning: true,
       logAs: ["an app writes data outside a volume"]

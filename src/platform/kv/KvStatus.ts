@@ -165,6 +165,7 @@ const checkCopies = (status: Status, { members }: ClusterView): ReadonlyArray<Fi
   const missing = holders.filter(({ state }) => state === "missing").map(({ node }) => node)
   const isDown = (node: string): boolean => !members.some(({ id, status }) => id === node && status === "alive")
   const complete = countComplete(status)
+  const completeCopies = `${complete} complete ${complete === 1 ? "copy" : "copies"}`
   const reasons = [...describePending(status), ...excluded.map(({ message }) => message)]
   const isFilling = delayed.length > 0 || complete + missing.length < holders.length
   const mayPass = excluded.every(({ cause }) => cause === "network" && (complete > 1 || isFilling))
@@ -179,9 +180,7 @@ const checkCopies = (status: Status, { members }: ClusterView): ReadonlyArray<Fi
     },
     (isFilling || excluded.length > 0) && complete < Layout.copies && {
       subject: "incomplete",
-      message: `the key-value store has ${complete} complete ${complete === 1 ? "copy" : "copies"}: ${
-        reasons.join("; ")
-      }`,
+      message: `the key-value store has ${completeCopies}: ${reasons.join("; ")}`,
       remedy: [...new Set(excluded.map(({ cause }) => remedies[cause]))].join(" ") ||
         "Keep the other holders running, and follow the progress with `shoal kv status`.",
       isWarning: mayPass
@@ -219,9 +218,8 @@ export const problems = (status: Status, view: ClusterView): ReadonlyArray<Probl
     ...obstacle === undefined ? checkCopies(status, view) : [],
     slow?.latencyMs !== undefined && {
       subject: "latency",
-      message: `${slow.node} takes ${
-        Math.round(slow.latencyMs)
-      } ms to sync a key-value write, and every write waits for it`,
+      message: `${slow.node} takes ${Math.round(slow.latencyMs)} ms to sync a key-value write, ` +
+        `and every write waits for it`,
       remedy: "Check its disk and its network, or add a node on another machine, which then takes its place.",
       isWarning: true
     },

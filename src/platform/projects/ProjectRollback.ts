@@ -89,11 +89,10 @@ const moveDomains = Effect.fnUntraced(function*({ after, before }: RollbackPlan.
   ) {
     if (name === undefined) {
       yield* Domains.remove((each) => domains.includes(each.domain) && donors.includes(each.function))
-    } else {yield* Effect.catchTag(
-        Domains.add({ function: name, domains, donors }),
-        "DomainTaken",
-        DomainDeploy.conflict(name)
-      )}
+    } else {
+      const added = Domains.add({ function: name, domains, donors })
+      yield* Effect.catchTag(added, "DomainTaken", DomainDeploy.conflict(name))
+    }
   }
 })
 
@@ -110,14 +109,14 @@ const leftMixed = (
   record: Record,
   first: StartupCheck.NotStarted,
   second: AdminError.Failure | StartupCheck.NotStarted
-): AdminError.AdminError =>
-  AdminError.unavailable(
-    `the project is partly rolled back: ${
-      StartupError.describe(first)
-    }. Putting the other functions back failed too: ` +
-      `${second._tag === "NotStarted" ? StartupError.describe(second) : AdminError.from(second).detail}. ` +
+): AdminError.AdminError => {
+  const firstCause = StartupError.describe(first)
+  const secondCause = second._tag === "NotStarted" ? StartupError.describe(second) : AdminError.from(second).detail
+  return AdminError.unavailable(
+    `the project is partly rolled back: ${firstCause}. Putting the other functions back failed too: ${secondCause}. ` +
       `Fix either cause, and repeat the rollback or return with --to ${ProjectRecord.current(record)}`
   )
+}
 
 const apply = Effect.fnUntraced(
   function*(found: Record, plan: RollbackPlan.Plan, moves: ReadonlyArray<ProjectSwitch.Move>, request: Request) {

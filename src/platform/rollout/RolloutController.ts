@@ -153,9 +153,8 @@ const make = Effect.gen(function*() {
       Member.isActive(status) && meta !== undefined && meta.files !== true
     ).map(({ id }): string => id)
     if (old.length > 0) {
-      const detail = `${
-        old.sort().join(", ")
-      } cannot split traffic between versions: upgrade every node to the same Shoal version`
+      const oldNodes = old.sort().join(", ")
+      const detail = `${oldNodes} cannot split traffic between versions: upgrade every node to the same Shoal version`
       return yield* new RolloutRefused({ reason: "not-ready", detail })
     }
     yield* catalog.refresh

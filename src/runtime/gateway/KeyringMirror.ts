@@ -41,7 +41,9 @@ export class KeyringMirror implements Tcp.Keys {
     this.#keys = keys.map(redact)
     for (const { id, sealing } of keys) this.#onSealingKey?.(id, sealing)
     for (const { id } of before) {
-      if (this.get(id) === undefined) { for (const listener of this.#listeners) listener(id) }
+      if (this.get(id) === undefined) {
+        for (const listener of this.#listeners) listener(id)
+      }
     }
   }
 

@@ -102,14 +102,12 @@ const examine = (
 ): Effect.Effect<ReadonlyArray<string>, OffsiteError> =>
   Effect.matchEffect(Verification.run(destination, backup.name, passphrase), {
     onSuccess: (summary) => Effect.as(Marks.write(destination, backup.name, { summary, passphrase }), []),
-    onFailure: (failure) =>
-      Verification.isDamage(failure)
-        ? Effect.as(removeAll(destination, [backup]), [])
-        : Effect.succeed([
-          `${backup.name} has no mark and cannot be verified (${
-            Verification.explain(failure)
-          }), so it stays until you delete it`
-        ])
+    onFailure: (failure) => {
+      if (Verification.isDamage(failure)) return Effect.as(removeAll(destination, [backup]), [])
+
+      const problem = `${backup.name} has no mark and cannot be verified (${Verification.explain(failure)})`
+      return Effect.succeed([`${problem}, so it stays until you delete it`])
+    }
   })
 
 /** Prunes after `added` has been stored, and returns warnings. */
@@ -141,11 +139,9 @@ export const makeRoom = Effect.fnUntraced(function*(destination: Destination, ru
   if (added === undefined) return false
   const { expired } = yield* findExpired(destination, { ...rules, added, stored, holds: [] })
   if (expired.length === 0) return false
-  yield* Effect.mapError(Verification.run(destination, added.name, rules.passphrase), (failure) =>
-    new OffsiteError({
-      message: `the destination is full, and nothing was deleted because ${added.name} cannot be verified: ${
-        Verification.explain(failure)
-      }`
-    }))
+  yield* Effect.mapError(Verification.run(destination, added.name, rules.passphrase), (failure) => {
+    const cause = `${added.name} cannot be verified: ${Verification.explain(failure)}`
+    return new OffsiteError({ message: `the destination is full, and nothing was deleted because ${cause}` })
+  })
   return yield* Effect.as(removeAll(destination, expired), true)
 })

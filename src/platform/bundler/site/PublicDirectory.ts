@@ -126,9 +126,8 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
     ...candidates?.notices ?? [],
     ...Site.describeDeclared(directory, "headers", lines, SiteHeaders.parse(sharedHeaders).problems),
     ...withheld.length === 0 ? [] : [
-      `these files are not public, because they are server code or a handler uses them: ${
-        listPaths(withheld, Publication.maxListed)
-      }. ` +
+      "these files are not public, because they are server code or a handler uses them: " +
+      `${listPaths(withheld, Publication.maxListed)}. ` +
       `To publish one, list it under "files" in function.json`
     ],
     ...shadows.map(([, source]) => `${displayPath(source)} answers GET requests in place of the route with its path`)

@@ -30,10 +30,11 @@ interface Name {
 }
 
 /** Turns the arguments of a call such as `join(root, "data", name)` into one string. */
-const joinArguments = (list: string): string =>
-  `\`${
-    list.trim().replace(/,$/, "").split(",").map((each) => /^(["'`])(.*)\1$/.exec(each.trim())?.[2] ?? "*").join("/")
-  }\``
+const joinArguments = (list: string): string => {
+  const parts = list.trim().replace(/,$/, "").split(",")
+  const path = parts.map((each) => /^(["'`])(.*)\1$/.exec(each.trim())?.[2] ?? "*").join("/")
+  return `\`${path}\``
+}
 
 /** Lists the strings in a program that may be paths, with `*` for each computed part. */
 function* namesIn(source: string): Generator<Name> {

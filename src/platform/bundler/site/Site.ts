@@ -108,11 +108,10 @@ export const describeDeclared = (
   lines: ReadonlyArray<string>,
   problems: ReadonlyArray<SitePattern.Problem>
 ): ReadonlyArray<string> =>
-  problems.slice(0, maxWarnings).map(({ line, message }) =>
-    `"${lines[line - 1]}" under "${field}" in ${
-      displayPath(Path.join(directory, "function.json"))
-    } is ignored: ${message}`
-  )
+  problems.slice(0, maxWarnings).map(({ line, message }) => {
+    const file = displayPath(Path.join(directory, "function.json"))
+    return `"${lines[line - 1]}" under "${field}" in ${file} is ignored: ${message}`
+  })
 
 interface Content {
   readonly output: string
@@ -137,11 +136,12 @@ const chooseSyntax = (plain: SiteIndex.SettingsFile, files: SiteIndex.Files, isR
   const settings = SiteIndex.parseSettings(texts)
   const [loop] = settings.redirects.rules.values().filter(({ status }) => SiteRedirects.isRedirect(status))
     .map((rule) => findLoop({ files, settings }, rule, isRouted)).filter((paths) => paths !== undefined)
-  return loop === undefined ? { texts } : {
+  if (loop === undefined) return { texts }
+
+  const cause = `they would make a redirect loop: ${describeLoop(loop)}`
+  return {
     texts: plain,
-    notice: `placeholders such as /:name.html are taken for plain text, because they would make a redirect loop: ${
-      describeLoop(loop)
-    }`
+    notice: `placeholders such as /:name.html are taken for plain text, because ${cause}`
   }
 }
 

@@ -168,7 +168,9 @@ export const find = (
     for (const [, url = ""] of text.replace(concatenation, "$${_}").matchAll(template)) {
       // Pages often repeat a script, and each template costs a pass over all paths.
       const key = [own, base, url].join("\0")
-      if (!templates.has(key)) { for (const path of matchesOf(files, [own, base], url)) add(path, false, guessed) }
+      if (!templates.has(key)) {
+        for (const path of matchesOf(files, [own, base], url)) add(path, false, guessed)
+      }
       templates.add(key)
     }
   }

@@ -89,9 +89,11 @@ const isList = (value: unknown): value is ReadonlyArray<unknown> => Array.isArra
 /** Formats a value in the text format of Cap'n Proto, whose strings have no Unicode escapes. */
 export const formatValue = (value: unknown): string => {
   if (typeof value === "string") {
-    return `"${
-      value.replace(/["\\]|[^ -\uffff]/g, (unit) => `\\x${unit.charCodeAt(0).toString(16).padStart(2, "0")}`)
-    }"`
+    const escaped = value.replace(
+      /["\\]|[^ -\uffff]/g,
+      (unit) => `\\x${unit.charCodeAt(0).toString(16).padStart(2, "0")}`
+    )
+    return `"${escaped}"`
   }
   if (isList(value)) return `[${value.map(formatValue).join(",\n")}]`
   if (typeof value !== "object" || value === null) return String(value)

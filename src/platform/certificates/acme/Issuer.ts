@@ -50,9 +50,8 @@ const install = Effect.fnUntraced(
     const installedAt = yield* now
     const parsed = KeyPair.parse({ chain: issued.chain, key: Redacted.value(issued.key) }, installedAt)
     if (Result.isFailure(parsed) || !parsed.success.hosts.includes(host)) {
-      const message = `the CA issued an unusable certificate (${
-        Result.isFailure(parsed) ? parsed.failure : "wrong host"
-      })`
+      const defect = Result.isFailure(parsed) ? parsed.failure : "wrong host"
+      const message = `the CA issued an unusable certificate (${defect})`
       return yield* new AcmeError.AcmeError({ reason: "rejected", message })
     }
     const { chain, expiresAt, issuer } = parsed.success

@@ -24,7 +24,10 @@ export const explain = (
     readonly obstacle: string
     readonly alternative?: string | undefined
   }
-): string =>
-  `${name} cannot join the group ${group}: ${obstacle}. ${
-    alternative === undefined ? "Only handlers in the worker runtime can share an instance, so" : `${alternative}, or`
-  } leave out --group and the "group" setting. To override a project's default, set "group": null in function.json`
+): string => {
+  const lead = alternative === undefined
+    ? "Only handlers in the worker runtime can share an instance, so"
+    : `${alternative}, or`
+  return `${name} cannot join the group ${group}: ${obstacle}. ${lead} leave out --group and the "group" setting. ` +
+    `To override a project's default, set "group": null in function.json`
+}

@@ -37,13 +37,11 @@ const describe = (
   let text = `Shoal (${clean(node)}): ${counts.join(", ")}`
   for (const [at, [, incident]] of ordered.entries()) {
     const { entry: { check, text: cause }, phase, remedy } = incident
+    const remedyLine = phase !== "failed" || text.includes(clean(remedy)) ? "" : `\n  ${clean(remedy)}`
+    const missedNote = phase === "missed" ? " (it ended before it could be announced)" : ""
     const lines = phase === "failed"
-      ? `\n${labelOf(incident)} ${clean(`${check}: ${cause}`)}${
-        text.includes(clean(remedy)) ? "" : `\n  ${clean(remedy)}`
-      }`
-      : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}${
-        phase === "missed" ? " (it ended before it could be announced)" : ""
-      }`
+      ? `\n${labelOf(incident)} ${clean(`${check}: ${cause}`)}${remedyLine}`
+      : `\nRECOVERED ${clean(`${check}, was: ${cause}`)}${missedNote}`
     if (!fits(text + lines)) {
       const omitted = ordered.slice(at).map(([, each]) => each)
       return { text: `${text}\nand ${omitted.length} more; run 'shoal doctor'`, omitted }

@@ -165,12 +165,11 @@ const replication: Rule<"replication"> = (
     )
   }
   if (underReplicated > 0) {
+    const firstStep = problems.length === 0 ? "Wait for replication to finish" : "Fix the listed nodes"
     return fail(
       "replication",
       `fewer than ${target} copies of ${pluralize(underReplicated, "version")}, such as ${details}`,
-      `${
-        problems.length === 0 ? "Wait for replication to finish" : "Fix the listed nodes"
-      } before you remove a machine.`
+      `${firstStep} before you remove a machine.`
     )
   }
   return pass(
@@ -227,9 +226,8 @@ const key: Rule = ({ keys }) => {
     ? fail(
       "key",
       `${formatList(old)} is still installed alongside ${first}`,
-      `Finish the key rotation: run \`shoal key remove ${old[0]}\` if that is the old key, or \`shoal key use ${
-        old[0]
-      }\` if it is the new key.`
+      `Finish the key rotation: run \`shoal key remove ${old[0]}\` if that is the old key, ` +
+        `or \`shoal key use ${old[0]}\` if it is the new key.`
     )
     : pass("key", `all nodes use ${first}`)
 }

@@ -27,12 +27,13 @@ const join = (first: Check.Problem, group: ReadonlyArray<Check.Problem>): Schema
   }
 }
 
+const listSubjects = (problems: ReadonlyArray<Check.Problem>, check: string): string =>
+  formatList([...new Set(problems.map(({ node, subject }) => subject ?? node ?? check))])
+
 const summarize = ({ check, isWell }: Schemas.Finding, rest: ReadonlyArray<Check.Problem>): Schemas.Finding => ({
   check,
   isWell,
-  text: `the same check also reports ${
-    formatList([...new Set(rest.map(({ node, subject }) => subject ?? node ?? check))])
-  }`,
+  text: `the same check also reports ${listSubjects(rest, check)}`,
   remedy: rest.some(Check.isAboutFunction)
     ? "List them with `shoal functions --sort health`, and look for a common cause with `shoal logs --status 5xx`."
     : "Fix the others first, or look for a common cause with `shoal logs --level warn`."

@@ -83,15 +83,15 @@ const makeChanges = (sql: SqlClient, columns: string, state: string) => {
     settle: ({ attempts, id }: { readonly id: string; readonly attempts: number }, outcome: Outcome) =>
       sql`UPDATE ${jobs} SET ${assignments(outcome)}, ${unlock}
         WHERE id = ${id} AND attempts = ${attempts} AND acquired_by IS NOT NULL`,
-    retry: (id: string) =>
-      Effect.map(
+    retry: (id: string) => {
+      const returned = sql.literal(columns)
+      return Effect.map(
         sql<Row>`UPDATE ${jobs} SET state = 'pending', visible_at = NOW(), ${unlock},
             attempts = CASE state WHEN 'pending' THEN attempts ELSE 0 END
-          WHERE id = ${id} AND ${sql.literal(state)} IN ('waiting', 'dead', 'cancelled') RETURNING ${
-          sql.literal(columns)
-        }`,
+          WHERE id = ${id} AND ${sql.literal(state)} IN ('waiting', 'dead', 'cancelled') RETURNING ${returned}`,
         (rows) => rows.map(toJob)
-      ),
+      )
+    },
     cancel: (id: string) =>
       Effect.map(
         sql<Row>`UPDATE ${jobs} SET state = 'cancelled', ${unlock}

@@ -79,7 +79,9 @@ export const apply = Effect.fnUntraced(
       const known = [group, next].flatMap((one) => estranged.get(one) ?? [])
       estranged.set(next, [...new Set([...former.filter((id) => !roster.isLive(id)), ...known])].slice(0, maxEstranged))
     }
-    if (holders[0] === self) { for (const record of current) if (record.state === "waiting") onWaiting(record.queue) }
+    if (holders[0] === self) {
+      for (const record of current) if (record.state === "waiting") onWaiting(record.queue)
+    }
     const confirmed = yield* confirm(replicator, current, holders)
     for (const record of current) replicator.post(record, former.filter((id) => !holders.includes(id)))
     if (!holders.includes(self)) yield* disk.run("drop", confirmed)

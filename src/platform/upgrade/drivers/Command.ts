@@ -85,11 +85,10 @@ const parseList = (text: string, command: string): ReadonlyArray<LaunchStatus> =
   text.split("\n").map((line) => line.trim()).filter((line) => line !== "").map((line): LaunchStatus => {
     const [, id, state, detail] = /^([0-9a-f]{16}) (running|ended)(?: (.*))?$/.exec(line) ?? []
     if (id === undefined || (state !== "running" && state !== "ended")) {
+      const excerpt = JSON.stringify(line.slice(0, 80))
       throw new InfrastructureError({
         reason: "malformed",
-        message: `\`${command} list\` printed ${
-          JSON.stringify(line.slice(0, 80))
-        } instead of \`ID running\` or \`ID ended REASON\``
+        message: `\`${command} list\` printed ${excerpt} instead of \`ID running\` or \`ID ended REASON\``
       })
     }
     return { id, state, ...(detail === undefined ? {} : { detail: lastLine(detail) }) }

@@ -93,9 +93,8 @@ export const obstacle = ({ HostConfig, Name }: Container): string | undefined =>
   // Podman also lists ports that are exposed but not published.
   const isPublished = Object.values(HostConfig["PortBindings"] ?? {}).some(isSet)
   if (!isPublished && HostConfig["NetworkMode"] !== "host") return undefined
-  return `the container ${
-    Name.replace(/^\//, "")
-  } binds host ports, which its replacement cannot share: put the nodes behind ` +
+  const containerName = Name.replace(/^\//, "")
+  return `the container ${containerName} binds host ports, which its replacement cannot share: put the nodes behind ` +
     "a proxy on the container network, or use --infrastructure in-place"
 }
 

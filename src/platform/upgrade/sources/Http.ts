@@ -134,13 +134,11 @@ const send = Effect.fnUntraced(
   },
   // `node:http` throws on an unsupported scheme or a control character in a header.
   (effect, { url }) =>
-    Effect.catchDefect(effect, (cause) =>
-      Effect.fail(unreachable(
-        url,
-        `could not be fetched (${
-          codeOf(cause) ?? "invalid request"
-        }): check the URL, its redirects, the credentials and the proxy settings`
-      )))
+    Effect.catchDefect(effect, (cause) => {
+      const code = codeOf(cause) ?? "invalid request"
+      const advice = "check the URL, its redirects, the credentials and the proxy settings"
+      return Effect.fail(unreachable(url, `could not be fetched (${code}): ${advice}`))
+    })
 )
 
 /** Sends a request and reads the response. Use `accept` to reject error statuses. */

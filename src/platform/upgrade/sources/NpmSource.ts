@@ -103,11 +103,10 @@ const resolveRelease = (
     }
     const bytes = yield* fetchArchive(tarball, access)
     if (createHash(expected.algorithm).update(bytes).digest("base64") !== expected.base64) {
+      const shownUrl = Http.redactUrl(tarball)
       return yield* new SourceError({
         reason: "digest",
-        message: `${name} does not match the registry's integrity hash: check ${
-          Http.redactUrl(tarball)
-        } and any proxy in front of it`
+        message: `${name} does not match the registry's integrity hash: check ${shownUrl} and any proxy in front of it`
       })
     }
     return { version, digest: yield* Package.digestOf(bytes), location: tarball }

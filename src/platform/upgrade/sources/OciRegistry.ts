@@ -84,10 +84,9 @@ export const make = ({ environment, host, repository }: Place): Registry => {
       const { realm = "", scope = `repository:${repository}:pull`, service } = asked.parameters
       const url = URL.parse(realm)
       if (url === null || url.protocol !== "https:" && !isLoopback(url.hostname)) {
+        const excerpt = realm.slice(0, 100)
         return yield* malformed(
-          `${origin} specifies an invalid or insecure token server, "${
-            realm.slice(0, 100)
-          }": contact the registry's administrator`
+          `${origin} specifies an invalid or insecure token server, "${excerpt}": contact the registry's administrator`
         )
       }
       const request = tokenRequest(url, service === undefined ? { scope } : { service, scope }, credentials)

@@ -37,11 +37,12 @@ export interface Package {
 
 export const malformed = (message: string): SourceError => new SourceError({ reason: "malformed", message })
 
+const toMb = (bytes: number): number => bytes / 1024 / 1024
+
 export const tooLarge = (name: string): SourceError =>
   malformed(
-    `${name} is too large: releases are limited to ${
-      maxArchive / 1024 / 1024
-    } MB, packed or unpacked, and ${maxFiles} files. ` +
+    `${name} is too large: releases are limited to ${toMb(maxArchive)} MB, packed or unpacked, ` +
+      `and ${maxFiles} files. ` +
       "Replace it with the output of `npm pack`"
   )
 
@@ -110,9 +111,8 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
   if (outside !== undefined) {
     return Effect.fail(
       malformed(
-        `${name} contains a path outside the package directory, ${
-          JSON.stringify(outside.path)
-        }: do not use this archive`
+        `${name} contains a path outside the package directory, ${JSON.stringify(outside.path)}: ` +
+          "do not use this archive"
       )
     )
   }
@@ -220,9 +220,8 @@ export const readDirectory = (folder: string): Effect.Effect<Package, SourceErro
     catch: (cause) =>
       malformed(
         cause instanceof RangeError
-          ? `${folder} exceeds the limit of ${
-            maxUnpacked / 1024 / 1024
-          } MB or ${maxFiles} files: specify a directory that contains only the package`
+          ? `${folder} exceeds the limit of ${toMb(maxUnpacked)} MB or ${maxFiles} files: ` +
+            `specify a directory that contains only the package`
           : `${folder} could not be read: ${SystemError.messageOf(cause)}`
       )
   }).pipe(Effect.flatMap((files) => packageOf(files, folder)))

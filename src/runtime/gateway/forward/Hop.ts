@@ -300,8 +300,9 @@ const readTrailer = (bytes: Uint8Array): number | undefined => {
   let thousandths = 0
   for (let at = 0; at < last; at++) {
     const byte = bytes[at] ?? 0
-    if (at < usualTrailer.length) { if (byte !== usualTrailer[at]) return undefined }
-    else if (at !== last - 4) {
+    if (at < usualTrailer.length) {
+      if (byte !== usualTrailer[at]) return undefined
+    } else if (at !== last - 4) {
       if (byte < 0x30 || byte > 0x39) return undefined
       thousandths = thousandths * 10 + byte - 0x30
     }

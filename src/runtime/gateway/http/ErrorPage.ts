@@ -30,6 +30,7 @@ export const render = (
   if (!isBrowser(request)) return { type: "application/json", body: CallError.body(reason, request.callId, detail) }
   const status = CallError.status(reason)
   const title = titles[status] ?? (status < 500 ? "Invalid request" : "Something went wrong")
+  const callId = escape(request.callId)
   const body = `<!doctype html>
 <html lang="en">
 <meta name="viewport" content="width=device-width">
@@ -38,9 +39,7 @@ export const render = (
 <body style="font: 1rem/1.5 system-ui, sans-serif; max-width: 36rem; margin: 15vh auto; padding: 0 1rem">
 <h1>${title}</h1>
 ${CallError.retryAfter(reason, detail) === undefined ? "" : "<p>Try again in a moment.</p>"}
-<p><small>Error ${status}: ${escape(CallError.describe(reason, detail) ?? reason)}<br>Call ID: ${
-    escape(request.callId)
-  }</small></p>
+<p><small>Error ${status}: ${escape(CallError.describe(reason, detail) ?? reason)}<br>Call ID: ${callId}</small></p>
 </html>
 `
   return { type: "text/html; charset=utf-8", body }

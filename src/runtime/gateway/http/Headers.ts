@@ -78,9 +78,13 @@ export const request = (received: Received, peer: Peer, host?: string): HeaderBl
     const treatment = treatmentOf(name)
     if (treatment === "drop" || (treatment === "forwarding" && peer.isStranger === true) || own?.has(name)) continue
     const value = received[name]
-    if (typeof value !== "string") { for (const each of value ?? []) block += HeaderBlock.line(name, each) }
-    else if (name === "x-forwarded-for") callers = peer.trusted ? value : `${value}, ${peer.address}`
-    else block += HeaderBlock.line(name, name === "host" ? host ?? value : value)
+    if (typeof value !== "string") {
+      for (const each of value ?? []) block += HeaderBlock.line(name, each)
+    } else if (name === "x-forwarded-for") {
+      callers = peer.trusted ? value : `${value}, ${peer.address}`
+    } else {
+      block += HeaderBlock.line(name, name === "host" ? host ?? value : value)
+    }
   }
   // gRPC servers check that trailers will reach the client.
   if (received["te"] === "trailers") block += HeaderBlock.line("te", "trailers")

@@ -258,7 +258,10 @@ export class HttpCall extends BufferedCall.BufferedCall {
     if (declared !== undefined && head.status !== 204) flat.push("Content-Length", String(declared))
     else if (head.trailer !== undefined && !bodiless && request.httpVersionMinor > 0) flat.push("Trailer", head.trailer)
     this.#left = bodiless ? undefined : declared
+
     const route = this.placedAt - this.arrivedAt
+    const init = formatMs(execution.init)
+    const exec = formatMs(execMs ?? execution.exec)
     flat.push(
       "X-Call-Id",
       this.info.callId,
@@ -271,9 +274,7 @@ export class HttpCall extends BufferedCall.BufferedCall {
       "X-Shoal-Hops",
       execution.node === this.#self ? "0" : "1",
       "Server-Timing",
-      `route;dur=${formatMs(route)}, queue;dur=${formatMs(execution.queue)}, init;dur=${
-        formatMs(execution.init)
-      }, exec;dur=${formatMs(execMs ?? execution.exec)}`
+      `route;dur=${formatMs(route)}, queue;dur=${formatMs(execution.queue)}, init;dur=${init}, exec;dur=${exec}`
     )
     if (this.startWaitMs > 0) flat.push("X-Shoal-Start-Wait", formatMs(this.startWaitMs))
     this.#exchange.finishHead(flat)

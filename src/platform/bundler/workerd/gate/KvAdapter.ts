@@ -15,12 +15,12 @@ type Send = (
 const maxBulkKeys = 100
 
 /** Renames the parameters that are present. */
-const queryOf = ({ searchParams }: URL, names: Readonly<Record<string, string>>): string =>
-  `?${
-    new URLSearchParams(
-      [...searchParams].flatMap(([name, value]): Array<[string, string]> => names[name] ? [[names[name], value]] : [])
-    ).toString()
-  }`
+const queryOf = ({ searchParams }: URL, names: Readonly<Record<string, string>>): string => {
+  const renamed = [...searchParams].flatMap(([name, value]): Array<[string, string]> =>
+    names[name] ? [[names[name], value]] : []
+  )
+  return `?${new URLSearchParams(renamed).toString()}`
+}
 
 const list = async (send: Send, url: URL): Promise<Response> => {
   const response = await send(queryOf(url, { key_count_limit: "limit", prefix: "prefix", cursor: "cursor" }))

@@ -149,12 +149,11 @@ export const check = async (
   const subject = options.isImport ? "the export" : `the database ${database.name}`
   const names = tried.slice(first).map(({ name }) => name)
   const mark = quote(`${database.name}:${names.at(-1)}`)
+  const otherwise = names.length > 1 ? "; otherwise, name the last" : ""
   throw new Error([
     `${subject} ${doubts[first]}, so ${abridge(names, 5)} might run a second time.`,
     `${harm}. Nothing was changed. Repeat the command with one of:`,
-    `  --mark-applied ${mark}  if that is the last migration that the data has had${
-      names.length > 1 ? "; otherwise, name the last" : ""
-    }`,
+    `  --mark-applied ${mark}  if that is the last migration that the data has had${otherwise}`,
     "  --run-migrations  if the data has had none of these"
   ].join("\n"))
 }
