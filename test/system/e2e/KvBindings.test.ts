@@ -1,5 +1,5 @@
 /** Reaches the key-value store from a thread, a sandbox and a group, on real nodes. */
-import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
+import { afterEach, beforeEach, describe, expect, it } from "@effect/vitest"
 import * as Site from "./Site.ts"
 
 const handler = `export default {
@@ -16,8 +16,11 @@ const handler = `export default {
 
 describe.each(["off", "required"])("key-value bindings with isolation %s", (isolation) => {
   let site: Site.Site
-  beforeAll(async () => void (site = await Site.start(2, { args: [`--isolation=${isolation}`] })))
-  afterAll(() => site?.cluster.stop())
+  // Each test has its own cluster, because one of them stops a node.
+  beforeEach(async () => {
+    site = await Site.start(2, { args: [`--isolation=${isolation}`] })
+  })
+  afterEach(() => site?.cluster.stop())
   const call = (path: string, node = "n1") => site.cluster.node(node).call(`/function/${path}`)
   const text = async (path: string, node?: string) => (await call(path, node)).body
   const deploy = (name: string, ...flags: ReadonlyArray<string>) =>
@@ -36,6 +39,7 @@ describe.each(["off", "required"])("key-value bindings with isolation %s", (isol
   })
 
   it("masks the token, and serves waitUntil while the node drains", async () => {
+    await Promise.all([deploy("alone"), deploy("one", "--group=g")])
     const token = await text("one/late")
     await site.expectLogged("one", "the token is")
     expect(await site.run("logs", "one")).not.toContain(token)
