@@ -200,8 +200,12 @@ export class Recovery {
     const { holder, writer } = this
     const request = { from: member, purpose: "recovery", isMerge: true, isLegacy: protocol !== "current" } as const
     let received: Feed.Received | undefined
+    const keepFirstBatch = (batch: Feed.Received): Effect.Effect<boolean> => {
+      received = batch
+      return Effect.succeed(false)
+    }
     return Effect.gen({ self: this }, function*() {
-      yield* Feed.receive(holder, request, (batch) => Effect.sync(() => (received = batch, false)))
+      yield* Feed.receive(holder, request, keepFirstBatch)
       if (received === undefined) return yield* Feed.refusal(holder)
       yield* this.mergeBatch(received)
       if (writer.size <= maxMapSize) return

@@ -89,10 +89,13 @@ export class Measures implements Observer {
   }
 
   readonly onAction = (action: Plan.Action): void => {
-    if (action._tag === "Crash") { for (const index of action.nodes) this.follow("crash", this.node(index)) }
-    else if (action._tag === "Leave") { for (const index of action.nodes) this.follow("leave", this.node(index)) }
-    else if (action._tag === "SetMeta") this.follow("update", this.node(action.node))
-    else if (paths.has(action._tag)) this.pathsChanged = this.now
+    if (action._tag === "Crash" || action._tag === "Leave") {
+      const kind = action._tag === "Crash" ? "crash" : "leave"
+      for (const index of action.nodes) this.follow(kind, this.node(index))
+    }
+    if (action._tag === "SetMeta") this.follow("update", this.node(action.node))
+    if (paths.has(action._tag)) this.pathsChanged = this.now
+
     // A change may now be complete if the only members that had not seen it are gone.
     if (action._tag === "Start") return
     for (const change of this.open) this.check(change)

@@ -115,12 +115,10 @@ describe("a snapshot", () => {
       const change = () => write(table, "a", `${Prng.below(random, 60)}`, Prng.below(random, 3) ? `${clock}` : null)
       for (let i = 0; i < 100; i++) change()
       const [cursor, decoder] = [new Cursor(table, undefined, "copy"), new Frames.Decoder(0)]
-      for (
-        let chunk = cursor.next(30);
-        chunk !== undefined;
-        chunk = chunk.isLast ? undefined : (change(), cursor.next(30))
-      ) {
+      for (let chunk = cursor.next(30); chunk !== undefined; chunk = cursor.next(30)) {
         for (const entry of decoder.decode(Frames.encode(chunk, 0, 0), 0)?.entries ?? []) copy.put(entry)
+        if (chunk.isLast) break
+        change()
       }
       assert.sameDeepMembers([...copy.all()], [...table.entries?.all() ?? []], `seed ${seed}`)
     }

@@ -11,7 +11,11 @@ const cluster = (n: number, seed = 1): ControlWorld => {
     world.start(`n${i}`)
     world.world.runFor(50)
   }
-  world.until(() => (world.peek(), world.common()?.id === "n1"), 8000, 10)
+  const hasElectedOldest = () => {
+    world.peek()
+    return world.common()?.id === "n1"
+  }
+  world.until(hasElectedOldest, 8000, 10)
   assert.strictEqual(world.common()?.id, "n1", world.trace.join("\n"))
   world.world.runFor(1500)
   return world
@@ -54,7 +58,11 @@ describe("HandoverDriver", () => {
     const exit = handover(world, "n1", "n4")
     assert.isTrue(Exit.isSuccess(exit), world.trace.slice(-30).join("\n"))
     assert.deepStrictEqual(world.run("n4", (manager) => Effect.map(manager.routes, (n) => n >= 50)), Exit.succeed(true))
-    const took = world.until(() => (world.peek(), world.tablesAreEqual()), 1000, 5)
+    const hasConverged = () => {
+      world.peek()
+      return world.tablesAreEqual()
+    }
+    const took = world.until(hasConverged, 1000, 5)
     assert.isDefined(took)
     world.world.runFor(200)
     assert.deepStrictEqual(world.run("n4", (manager) => manager.routes), Exit.succeed(70))
