@@ -1,9 +1,11 @@
 /** Checks the private fields of Node.js whose absence Shoal tolerates, so that their removal does not go unnoticed. */
 import { expect, it, onTestFinished } from "@effect/vitest"
+import { spawnSync } from "node:child_process"
 import { once } from "node:events"
 import * as Http from "node:http"
 import Module from "node:module"
 import * as Net from "node:net"
+import process from "node:process"
 import * as SocketWrite from "../../src/os/net/SocketWrite.ts"
 
 const connect = async (server: Net.Server) => {
@@ -33,4 +35,10 @@ it("finds the fields of sockets, servers and the module loader", async () => {
   expect(accepted._handle.setBlocking).toBeTypeOf("function")
   expect(accepted._paused).toBe(false)
   expect(Reflect.get(Module, "_extensions")[".js"]).toBeTypeOf("function")
+})
+
+it("finds the binding that sets V8's flags", () => {
+  const setter = `process.getBuiltinModule("internal/test/binding").internalBinding("v8").setFlagsFromString`
+  const { stdout } = spawnSync(process.execPath, ["--expose-internals", "--print", `typeof ${setter}`])
+  expect(String(stdout).trim()).toBe("function")
 })
