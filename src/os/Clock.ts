@@ -27,6 +27,7 @@ export const isSystem = (clock: Clock): boolean => clock === system
 
 /** Milliseconds since the Unix epoch, for comparison with the times of files. No simulated clock drives those, so never
  * use it for a timeout. */
+// oxlint-disable-next-line effecttsgo/global-date -- the executor does not load Effect
 export const fileTime = (): number => Date.now()
 
 export const sleep = (clock: Clock, ms: number, options?: TimerOptions): Promise<undefined> =>

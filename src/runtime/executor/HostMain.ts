@@ -1,8 +1,10 @@
 /** The entry point of an executor host, a process with one worker thread per function instance.
  *
  * The main thread only spawns, monitors and kills workers, and it imports few modules so that it starts quickly. It
- * exits shortly after the node process disconnects. Invariants: F2 (where possible, only the worker that exceeds its
- * memory limit is killed), M5. */
+ * exits shortly after the node process disconnects.
+ *
+ * Invariants: F2 (where possible, only the worker that exceeds its memory limit is killed), M5 (queues, tables and
+ * timers are bounded). */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"

@@ -45,7 +45,9 @@ const scanner = new Scanner({ root, scratch, known }, send)
 try {
   for (;;) {
     const input = await receive()
-    if (input._tag === "Known") { for (const each of input.known) known.push(each) }
+    if (input._tag === "Known") {
+      for (const each of input.known) known.push(each)
+    }
     if (input._tag === "Skip") scanner.skipped = input.path
     if (input._tag === "Measure") await reply({ _tag: "Measured", ...scanner.measure() })
     if (input._tag !== "Pass") continue

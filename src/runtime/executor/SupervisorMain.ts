@@ -1,7 +1,10 @@
 /** The entry point of the supervisor, the executor host that runs each app instance and task as a separate process.
  *
  * It handles the same control messages as `HostMain`, but never runs user code itself. When the node disconnects,
- * the supervisor stops them all and exits. Invariants: F2, M5. */
+ * the supervisor stops them all and exits.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions), M5 (queues, tables and
+ * timers are bounded). */
 import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"

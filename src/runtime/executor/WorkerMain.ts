@@ -1,4 +1,6 @@
-/** The entry point of a host's worker thread, which boots as a spare and then runs one handler. Invariants: F2. */
+/** The entry point of a host's worker thread, which boots as a spare and then runs one handler.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import { parentPort, workerData } from "node:worker_threads"
 import type * as Control from "./channel/Control.ts"
 import * as ChildProcesses from "./guest/ChildProcesses.ts"

@@ -30,6 +30,9 @@ const get = async (instance: Executor.Instance) => (await Calls.call(instance, "
 
 describe("A start script", () => {
   it("runs with npm's hooks, flags and variables, and logs call IDs", async () => {
+    const server = serve(`console.warn("hit") ?? JSON.stringify([
+          require("fs").readFileSync("migrated", "utf8"), isInstrumented, process.argv.slice(2), env.MODE, env.CONF,
+          env.npm_lifecycle_event, env.npm_package_version, Boolean(env.HOME), req.socket.localAddress])`)
     const { logs, start } = project({
       prestart: "node cli.js migrate > migrated",
       start: "NODE_OPTIONS=--no-deprecation MODE=live yarn serve --region 'e u'",
@@ -40,11 +43,7 @@ describe("A start script", () => {
       "cli.js": `
         const { env } = process, isInstrumented = globalThis.first
         if (process.argv[2] === "migrate") console.log("with", env.SECRET)
-        else if (require.main === module) ${
-        serve(`console.warn("hit") ?? JSON.stringify([
-          require("fs").readFileSync("migrated", "utf8"), isInstrumented, process.argv.slice(2), env.MODE, env.CONF,
-          env.npm_lifecycle_event, env.npm_package_version, Boolean(env.HOME), req.socket.localAddress])`)
-      }`
+        else if (require.main === module) ${server}`
     })
     const instance = await start({ env: { SECRET: "s3", MODE: "test" } })
     assert.deepStrictEqual(JSON.parse((await Calls.call(instance, "/", { callId: "c1" })).body), [
@@ -137,9 +136,8 @@ describe("A start script", () => {
   })
 
   it("is killed when it exceeds its memory limit", async () => {
-    const app = `const kept = []; ${
-      serve("void setInterval(() => kept.length < 60 && kept.push(Buffer.alloc(1e7, 1)), 20)")
-    }`
+    const server = serve("void setInterval(() => kept.length < 60 && kept.push(Buffer.alloc(1e7, 1)), 20)")
+    const app = `const kept = []; ${server}`
     const instance = await project({ start: "node app.js; true" }, { "app.js": app }).start()
     await get(instance)
     assert.strictEqual((await instance.exited).kind, "out-of-memory")

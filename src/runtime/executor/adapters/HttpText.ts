@@ -27,9 +27,11 @@ export const requestHead = (
   if (origin !== lastOrigin) lastHost = URL.parse((lastOrigin = origin) ?? "")?.host
   const sent = HeaderBlock.get(headers, "host")
   const host = lastHost ?? sent ?? "function"
-  return `${line(method)} ${line(url)} HTTP/1.1${addsScheme ? "\r\nx-forwarded-proto: https" : ""}${
-    host === sent ? headers : HeaderBlock.set(headers, "host", host)
-  }${isChunked ? "\r\ntransfer-encoding: chunked" : ""}\r\n\r\n`
+
+  const scheme = addsScheme ? "\r\nx-forwarded-proto: https" : ""
+  const block = host === sent ? headers : HeaderBlock.set(headers, "host", host)
+  const encoding = isChunked ? "\r\ntransfer-encoding: chunked" : ""
+  return `${line(method)} ${line(url)} HTTP/1.1${scheme}${block}${encoding}\r\n\r\n`
 }
 
 let lastHead: Executor.ReplyHead | undefined

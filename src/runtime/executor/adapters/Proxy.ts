@@ -1,6 +1,6 @@
 /** Passes calls from a Node.js app's process to the app's port, which a child process or a native add-on has opened.
  *
- * Invariants: F1. */
+ * Invariants: F1 (every call ends exactly once). */
 import type { Handler } from "../guest/Handler.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
 import { RequestBody } from "../guest/RequestBody.ts"

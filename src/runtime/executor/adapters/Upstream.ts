@@ -2,7 +2,8 @@
  *
  * All connections read into one buffer. Its bytes are copied before any receiver runs.
  *
- * Invariants: F1, M5 (there are never more idle connections than there were concurrent calls). */
+ * Invariants: F1 (every call ends exactly once), M5 (there are never more idle connections than there were concurrent
+ * calls). */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../mux/Mux.ts"

@@ -2,7 +2,7 @@
  *
  * A connection is reused only if the whole request was sent and the response ended exactly where it said it would.
  *
- * Invariants: F1, M5 (each direction buffers about one flow control window). */
+ * Invariants: F1 (every call ends exactly once), M5 (each direction buffers about one flow control window). */
 import type { Lease } from "../../../os/net/BufferLease.ts"
 import * as BufferPool from "../../../os/net/BufferPool.ts"
 import * as SocketBatch from "../../../os/net/SocketBatch.ts"
@@ -195,7 +195,9 @@ export class UpstreamCall implements Mux.MuxStream {
     const reply = this.#reply
     const body = join(this.#pieces)
     this.#reply = undefined
-    if (this.#hints !== undefined) { for (const hint of this.#hints.splice(0)) this.onHead?.(hint, true) }
+    if (this.#hints !== undefined) {
+      for (const hint of this.#hints.splice(0)) this.onHead?.(hint, true)
+    }
     if (reply !== undefined) {
       this.isWhole = this.#parser.isDone
       this.onHead?.(HttpText.replyHead(reply, this.#head.origin, this.#pool.port))

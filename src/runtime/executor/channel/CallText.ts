@@ -8,14 +8,18 @@ const line = (text: string): string => text.includes("\n") ? text.replaceAll("\n
 
 export const encode = (head: Executor.CallHead): string => {
   const { base = "", callId, client = "", depth, hasBody = true, headers, method, origin = "", timeoutMs, url } = head
-  return `${line(callId)}\n${line(method)}\n${line(url)}\n${timeoutMs}\n${depth}\n${line(origin)}\n${line(base)}\n${
-    line(client)
-  }\n${hasBody ? "body" : ""}\n${headers}`
+  const request = `${line(callId)}\n${line(method)}\n${line(url)}\n${timeoutMs}\n${depth}`
+  return `${request}\n${line(origin)}\n${line(base)}\n${line(client)}\n${hasBody ? "body" : ""}\n${headers}`
 }
 
 export const decode = (text: string): Executor.CallHead => {
   let end = -1
-  const next = (): string => text.slice(end + 1, end = text.indexOf("\n", end + 1))
+  const next = (): string => {
+    const start = end + 1
+    end = text.indexOf("\n", start)
+    return text.slice(start, end)
+  }
+
   return {
     callId: next(),
     method: next(),

@@ -1,7 +1,8 @@
 /** Validates and limits what a function's process sends to the node. The function can write to that channel itself, so
  * it may bypass every check that Shoal's own code makes inside the process.
  *
- * Invariants: F2, M5 (only samples, reports and log lines may repeat, and log lines are rate-limited). */
+ * Invariants: F2 (a function cannot stall its node with messages), M5 (only samples, reports and log lines may repeat,
+ * and log lines are rate-limited). */
 import type { Duplex } from "node:stream"
 import * as Control from "./Control.ts"
 import * as GroupControl from "./GroupControl.ts"

@@ -1,4 +1,6 @@
-/** Prepares a process to run the members of a group, and serves them. Invariants: F2. */
+/** Prepares a process to run the members of a group, and serves them.
+ *
+ * Invariants: F2 (a member has only a bounded effect on its neighbors). */
 import { syncBuiltinESMExports } from "node:module"
 import process from "node:process"
 import { setFlagsFromString } from "node:v8"

@@ -158,5 +158,7 @@ export const install = (guard: ChangeGuard): void => {
   if (bigInt !== undefined) guard.overrides.trap({ owner: bigInt, key: "toJSON" })
   // Polyfills find the real global object with `Function("return this")()`, and the bundle must see their change at once.
   const global = Snapshot.find(globalThis)
-  if (global !== undefined) { for (const key of ["console", "fetch"]) guard.overrides.trap({ owner: global, key }) }
+  if (global !== undefined) {
+    for (const key of ["console", "fetch"]) guard.overrides.trap({ owner: global, key })
+  }
 }

@@ -2,7 +2,7 @@
  *
  * It samples the loop's `Activity`, and questions the loop itself only if that is running code or has grown.
  *
- * Invariants: F2, M5 (at most one question is pending). */
+ * Invariants: F2 (a member has only a bounded effect on its neighbors), M5 (at most one question is pending). */
 import { Session } from "node:inspector/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"

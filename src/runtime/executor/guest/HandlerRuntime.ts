@@ -1,6 +1,8 @@
 /** Prepares a thread to run one handler, and serves it. `WorkerMain` and `SandboxMain` connect it to the node.
  *
- * To boot quickly, it does not import Effect. Invariants: F2. */
+ * To boot quickly, it does not import Effect.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import * as Module from "node:module"
 import * as Path from "node:path"
 import process from "node:process"

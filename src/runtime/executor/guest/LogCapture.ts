@@ -2,7 +2,8 @@
  *
  * Each console call becomes one log entry, while stream output is split at newlines. Lines are posted immediately, so
  * they arrive even if the function hangs or exits. Output from child processes and native code is not captured.
- * Invariants: F2 (excess lines are only counted), M5. */
+ *
+ * Invariants: F2 (excess lines are only counted), M5 (the length and the rate of lines are bounded). */
 import { AsyncLocalStorage } from "node:async_hooks"
 import { Console } from "node:console"
 import process from "node:process"

@@ -1,5 +1,7 @@
 /** Runs a handler or a group in the main thread of its process, which saves the time and memory of a second thread. The node's
- * `HandlerSandbox` supervises it from outside. Invariants: F2. */
+ * `HandlerSandbox` supervises it from outside.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import { Socket } from "node:net"
 import process from "node:process"
 import * as Control from "../channel/Control.ts"

@@ -2,7 +2,9 @@
  *
  * An unhandled rejection is logged. An uncaught exception may have corrupted shared state, so the current call fails
  * and the instance stops accepting calls. If either kind of error occurs while the function is loading, the instance
- * fails to start. Invariants: F1, F2. */
+ * fails to start.
+ *
+ * Invariants: F1 (every call ends exactly once), F2 (an error affects only the function that threw it). */
 import process from "node:process"
 import * as StackTraces from "../StackTraces.ts"
 import * as LogCapture from "./LogCapture.ts"

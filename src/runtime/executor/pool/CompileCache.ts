@@ -2,7 +2,10 @@
  *
  * No instance can reach these files. An instance receives its entry with its `StartHead`, and may send a new one only
  * before it is ready, and so before any caller could have subverted it. An entry goes only to instances of the same
- * function and version. The instance detects a damaged or outdated entry, and replaces it. Invariants: F2, M5. */
+ * function and version. The instance detects a damaged or outdated entry, and replaces it.
+ *
+ * Invariants: F2 (a function cannot affect another one through the cache), M5 (each entry and their total size are
+ * bounded). */
 import { createHash } from "node:crypto"
 import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"

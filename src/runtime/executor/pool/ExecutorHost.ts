@@ -2,7 +2,9 @@
  * (`HostMain`) and processes in the process runtime (`SupervisorMain`). A sandboxed handler is its own host (`HandlerProcess`).
  *
  * The host inherits no environment variables. It runs in its own process group, so Ctrl-C does not reach it, and the
- * node can kill the host and its children together. Invariants: F2. */
+ * node can kill the host and its children together.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"

@@ -2,7 +2,10 @@
  * supervisor. Both runtimes share the node's limits on memory, instances and concurrent starts.
  *
  * A start waits for memory (`MemoryBudget`), then for a turn on the CPU (`StartQueue`), and then gets a worker from
- * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`. Invariants: F1, F2, M5. */
+ * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`.
+ *
+ * Invariants: F1 (every call ends exactly once), F2 (a function has only a bounded effect on its node and on other
+ * functions), M5 (instances and waiting starts are bounded). */
 import * as Os from "node:os"
 import * as Clock from "../../../os/Clock.ts"
 import type { CpuClock } from "../../../os/process/CpuClock.ts"

@@ -1,4 +1,7 @@
-/** The node's connection to one worker, which is a thread or a process of an `ExecutorHost`. Invariants: F1, F2. */
+/** The node's connection to one worker, which is a thread or a process of an `ExecutorHost`.
+ *
+ * Invariants: F1 (every call ends exactly once, even if its worker exits), F2 (a worker that does not exit is killed
+ * with its host). */
 import type * as Net from "node:net"
 import * as Clock from "../../../os/Clock.ts"
 import * as BufferPool from "../../../os/net/BufferPool.ts"

@@ -1,4 +1,6 @@
-/** Calls an instance's health path, first to admit the instance and then to watch it. Invariants: F2. */
+/** Calls an instance's health path, first to admit the instance and then to watch it.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import * as Clock from "../../../os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"

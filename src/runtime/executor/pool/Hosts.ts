@@ -1,5 +1,7 @@
 /** The node's host processes: the shared host, the dedicated and sandboxed ones, and the supervisor of apps. A host
- * starts when it is first needed. Invariants: F2. */
+ * starts when it is first needed.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import * as Os from "node:os"
 import process from "node:process"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"

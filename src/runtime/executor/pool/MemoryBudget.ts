@@ -2,7 +2,10 @@
  *
  * Free memory is measured, so the node itself and other programs are accounted for. An instance that is starting claims
  * the part of its size that it does not use yet. A version's size is the most that its latest instance used while
- * starting. Invariants: F2, M5 (the table of sizes and every wait are bounded). */
+ * starting.
+ *
+ * Invariants: F2 (functions cannot take the memory that their node needs), M5 (the table of sizes and every wait are
+ * bounded). */
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import type * as Memory from "../../../os/process/Memory.ts"

@@ -1,4 +1,6 @@
-/** Remembers the versions that may have crashed their host, so that they get a dedicated one. Invariants: F2, M5. */
+/** Remembers the versions that may have crashed their host, so that they get a dedicated one.
+ *
+ * Invariants: F2 (a version cannot keep crashing other functions), M5 (the table of suspects is bounded). */
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"

@@ -70,11 +70,11 @@ const make = (wanted: string): string => {
       firstError ??= cause
     }
   }
-  throw new SocketDirectoryError(
-    `cannot create a temporary directory in ${isShort ? wanted : "/tmp"}: ${
-      SystemError.explainFile(firstError, wanted)
-    }; set TMPDIR to a writable directory whose path is at most ${maxBytes} bytes long`
-  )
+
+  const parent = isShort ? wanted : "/tmp"
+  const cause = SystemError.explainFile(firstError, wanted)
+  const advice = `set TMPDIR to a writable directory whose path is at most ${maxBytes} bytes long`
+  throw new SocketDirectoryError(`cannot create a temporary directory in ${parent}: ${cause}; ${advice}`)
 }
 
 export class SocketDirectory {

@@ -190,7 +190,9 @@ export class Spares {
     if (taker !== undefined) return taker.resolve(worker)
     this.#spares.push(worker)
     this.#trim() // the burst may have ended while the worker was booting
-    if (this.#spares.length >= this.#wanted) { for (const next of this.#readyWaiters.splice(0)) next() }
+    if (this.#spares.length >= this.#wanted) {
+      for (const next of this.#readyWaiters.splice(0)) next()
+    }
     void worker.exited.then(() => {
       if (!this.#spares.includes(worker)) return
       this.#spares = this.#spares.filter((spare) => spare !== worker)

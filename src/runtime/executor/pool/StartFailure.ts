@@ -12,10 +12,10 @@ export const closedError = (): Executor.StartError => startError("closed", "the 
 
 export const oversized = (): Executor.StartError => startError("capacity", "the function's configuration is too large")
 
-export const describeStarvation = (waitedMs: number): string =>
-  `the node is short of CPU: the instance waited ${
-    Math.round(waitedMs / 1000)
-  } s for a core without finishing its start`
+export const describeStarvation = (waitedMs: number): string => {
+  const seconds = Math.round(waitedMs / 1000)
+  return `the node is short of CPU: the instance waited ${seconds} s for a core without finishing its start`
+}
 
 /** Converts the error of the stream that loads a function. `ended` is set if the instance has exited. */
 export const loadError = (

@@ -1,7 +1,9 @@
 /** Limits how many instances compete for the CPU while they start, and serves the most wanted start first.
  *
  * A start holds a slot only while it needs the CPU. Elapsed time cannot show that: on a busy machine every start is slow,
- * and admitting more of them would make it busier. Invariants: F2, M5 (the queue is bounded). */
+ * and admitting more of them would make it busier.
+ *
+ * Invariants: F2 (starts cannot starve the node or its running functions), M5 (the queue is bounded). */
 import * as Clock from "../../../os/Clock.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type { Activity } from "../process/ProcessGroup.ts"

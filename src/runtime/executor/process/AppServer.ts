@@ -1,5 +1,7 @@
 /** Serves the gateway's connection from inside a Node.js app's own process, with no proxy in between. Unlike a worker
- * thread, the process keeps the native `Request` and `Response` classes. Invariants: F2. */
+ * thread, the process keeps the native `Request` and `Response` classes.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import process from "node:process"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"

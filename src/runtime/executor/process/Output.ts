@@ -1,4 +1,6 @@
-/** Reads the pipes of an app's process. Invariants: F2 (excessive output slows only the app that writes it), M5. */
+/** Reads the pipes of an app's process.
+ *
+ * Invariants: F2 (excessive output slows only the app that writes it), M5 (buffered output is bounded). */
 import type { Readable } from "node:stream"
 import { warningPrefix } from "../../../platform/functions/Lifecycle.ts"
 import * as Control from "../channel/Control.ts"

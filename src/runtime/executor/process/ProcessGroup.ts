@@ -102,7 +102,9 @@ export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number
       groups.set(group, [...descendants])
     }
     const table = trees.size > 0 ? indexTrees(stats) : undefined
-    if (table !== undefined) { for (const [group, tree] of trees) groups.set(group, ProcessTree.update(tree, table)) }
+    if (table !== undefined) {
+      for (const [group, tree] of trees) groups.set(group, ProcessTree.update(tree, table))
+    }
     scan = { at: performance.now(), groups, sessions: new Map([...stats].map(([pid, { session }]) => [pid, session])) }
   }
   return scan.groups.get(leader) ?? []

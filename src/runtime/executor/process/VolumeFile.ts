@@ -109,10 +109,9 @@ export class VolumeFile {
       if (isSaved === undefined) throw new Error("its directory in the volume is missing")
       if (isRenamed && !this.#hasWarned) {
         this.#hasWarned = true
+        const keptAs = path + Volume.renamedSuffix
         warn(
-          `the app renamed ${path}, and the volume keeps only the latest such copy, as ${
-            path + Volume.renamedSuffix
-          }. ` +
+          `the app renamed ${path}, and the volume keeps only the latest such copy, as ${keptAs}. ` +
             "To keep them all, put the file in a directory"
         )
       }

@@ -3,7 +3,9 @@
  * Files are copied rather than hard-linked, because an app could otherwise modify the shared cache. To keep copying out
  * of cold starts, each recently used function has spare copies. The directory of an instance that has exited becomes a
  * spare, and a new version starts from a spare of an older one; see `WorkCopy`. Copies are stored beside the cached
- * apps, in a directory that the node clears at startup. Invariants: M5. */
+ * apps, in a directory that the node clears at startup.
+ *
+ * Invariants: M5 (the spare copies are bounded). */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Directory from "../../../os/Directory.ts"

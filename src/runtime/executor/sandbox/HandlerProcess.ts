@@ -1,5 +1,7 @@
 /** Supervises the process of a sandboxed handler or of a group. That process has no thread to spare, so this class stands in for its
- * host: it obeys the node's `Control` messages, and reports what a host would. Invariants: F2. */
+ * host: it obeys the node's `Control` messages, and reports what a host would.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import type { ChildProcess } from "node:child_process"
 import type { Duplex } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"

@@ -2,7 +2,8 @@
  *
  * The limit applies to the heap and buffers, which only the handler can measure. It is asked once its process is large
  * enough to exceed the limit. If it is too busy to answer, all growth since its last answer counts against it.
- * Invariants: F2. */
+ *
+ * Invariants: F2 (a handler cannot take the memory of its node or of other functions). */
 import * as Fs from "node:fs"
 import * as KernelFiles from "../../../os/process/KernelFiles.ts"
 import * as MemoryWatch from "../host/MemoryWatch.ts"

@@ -2,7 +2,9 @@
  *
  * bubblewrap leads a new process group, and its child is the init process of a new PID namespace. Killing that child
  * kills every process in the sandbox. Nothing outside may touch a directory that the sandbox can write until `kill` has
- * resolved, because a running process could redirect the access with a symlink. Invariants: F2. */
+ * resolved, because a running process could redirect the access with a symlink.
+ *
+ * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import { type ChildProcess, type IOType, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"

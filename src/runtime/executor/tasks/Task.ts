@@ -1,4 +1,6 @@
-/** The node's handle to a task that the supervisor runs (see `TaskRun`). Invariants: F2. */
+/** The node's handle to a task that the supervisor runs (see `TaskRun`).
+ *
+ * Invariants: F2 (a task has only a bounded effect on its node and on other functions). */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
 import * as Control from "../channel/Control.ts"

@@ -91,11 +91,11 @@ export class TaskRun {
       const warn = this.#warn
       const data = new AppData({ root, source, volume, sandbox, warn })
       sandbox?.share(data.shared)
-      const explain = (paths: ReadonlyArray<string>): string =>
-        `the command wrote to ${
-          paths.join(", ")
-        } in its own copy of the app, which is deleted when the command ends. ` +
-        UnsavedData.advise({ paths, volumes: volume?.paths ?? [] })
+      const explain = (paths: ReadonlyArray<string>): string => {
+        const list = paths.join(", ")
+        return `the command wrote to ${list} in its own copy of the app, which is deleted when the command ends. ` +
+          UnsavedData.advise({ paths, volumes: volume?.paths ?? [] })
+      }
       // A background process may run for months.
       if (!isStreamed) void data.awaitUnsaved().then((paths) => paths.length > 0 && warn(explain(paths)))
       const exit = this.#reason ?? await this.#supervise(root, sandbox, data).catch(toFailure)

@@ -1,7 +1,10 @@
 /** Supervises one process of a group, and acts on its reports about its members.
  *
  * A process that has stalled keeps the calls that cannot be repeated, in case its event loop recovers. Its members start
- * again in another one. Invariants: F1, F2. */
+ * again in another one.
+ *
+ * Invariants: F1 (every call ends exactly once, even if the process fails), F2 (a member has only a bounded effect on
+ * its neighbors). */
 import * as Fs from "node:fs"
 import * as Bounded from "../../../../os/Bounded.ts"
 import * as Clock from "../../../../os/Clock.ts"
@@ -277,8 +280,12 @@ export class GroupHost {
       totalMb: report.total - leavingMb,
       softMb: this.#options.softMb
     })
-    if (relief._tag === "Split") { for (const member of relief.members) member.onSuperseded?.() }
-    if (relief._tag === "Separate") { for (const member of relief.members) this.#expel(member, relief.detail) }
+    if (relief._tag === "Split") {
+      for (const member of relief.members) member.onSuperseded?.()
+    }
+    if (relief._tag === "Separate") {
+      for (const member of relief.members) this.#expel(member, relief.detail)
+    }
     if (relief._tag !== "Weigh" || this.#weighing !== undefined) return
     // A process ends with its last member, which has no neighbor to be confused with anyway.
     if (this.#members.size === 1) return this.#expel(relief.member, relief.detail)

@@ -1,7 +1,10 @@
 /** Starts the members of groups in shared processes, and remembers the versions that must run alone.
  *
  * A group has one process for each set of process variables, and more while that one is busy or full. A member does not
- * wait in the `StartQueue`, because its process loads one member at a time. Invariants: F2, M5. */
+ * wait in the `StartQueue`, because its process loads one member at a time.
+ *
+ * Invariants: F2 (a version that harms its neighbors runs alone), M5 (the tables and the attempts to start are
+ * bounded). */
 import { availableParallelism } from "node:os"
 import * as Bounded from "../../../../os/Bounded.ts"
 import * as Clock from "../../../../os/Clock.ts"
