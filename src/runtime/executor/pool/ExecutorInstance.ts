@@ -1,4 +1,4 @@
-/** The node's handle to a function that has a worker to itself. `HandlerInstance` and `ServerInstance` differ in how
+/** The node's handle to a function that has a worker to itself. `HandlerInstance` and `UpstreamInstance` differ in how
  * their calls reach it.
  *
  * Invariants: F1 (every call ends exactly once, so calling a stopped instance fails the stream instead of throwing). */

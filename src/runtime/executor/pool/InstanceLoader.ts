@@ -5,8 +5,8 @@ import * as Control from "../channel/Control.ts"
 import * as Requests from "../channel/Requests.ts"
 import type * as ExecutorInstance from "./ExecutorInstance.ts"
 import { HandlerInstance } from "./HandlerInstance.ts"
-import { ServerInstance } from "./ServerInstance.ts"
 import { loadError, oversized, startError } from "./StartFailure.ts"
+import { UpstreamInstance } from "./UpstreamInstance.ts"
 
 export interface Options extends Omit<ExecutorInstance.Options, "initMs"> {
   readonly began: number
@@ -31,7 +31,7 @@ export const load = async (options: Options): Promise<Loaded> => {
 
   const loaded = { ...options, initMs: worker.clock.now() - began }
   const { upstream } = worker
-  const instance = upstream === undefined ? new HandlerInstance(loaded) : new ServerInstance(loaded, upstream)
+  const instance = upstream === undefined ? new HandlerInstance(loaded) : new UpstreamInstance(loaded, upstream)
   return { instance, compiled }
 }
 

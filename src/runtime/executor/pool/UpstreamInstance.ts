@@ -18,7 +18,7 @@ const withCaller = (head: Executor.CallHead): Executor.CallHead => ({
   ])
 })
 
-export class ServerInstance extends ExecutorInstance {
+export class UpstreamInstance extends ExecutorInstance {
   readonly #upstream: Upstream
   #sent = 0
   #measuredAt = -Infinity
