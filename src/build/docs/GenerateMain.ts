@@ -2,12 +2,17 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import * as AdminApi from "../../platform/api/AdminApi.ts"
 import * as ApiReference from "./ApiReference.ts"
 import * as FunctionJsonDocs from "./FunctionJsonDocs.ts"
 import { render } from "./Generated.ts"
 import { pages, read, root } from "./Repository.ts"
 
-const files = new Map([...FunctionJsonDocs.files, ...ApiReference.generate()])
+const files = new Map([
+  ...FunctionJsonDocs.files,
+  ...ApiReference.generate(),
+  ["docs/openapi.json", `${JSON.stringify(AdminApi.document(), undefined, 2)}\n`]
+])
 
 for (const page of new Set([...pages, ...files.keys()])) {
   const path = Path.join(root, page)

@@ -332,6 +332,6 @@ export type Decoded = { readonly [Name in keyof typeof Decoded.Type]?: typeof De
 
 const isList = (kv: Decoded["kv"]): kv is ReadonlyArray<string> => Array.isArray(kv)
 
-/** Reads either form of the `kv` kv. */
+/** Reads either form of the `kv` field. */
 export const bindingsOf = (kv: Decoded["kv"] = []): KvNames.Bindings =>
   isList(kv) ? Object.fromEntries(kv.map((name) => [name, true])) : kv

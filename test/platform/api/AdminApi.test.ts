@@ -128,7 +128,6 @@ describe("AdminApi", () => {
   it("matches docs/openapi.json", () => {
     const path = new URL("../../../docs/openapi.json", import.meta.url)
     const text = `${JSON.stringify(AdminApi.document(), undefined, 2)}\n`
-    if (process.env["UPDATE_DOCS"] !== undefined) Fs.writeFileSync(path, text)
-    assert.strictEqual(Fs.readFileSync(path, "utf8"), text, "UPDATE_DOCS=1 writes it anew")
+    assert.strictEqual(Fs.readFileSync(path, "utf8"), text, "run `npm run docs`")
   })
 })

@@ -21,12 +21,12 @@ type Of<Tag extends Input["_tag"]> = Extract<Input, { readonly _tag: Tag }>
 export type Held = Of<"WriteAsked" | "RegisterReceived">
 
 export interface HandoverDriver {
-  hand: HandoverState.Handover
+  machine: HandoverState.Handover
   /** The request that started the handover. It receives its response when the attempt ends. */
   asked: { readonly attempt: number; readonly ask: number } | undefined
-  /** Set on the target while it loads the master's state. `parts` becomes true once everything except the routing
-   * table has loaded. */
-  loading: { readonly attempt: number; readonly sealed: boolean; readonly need: Need; parts: boolean } | undefined
+  /** Set on the target while it loads the master's state. `hasParts` becomes true once everything except the routing
+   * table has loaded; see `HandoverParts`. */
+  loading: { readonly attempt: number; readonly sealed: boolean; readonly need: Need; hasParts: boolean } | undefined
   /** Set on the master while it waits for in-flight writes. `marks` is set once those writes have finished. */
   closing: { readonly attempt: number; marks: Need["marks"] | undefined } | undefined
   /** When the last in-flight write finished. Even without a handover, new writes would have had to wait until then, so
@@ -44,7 +44,7 @@ export interface HandoverDriver {
 const maxHeld = 10_000
 
 export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
-  hand: former === undefined ? HandoverState.make(self) : HandoverState.restore(former.hand),
+  machine: former === undefined ? HandoverState.make(self) : HandoverState.restore(former.machine),
   asked: undefined,
   loading: undefined,
   closing: undefined,
@@ -56,17 +56,17 @@ export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
 })
 
 /** The subset of `ClusterState` that this module uses. */
-export interface Parts {
+export interface ControlPlane {
   readonly succession: HandoverDriver
   readonly topology: Topology.Topology
   readonly election: ElectionState.ElectionState
   readonly replica: Replica.Replica
 }
 
-export const isOpen = (self: HandoverDriver): boolean => HandoverState.isOpen(self.hand)
+export const isOpen = (self: HandoverDriver): boolean => HandoverState.isOpen(self.machine)
 
 /** Whether this node is replicating the routing table as a handover target. */
-export const isFollowing = (self: HandoverDriver): boolean => HandoverState.isFollowing(self.hand)
+export const isFollowing = (self: HandoverDriver): boolean => HandoverState.isFollowing(self.machine)
 
 /** Queues a request until the handover completes or is aborted. Returns false if the queue is full. */
 export const hold = (self: HandoverDriver, input: Held): boolean =>
@@ -76,7 +76,7 @@ export const hold = (self: HandoverDriver, input: Held): boolean =>
 export const release = (self: HandoverDriver): ReadonlyArray<Held> => isOpen(self) ? self.held.splice(0) : []
 
 /** Returns the target's process, or the reason it cannot take over. */
-const validateTarget = ({ election, topology }: Parts, id: MemberId): Run | Refused => {
+const validateTarget = ({ election, topology }: ControlPlane, id: MemberId): Run | Refused => {
   const node = topology.nodes.get(id)
   if (id === election.self.id) return { reason: "already-master", detail: `${id} is already the master` }
   if (node === undefined) return { reason: "not-a-member", detail: `${id} is not a member of this cluster` }
@@ -92,27 +92,27 @@ const validateTarget = ({ election, topology }: Parts, id: MemberId): Run | Refu
 const isRefused = (found: Run | Refused): found is Refused => "reason" in found
 
 export const apply = (
-  parts: Parts,
+  plane: ControlPlane,
   input: Of<"HandoverAsked" | "HandoverReceived" | "HandoverLost" | "PartsClosed" | "PartsLoaded" | "Retiring">,
   out: Array<Output>
 ): void => {
-  const { election, succession } = parts
+  const { election, succession } = plane
   const { now } = input
   switch (input._tag) {
     case "HandoverAsked":
-      return start(parts, input, out)
+      return start(plane, input, out)
     case "HandoverReceived":
-      return receive(parts, input, out)
+      return receive(plane, input, out)
     case "HandoverLost":
-      return feed(parts, { _tag: "Gone", run: input.run }, now, out)
+      return feed(plane, { _tag: "Gone", run: input.run }, now, out)
     case "PartsClosed":
       if (succession.closing?.attempt === input.attempt) succession.closing.marks = input.marks
       return
     case "PartsLoaded": {
       const { loading } = succession
       if (loading?.attempt !== input.attempt || loading.sealed !== input.sealed) return
-      if (input.failure === undefined) loading.parts = true
-      else feed(parts, { _tag: "LoadFailed", attempt: input.attempt, reason: input.failure }, now, out)
+      if (input.failure === undefined) loading.hasParts = true
+      else feed(plane, { _tag: "LoadFailed", attempt: input.attempt, reason: input.failure }, now, out)
       return
     }
     case "Retiring":
@@ -123,32 +123,32 @@ export const apply = (
 }
 
 /** Starts a handover on the master, or responds with the reason that it cannot. */
-const start = (parts: Parts, { ask, now, to }: Of<"HandoverAsked">, out: Array<Output>): void => {
-  const { election, replica, succession } = parts
+const start = (plane: ControlPlane, { ask, now, to }: Of<"HandoverAsked">, out: Array<Output>): void => {
+  const { election, replica, succession } = plane
   if (!ElectionState.isMaster(election)) return reply(out, ask, { _tag: "NotMaster", reign: election.reign })
 
   const refuse = (refused: Refused) =>
     reply(out, ask, { _tag: "HandoverEnded", reign: undefined, closedMs: 0, refused })
-  const target = validateTarget(parts, to)
+  const target = validateTarget(plane, to)
   if (isRefused(target)) return refuse(target)
   if (succession.asked !== undefined) return refuse({ reason: "busy", detail: "another handover is in progress" })
 
-  succession.asked = { attempt: succession.hand.attempts + 1, ask }
-  feed(parts, { _tag: "Start", target, need: { sequence: replica.sequence, marks: {} } }, now, out)
+  succession.asked = { attempt: succession.machine.attempts + 1, ask }
+  feed(plane, { _tag: "Start", target, need: { sequence: replica.sequence, marks: {} } }, now, out)
 }
 
-const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
+const receive = (plane: ControlPlane, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
   if (!HandoverMessage.isValid(message)) {
     return void out.push({ _tag: "Rejected", reason: "malformed handover" })
   }
 
-  if (HandoverMessage.isFromLeaver(message)) parts.succession.leaver = from
+  if (HandoverMessage.isFromLeaver(message)) plane.succession.leaver = from
   // A master that passes its role straight on may not have announced its reign yet.
-  if (message._tag === "Prepare") Election.hear(parts.election, parts.topology, message.reign, from, now, out)
+  if (message._tag === "Prepare") Election.hear(plane.election, plane.topology, message.reign, from, now, out)
 
   // A node that is shutting down declines a new handover, but finishes one that it has begun.
-  const refuses = message._tag === "Prepare" && parts.succession.retiring && !isFollowing(parts.succession)
-  if (!refuses) return feed(parts, { _tag: "Received", from, message }, now, out)
+  const refuses = message._tag === "Prepare" && plane.succession.retiring && !isFollowing(plane.succession)
+  if (!refuses) return feed(plane, { _tag: "Received", from, message }, now, out)
 
   const { attempt, reign } = message
   out.push({
@@ -160,24 +160,24 @@ const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, o
 
 /** Cancels the handover. Called when this node's view may be stale, because its process was paused or it voted for
  * another candidate. */
-export const cancel = (parts: Parts, reason: string, now: number, out: Array<Output>): void => {
-  const { _tag } = parts.succession.hand.phase
-  if (_tag !== "Idle") feed(parts, { _tag: "Cancel", reason }, now, out)
+export const cancel = (plane: ControlPlane, reason: string, now: number, out: Array<Output>): void => {
+  const { _tag } = plane.succession.machine.phase
+  if (_tag !== "Idle") feed(plane, { _tag: "Cancel", reason }, now, out)
 }
 
 const settleEvent: HandoverEvent.Event = { _tag: "Settle" }
 
 /** Advances the handover after each input. */
-export const settle = (parts: Parts, now: number, out: Array<Output>): void => {
-  const { succession, topology } = parts
-  if (succession.hand.phase._tag === "Idle") return
-  feed(parts, settleEvent, now, out)
+export const settle = (plane: ControlPlane, now: number, out: Array<Output>): void => {
+  const { succession, topology } = plane
+  if (succession.machine.phase._tag === "Idle") return
+  feed(plane, settleEvent, now, out)
 
-  const other = counterpart(succession.hand)
-  if (other !== undefined && !Topology.isActive(topology, other)) feed(parts, { _tag: "Gone", run: other }, now, out)
+  const other = counterpart(succession.machine)
+  if (other !== undefined && !Topology.isActive(topology, other)) feed(plane, { _tag: "Gone", run: other }, now, out)
 
-  checkLoaded(parts, now, out)
-  checkDrained(parts, now, out)
+  checkLoaded(plane, now, out)
+  checkDrained(plane, now, out)
 }
 
 /** The node at the other end of the handover in progress. */
@@ -187,34 +187,34 @@ const counterpart = ({ phase }: HandoverState.Handover): Run | undefined => {
 }
 
 /** On the target, reports that both the routing table and the other state have caught up with the master. */
-const checkLoaded = (parts: Parts, now: number, out: Array<Output>): void => {
-  const { replica, succession } = parts
+const checkLoaded = (plane: ControlPlane, now: number, out: Array<Output>): void => {
+  const { replica, succession } = plane
   const { loading } = succession
-  if (loading === undefined || !loading.parts || replica.applied === undefined) return
-  if (!isFollowing(succession) || !Reign.equals(replica.reign, parts.election.reign)) return
+  if (loading === undefined || !loading.hasParts || replica.applied === undefined) return
+  if (!isFollowing(succession) || !Reign.equals(replica.reign, plane.election.reign)) return
   if (replica.applied < loading.need.sequence) return
 
   succession.loading = undefined
-  feed(parts, { _tag: "Loaded", attempt: loading.attempt, sealed: loading.sealed }, now, out)
+  feed(plane, { _tag: "Loaded", attempt: loading.attempt, sealed: loading.sealed }, now, out)
 }
 
 /** On the master, reports that running writes have finished, and that every routing change has been sent. */
-const checkDrained = (parts: Parts, now: number, out: Array<Output>): void => {
-  const { replica, succession } = parts
+const checkDrained = (plane: ControlPlane, now: number, out: Array<Output>): void => {
+  const { replica, succession } = plane
   const { closing } = succession
   if (closing?.marks === undefined || replica.buffer.size > 0 || replica.erased.length > 0) return
 
   succession.closing = undefined
   succession.closedAt = now
   const need = { sequence: replica.sequence, marks: closing.marks }
-  feed(parts, { _tag: "Drained", attempt: closing.attempt, need }, now, out)
+  feed(plane, { _tag: "Drained", attempt: closing.attempt, need }, now, out)
 }
 
-export const nextWake = (self: HandoverDriver): number => HandoverState.nextWake(self.hand)
+export const nextWake = (self: HandoverDriver): number => HandoverState.nextWake(self.machine)
 
 /** Runs one step of `HandoverState`, and carries out its outputs. */
-const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<Output>): void => {
-  const { election, succession, topology } = parts
+const feed = (plane: ControlPlane, event: HandoverEvent.Event, now: number, out: Array<Output>): void => {
+  const { election, succession, topology } = plane
   const outputs: Array<HandoverEvent.Output> = []
   const context: HandoverEvent.Context = {
     now,
@@ -222,35 +222,36 @@ const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<
     startOf: (run) => Topology.activeRun(topology, run)?.startedAt
   }
 
-  const before = succession.hand.phase._tag
-  succession.hand = HandoverState.step(succession.hand, event, context, outputs)
-  election.handover.hasGranted = HandoverState.hasGranted(succession.hand)
+  const before = succession.machine.phase._tag
+  succession.machine = HandoverState.step(succession.machine, event, context, outputs)
+  election.handover.hasGranted = HandoverState.hasGranted(succession.machine)
   election.handover.isFollowing = isFollowing(succession)
   if (!isFollowing(succession)) succession.loading = undefined
 
-  const after = succession.hand.phase._tag
+  const after = succession.machine.phase._tag
   if (before !== after) {
-    const { phase } = succession.hand
-    const attempt = "attempt" in phase ? phase.attempt : succession.hand.attempts
+    const { phase } = succession.machine
+    const attempt = "attempt" in phase ? phase.attempt : succession.machine.attempts
     out.push({ _tag: "Log", message: "handover phase changed", fields: { phase: after, former: before, attempt } })
   }
 
-  for (const output of outputs) execute(parts, output, now, out)
+  for (const output of outputs) execute(plane, output, now, out)
 }
 
-const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: Array<Output>): void => {
-  const { election, replica, succession, topology } = parts
+const execute = (plane: ControlPlane, output: HandoverEvent.Output, now: number, out: Array<Output>): void => {
+  const { election, replica, succession, topology } = plane
   switch (output._tag) {
     case "Send":
       return void out.push({ _tag: "SendHandover", to: output.to, message: output.message })
     case "Load": {
       const { attempt, from, need, sealed } = output
-      succession.loading = { attempt, sealed, need, parts: false }
+      succession.loading = { attempt, sealed, need, hasParts: false }
       return void out.push({ _tag: "LoadParts", from, attempt, sealed, marks: need.marks })
     }
     case "Reserve": {
       const epoch = Epochs.next(election)
       Epochs.observe(election, epoch)
+      // With `whenIdle`, the actor first waits briefly for a pause in writes, so that fewer of them have to be queued.
       return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, whenIdle: true })
     }
     case "Close":
@@ -264,7 +265,7 @@ const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: A
       return
     case "Obey":
       Election.grant(election, topology, output.reign, now, out)
-      return feed(parts, settleEvent, now, out)
+      return feed(plane, settleEvent, now, out)
     case "Reclaim":
       Epochs.observe(election, output.above)
       return Claim.requestRenewal(election)
@@ -291,9 +292,9 @@ const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: A
 
 /** Continues even if the successor's epoch could not be saved, because a master whose disk has failed must be able to
  * give up its role. At worst, it claims the same epoch after a restart, as both sides of a partition can. */
-export const persisted = (parts: Parts, input: Of<"Persisted">, out: Array<Output>): void => {
-  const { phase } = parts.succession.hand
+export const persisted = (plane: ControlPlane, input: Of<"Persisted">, out: Array<Output>): void => {
+  const { phase } = plane.succession.machine
   if (phase._tag !== "Preparing" || !phase.reserving) return
   const { epoch, now } = input
-  feed(parts, { _tag: "Reserved", attempt: phase.attempt, epoch }, now, out)
+  feed(plane, { _tag: "Reserved", attempt: phase.attempt, epoch }, now, out)
 }

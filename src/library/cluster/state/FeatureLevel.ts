@@ -1,6 +1,7 @@
 /** Feature levels, which keep new storage and wire formats disabled until the whole cluster supports them. PURE.
  *
- * To add a format, define the next level here and make it `current`. Releases before 0.3.0 are at level 0. */
+ * A new format uses the `current` level until that has been released. After that, define the next level here and make
+ * it `current`. Releases before 0.3.0 are at level 0. */
 
 export interface FeatureLevel {
   readonly level: number

@@ -72,7 +72,7 @@ export const Volumes = Schema.Array(VolumePath).check(
   )
 )
 
-/** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
+/** A version's optional settings. `VersionLevel` says which release each one needs on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   /** Maps each key-value binding to a shared namespace, or to `true` for a private one. Added in 0.8.0. */

@@ -1,4 +1,4 @@
-/** Serves one function to the gateway, in both runtimes.
+/** Serves one function to the gateway, from a worker thread or a process of its own.
  *
  * A `Load` request loads the function, and later streams carry its calls. See `Requests`.
  *

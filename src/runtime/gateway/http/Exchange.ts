@@ -188,7 +188,7 @@ export class Exchange<A extends ResponseSink = Response> {
   readonly authority: string | undefined
   /** CORS headers to add to error responses. */
   readable: ReadonlyArray<string> = none
-  /** Changes the response headers just before they are sent. */
+  /** Set by `CompressedResponse`, to change the headers just before they are sent. `ServedBy` adds new ones. */
   amendHead: ((headers: Array<string>) => void) | undefined
   /** Set if the request belongs in the request log. */
   visit: Visit | undefined

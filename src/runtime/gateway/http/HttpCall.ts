@@ -18,6 +18,7 @@ import * as EarlyHints from "./EarlyHints.ts"
 import * as Exchange from "./Exchange.ts"
 import * as Headers from "./Headers.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
+import * as ServedBy from "./ServedBy.ts"
 
 export interface Driver extends BufferedCall.Driver {
   readonly now: () => number
@@ -262,15 +263,9 @@ export class HttpCall extends BufferedCall.BufferedCall {
     const route = this.placedAt - this.arrivedAt
     const init = formatMs(execution.init)
     const exec = formatMs(execMs ?? execution.exec)
+    flat.push("X-Call-Id", this.info.callId, "X-Shoal-Start", execution.start)
+    ServedBy.append(flat, execution.node, this.pool.manifest)
     flat.push(
-      "X-Call-Id",
-      this.info.callId,
-      "X-Shoal-Start",
-      execution.start,
-      "X-Shoal-Node",
-      execution.node,
-      "X-Shoal-Version",
-      this.pool.manifest.version,
       "X-Shoal-Hops",
       execution.node === this.#self ? "0" : "1",
       "Server-Timing",

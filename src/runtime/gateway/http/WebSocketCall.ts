@@ -10,6 +10,7 @@ import type * as Hop from "../forward/Hop.ts"
 import { Response } from "./Exchange.ts"
 import { HttpCall, type Options } from "./HttpCall.ts"
 import type * as ResponseHeadCache from "./ResponseHeadCache.ts"
+import * as ServedBy from "./ServedBy.ts"
 import { restartFrame, WebSocketFrames } from "./WebSocketFrames.ts"
 
 /** How long a client has to read the remaining data and disconnect after the function closes the connection. */
@@ -42,7 +43,7 @@ export class WebSocketCall extends HttpCall {
     const response = this.#exchange.response.parts()
     if (!(response instanceof Response) || this.upstream === undefined) return false
     const fields = [...head.fields, "Connection", "Upgrade", "Upgrade", "websocket", "X-Call-Id", this.info.callId]
-    fields.push("X-Shoal-Node", execution.node, "X-Shoal-Version", this.pool.manifest.version)
+    ServedBy.append(fields, execution.node, this.pool.manifest)
     try {
       response.writeHead(101, fields).flushHeaders()
     } catch {

@@ -14,6 +14,7 @@ import * as CallReport from "../dispatch/CallReport.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import type { Exchange, ResponseSink } from "../http/Exchange.ts"
 import type { HttpCall, Options as CallOptions } from "../http/HttpCall.ts"
+import * as ServedBy from "../http/ServedBy.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as FileResponse from "./FileResponse.ts"
 import * as FileStream from "./FileStream.ts"
@@ -266,18 +267,11 @@ export class StaticSites {
     }
   }
 
-  #common({ manifest: { version } }: Request, cacheControl: string): ReadonlyArray<string> {
-    const { self } = this.#options
-    return [
-      "Cache-Control",
-      cacheControl,
-      "X-Content-Type-Options",
-      "nosniff",
-      "X-Shoal-Node",
-      self,
-      "X-Shoal-Version",
-      version
-    ]
+  /** The headers of every response, including a redirect. */
+  #common({ manifest }: Request, cacheControl: string): ReadonlyArray<string> {
+    const fields = ["Cache-Control", cacheControl, "X-Content-Type-Options", "nosniff"]
+    ServedBy.append(fields, this.#options.self, manifest)
+    return fields
   }
 
   /** Returns false if the exchange has already ended. */
