@@ -209,6 +209,9 @@ const onNewProcess = (core: Core.Core, row: number, member: Member.Member, sourc
     onMet(core, member)
     Core.notify(core, { _tag: "Replaced", member, previous })
   }
+  // Our own failed probes would only confirm this suspicion, so without a timer it would never end.
+  if (member.status === "suspect") Suspicion.start(core, row, source.accuser ?? core.self.id)
+
   forward(core, row, source)
 }
 

@@ -127,6 +127,16 @@ describe("Rumor", () => {
     assert.strictEqual(Swim.member(machine.swim, id(1))?.bootId, 5)
   })
 
+  it("times out a new process that is already suspect when it replaces the old one", () => {
+    const machine = among(1)
+    const fresh = alive(1, 0, { bootId: 5, startedAt: start + 100 })
+    machine.receive(2, { ...fresh, _tag: "State", status: "suspect", age: 10, from: id(2) })
+    assert.deepInclude(Swim.member(machine.swim, id(1)), { bootId: 5, status: "suspect" })
+
+    machine.advance(60_000)
+    assert.strictEqual(machine.status(1), "dead")
+  })
+
   it("keeps the older of two processes with one name until it dies, and notifies the newer", () => {
     const machine = among(2)
     const elsewhere = alive(1, 0, { bootId: 5, startedAt: start + 100, address: address(7) })
