@@ -105,6 +105,10 @@ export const check = (methods: Methods): Namespace.Binding => {
 
   const names = Object.keys(signatures) as ReadonlyArray<Name>
   const checked: Partial<Record<Name, unknown>> = {}
-  for (const name of names) checked[name] = wrap(name, methods[name], signatures[name])
+  for (const name of names) {
+    // Programs that trace or memoize a method read its name and its number of parameters.
+    const shape = { name: { value: name }, length: { value: methods[name].length } }
+    checked[name] = Object.defineProperties(wrap(name, methods[name], signatures[name]), shape)
+  }
   return checked as Namespace.Binding
 }

@@ -24,22 +24,32 @@ type Updates = Updater<Content | undefined>
 
 const maxBulkKeys = 100
 
-/** Leads from a caller's object to the methods that it shares. A bundle and its node each have a copy of this module. */
+/** Leads from a method to the binding that it was made for. A bundle and its node each have a copy of this module.
+ *
+ * It is on the methods, because programs list a binding's keys, and wrap it in proxies that expect only methods. */
 const original = Symbol.for("shoal.kv.original")
 
-/** Every caller gets its own object, and can change it without affecting another's. */
-const copy = (binding: Namespace.Binding): Namespace.Binding => {
-  const methods: Namespace.Binding = Reflect.get(binding, original) ?? binding
-  return Object.defineProperty({ ...methods }, original, { value: methods })
+const mark = (binding: Namespace.Binding): Namespace.Binding => {
+  for (const method of Object.values(binding)) Object.defineProperty(method, original, { value: binding })
+  return binding
 }
+
+/** Reads a descriptor, which does not trigger the `get` trap of a proxy. */
+const originalOf = (method: unknown): Namespace.Binding | undefined =>
+  typeof method === "function" ? Object.getOwnPropertyDescriptor(method, original)?.value : undefined
+
+/** Every caller gets its own object, and can change it without affecting another's. */
+const copy = (binding: Namespace.Binding): Namespace.Binding => ({
+  ...Object.values(binding).map(originalOf).find((found) => found !== undefined) ?? binding
+})
 
 /** Returns one object for all the copies of a binding, unless the caller has replaced any of the methods in `used`. */
 export const identify = (
   kv: Namespace.Namespace,
-  used: ReadonlyArray<keyof Namespace.Namespace>
+  used: readonly [keyof Namespace.Namespace, ...Array<keyof Namespace.Namespace>]
 ): Namespace.Namespace => {
-  const methods: Namespace.Namespace = Reflect.get(kv, original) ?? kv
-  return used.every((name) => kv[name] === methods[name]) ? methods : kv
+  const shared = originalOf(kv[used[0]])
+  return shared !== undefined && used.every((name) => kv[name] === shared[name]) ? shared : kv
 }
 
 /** Unlike `TextDecoder`, this keeps a byte order mark. */
@@ -270,7 +280,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
       return result._tag === "Page" ? Operations.toPage(result) : reject(result)
     }
   }
-  return copy(Arguments.check(methods))
+  return copy(mark(Arguments.check(methods)))
 }
 
 const maxShared = 256

@@ -68,6 +68,39 @@ describe.each(Object.entries(sources))("the copies of %s", (_, prepare) => {
   })
 })
 
+describe("a program that inspects or wraps a binding", () => {
+  it("finds only methods, with their names and parameters", () => {
+    const kv = make()
+    const shapes = Reflect.ownKeys(kv).map((key) => `${Reflect.get(kv, key).name}/${Reflect.get(kv, key).length}`)
+    expect(shapes.join(" ")).toBe("get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1")
+  })
+
+  const deep = (target: any, calls: Array<string>): any =>
+    new Proxy(target, {
+      get: (_, key) => deep(target[key], calls),
+      apply: (_, self, values) => {
+        calls.push(target.name)
+        return Reflect.apply(target, self, values)
+      }
+    })
+  const flat = (target: any, calls: Array<string>): any =>
+    new Proxy(target, {
+      get: (_, key: string) => (...values: Array<unknown>) => {
+        calls.push(`${key}`)
+        return target[key](...values)
+      }
+    })
+
+  it.each([["flat", flat], ["recursive", deep]] as const)(
+    "sees a store's calls through a %s proxy",
+    async (_, wrap) => {
+      const calls: Array<string> = []
+      await Effect.runPromise(KvStore.make(wrap(make(), calls)).modify("a", (text) => `${text}x`))
+      expect(calls).toEqual(["getWithMetadata", "put"])
+    }
+  )
+})
+
 const lifetime = { expirationTtl: 60, expiration: 4e9 }
 const conditions = { ifVersion: "1", idempotencyKey: "secret" }
 const all = { ...lifetime, ...conditions, keepTtl: true, metadata: "secret" }
