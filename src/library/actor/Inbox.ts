@@ -106,7 +106,7 @@ export class Inbox<M> {
   private failures = 0
   /** Cleared by the first warning, or by choosing how replies run. */
   private warnsOfDelay: boolean
-  /** The number of calls to `enqueue` on the stack. */
+  /** The number of calls to `offerWithoutWaiting` on the stack. */
   private enqueuing = 0
 
   private constructor(queue: Inbox<M>["queue"], { askTimeout, overflow = "wait", replies }: Options) {
@@ -171,7 +171,7 @@ export class Inbox<M> {
   private offer(item: M | Request<M>, overflow = this.overflow): Effect.Effect<void, MailboxError> {
     return Effect.suspend(() => {
       if (this.isClosed) return refuse("closed")
-      if (this.enqueue(item, overflow)) return Effect.void
+      if (this.offerWithoutWaiting(item, overflow)) return Effect.void
       if (overflow === "reject") return refuse("full")
 
       const waitForSpace = Effect.tap(Queue.offer(this.queue, item), this.leaveOtherCall)
@@ -181,7 +181,7 @@ export class Inbox<M> {
 
   /** Queues a message if that needs no wait. This can resume other senders: the one whose request is dropped, one that
    * waits for space, or one that the consumer replies to, since a mailbox without capacity runs it at once. */
-  private enqueue(item: M | Request<M>, overflow: Overflow): boolean {
+  private offerWithoutWaiting(item: M | Request<M>, overflow: Overflow): boolean {
     this.enqueuing++
     try {
       if (Queue.offerUnsafe(this.queue, item)) return true
