@@ -91,19 +91,22 @@ export class SimNet {
     this.kill(ip)
     const host = new Host(ip)
     this.hosts.set(ip, host)
+
+    const connect: Transport.Dial = (to, options) => {
+      const [target = to.host] = this.lookUp(to.host)
+      return Effect.succeed(dial(this, host, { host: target, port: to.port }, options?.openTimeoutMs ?? 1000))
+    }
+    const resolve: Transport.Dial["resolve"] = ({ host: name, port }) =>
+      Effect.suspend(() => {
+        const resolved = this.lookUp(name).map((found) => ({ address: { host: found, port }, isLocal: found === ip }))
+        const delay = this.lookupDelays.get(ip)
+        return delay === undefined ? Effect.succeed(resolved) : Effect.as(Effect.sleep(delay), resolved)
+      })
+
     return Transport.Transport.of({
       datagrams: (bind) => openDatagrams(this, host, bind),
       listen: (bind) => openListener(this, host, bind),
-      resolve: ({ host: name, port }) =>
-        Effect.suspend(() => {
-          const resolved = this.lookUp(name).map((found) => ({ address: { host: found, port }, isLocal: found === ip }))
-          const delay = this.lookupDelays.get(ip)
-          return delay === undefined ? Effect.succeed(resolved) : Effect.as(Effect.sleep(delay), resolved)
-        }),
-      dial: (to, options) => {
-        const [target = to.host] = this.lookUp(to.host)
-        return Effect.succeed(dial(this, host, { host: target, port: to.port }, options?.openTimeoutMs ?? 1000))
-      }
+      dial: Object.assign(connect, { resolve })
     })
   }
 

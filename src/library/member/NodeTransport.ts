@@ -284,8 +284,7 @@ export const make = (tcp: Tcp.Tcp): Transport["Service"] =>
     compression,
     datagrams,
     listen: listen(tcp),
-    dial: dial(tcp),
-    resolve
+    dial: Object.assign(dial(tcp), { resolve })
   })
 
 /** An unencrypted UDP and TCP transport for `Membership.layer`. */

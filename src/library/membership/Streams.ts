@@ -143,9 +143,10 @@ export class Streams {
   /** If the lookup finds nothing, `connect` dials the name and reports why. */
   private resolve(stream: number, seed: Address, connect: Effect.Effect<void>): Effect.Effect<void> {
     const { post, timeoutMs, transport } = this.options
-    if (transport.resolve === undefined) return connect
+    const { resolve } = transport.dial
+    if (resolve === undefined) return connect
 
-    return Effect.flatMap(Effect.timeoutOption(transport.resolve(seed), timeoutMs), (found) => {
+    return Effect.flatMap(Effect.timeoutOption(resolve(seed), timeoutMs), (found) => {
       if (found._tag === "None") return post({ _tag: "StreamClosed", stream, error: "open-timeout" })
       return found.value.length === 0 ? connect : post({ _tag: "StreamClosed", stream, resolved: found.value })
     })

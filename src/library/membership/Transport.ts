@@ -105,6 +105,16 @@ export interface Listener {
   ) => Effect.Effect<never, TransportError, R>
 }
 
+/** Opens streams. */
+export interface Dial {
+  (to: Address, options?: DialOptions): Effect.Effect<Socket.Socket>
+  /** Lists the addresses of a seed's host name, in the order to try them. Without this function, or if it finds none, the
+   * member dials the name, and takes the one address that it reaches for the whole seed.
+   *
+   * A wrapper of `dial` therefore receives the name, unless it copies this property. */
+  readonly resolve?: ((seed: Address) => Effect.Effect<ReadonlyArray<ResolvedAddress>>) | undefined
+}
+
 /** A node's network access. `NodeTransport.layer` provides real UDP and TCP, and `SimNet` in `shoal/testing`
  * provides a simulation. */
 export class Transport extends Context.Service<Transport, {
@@ -122,10 +132,7 @@ export class Transport extends Context.Service<Transport, {
   /** Listens for streams; port 0 selects a free port. */
   readonly listen: (bind: Address, options?: ListenOptions) => Effect.Effect<Listener, TransportError, Scope.Scope>
   /** Creates a stream that connects when its reader is acquired. Host names are resolved on every attempt. */
-  readonly dial: (to: Address, options?: DialOptions) => Effect.Effect<Socket.Socket>
-  /** Lists the addresses of a seed's host name, in the order to try them. Without this function, or if it finds none, the
-   * member dials the name, and takes the one address that it reaches for the whole seed. */
-  readonly resolve?: ((seed: Address) => Effect.Effect<ReadonlyArray<ResolvedAddress>>) | undefined
+  readonly dial: Dial
 }>()("shoal/membership/Transport") {}
 
 /** Creates a transport without streams. It supports every `Membership` feature, but not RPC. If one member of a

@@ -482,6 +482,19 @@ describe("Membership on a simulated network", () => {
     cluster.agree(nodes, ["n1:alive", "n2:alive"], 5000)
   })
 
+  it("passes a seed's name to a wrapper of `dial`, even if that name resolves", () => {
+    const cluster = new Cluster()
+    cluster.net.names.set("members.example", ["10.0.0.77"])
+    const transport = cluster.net.transport("10.0.0.2")
+    const dial: typeof transport.dial = (to, options) =>
+      transport.dial(to.host === "members.example" ? { ...to, host: "10.0.0.1" } : to, options)
+    const tunnel = Layer.succeed(Transport.Transport, { ...transport, dial })
+
+    const first = cluster.start("n1", "10.0.0.1")
+    const second = cluster.start("n2", "10.0.0.2", { join: ["members.example:7946"] }, tunnel)
+    cluster.agree([first, second], ["n1:alive", "n2:alive"], 5000)
+  })
+
   it("joins new seeds on request", () => {
     const cluster = new Cluster()
     const lonely = cluster.start("lonely", "10.0.0.9", { join: ["10.0.0.77:7946"] })

@@ -37,6 +37,7 @@ export const layer = ({ ip, net, servers }: Options) =>
       else if (key !== ring.primary()) yield* Effect.ignore(use(key.id))
       return yield* transport.dial(key === undefined ? { ...address, port: closedPort } : address, options)
     })
+    Object.assign(dial, { resolve: transport.dial.resolve })
     return Context.make(Transport, { ...transport, dial, secured: true }).pipe(Context.add(NodeTrust.Handshakes, {
       refusals,
       confirm: ({ address, key }, proof) => Effect.sync(() => reach(address.host)?.findProof?.(key) === proof),
