@@ -75,19 +75,19 @@ describe("a program that inspects or wraps a binding", () => {
     expect(shapes.join(" ")).toBe("get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1")
   })
 
-  const deep = (target: any, calls: Array<string>): any =>
+  const deep = <A extends object>(target: A, calls: Array<string>): A =>
     new Proxy(target, {
-      get: (_, key) => deep(target[key], calls),
+      get: (_, key) => deep(Reflect.get(target, key) as object, calls),
       apply: (_, self, values) => {
-        calls.push(target.name)
-        return Reflect.apply(target, self, values)
+        calls.push(String(Reflect.get(target, "name")))
+        return Reflect.apply(target as () => unknown, self, values)
       }
     })
-  const flat = (target: any, calls: Array<string>): any =>
+  const flat = (target: Kv.Binding, calls: Array<string>): Kv.Binding =>
     new Proxy(target, {
-      get: (_, key: string) => (...values: Array<unknown>) => {
-        calls.push(`${key}`)
-        return target[key](...values)
+      get: (_, key: keyof Kv.Binding) => (...values: Array<unknown>) => {
+        calls.push(key)
+        return call(target, key, ...values)
       }
     })
 
