@@ -57,7 +57,7 @@ interface Connection {
 }
 
 export interface Options {
-  readonly transport: Pick<Transport["Service"], "dial" | "resolve">
+  readonly transport: Pick<Transport["Service"], "dial">
   /** The name of the compression algorithm that `framing` supports. */
   readonly compression?: string | undefined
   readonly framing: StreamFrame
