@@ -30,18 +30,18 @@ const maxBulkKeys = 100
 const original = Symbol.for("shoal.kv.original")
 
 const mark = (binding: Namespace.Binding): Namespace.Binding => {
-  for (const method of Object.values(binding)) Object.defineProperty(method, original, { value: binding })
+  // A direct reference would be a cycle for a program that walks the binding.
+  const value = (): Namespace.Binding => binding
+  for (const method of Object.values(binding)) Object.defineProperty(method, original, { value })
   return binding
 }
 
 /** Reads a descriptor, which does not trigger the `get` trap of a proxy. */
 const originalOf = (method: unknown): Namespace.Binding | undefined =>
-  typeof method === "function" ? Object.getOwnPropertyDescriptor(method, original)?.value : undefined
+  typeof method === "function" ? Object.getOwnPropertyDescriptor(method, original)?.value() : undefined
 
 /** Every caller gets its own object, and can change it without affecting another's. */
-const copy = (binding: Namespace.Binding): Namespace.Binding => ({
-  ...Object.values(binding).map(originalOf).find((found) => found !== undefined) ?? binding
-})
+const copy = (binding: Namespace.Binding): Namespace.Binding => ({ ...binding })
 
 /** Returns one object for all the copies of a binding, unless the caller has replaced any of the methods in `used`. */
 export const identify = (
@@ -295,9 +295,9 @@ export const share = (create: (name: string) => Namespace.Binding): (name: strin
   }
 }
 
-/** Copies one of the running function's bindings from its `env`. */
+/** Copies one of the running function's bindings. */
 export const findOwn = (name: string): Namespace.Binding | undefined => {
-  const bindings = Reflect.get(process, RouterLink.bindings)?.() ?? {}
+  const bindings = Reflect.get(process, RouterLink.bindings)?.("pristine") ?? {}
   return Object.hasOwn(bindings, name) ? copy(bindings[name]) : undefined
 }
 

@@ -4,7 +4,8 @@
 /** The executor calls the method with this name on a module's default export, before any call. */
 export const onStart: unique symbol = Symbol.for("shoal.onStart")
 
-/** The method of `process` with this name returns the function's key-value bindings, if it has any. */
+/** The method of `process` with this name returns the function's key-value bindings, if it has any. Given
+ * `"pristine"`, it returns them without the changes that the function has made to those in its `env`. */
 export const bindings: unique symbol = Symbol.for("shoal.bindings")
 
 /** The method of `process` with this name takes the running function's key-value token, and returns the `Run` of its

@@ -7,13 +7,13 @@ import type * as Control from "../channel/Control.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 
 const extended = new WeakMap<object, object>()
-const own = FunctionScope.local((): { bindings?: object; token?: string; run?: Run } => ({}))
+const own = FunctionScope.local((): { bindings?: object; pristine?: object; token?: string; run?: Run } => ({}))
 let shared: Shared | undefined
 
 export const areDeclared = ({ env }: Control.StartHead): boolean =>
   env[bindingsVariable] !== undefined && URL.canParse(env[urlVariable] ?? "")
 
-export const current = (): object | undefined => own().bindings
+export const current = (state?: "pristine"): object | undefined => own()[state ?? "bindings"]
 
 /** Lets a function's router find the bindings. A group must call it before it protects its shared objects. */
 export const install = (): void => {
@@ -24,8 +24,9 @@ export const install = (): void => {
   }
 }
 
-export const provide = (env: Control.StartHead["env"], bindings: object): void => {
+export const provide = (env: Control.StartHead["env"], bindings: Readonly<Record<string, object>>): void => {
   own().bindings = bindings
+  own().pristine = Object.fromEntries(Object.entries(bindings).map(([name, binding]) => [name, { ...binding }]))
   extended.set(env, { ...env, ...bindings })
 }
 

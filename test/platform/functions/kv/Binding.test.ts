@@ -75,6 +75,21 @@ describe("a program that inspects or wraps a binding", () => {
     expect(shapes.join(" ")).toBe("get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1")
   })
 
+  it("can walk it without meeting a cycle", () => {
+    const depthOf = (value: unknown): number =>
+      Object(value) === value
+        ? 1 + Math.max(0, ...Reflect.ownKeys(Object(value)).map((key) => depthOf(Reflect.get(Object(value), key))))
+        : 0
+    expect(depthOf(make())).toBe(3)
+  })
+
+  it("still writes to its own namespace after borrowing another's method", async () => {
+    const other = Binding.make("OTHER", () => expect.unreachable())
+    Object.assign(provideEnv(), { get: other.get })
+    await Binding.findOwn("DATA")?.put("a", "1")
+    expect(writes).toEqual(["a"])
+  })
+
   const deep = <A extends object>(target: A, calls: Array<string>): A =>
     new Proxy(target, {
       get: (_, key) => deep(Reflect.get(target, key) as object, calls),
