@@ -85,7 +85,7 @@ describe("a program that inspects or wraps a binding", () => {
 
   it("still writes to its own namespace after borrowing another's method", async () => {
     const other = Binding.make("OTHER", () => expect.unreachable())
-    Object.assign(provideEnv(), { get: other.get })
+    Object.assign(provideEnv(), { get: Reflect.get(other, "get") })
     await Binding.findOwn("DATA")?.put("a", "1")
     expect(writes).toEqual(["a"])
   })
