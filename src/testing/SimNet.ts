@@ -11,6 +11,7 @@ import * as Scheduler from "effect/Scheduler"
 import * as Scope from "effect/Scope"
 import * as DatagramSocket from "effect/socket/DatagramSocket"
 import type * as Socket from "effect/socket/Socket"
+import * as SeedResolver from "../library/membership/SeedResolver.ts"
 import * as Transport from "../library/membership/Transport.ts"
 import type { Address } from "../library/swim/Member.ts"
 import * as SimStream from "./SimStream.ts"
@@ -106,7 +107,7 @@ export class SimNet {
     return Transport.Transport.of({
       datagrams: (bind) => openDatagrams(this, host, bind),
       listen: (bind) => openListener(this, host, bind),
-      dial: Object.assign(connect, { resolve })
+      dial: SeedResolver.attach(connect, resolve)
     })
   }
 

@@ -14,6 +14,7 @@ import * as Interfaces from "../../os/net/Interfaces.ts"
 import * as Tcp from "../../os/net/Tcp.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { isLoopback } from "../membership/Loopback.ts"
+import * as SeedResolver from "../membership/SeedResolver.ts"
 import {
   type Compression,
   datagramOnly,
@@ -284,7 +285,7 @@ export const make = (tcp: Tcp.Tcp): Transport["Service"] =>
     compression,
     datagrams,
     listen: listen(tcp),
-    dial: Object.assign(dial(tcp), { resolve })
+    dial: SeedResolver.attach(dial(tcp), resolve)
   })
 
 /** An unencrypted UDP and TCP transport for `Membership.layer`. */

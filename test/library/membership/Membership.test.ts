@@ -482,13 +482,18 @@ describe("Membership on a simulated network", () => {
     cluster.agree(nodes, ["n1:alive", "n2:alive"], 5000)
   })
 
-  it("passes a seed's name to a wrapper of `dial`, even if that name resolves", () => {
+  it.each(["function", "proxy", "copy"] as const)("passes a seed's name to a %s that wraps `dial`", (kind) => {
     const cluster = new Cluster()
     cluster.net.names.set("members.example", ["10.0.0.77"])
     const transport = cluster.net.transport("10.0.0.2")
     const dial: typeof transport.dial = (to, options) =>
       transport.dial(to.host === "members.example" ? { ...to, host: "10.0.0.1" } : to, options)
-    const tunnel = Layer.succeed(Transport.Transport, { ...transport, dial })
+    const wrappers = {
+      function: () => dial,
+      proxy: () => new Proxy(transport.dial, { apply: (_, self, values) => Reflect.apply(dial, self, values) }),
+      copy: () => Object.assign(dial, transport.dial)
+    }
+    const tunnel = Layer.succeed(Transport.Transport, { ...transport, dial: wrappers[kind]() })
 
     const first = cluster.start("n1", "10.0.0.1")
     const second = cluster.start("n2", "10.0.0.2", { join: ["members.example:7946"] }, tunnel)

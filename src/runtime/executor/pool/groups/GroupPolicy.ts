@@ -22,7 +22,7 @@ export const limitsOf = (nodeMb: number): { readonly hardMb: number; readonly so
   return { hardMb, softMb: Math.round(0.75 * hardMb) }
 }
 
-/** What one function takes from its group. */
+/** One function's resource usage within its group. */
 export interface Usage {
   readonly version: string
   /** Its share of the event loop's time, and its calls, in the latest window. */
