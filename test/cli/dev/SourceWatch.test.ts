@@ -29,6 +29,12 @@ const pass = Effect.fnUntraced(function*(steps: number) {
   }
 })
 
+/** Advances the clock until the watcher fires. A scan can outlast any number of steps, and sleeps afterward. */
+const passUntilDone = Effect.fnUntraced(function*(changed: Fiber.Fiber<void>) {
+  while (changed.pollUnsafe() === undefined) yield* pass(1)
+  yield* Fiber.join(changed)
+})
+
 /** Checks that the watcher fires after a change, and not before. */
 const notices = Effect.fnUntraced(
   function*(files: ReadonlyArray<string>, change: () => void) {
@@ -38,7 +44,7 @@ const notices = Effect.fnUntraced(
     yield* pass(50)
     assert.isUndefined(changed.pollUnsafe(), "before the change")
     yield* Effect.sync(change)
-    while (changed.pollUnsafe() === undefined) yield* pass(1)
+    yield* passUntilDone(changed)
     const again = yield* Effect.forkChild(watch.changed)
     yield* pass(50)
     assert.isUndefined(again.pollUnsafe(), "after the change")
@@ -109,8 +115,7 @@ describe("SourceWatch", () => {
       yield* pass(10)
       assert.isUndefined(changed.pollUnsafe())
       fs.writeFileSync(join(folder, "a.ts"), "new")
-      yield* pass(3)
-      yield* Fiber.join(changed)
+      yield* passUntilDone(changed)
     }).pipe(Effect.scoped))
 
   it.effect("reports when the set of watched files changes", () =>
