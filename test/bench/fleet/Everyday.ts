@@ -4,17 +4,19 @@ import { spawn } from "node:child_process"
 import { once } from "node:events"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Programs from "../../tools/Programs.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import * as Goal from "../Goal.ts"
-import type { Contestant } from "./Contestant.ts"
+import { type Contestant, load } from "./Contestant.ts"
 import { quantile, sum } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 import * as Shop from "./Shop.ts"
 import * as Steady from "./Steady.ts"
 import * as ThreadUsage from "./ThreadUsage.ts"
 
-/** V8 optimizes the paths of a call during `settle`, and shrinks the heaps during `rest`. All times are in seconds. */
-export const defaults = { ...Shop.defaults, rate: 40, settle: 60, warmup: 10, seconds: 15, rest: 30 }
+/** V8 optimizes the paths of a call during `preload` and `settle`, and shrinks the heaps during `rest`. All times are
+ * in seconds. */
+export const defaults = { ...Shop.defaults, rate: 40, preload: 0, settle: 60, warmup: 10, seconds: 15, rest: 30 }
 
 type Options = typeof defaults
 
@@ -38,6 +40,19 @@ const visit = (all: ReadonlyArray<Contestant>, kind: string, options: Options): 
     const isRight = (name: string, body: string) => body.startsWith(`{"name":"${name}"`)
     return await Steady.visit(nodes, { ...options, query: () => Shop.queryOf(kind), isRight })
   }))
+
+/** Calls each contestant at full load, since a process with one function would need hours to warm up at `rate`. Returns
+ * the number of failed calls. */
+const preload = async (all: ReadonlyArray<Contestant>, options: Options): Promise<number> => {
+  if (options.preload === 0) return 0
+  Programs.need("wrk")
+
+  const kinds = options.kinds.split(",")
+  const queries = Array.from({ length: 5000 }, (_, at) => Shop.queryOf(kinds[at % kinds.length] ?? ""))
+  const settings = { connections: 48, functions: options.functions, seconds: options.preload }
+  const samples = await Fleet.inTurn(all, (contestant) => load(contestant, settings, queries))
+  return sum(samples.map(({ failed }) => failed))
+}
 
 const measure = async (all: ReadonlyArray<Contestant>, kind: string, options: Options): Promise<Array<Round>> => {
   const meters = all.map(({ pids }) => ThreadUsage.start(pids))
@@ -94,6 +109,7 @@ export const run = async (options: Options): Promise<boolean> => {
   const kinds = options.kinds.split(",")
   const earlier = Shop.countUpsets()
 
+  const failedEarly = await preload(all, options)
   await visit(all, kinds.at(-1) ?? "", { ...options, seconds: options.settle })
   const results = await Fleet.inTurn(kinds, async (kind) => {
     await visit(all, kind, { ...options, seconds: options.warmup })
@@ -112,7 +128,7 @@ export const run = async (options: Options): Promise<boolean> => {
   }
 
   const latencies = results.flatMap(({ rounds }) => rounds).flatMap((round) => round.latencies)
-  const failed = latencies.filter((ms) => ms === Infinity).length
+  const failed = failedEarly + latencies.filter((ms) => ms === Infinity).length
   const upsets = Shop.countUpsets() - earlier
   console.log(`${failed} calls failed; ${upsets} suspicions or changes of master`)
   return failed + upsets === 0
