@@ -1,13 +1,14 @@
 /** Pauses the only node with a warm instance. Calls must move before gossip declares it dead, and must never run
  * twice (F1). */
-import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import { afterEach, assert, beforeEach, describe, it } from "@effect/vitest"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Answer, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 /** Each instance records the calls it ran. */
 const source = `const ran = []
-export default (request) => {
+export default async (request) => {
   const { pathname } = new URL(request.url)
+  if (pathname === "/slow") await new Promise((resolve) => setTimeout(resolve, 50))
   if (request.method === "POST") ran.push(pathname)
   return Response.json(ran)
 }`
@@ -23,14 +24,21 @@ const deploy = async (node: Node, service: string): Promise<void> => {
 
 const servedBy = ({ headers }: Answer) => headers["x-shoal-node"]
 
+/** A connection's first round-trip estimate is three times its handshake, which a busy machine can stretch to over
+ * half a second. Each slow call causes a ping, which corrects the estimate. */
+const measureRoundTrip = async (entry: Node, path: string): Promise<void> => {
+  for (let pings = 0; pings < 30; pings++) assert.strictEqual((await entry.call(`${path}/slow`)).status, 200)
+}
+
 describe("a paused node", () => {
   let cluster: LocalCluster
 
-  beforeAll(async () => {
+  // An earlier test would leave connections open.
+  beforeEach(async () => {
     cluster = await LocalCluster.start(3, { realFailover: true })
   })
 
-  afterAll(async () => {
+  afterEach(async () => {
     await cluster?.stop()
   })
 
@@ -45,6 +53,8 @@ describe("a paused node", () => {
     const path = `/function/${service}`
     await deploy(frozen, service)
     for (const entry of [frozen, known]) assert.strictEqual(servedBy(await entry.call(path)), frozen.name)
+    await measureRoundTrip(known, path)
+
     const posts: Array<Promise<Answer>> = []
     let answered = 0
     frozen.kill("SIGSTOP")
