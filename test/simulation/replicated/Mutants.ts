@@ -148,12 +148,18 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "const leaseTime = 1500",
     "const leaseTime = 15_000"
   ),
-  "empty-beside-keepers": mutant("partition", "absent", "replicated/Survey", "missing.length > 0", "false"),
+  "empty-beside-keepers": mutant(
+    "partition",
+    "absent",
+    "replicated/Survey",
+    "first !== undefined && !isOverdue",
+    "false"
+  ),
   "empty-without-seeds": mutant(
     "stranded",
     "absent",
-    "replicated/Survey",
-    "minMembers === undefined && isStranded",
+    "replicated/StatePart",
+    "holder.actor.membership.isStranded?.() === true",
     "false"
   ),
   "no-staleness-limit": mutant(
