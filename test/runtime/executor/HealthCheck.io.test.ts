@@ -32,7 +32,13 @@ describe("A health check", () => {
 
   it("reports an instance that exits instead of answering", async () => {
     const spec = folder.write("export default () => process.exit(3)", { options: { health: "/up" } })
-    assert.match(await simulated.start(spec).then(() => "started", (error: Error) => error.message), /code 3/)
+    const outcome = simulated.start(spec).then(() => "started", (error: Error) => error.message)
+    // A group waits for the instance's last log lines before it reports the failure.
+    const message = await waitUntil("the start ends", async () => {
+      await clock.advance(5)
+      return Promise.race([outcome, Promise.resolve(undefined)])
+    })
+    assert.match(message, /code 3/)
   })
 
   it("stops an instance that keeps failing", async () => {
