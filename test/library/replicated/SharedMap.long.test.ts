@@ -78,7 +78,7 @@ describe("a partition", () => {
         const error = yield* on("d").run(failure(call))
         assert.match(error.message, /members that cannot be reached \(a, b, c\)/)
       }
-      assert.match(logs.join("\n"), /cannot be reached.*forget them/)
+      assert.match(logs.join("\n"), /cannot be reached.*`Membership.forget`.*`startEmptyAfter`/)
       for (const name of "abc") yield* on("d").run(Membership.Membership.use(({ forget }) => forget(Member.id(name))))
       assert.isUndefined(yield* on("d").run(get("k")))
       assert.strictEqual(losses.at(-1)?.reason, "reset")
