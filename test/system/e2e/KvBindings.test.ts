@@ -18,7 +18,8 @@ describe.each(["off", "required"])("key-value bindings with isolation %s", (isol
   let site: Site.Site
   // Each test has its own cluster, because one of them stops a node.
   beforeEach(async () => {
-    site = await Site.start(2, { args: [`--isolation=${isolation}`] })
+    // A stopping node does not wait for `waitUntil`, so it must linger for longer than the handler's task takes.
+    site = await Site.start(2, { args: [`--isolation=${isolation}`, "--linger=5s"] })
   })
   afterEach(() => site?.cluster.stop())
   const call = (path: string, node = "n1") => site.cluster.node(node).call(`/function/${path}`)
