@@ -195,7 +195,8 @@ const compatibility = [
   compat("compat-0.2.0", "api data", gate),
   compat("compat-0.2.0", "cli", full),
   compat("compat-0.3.0", "api data", gate),
-  compat("compat-0.3.0", "cli jobs/embedded jobs/postgres backup", full),
+  compat("compat-0.3.0", "cli", { ...full, ...needing("pebble") }),
+  compat("compat-0.3.0", "jobs/embedded jobs/postgres backup", full),
   compat("compat-0.4.0", "api data", gate),
   compat("compat-0.4.0", "cli backup", full),
   compat("compat-0.5.0", "api data", gate),
@@ -207,7 +208,9 @@ const compatibility = [
   compat("compat-0.8.0", "api data", gate),
   compat("compat-0.8.0", "cli backup postgres", full),
   compat("compat-0.8.0", "workerd", { ...full, ...online }),
-  compat("compat-0.9.0", "api cli functions data backup", gate),
+  compat("compat-0.9.0", "api data", gate),
+  compat("compat-0.9.0", "cli functions backup", full),
+  compat("compat-0.10.0", "api cli data", gate),
 
   compat("upgrade-0.1.0", "old-node", extended),
   compat("upgrade-0.2.0", "upgrade/processes upgrade/in-place", extended),
@@ -216,9 +219,10 @@ const compatibility = [
   compat("upgrade-0.5.0", "upgrade", extended),
   compat("upgrade-0.6.0", "upgrade", extended),
   compat("upgrade-0.7.0", "upgrade", full),
-  // Unlike the check of 0.9.0, this one has the cluster upgrade itself.
+  // Unlike the checks of later releases, this one has the cluster upgrade itself.
   compat("upgrade-0.8.0", "upgrade", full),
-  compat("upgrade-0.9.0", "upgrade", gate)
+  compat("upgrade-0.9.0", "upgrade", full),
+  compat("upgrade-0.10.0", "upgrade", gate)
 ]
 
 const sweep = { ...extended, needs: [] }
