@@ -31,6 +31,7 @@ import type { Sealing } from "../secrets/Sealing.ts"
 import { Secrets } from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
 import type { Stats } from "../telemetry/stats/CallStats.ts"
+import * as Environments from "../tokens/Environments.ts"
 import * as ProjectGrant from "../tokens/ProjectGrant.ts"
 import { Tokens } from "../tokens/Tokens.ts"
 import * as Pacing from "../upgrade/Pacing.ts"
@@ -126,8 +127,8 @@ const withProjectGrants = (
     const { grant } = request
     if (grant?.project === undefined) return handle(request, starter)
     return Effect.flatMap(
-      catalog.list,
-      (all) => handle({ ...request, grant: ProjectGrant.expand(grant, all) }, starter)
+      Effect.all([catalog.list, Effect.provideService(Environments.exclude(grant), Catalog, catalog)]),
+      ([all, limited]) => handle({ ...request, grant: ProjectGrant.expand(limited, all) }, starter)
     )
   }
 })

@@ -17,6 +17,14 @@ type Check = (request: Request) => Effect.Effect<void, AdminError.AdminError>
 export const forbidden = ({ name }: Grant.Grant, problem: string): AdminError.AdminError =>
   AdminError.of("out-of-scope", `the token ${name} ${problem}`)
 
+/** Refuses an action to a token for previews, and names the token that may take it. */
+export const beyondPreviews = (grant: Grant.Grant, action: string): AdminError.AdminError =>
+  forbidden(
+    grant,
+    `is limited to previews, so it may not ${action}: ` +
+      `use a token created with --project ${grant.project} and without --previews-only`
+  )
+
 /** Fails unless the grant covers all of these names. */
 export const require = (
   grant: Grant.Grant | undefined,
@@ -26,6 +34,10 @@ export const require = (
   const denied = names.find((name) => !Grant.covers(grant, resource, name))?.slice(0, 300)
   if (grant === undefined || denied === undefined) return Effect.void
   const noun = resource.slice(0, -1)
+  const owner = resource === "functions" || resource === "namespaces" ? ProjectNames.previewOf(denied) : undefined
+  if (owner !== undefined && owner.name === grant.project && !Grant.coversProject(grant, owner)) {
+    return Effect.fail(beyondPreviews(grant, `use the ${noun} ${denied} of the environment ${owner.preview}`))
+  }
   return Effect.fail(
     forbidden(grant, `does not grant access to the ${noun} ${denied}: use a token created with --${noun} ${denied}`)
   )
@@ -34,13 +46,21 @@ export const require = (
 export const requireProject = (
   grant: Grant.Grant | undefined,
   owner: ProjectNames.Owner
-): Effect.Effect<void, AdminError.AdminError> =>
-  grant === undefined || Grant.coversProject(grant, owner) ? Effect.void : Effect.fail(forbidden(
-    grant,
-    grant.project === owner.name
-      ? `is limited to the previews of ${owner.name}: pass --preview NAME`
-      : `does not grant access to ${ProjectNames.describe(owner)}: use a token created with --project ${owner.name}`
-  ))
+): Effect.Effect<void, AdminError.AdminError> => {
+  if (grant === undefined || Grant.coversProject(grant, owner)) return Effect.void
+  const needed = `use a token created with --project ${owner.name}`
+  if (grant.project !== owner.name) {
+    return Effect.fail(forbidden(grant, `does not grant access to ${ProjectNames.describe(owner)}: ${needed}`))
+  }
+  return Effect.fail(
+    owner.preview === undefined
+      ? forbidden(
+        grant,
+        `is limited to the previews of ${owner.name}: pass --preview NAME, or ${needed} and without --previews-only`
+      )
+      : beyondPreviews(grant, `use the environment ${owner.preview}`)
+  )
+}
 
 const allFunctions = (advice: string): Check => ({ grant }) =>
   grant?.functions === undefined ? Effect.void : Effect.fail(

@@ -10,6 +10,7 @@ import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Sharing from "../functions/options/Sharing.ts"
 import { coversProject, type Grant, isLimited } from "../functions/protocol/Grant.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import * as Environments from "../tokens/Environments.ts"
 import * as GroupTrust from "../tokens/GroupTrust.ts"
 import * as ProjectGrant from "../tokens/ProjectGrant.ts"
 import * as TokenStore from "../tokens/TokenStore.ts"
@@ -45,9 +46,10 @@ const forbidden = (grant: Grant, action: string, group: string): AdminError.Admi
 export const authorize = Effect.fnUntraced(function*(grant: Grant | undefined, { options }: GroupTrust.Version) {
   const group = options?.group
   if (group === undefined || !isLimited(grant)) return
-  // Production may use any other group later, even if it is empty now.
-  if (grant.previewsOnly === true && ProjectNames.previewOf(group)?.name !== grant.project) {
-    return yield* Permissions.forbidden(grant, `is limited to previews, so it may not deploy into the group ${group}`)
+  // Production or an environment may use any other group later, even if it is empty now.
+  const owner = ProjectNames.previewOf(group)
+  if (grant.previewsOnly === true && (owner === undefined || !coversProject(grant, owner))) {
+    return yield* Permissions.beyondPreviews(grant, `deploy into the group ${group}`)
   }
   if (GroupTrust.covers(grant, (yield* groups).get(group) ?? GroupTrust.none)) return
   return yield* forbidden(grant, "deploy into", group)
@@ -88,7 +90,7 @@ const addsNothing = Effect.fnUntraced(function*(version: GroupTrust.Version) {
 export const warnings = Effect.fnUntraced(
   function*(grant: Grant | undefined, versions: ReadonlyArray<GroupTrust.Version>) {
     if ((yield* Effect.forEach(versions, addsNothing)).every(Boolean)) return []
-    const limited = GroupTrust.limitedAmong(yield* TokenStore.list)
+    const limited = yield* Effect.forEach(GroupTrust.limitedAmong(yield* TokenStore.list), Environments.exclude)
     if (limited.length === 0) return []
     const records = yield* (yield* Catalog).list
     const tokens = limited.map((token) =>

@@ -27,7 +27,7 @@ export const add = <G extends Grant.Grant>(grant: G, versions: ReadonlyArray<Ver
     namespaces: [...new Set([...grant.namespaces ?? [], ...versions.flatMap(namespacesOf)])]
   }
 
-/** Grants the functions that the project owns at present. */
+/** Grants the functions that the project owns at present. Apply `Environments.exclude` first. */
 export const expand = <G extends Grant.Grant>(grant: G, records: ReadonlyArray<CatalogState.FunctionRecord>): G => {
   if (grant.project === undefined) return grant
   const owned = records.filter((record) => {

@@ -23,6 +23,8 @@ export type Grant = {
   readonly project?: string
   /** Limits the token to the project's previews. */
   readonly previewsOnly?: boolean
+  /** The project's environments, which `previewsOnly` excludes. `Environments` adds them for each request. */
+  readonly environments?: ReadonlyArray<string>
   /** Unix time in milliseconds. Absent if the token never expires. */
   readonly expiresAt?: number
 }
@@ -41,7 +43,10 @@ export const covers = (grant: Grant | undefined, resource: Resource, name: strin
   grant?.[resource]?.includes(name) ?? (resource !== "namespaces" || !isLimited(grant))
 
 /** A token that lists functions reaches a project only if it names that too. */
-export const coversProject = (grant: Grant | undefined, { name, preview }: Owner): boolean =>
-  grant?.functions === undefined || (grant.project === name && (preview !== undefined || grant.previewsOnly !== true))
+export const coversProject = (grant: Grant | undefined, { name, preview }: Owner): boolean => {
+  if (grant?.functions === undefined) return true
+  const isPreview = preview !== undefined && grant.environments?.includes(preview) !== true
+  return grant.project === name && (isPreview || grant.previewsOnly !== true)
+}
 
 export const isExpired = ({ expiresAt = Infinity }: Grant, now: number): boolean => expiresAt <= now

@@ -11,6 +11,7 @@ import * as OffsiteCheck from "../../backup/OffsiteCheck.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { Certificates } from "../../certificates/Certificates.ts"
 import { Secrets } from "../../secrets/Secrets.ts"
+import * as Environments from "../../tokens/Environments.ts"
 import { Tokens } from "../../tokens/Tokens.ts"
 import { Upgrades } from "../../upgrade/Upgrades.ts"
 import { readSettings } from "../alerts/Notifier.ts"
@@ -72,7 +73,7 @@ export const examine = Effect.fnUntraced(function*(
     ...CertificateCheck.examine(yield* hosts),
     ...SecretCheck.examine(yield* (yield* Secrets).list),
     ...TokenCheck.examine(listed, now),
-    ...GroupCheck.tokens(records, listed),
+    ...GroupCheck.tokens(records, yield* Effect.forEach(listed, Environments.exclude)),
     ...IsolationCheck.examine(nodes, listed),
     ...yield* DomainCheck.examine,
     ...yield* VolumeCheck.examine,
