@@ -130,10 +130,7 @@ export const remove = Effect.fnUntraced(
   function*(owner: ProjectNames.Owner, cancelsJobs: boolean, grant: Grant | undefined) {
     const record = yield* Projects.lock(owner)
     if (record.isEnvironment && grant?.previewsOnly === true) {
-      return yield* Permissions.forbidden(
-        grant,
-        `is limited to previews, so it may not remove the environment ${owner.preview}`
-      )
+      return yield* Permissions.beyondPreviews(grant, `remove the environment ${owner.preview}`)
     }
     return yield* removeLocked(record, cancelsJobs)
   },

@@ -40,6 +40,9 @@ const authorize = Effect.fnUntraced(function*(
 
   const owner: ProjectNames.Owner = { name, ...preview !== undefined && { preview } }
   yield* Permissions.requireProject(grant, owner)
+  if (isEnvironment === true && grant?.previewsOnly === true) {
+    return yield* Permissions.beyondPreviews(grant, `deploy the environment ${preview}`)
+  }
   return owner
 })
 
