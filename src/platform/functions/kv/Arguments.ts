@@ -4,6 +4,7 @@
 import { warningPrefix } from "../Lifecycle.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
+import * as SetOptions from "./SetOptions.ts"
 
 type Name = keyof Namespace.Binding
 type Values = ReadonlyArray<unknown>
@@ -17,8 +18,10 @@ interface Signature {
   /** The index of the options, which are the last parameter. */
   readonly at: number
   readonly options: Readonly<Record<string, Understands>>
-  /** How to treat a non-object options argument. By default, it is ignored. */
-  readonly shorthand?: "format" | "invalid"
+  /** Whether a string in place of the options is a format. Any other value that is not an object is ignored. */
+  readonly takesFormat?: true
+  /** Explains why the arguments from the options onward must not be ignored. */
+  readonly findProblem?: (rest: Values) => string | undefined
 }
 
 const maxWarnings = 64
@@ -35,10 +38,9 @@ const list: Options<Namespace.ListOptions> = { prefix: always, limit: always, cu
 const read: Options<Namespace.Format<never>> = { type: always, cacheTtl: always, consistent: always }
 
 const signatures: Readonly<Record<Name, Signature>> = {
-  get: { at: 1, options: read, shorthand: "format" },
-  getWithMetadata: { at: 1, options: read, shorthand: "format" },
-  // Other stores take a lifetime here, as in `set(key, text, "EX", 60)`. Ignoring it would keep the key forever.
-  set: { at: 2, options: put, shorthand: "invalid" },
+  get: { at: 1, options: read, takesFormat: true },
+  getWithMetadata: { at: 1, options: read, takesFormat: true },
+  set: { at: 2, options: put, findProblem: SetOptions.findProblem },
   put: { at: 2, options: put },
   touch: { at: 1, options: touch },
   update: { at: 2, options: update },
@@ -51,7 +53,7 @@ const signatures: Readonly<Record<Name, Signature>> = {
 const describeOption = (name: string): string =>
   /^[a-z_]{1,32}$/i.test(name) ? `the option "${name}"` : "an unknown option"
 
-const findIgnored = ({ at, options: known, shorthand }: Signature, values: Values): ReadonlyArray<string> => {
+const findIgnored = ({ at, options: known, takesFormat }: Signature, values: Values): ReadonlyArray<string> => {
   const ignored: Array<string> = []
   const hasMore = values.length > at + 1 && values.slice(at + 1).some((value) => value !== undefined)
   if (hasMore) ignored.push("arguments after its options")
@@ -59,7 +61,7 @@ const findIgnored = ({ at, options: known, shorthand }: Signature, values: Value
   const options = values[at]
   if (options === undefined || options === null) return ignored
   if (Object.prototype.toString.call(options) !== "[object Object]") {
-    return shorthand === "format" && typeof options === "string"
+    return takesFormat === true && typeof options === "string"
       ? ignored
       : [...ignored, "options that are not an object"]
   }
@@ -73,10 +75,6 @@ const findIgnored = ({ at, options: known, shorthand }: Signature, values: Value
   return ignored
 }
 
-/** A falsy value, as from `ttl && { expirationTtl: ttl }`, asks for nothing. */
-const isInvalid = ({ at, shorthand }: Signature, { [at]: options }: Values): boolean =>
-  shorthand === "invalid" && Boolean(options) && (typeof options !== "object" || Array.isArray(options))
-
 /** Wraps one binding's methods, so that they warn once about each argument that they ignore. */
 export const check = (methods: Methods): Namespace.Binding => {
   const warned = new Set<string>()
@@ -88,12 +86,11 @@ export const check = (methods: Methods): Namespace.Binding => {
 
   const wrap = (name: Name, method: Methods[Name], signature: Signature) => (...values: Values): Promise<unknown> => {
     const ignored = findIgnored(signature, values)
-    if (ignored.length === 0) return Reflect.apply(method, undefined, values)
+    const problem = signature.findProblem?.(values.slice(signature.at))
+    if (problem === undefined && ignored.length === 0) return Reflect.apply(method, undefined, values)
 
     const usage = `Its options are { ${Object.keys(signature.options).join(", ")} }`
-    if (isInvalid(signature, values)) {
-      return Promise.reject(new KvError("invalid", `the options of ${name}() must be an object. ${usage}`))
-    }
+    if (problem !== undefined) return Promise.reject(new KvError("invalid", `${problem}. ${usage}`))
 
     // A call that fails has ignored nothing, and its error says more.
     const pending: Promise<unknown> = Reflect.apply(method, undefined, values)

@@ -169,9 +169,41 @@ describe.each([["a binding", make], ["a Worker's binding", inWorker]])("%s", (_,
   })
 })
 
-it.each([[60], ["EX", 60], [["EX", 60]], [true]])("stores nothing if the options of `set` are %j", async (...rest) => {
-  await expect(call(make(), "set", "code", "1234", ...rest)).rejects.toMatchObject({ code: "invalid" })
+it.each<[ReadonlyArray<unknown>, string]>([
+  [["EX", 60], "for EX, use { expirationTtl: seconds }"],
+  [[["px", 60, "nx"]], "milliseconds / 1000 }; for NX, use { ifVersion: null }"],
+  [[{ EX: 60 }], "for EX, use { expirationTtl: seconds }"],
+  [[{ ex: 0 }], "for EX,"],
+  [[{ NX: true, expirationTtl: 60 }], "for NX, use { ifVersion: null }"],
+  [[{ xx: true }], "for XX, use { ifVersion }"],
+  [[{ EXAT: 1 }], "for EXAT, use { expiration: seconds }"],
+  [[{ pxat: 1 }], "for PXAT, use { expiration: milliseconds / 1000 }"],
+  [[{ KEEPTTL: true }], "for KEEPTTL, use { keepTtl: true }"],
+  [[{ GET: true }], "for GET, use update()"],
+  [[{ condition: "NX" }], "for NX,"],
+  [[{ expiration: { type: "PX", value: 60 } }], "for PX,"],
+  [[60, "NX"], "for NX,"],
+  [[{ expirationTtl: 60 }, "NX"], "for NX,"],
+  [[60, 1], "must be an object"],
+  [["60"], "must be an object"],
+  [[true], "must be an object"]
+])("stores nothing if the options of `set` are %j", async (rest, advice) => {
+  await expect(call(make(), "set", "code", "1234", ...rest))
+    .rejects.toMatchObject({ code: "invalid", message: expect.stringContaining(advice) })
   expect(writes).toEqual([])
+})
+
+it.each<[keyof Kv.Binding, ...ReadonlyArray<unknown>]>([
+  ["set", 2500],
+  ["set", 2500, undefined],
+  ["set", { ttl: 60 }],
+  ["set", { NX: false, EX: null, keepTtl: true }],
+  ["set", { condition: "new", metadata: "EX" }],
+  ["put", { EX: 60, NX: true }]
+])("only warns if the options of `%s` are %j", async (name, ...rest) => {
+  await call(make(), name, "code", "1234", ...rest)
+  expect(writes).toEqual(["code"])
+  expect(warnings[0]).toContain(`${name}() ignores`)
 })
 
 it("accepts a falsy value for options, and a format for a read's", async () => {
