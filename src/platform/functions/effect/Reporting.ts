@@ -71,23 +71,41 @@ const reporter: ErrorReporter.ErrorReporter = {
   }
 }
 
+/** Returns the ID of the gateway's span, if it stands in for this one. The default tracer's spans are never exported, so
+ * a request that named one as its parent would leave a gap in the call's trace. */
+const findStandIn = (fiber: AnyFiber | undefined, span: Tracer.AnySpan): string | undefined => {
+  // Another tracer may wrap the default, and export its spans.
+  if (!(span instanceof Tracer.NativeSpan) || fiber?.getRef(Tracer.Tracer) !== Tracer.nativeTracer) return undefined
+  const parent = fiber.getRef(CurrentCall)?.parent
+  return parent?.traceId === span.traceId ? parent.spanId : undefined
+}
+
 /** Returns the header that makes outgoing work a child of the fiber's span. */
 export const traceparentOf = (fiber: AnyFiber): string | undefined => {
   const span = Context.getOrUndefined(fiber.context, Tracer.ParentSpan)
-  return span && `00-${span.traceId.padStart(32, "0")}-${span.spanId}-${span.sampled ? "01" : "00"}`
+  if (span === undefined) return undefined
+  const spanId = findStandIn(fiber, span) ?? span.spanId
+  return `00-${span.traceId.padStart(32, "0")}-${spanId}-${span.sampled ? "01" : "00"}`
 }
+
+/** Effect's HTTP and RPC clients open a span for each request, set one of these attributes, and then send its ID. */
+const requestAttributes = ["http.request.method", "rpc.method"]
 
 const spanInCall: Tracer.Tracer["span"] = (options) => {
   const span = new Tracer.NativeSpan(options)
-  const fiber = Fiber.getCurrent()
-  // Another tracer may wrap this one, and export its spans.
-  const parent = fiber?.getRef(Tracer.Tracer) === Tracer.nativeTracer ? fiber.getRef(CurrentCall)?.parent : undefined
-  const isInTrace = parent !== undefined && span.traceId === parent.traceId
-  return isInTrace ? Object.defineProperty(span, "spanId", { value: parent.spanId }) : span
+  const standIn = options.kind === "client" ? findStandIn(Fiber.getCurrent(), span) : undefined
+  if (standIn === undefined) return span
+
+  const own = span.spanId
+  let chosen: string | undefined
+  const get = (): string => {
+    chosen ??= requestAttributes.some((name) => span.attributes.has(name)) ? standIn : own
+    return chosen
+  }
+  return Object.defineProperty(span, "spanId", { get })
 }
 
-/** Gives the default tracer's spans the ID of the gateway's span. They are never exported, so a request that named one
- * as its parent would leave a gap in the trace. Spans outside a call's trace are not affected.
+/** Makes the requests of Effect's clients name the gateway's span as their parent. Every other span keeps its own ID.
  *
  * This changes Effect's fallback itself, because a tracer or a `Fetch` in the call's context would override the one
  * that a client was built with. */

@@ -78,7 +78,10 @@ const services: Record<string, Service> = {
   },
   "a tracer that wraps the default": {
     layer: Layer.succeed(Tracer.Tracer, Tracer.make({ span: (options) => Tracer.nativeTracer.span(options) })),
-    isReplaced: Effect.map(Effect.makeSpan("probe"), ({ spanId }) => spanId !== "b".repeat(16))
+    isReplaced: Effect.map(
+      Effect.makeSpan("probe", { kind: "client", attributes: { "rpc.method": "a" } }),
+      ({ spanId }) => spanId !== "b".repeat(16)
+    )
   },
   "a client's fetch": client(Layer.empty, "b".repeat(16)),
   "a client's tracer": client(Layer.succeed(Tracer.Tracer, renaming), "c".repeat(16))

@@ -64,14 +64,28 @@ describe("a client with its own fetch", () => {
 })
 
 describe("the default tracer", () => {
-  it("keeps unique span IDs outside a call's trace", async () => {
+  it("gives each span its own ID, inside and outside a call's trace", async () => {
     const spanId = (options?: Tracer.SpanOptions) => Effect.useSpan("a", options ?? {}, (_) => Effect.succeed(_.spanId))
-    const handler = Functions.serve(Api, api(Effect.all([spanId(), spanId({ root: true })])))
+    const spans = [spanId(), spanId(), spanId({ kind: "client" }), spanId({ root: true })]
+    const handler = Functions.serve(Api, api(Effect.all(spans)))
     const functions = await open({ app: { handler } })
 
-    const [inner, root] = await (await functions.fetch("app", { headers })).json() as [string, string]
-    expect(inner).toBe("b".repeat(16))
-    expect(new Set([inner, root, Effect.runSync(spanId()), Effect.runSync(spanId())]).size).toBe(4)
+    const ids = await (await functions.fetch("app", { headers })).json() as Array<string>
+    expect(new Set([...ids, "b".repeat(16), Effect.runSync(spanId())]).size).toBe(6)
+  })
+
+  it("names the gateway's span in a request and an RPC from a nested span", async () => {
+    const received: Array<unknown> = []
+    const record = async (request: Request) => {
+      received.push(request.headers.get("traceparent"), JSON.parse(await request.text()).spanId)
+      return new Response(null, { status: 500 })
+    }
+    const ping = Effect.scoped(Effect.flatMap(Functions.client(Rpcs, "other"), (client) => client.Ping()))
+    const handler = Functions.serve(Api, api(Effect.withSpan(Effect.isSuccess(ping), "nested")))
+    const functions = await open({ app: { handler }, other: { handler: record } })
+
+    await functions.fetch("app", { headers })
+    expect(received).toEqual([headers.traceparent, "b".repeat(16)])
   })
 
   it.effect("is not in a call's context under TestFunctions.layer, where it would replace a client's", () => {
