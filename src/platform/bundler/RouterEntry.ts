@@ -124,13 +124,16 @@ const guardOf = (route: Resolved, { guard, guardRoutes, independent }: Routing.R
 }
 
 const workerListener = /\baddEventListener\(\s*["'`](?:fetch|scheduled)\b/
+/** Also matches a listener whose event is computed, but not one for another event, such as `abort`. */
+const possibleListener = /\baddEventListener\((?!\s*["'`](?!fetch|scheduled)\w)/
 
 /** As for Wrangler, a Worker that exports no handler is in the service worker format. */
 const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): boolean => {
   if (type !== "cloudflare" || source === undefined || (blocked ?? name) !== undefined) return false
   const { hasEsExports, names, text } = Code.read(source)
   // In a bundled script, `module.exports` belongs to the modules inside it.
-  if (!hasEsExports && text.includes("addEventListener(")) return true
+  const isScript = !hasEsExports && text.includes("addEventListener(")
+  if (isScript && Code.reachedFrom([source]).some((module) => possibleListener.test(module.text))) return true
   if (names.includes("default")) return false
 
   // Beside a listener, named exports are only helpers, such as a `handler` for the tests.

@@ -137,6 +137,18 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("/"), expected)
   })
 
+  it.each([
+    [`new AbortController().signal.addEventListener("abort", () => {})`, "200 undefined"],
+    [`for (const type of ["fetch"]) addEventListener(type, (event) => event.respondWith(respond()))`, "200 string"]
+  ])("gives a CommonJS Worker globals only if it may listen for requests: %s", async (code, expected) => {
+    const app = await start({ type: "cloudflare", env: { PASSWORD: "x" } }, {
+      "index.js": `const seen = typeof PASSWORD; const respond = () => new Response(seen)
+        ${code}
+        module.exports = { fetch: respond }`
+    })
+    assert.strictEqual(await app.text("/"), expected)
+  })
+
   it("keeps the headers of a Lambda wrapper that was written for older versions of Node.js", async () => {
     const app = await start({ type: "lambda" }, {
       "index.js": `exports.handler = async () => {
