@@ -29,6 +29,8 @@ export type Key = Omit<BulkJson.Entry, "value">
 export type Outcome =
   | { readonly _tag: "Read"; readonly entry: BulkJson.Entry }
   | { readonly _tag: "Expired" }
+  /** The key was deleted, or has a name that the API cannot read. Only a new listing tells which. */
+  | { readonly _tag: "NotFound"; readonly cause: string }
   | { readonly _tag: "Unreadable"; readonly cause: string }
 
 interface Reply {
@@ -157,5 +159,5 @@ export const read = Effect.fnUntraced(function*(source: Source, key: Key): Effec
   // An odd name gets the same status as a revoked token, and a listing tells them apart.
   const listing = yield* get(source, `/keys?limit=${pageKeys}`)
   if (listing.status !== 200) return yield* failure(listing)
-  return { _tag: "Unreadable", cause: explain(reply) }
+  return { _tag: reply.status === 404 ? "NotFound" : "Unreadable", cause: explain(reply) }
 })

@@ -29,6 +29,12 @@ const concurrency = 4
 const noticeMs = 3000
 /** Bounds the keys in the JSON error. The warnings name them all. */
 const maxListed = 1000
+/** Bounds the keys that wait for the final listing. Any more count as failures. */
+const maxNotFound = 100_000
+
+type Miss = Extract<CloudflareKv.Outcome, { readonly cause: string }>
+
+const unreadable = (cause: string): Miss => ({ _tag: "Unreadable", cause })
 
 /** Reads Wrangler's variables. */
 const sourceOf = Effect.fnUntraced(function*(id: string) {
@@ -95,18 +101,18 @@ const isRefusal = ({ answer }: CommandError): boolean => answer?.["reason"] === 
 /** Returns the cause if the key cannot be copied. Cloudflare's requests are scarce, so none is spent on a key that
  * stays, and each value is written at once. */
 const makeCopy = (source: CloudflareKv.Source, server: URL, target: KvUpload.Target, counts: KvUpload.Counts) =>
-  Effect.fnUntraced(function*(key: CloudflareKv.Key): Effect.fn.Return<string | undefined, CommandError> {
-    if (!key.key.isWellFormed()) return "its name is not valid Unicode"
+  Effect.fnUntraced(function*(key: CloudflareKv.Key): Effect.fn.Return<Miss | undefined, CommandError> {
+    if (!key.key.isWellFormed()) return unreadable("its name is not valid Unicode")
     if (!target.overwrite && (yield* exists(server, target.namespace, key.key))) return void counts.kept++
 
     const outcome = yield* CloudflareKv.read(source, key)
-    if (outcome._tag === "Unreadable") return outcome.cause
+    if (outcome._tag === "Unreadable" || outcome._tag === "NotFound") return outcome
     if (outcome._tag === "Expired") return void counts.expired++
 
     const upload = KvUpload.make(server, target, counts)
     yield* upload.add([outcome.entry])
     return yield* Effect.as(upload.flush, undefined)
-  }, Effect.catchIf(isRefusal, ({ message }) => Effect.succeed(message)))
+  }, Effect.catchIf(isRefusal, ({ message }) => Effect.succeed(unreadable(message))))
 
 export const pull = Effect.fn("KvPull.pull")(function*(flags: Flags) {
   const { json, namespace, overwrite } = flags
@@ -123,16 +129,35 @@ export const pull = Effect.fn("KvPull.pull")(function*(flags: Flags) {
   const copy = makeCopy(source, server, { namespace, overwrite }, counts)
   const failedKeys: Array<string> = []
   let failed = 0
-  const copyOrWarn = Effect.fnUntraced(function*(key: CloudflareKv.Key) {
-    const cause = yield* copy(key)
-    if (cause === undefined) return
+  const fail = Effect.fnUntraced(function*(key: string, cause: string) {
     failed++
-    if (failedKeys.length < maxListed) failedKeys.push(key.key)
-    yield* DeployReport.warn(`cannot copy ${Formatter.formatJson(key.key)}: ${cause}`)
+    if (failedKeys.length < maxListed) failedKeys.push(key)
+    yield* DeployReport.warn(`cannot copy ${Formatter.formatJson(key)}: ${cause}`)
+  })
+
+  const notFound = new Map<string, string>()
+  const copyOrWarn = Effect.fnUntraced(function*(key: CloudflareKv.Key) {
+    const miss = yield* copy(key)
+    if (miss?._tag === "NotFound" && notFound.size < maxNotFound) notFound.set(key.key, miss.cause)
+    else if (miss !== undefined) yield* fail(key.key, miss.cause)
+  })
+  // A live namespace loses keys during the copy. Those that Cloudflare no longer lists are not failures.
+  const settleNotFound = Effect.gen(function*() {
+    if (notFound.size === 0) return
+    yield* Stream.runForEach(CloudflareKv.keys(source), ({ key }) => {
+      const cause = notFound.get(key)
+      notFound.delete(key)
+      return cause === undefined ? Effect.void : fail(key, cause)
+    })
+    counts.expired += notFound.size
   })
 
   const describe = (): string => KvUpload.describe(counts, "--overwrite")
-  const copying = CloudflareKv.keys(source).pipe(Stream.mapEffect(copyOrWarn, { concurrency }), Stream.runDrain)
+  const copying = CloudflareKv.keys(source).pipe(
+    Stream.mapEffect(copyOrWarn, { concurrency }),
+    Stream.runDrain,
+    Effect.andThen(settleNotFound)
+  )
   yield* Progress.unless(json, () => `copying: ${describe()}`, copying).pipe(KvData.unlessFinished(describe))
   if (failed === 0) return yield* Inspect.report(flags, { namespace, ...counts }, `${namespace}: ${describe()}`)
 

@@ -54,7 +54,8 @@ it("copies a namespace through Cloudflare's pages, rate limit and failures", asy
     if (!seen.has(url)) return fail(seen.add(url).size % 3 === 0 ? 503 : 429, 971)
     if (encoded !== undefined && encoded === revokesAt) isRevoked = true
     if (headers.authorization !== "Bearer t0ken" || isRevoked || encoded === "wait...") return fail(403, 10000)
-    if (encoded === "gone" || encoded === "user%1Fada") return fail(404, 10009)
+    if (encoded === "deleted") odd = []
+    if (encoded === "gone" || encoded === "deleted" || encoded === "user%1Fada") return fail(404, 10009)
     if (encoded !== undefined) return response.end(valueOf(decodeURIComponent(encoded)), () => sent.push(encoded))
 
     const page = [keys.slice(0, 2), [], [...odd, ...keys.slice(2)]][Number(cursor)] ?? []
@@ -85,9 +86,9 @@ it("copies a namespace through Cloudflare's pages, rate limit and failures", asy
   expect(partial.stderr).toMatch(/no function binds copied[^]*found 7 keys[^]*"user\\u001fada": status 404/)
   expect(JSON.parse(partial.stdout).failedKeys.sort()).toEqual(odd.toSorted())
 
-  odd = []
+  odd = ["deleted"]
   sent.length = 0
-  expect([(await pull()).stdout, sent]).toEqual([expect.stringContaining("skipped 1 expired, kept 3"), []])
+  expect([(await pull()).stdout, sent]).toEqual([expect.stringContaining("skipped 2 expired, kept 3"), []])
 
   const exported = await site.run("kv", "export", "copied", "-")
   expect(exported.match(/"id":12345678901234567890/g)).toHaveLength(3)
