@@ -249,6 +249,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const target = flags.dryRun === true && flags.keep !== true ? undefined : server
   const bundles = yield* DeployBundle.makeAll(flags.paths, {
     ...flags,
+    variables: env,
     target,
     inheritFrom: flags.keep ? server : undefined
   })
@@ -268,6 +269,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     if (flags.keep !== true && (yield* wantsToKeep(server, request, flags))) {
       const [kept = bundle] = yield* DeployBundle.makeAll([path], {
         ...flags,
+        variables: env,
         name: bundle.name,
         target,
         inheritFrom: server

@@ -170,7 +170,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: str
   const { json: isQuiet, prune, rebuild, takeOver } = flags
   const bundles = yield* ProjectBuild.buildAll(project, {
     ...target,
-    flags: { ...flags, target: server },
+    flags: { ...flags, variables: env, target: server },
     rebuild,
     isQuiet
   })

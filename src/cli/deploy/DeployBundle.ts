@@ -10,6 +10,7 @@ import type * as Bundler from "../../platform/bundler/Bundler.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as WebSocketHint from "../../platform/bundler/WebSocketHint.ts"
+import * as WorkspaceDocuments from "../../platform/bundler/WorkspaceDocuments.ts"
 import * as Environments from "../../platform/declaration/Environments.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import type * as Project from "../../platform/declaration/Project.ts"
@@ -64,6 +65,8 @@ export interface Flags extends OptionFlags.Values, WorkerdDeploy.Flags {
   readonly detachVolume?: ReadonlyArray<string>
   readonly type?: string | undefined
   readonly environment?: string | undefined
+  /** The variables of `--env` and `--env-file`. */
+  readonly variables?: Readonly<Record<string, string>>
   /** The directories of the projects that the command names. They take precedence over the nearest one. */
   readonly projects?: ReadonlyArray<string>
   /** The inspector port of the first function. The others use the following ports. */
@@ -165,7 +168,8 @@ const prepare = Effect.fnUntraced(
       volumes: options.volumes,
       domains: Domains.canonicalize(domainsOf(flags, settings)),
       external: [...flags.external ?? [], ...settings.external],
-      files: settings.files
+      files: settings.files,
+      pathVariables: Object.values({ ...settings.env, ...flags.variables }).filter(WorkspaceDocuments.mayRefer)
     }
     const recipe: Recipe = { path, flags, name, live, settings, options, build }
     return recipe

@@ -8,6 +8,7 @@ import * as TextFile from "../../os/text/TextFile.ts"
 import type * as Bundler from "../../platform/bundler/Bundler.ts"
 import { isFile } from "../../platform/bundler/FileTree.ts"
 import * as Procfile from "../../platform/bundler/Procfile.ts"
+import * as VariableFiles from "../../platform/bundler/VariableFiles.ts"
 import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import * as SettingsFile from "../../platform/declaration/SettingsFile.ts"
@@ -117,8 +118,9 @@ export const read = Effect.fn("FunctionSettings.read")(
     const variables = yield* Effect.forEach(envFiles, EnvFile.read)
     const env: Settings["env"] = Object.assign({}, ...variables, found.env)
     const applied = envFiles.filter(isFile).map((name) => realpathSync(name))
+    const own = new Set(member === undefined ? [] : [...applied, ...VariableFiles.list(directory)])
     const neighbors = member &&
-      { ...member.neighbors, privateFiles: member.neighbors.privateFiles.filter((name) => !applied.includes(name)) }
+      { ...member.neighbors, privateFiles: member.neighbors.privateFiles.filter((name) => !own.has(name)) }
     const allEnvFiles = [declared.base, ...declared.environments.values()].flatMap(({ envFile }) => list(envFile))
 
     const isExclusion = (pattern: string): boolean => pattern.startsWith("!") && !existsSync(join(directory, pattern))
@@ -140,7 +142,6 @@ export const read = Effect.fn("FunctionSettings.read")(
         excluded,
         envFiles: allEnvFiles.map((name) => resolve(directory, name)),
         neighbors,
-        pathVariables: Object.values(env).filter((value) => value.includes("/") && !URL.canParse(value)),
         staticDirectory,
         visibility: visibilityOf(found)
       },

@@ -63,9 +63,10 @@ export interface Options {
   readonly files?: ReadonlyArray<string>
   /** The env files that `function.json` names. They are never part of a static site. */
   readonly envFiles?: ReadonlyArray<string>
-  /** The function's project. `privateFiles` lacks the env files that this deploy applies. */
+  /** The function's project. `privateFiles` lacks the env files that this deploy applies, and the function's own
+   * files for other platforms. */
   readonly neighbors?: Neighbors | undefined
-  /** The values of the function's variables that may be paths. */
+  /** The values of the function's variables that may lead to one of a workspace's documents. */
   readonly pathVariables?: ReadonlyArray<string>
   /** A directory whose files are served before the function is called. */
   readonly staticDirectory?: string | undefined

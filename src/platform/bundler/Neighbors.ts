@@ -9,7 +9,7 @@ import * as FileTree from "./FileTree.ts"
 export interface Neighbors {
   /** The directory or file of each function in the project. */
   readonly functions: ReadonlyArray<string>
-  /** The settings files and env files. */
+  /** The settings files, the env files, and the files that hold variables for other platforms. */
   readonly privateFiles: ReadonlyArray<string>
 }
 

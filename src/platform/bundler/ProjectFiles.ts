@@ -16,6 +16,7 @@ import * as Neighbors from "./Neighbors.ts"
 import * as Packages from "./Packages.ts"
 import type { Requirements } from "./Requirements.ts"
 import * as Usage from "./Usage.ts"
+import * as VariableFiles from "./VariableFiles.ts"
 import * as VirtualEnv from "./VirtualEnv.ts"
 import type { WorkerBundle } from "./WorkerBundle.ts"
 import * as WorkspaceDocuments from "./WorkspaceDocuments.ts"
@@ -155,11 +156,28 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
 }
 
 /** Withholds the variables of a workspace's other members, which need not belong to a project. */
-const protectMembers = (workspace: string, { cwd, envFiles = [], tree }: Options): void => {
-  const others = [workspace, ...Packages.membersOf(workspace)].filter((member) => member !== cwd)
-  for (const file of others.flatMap((member) => Neighbors.privateFilesOf(Path.join(member, "function.json")))) {
-    if (!envFiles.includes(file)) tree.privateFiles.add(file)
-  }
+const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modules, tree }: Options): void => {
+  const members = Packages.membersOf(workspace)
+  if (members.length === 0) return
+
+  // A function needs no package.json.
+  const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
+  const unlisted = Fs.globSync(`{*,*/*}/${VariableFiles.markers}`, { cwd: workspace, exclude })
+    .map((file) => Path.join(workspace, file, ".."))
+    .filter((directory) => cwd === workspace || !FileTree.isInside(cwd, directory))
+  // A server at the root may be one of the members, started from there.
+  const started = cwd === workspace
+    ? [...modules.map((module) => Packages.projectOf(Path.dirname(module))), ...commands?.projects ?? []]
+    : []
+  const own = new Set([cwd, ...started])
+  const others = new Set([workspace, ...members, ...unlisted]).difference(own)
+
+  const shared = new Set([...envFiles, ...[...own].flatMap(VariableFiles.list)])
+  const files = [...others].flatMap((directory) => [
+    ...Neighbors.privateFilesOf(Path.join(directory, "function.json")),
+    ...VariableFiles.list(directory)
+  ])
+  for (const file of files) if (!shared.has(file)) tree.privateFiles.add(file)
 }
 
 /** Adds the workspace's documents that the app may read. Call it once the app's modules and packages are in the tree. */
@@ -170,7 +188,8 @@ const addMentioned = (root: string, optional: ReadonlySet<string>, graph: Module
   const files = tree.sources.filter((file) =>
     !FileTree.isThirdParty(file) && (FileTree.isInside(cwd, file) || graph.usage.has(file) || isSettings(file))
   )
-  for (const path of WorkspaceDocuments.selectMentioned([...optional], { files, texts })) {
+  const isLinked = [...tree.links].some(([link, target]) => target === root && !FileTree.isThirdParty(link))
+  for (const path of isLinked ? optional : WorkspaceDocuments.selectMentioned([...optional], { files, texts })) {
     if (!tree.attempt(() => addProject(tree, root, optional, path))) tree.unshipped.add(path)
   }
 }
@@ -183,7 +202,7 @@ export const select = async (options: Options): Promise<Selection> => {
   const notices: Array<string> = []
   // An app in a workspace may use the files of the other members, such as a front end's build.
   const workspace = isProject && !isHandler ? Packages.workspaceOf(cwd) ?? cwd : cwd
-  if (workspace !== cwd) protectMembers(workspace, options)
+  if (isProject && !isHandler) protectMembers(workspace, options)
   const optional = new Set(workspace === cwd ? [] : WorkspaceDocuments.list(workspace))
   const roots = isProject ? new Set([workspace, cwd]) : []
   const root = [...roots].find((one) => tree.attempt(() => addProject(tree, one, optional)))

@@ -35,6 +35,7 @@ import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, t
 import * as CatalogState from "./CatalogState.ts"
 import * as Cleanup from "./Cleanup.ts"
 import * as Delivery from "./Delivery.ts"
+import * as DroppedDocuments from "./DroppedDocuments.ts"
 import * as Durability from "./Durability.ts"
 import * as Erasure from "./Erasure.ts"
 import * as Exposure from "./Exposure.ts"
@@ -435,7 +436,7 @@ const stage = Effect.fnUntraced(function*(
   const hasAssets = yield* node.assets.admit(name, bundle)
   const next = { ...input, bundle: digest }
   const { changes, warnings: exposed } = yield* Exposure.check(node, next)
-  const warnings = [...yield* StartCommand.check(node, next), ...exposed]
+  const warnings = [...yield* StartCommand.check(node, next), ...yield* DroppedDocuments.check(node, next), ...exposed]
   const migrations = yield* NewMigrations.find(node, next)
   const { alias: moved, ...rest } = input
   const options = {

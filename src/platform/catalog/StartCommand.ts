@@ -29,7 +29,7 @@ const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Start))
 
 /** Reads the start of a process from its launch file. Returns undefined for the other runtimes, and for a bundle that
  * cannot be read, which the startup check reports. */
-const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
+export const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
   yield* bundles.ensure(digest)
   const stored = yield* bundles.index(digest)
   if (stored?.entry !== Launch.fileName) return undefined

@@ -12,6 +12,7 @@ import * as Entry from "../bundler/Entry.ts"
 import * as FileTree from "../bundler/FileTree.ts"
 import * as Neighbors from "../bundler/Neighbors.ts"
 import * as Packages from "../bundler/Packages.ts"
+import * as VariableFiles from "../bundler/VariableFiles.ts"
 import { FunctionName } from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as FunctionJson from "./FunctionJson.ts"
@@ -188,12 +189,16 @@ export const settingsDirectoryOf = (path: string): string | undefined => {
 }
 
 const neighborsOf = ({ defaults }: Declaration, paths: ReadonlyArray<string>): Neighbors.Neighbors => {
-  const files = paths.flatMap((path) => settingsDirectoryOf(path) ?? []).map((home) => Path.join(home, "function.json"))
+  const homes = paths.flatMap((path) => settingsDirectoryOf(path) ?? [])
+  const files = homes.map((home) => Path.join(home, "function.json"))
   return {
     functions: paths.map((path) => settingsDirectoryOf(path) ?? path).filter((path) => Fs.existsSync(path)).map((
       path
     ) => Fs.realpathSync(path)),
-    privateFiles: [defaults.source.file, ...files].flatMap(Neighbors.privateFilesOf)
+    privateFiles: [
+      ...[defaults.source.file, ...files].flatMap(Neighbors.privateFilesOf),
+      ...homes.flatMap(VariableFiles.list)
+    ]
   }
 }
 

@@ -46,11 +46,86 @@ it.each<[string, Projects.Files]>([
   ["its code", { "fns/shop/server.js": `${server}read(root + "README" + extension)` }],
   ["a pattern", { "fns/shop/server.js": `${server}list(/[.](md|txt)$/)` }],
   ["a variable", { "fns/shop/function.json": { env: { PAGE: "../../README.md" } } }],
+  ["a variable without a directory", { "fns/shop/function.json": { env: { PAGE: "readme" } } }],
+  ["another case", { "fns/shop/server.js": `${server}list(/^readme/i)` }],
   ["the workspace's settings", { "config.json": { page: "README.md" } }]
 ])("gives a server the README that is named in %s", async (_, files) => {
   expect(pathsOf(await projects.bundle(`${projects.write({ ...workspace, ...files })}/fns/shop`))).toContain(
     "README.md"
   )
+})
+
+it.each(["../../README.md", "../.."])("gives a server the README if a flag sets a variable to %s", async (PAGE) => {
+  const bundle = await projects.bundle(`${projects.write(workspace)}/fns/shop`, { variables: { PAGE } })
+  expect(pathsOf(bundle)).toContain("README.md")
+})
+
+it.each<[string, boolean]>([
+  [`join(__dirname, "../..", request.url)`, true],
+  [`join(__dirname, "..", "..", request.url)`, true],
+  [`"../../" + request.url`, true],
+  ["`${__dirname}/../..${request.url}`", true],
+  ["join(__dirname, `..`, `..`, `${request.url}`)", true],
+  ["dirname(dirname(__dirname))", true],
+  ["process.env.INIT_CWD", true],
+  [`join(__dirname, "..", "web", "dist")`, false],
+  [`"../web/dist/" + request.url`, false],
+  [`[...list, "loading...", "https://example.com/shop#readme"]`, false]
+])("gives the workspace's documents to a server that reads %s: %s", async (path, isIncluded) => {
+  const root = projects.write({ ...workspace, "fns/shop/server.js": `${server}const read = (request) => ${path}` })
+  expect(pathsOf(await projects.bundle(`${root}/fns/shop`)).includes("README.md")).toBe(isIncluded)
+})
+
+const foreign = {
+  "fns/mailer/wrangler.toml": `[vars]\r\nKEY = "PRIVATE"`,
+  "fns/mailer/wrangler.staging.jsonc": `{ "vars": { "KEY": "PRIVATE" }, oops`,
+  "fns/mailer/.dev.vars.staging": "KEY=PRIVATE",
+  "fns/mailer/netlify.toml": `[build.environment]\nKEY = "PRIVATE"`,
+  "fns/mailer/vercel.json": { env: { KEY: "PRIVATE" } },
+  "fns/mailer/app.json": { env: { KEY: { value: "PRIVATE" } } },
+  "fns/mailer/ecosystem.config.js": `module.exports = { apps: [{ env_production: { KEY: "PRIVATE" } }] }`,
+  "fns/mailer/serverless.yml": "custom: ${file(./keys.${opt:stage}.yml)}\nv: ${file(./package.json):version}",
+  "fns/mailer/keys.live.yml": "KEY: PRIVATE",
+  "fns/mailer/infra.yaml": "Type: AWS::Serverless::Function\nEnvironment:\n  Variables:\n    KEY: PRIVATE",
+  "fns/mailer/stack.yml": "provider:\n  name: openfaas\nenvironment_file:\n  - a.yml\n  - b.yml",
+  "fns/mailer/b.yml": "KEY: PRIVATE",
+  "fns/mailer/deploy.sh": "gcloud functions deploy mailer --env-vars-file=google.yaml",
+  "fns/mailer/google.yaml": "KEY: PRIVATE"
+}
+
+it.each<[string, string, Projects.Files]>([
+  ["in a workspace", "fns/shop", { "wrangler.toml": `vars = { KEY = "PRIVATE" }` }],
+  ["beside a Worker that is not a member", "fns/shop", { "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } } }],
+  ["at a workspace's root", ".", {
+    "package.json": { workspaces: ["fns/*"], scripts: { start: "node fns/shop/server.js" } }
+  }],
+  ["at a project's root", ".", {
+    ...declare(".", "fns/mailer"),
+    "package.json": {},
+    "function.json": { command: "sh run" },
+    run: ""
+  }]
+])("gives a server %s no variables from other platforms' files", async (_, path, files) => {
+  const kept = {
+    "fns/shop/app.json": { env: { OWN: "1" } },
+    "fns/web/vercel.json": { cleanUrls: true },
+    "fns/web/package.json": {},
+    "fns/web/dist/app.json": { env: "browser" },
+    "fns/mailer/openapi.yml": "variables: {}"
+  }
+  const bundle = await projects.bundle(`${projects.write({ ...workspace, ...foreign, ...kept, ...files })}/${path}`)
+  expect(Object.entries(filesOf(bundle)).filter(([, text]) => text.includes("PRIVATE"))).toEqual([])
+  expect(pathsOf(bundle)).toEqual(expect.arrayContaining([...Object.keys(kept), "fns/mailer/package.json"]))
+  expect(bundle.notices?.join()).toContain("excluded files that may contain credentials")
+})
+
+it.each<[string, Projects.Files]>([
+  ["fns/shop/wrangler.toml", { "fns/shop/wrangler.toml": "[vars]" }],
+  ["fns/mailer/wrangler.toml", { "fns/shop/function.json": { files: ["../mailer/wrangler.toml"] } }],
+  ["fns/mailer/vercel.json", { "fns/shop/server.js": `${server}require("fs").readFileSync("../mailer/vercel.json")` }]
+])("gives a project's server %s, which it owns or names", async (path, files) => {
+  const root = projects.write({ ...workspace, ...declare("fns/*"), ...foreign, ...files })
+  expect(pathsOf(await projects.bundle(`${root}/fns/shop`))).toContain(path)
 })
 
 it.each<[string, Projects.Files]>([

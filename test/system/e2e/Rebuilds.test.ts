@@ -112,3 +112,13 @@ it("gives a preview Wrangler's settings for previews", async () => {
   await expectAnswer(nameOf("advanced"), "new preview")
   await expectAnswer(nameOf("edge"), "new,preview,,2,true")
 })
+
+it("warns when a server loses the README that a flag had named", async () => {
+  const deployApp = (...flags: ReadonlyArray<string>) => site.attempt(["deploy", `${project}/fns/app`, ...flags])
+  const warning = /app no longer has the workspace's README\.md.*"files": \["\.\.\/\.\.\/README\.md"\]/
+  expect(await deployApp("--env", "PAGE=../../README.md")).toMatchObject({
+    code: 0,
+    stderr: expect.not.stringMatching(warning)
+  })
+  expect(await deployApp()).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
+})
