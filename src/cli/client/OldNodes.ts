@@ -18,7 +18,7 @@ export const reject = Effect.fnUntraced(function*(server: URL, feature: string, 
   const old = (yield* Effect.orElseSucceed(members, () => []))
     .filter(({ release = "0.1.0", status }) =>
       // A custom release name says nothing about the version of Shoal.
-      status === "alive" && /^0\.[1-9]\./.test(release ?? "") && FeatureLevel.predates(release ?? "", needed)
+      status === "alive" && /^0\.[1-9]\d*\./.test(release ?? "") && FeatureLevel.predates(release ?? "", needed)
     )
   if (old.length === 0) return
   const message = `${feature} ${requirement(needed)}: upgrade ${old.map(({ id }) => id).join(", ")}`

@@ -4,7 +4,6 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
-import { createInterface } from "node:readline"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as HttpBody from "../../os/net/HttpBody.ts"
 import * as SystemError from "../../os/SystemError.ts"
@@ -25,6 +24,7 @@ import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import { size } from "../input/BackupFile.ts"
+import * as Question from "../input/Question.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -149,18 +149,9 @@ export const deleteKey = Effect.fn("KvData.deleteKey")(function*({ name: key, na
 })
 
 const confirm = Effect.fnUntraced(function*({ json, namespace }: Flags, keys: number) {
-  const { input, printError, terminal } = yield* Session
   const effect = `permanently deletes ${pluralize(keys, "key")} in ${namespace}`
-  if (json || !terminal.interactive || !("isTTY" in input())) {
-    return yield* usage(`this ${effect}; pass --yes to confirm`)
-  }
-  yield* printError(`This ${effect}. Continue? [y/N] `)
-  const reader = createInterface({ input: input(), terminal: false })
-  const line = yield* Effect.ensuring(
-    Effect.promise(() => reader[Symbol.asyncIterator]().next()),
-    Effect.sync(() => reader.close())
-  )
-  if (/^y(es)?$/i.test(String(line.value).trim())) return undefined
+  if (json || !(yield* Question.canAsk)) return yield* usage(`this ${effect}; pass --yes to confirm`)
+  if (yield* Question.confirm(`This ${effect}. Continue?`)) return undefined
   return yield* new CommandError({ message: "canceled; nothing was deleted" })
 })
 

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import { pluralize } from "../../os/text/Phrase.ts"
+import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
@@ -11,6 +11,7 @@ import * as OldNodes from "../client/OldNodes.ts"
 import * as ProgressStream from "../client/ProgressStream.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError, usage } from "../Failure.ts"
+import * as Question from "../input/Question.ts"
 import * as ProjectOption from "../project/ProjectOption.ts"
 import * as ProjectReport from "../project/ProjectReport.ts"
 import { Session } from "../Session.ts"
@@ -24,15 +25,22 @@ export const list = (flags: Inspect.Flags) =>
     Inspect.show(flags, "GET /system/projects", { reads: Listing }, ProjectReport.list)
   )
 
-/** Reads a project's production. */
-export const find = (server: URL, name: string) =>
+/** Reads a project's production, or else one of its previews. */
+export const find = (server: URL, name: string, preview?: string) =>
   Effect.map(
     AdminClient.call(server, "GET /system/projects", { reads: Listing }),
-    (all) => all.find(({ preview, project }) => project === name && preview === undefined)
+    (all) => all.find((each) => each.project === name && each.preview === preview)
+  )
+
+/** A node before 0.11.0 lacks the route, and keeps no history of a removed project. */
+const findRemoved = (server: URL, name: string) =>
+  AdminClient.call(server, "GET /system/projects/:name", { params: { name }, reads: ProjectSchemas.Listed }).pipe(
+    Effect.catchIf(({ answer }) => answer !== undefined, () => Effect.undefined)
   )
 
 export const history = Effect.fn("Projects.history")(function*(flags: Inspect.Flags, name: string) {
-  const found = yield* find(yield* ProjectOption.connect(flags), name)
+  const server = yield* ProjectOption.connect(flags)
+  const found = (yield* find(server, name)) ?? (yield* findRemoved(server, name))
   if (found === undefined) {
     return yield* new CommandError({
       message: `there is no project ${name}; \`shoal projects\` lists them`,
@@ -50,6 +58,7 @@ export const withRemedy = (
 interface RollbackFlags extends Inspect.Flags {
   readonly to: string | undefined
   readonly except: ReadonlyArray<string>
+  readonly keepEnv: boolean
   readonly dryRun: boolean
 }
 
@@ -60,40 +69,85 @@ export const rollback = Effect.fn("Projects.rollback")(
       return yield* usage("--to: expected a revision's number, from `shoal projects NAME`")
     }
     const server = yield* ProjectOption.connect(flags)
-    const { dryRun, except } = flags
+    const { dryRun, except, keepEnv } = flags
+    if (keepEnv) yield* OldNodes.reject(server, "--keep-env", FeatureLevel.v9)
     if (dryRun || except.length > 0) yield* OldNodes.reject(server, dryRun ? "--dry-run" : "--except", FeatureLevel.v8)
 
     const payload = {
       revision: flags.to === undefined ? undefined : Number(flags.to),
       ...except.length > 0 && { except },
+      ...keepEnv && { keepEnv },
       ...dryRun && { dryRun }
     }
+    const warned = new Set<string>()
+    const warnOnce = (text: string) => warned.has(text) ? Effect.void : DeployReport.warn(text)
     const remedy =
       "Run `shoal projects`, and repeat the command if the project is not yet at the revision that you want."
     const { json, read } = yield* Effect.mapError(
       ProgressStream.send(
         server,
-        AdminRequest.make("POST /system/projects/:name/rollback", { params: { name }, payload })
+        AdminRequest.make("POST /system/projects/:name/rollback", { params: { name }, payload }),
+        undefined,
+        (event) =>
+          event.event === "step" && event.isWarning === true
+            ? Effect.map(DeployReport.warn(event.message), () => void warned.add(event.message))
+            : ProgressStream.print(event)
       ),
       (error) => error.reason === "no-answer" ? withRemedy(error, remedy) : error
     )
 
     const outcome = yield* read(ProjectSchemas.Outcome)
-    const { commit, formerRevision, functions, revision, warnings } = outcome
+    const { commit, formerRevision, functions, revision = 0, warnings } = outcome
+    const direction = revision > (formerRevision ?? revision) ? "forward" : "back"
     const goal = `revision ${revision}${except.length === 0 ? "" : `, except for ${except.join(", ")}`}`
     const lines = [
-      `${dryRun ? "would roll" : "rolled"} the project ${name} back to ${goal}: ${ProjectReport.totals(functions)}`,
+      `${dryRun ? "would roll" : "rolled"} the project ${name} ${direction} to ${goal}: ${
+        ProjectReport.totals(functions)
+      }`,
       ...commit === undefined ? [] : [`commit: ${commit}`],
       ...formerRevision === undefined ? [] : [`undo it with: shoal rollback --project ${name} --to ${formerRevision}`]
     ]
     yield* Inspect.report(flags, dryRun ? { ...outcome, dryRun } : json, ProjectReport.plan(outcome) + lines.join("\n"))
-    yield* Effect.forEach(warnings, DeployReport.warn)
+    yield* Effect.forEach(warnings, warnOnce)
   }
 )
 
+interface RemoveFlags extends Inspect.Flags {
+  readonly cancelJobs: boolean
+  readonly yes: boolean
+}
+
+/** A script may have a terminal that nobody watches, so an unanswered question does not stop it. */
+const answerTimeout = "60 seconds"
+
+/** In a terminal, asks before a project or an environment is removed. A pull request's preview is disposable. */
+const confirmRemoval = Effect.fnUntraced(function*(server: URL, { json, yes }: RemoveFlags, owner: ProjectNames.Owner) {
+  const { env, printError } = yield* Session
+  if (yes || json || env["CI"] || !(yield* Question.canAsk)) return
+  const found = yield* find(server, owner.name, owner.preview)
+  if (found === undefined || found.functions.length === 0) return
+  if (owner.preview !== undefined && found.isEnvironment !== true) return
+
+  const functions = `${pluralize(found.functions.length, "function")} (${abridge(found.functions, 5)})`
+  yield* printError(
+    owner.preview === undefined
+      ? `This takes the project ${owner.name} offline: it removes ${functions}, with all domains.\n`
+      : `This removes the environment ${owner.preview} of ${owner.name}: ${functions}. ` +
+        "Its keys, volumes and jobs are deleted permanently.\n"
+  )
+  const question = `Without an answer in ${answerTimeout}, or with --yes, the removal goes ahead. Continue?`
+  const isConfirmed = yield* Effect.timeoutOrElse(Question.confirm(question), {
+    duration: answerTimeout,
+    orElse: () => Effect.as(printError("no answer\n"), true)
+  })
+  if (!isConfirmed) return yield* new CommandError({ message: "canceled; nothing was removed" })
+})
+
 export const remove = Effect.fn("Projects.remove")(
-  function*(flags: Inspect.Flags & { readonly cancelJobs: boolean }, owner: ProjectNames.Owner) {
+  function*(flags: RemoveFlags, owner: ProjectNames.Owner) {
     const server = yield* ProjectOption.connect(flags)
+    yield* confirmRemoval(server, flags, owner)
+
     const payload = { preview: owner.preview, cancelJobs: flags.cancelJobs }
     const { json, read } = yield* Effect.mapError(
       ProgressStream.send(
@@ -103,7 +157,9 @@ export const remove = Effect.fn("Projects.remove")(
       (error) => error.reason === "no-answer" ? withRemedy(error, "Repeat the command to finish the removal.") : error
     )
 
-    const { cancelledJobs, functions, namespaces, removed, volumes, warnings } = yield* read(ProjectSchemas.Removed)
+    const { cancelledJobs, formerRevision, functions, namespaces, removed, volumes, warnings } = yield* read(
+      ProjectSchemas.Removed
+    )
     const counts = Object.entries({
       function: functions.length,
       namespace: namespaces.length,
@@ -112,10 +168,13 @@ export const remove = Effect.fn("Projects.remove")(
     })
       .filter(([noun, count]) => count > 0 || noun === "function").map(([noun, count]) => pluralize(count, noun))
     const subject = ProjectNames.describe(owner)
+    const undo = formerRevision === undefined
+      ? ""
+      : `\nundo it with: shoal rollback --project ${owner.name} --to ${formerRevision}`
     yield* Inspect.report(
       flags,
       json,
-      removed ? `removed ${subject}: ${counts.join(", ")}` : `${subject} does not exist; nothing was removed`
+      removed ? `removed ${subject}: ${counts.join(", ")}${undo}` : `${subject} does not exist; nothing was removed`
     )
     yield* Effect.forEach(warnings, DeployReport.warn)
   }

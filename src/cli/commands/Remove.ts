@@ -22,6 +22,7 @@ import * as Versions from "./Versions.ts"
 interface Flags extends Inspect.Flags, ProjectOption.Flags {
   readonly names: ReadonlyArray<string>
   readonly cancelJobs: boolean
+  readonly yes: boolean
 }
 
 const removeAlias = Effect.fnUntraced(function*(server: URL, target: string) {

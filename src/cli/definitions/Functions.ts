@@ -225,6 +225,7 @@ export const rollback = Command.make(
       metavar: "NAME",
       description: "With --project, leave this function or domain as it is; repeatable"
     }),
+    keepEnv: toggle("keep-env", "With --project and --to, keep every variable of `shoal env`"),
     dryRun: toggle("dry-run", "With --project, show the changes without making them"),
     ...client
   },
@@ -233,7 +234,9 @@ export const rollback = Command.make(
       return yield* usage("--project rolls back every function, so omit the name")
     }
     if (project !== undefined) return yield* runClient(flags, loadProjects, (_) => _.rollback(flags, project))
-    if (flags.dryRun || flags.except.length > 0) return yield* usage("--dry-run and --except need --project NAME")
+    if (flags.dryRun || flags.keepEnv || flags.except.length > 0) {
+      return yield* usage("--dry-run, --except and --keep-env need --project NAME")
+    }
     if (name === undefined) return yield* usage(`argument NAME is missing for "shoal rollback"`)
     return yield* runClient(flags, () => import("../commands/Versions.ts"), (_) => _.rollback({ ...flags, name }))
   })
@@ -248,6 +251,7 @@ export const remove = Command.make("remove", {
     Argument.variadic()
   ),
   cancelJobs: toggle("cancel-jobs", "Also cancel the function's unfinished and dead jobs"),
+  yes: toggle("yes", "Do not ask before removing a project or an environment"),
   ...ofProject,
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Remove.ts"), (_) => _.remove(flags))).pipe(

@@ -42,8 +42,10 @@ const stateOf = ({ revisions }: ProjectSchemas.Listed): Table.Cell => {
   return state === "complete" ? "live" : { text: `${state} or interrupted`, color: "yellow" }
 }
 
-const labelOf = (revision: ProjectSchemas.Revision | undefined): string =>
-  revision?.isManual === true ? "changes to single functions" : revision?.commit ?? "-"
+const labelOf = (revision: ProjectSchemas.Revision | undefined): string => {
+  if (revision?.isRemoval === true) return "the project's removal"
+  return revision?.commit ?? (revision?.isManual === true ? "changes to single functions" : "-")
+}
 
 export const history = ({ revision, revisions, undone = [] }: ProjectSchemas.Listed, style: Table.Style): string =>
   Table.render(

@@ -111,6 +111,7 @@ const projects = (
   options: Pick<FunctionRoutes.Options, "deployer" | "nodeVersion">
 ): AdminRouter.Handlers<Services> => ({
   "projects.list": (request) => withProjects((_) => _.list(request)),
+  "projects.show": (request) => withProjects((_) => _.show(request)),
   "projects.plan": (request) => withProjects((_) => _.plan(request, options)),
   "projects.sendBundle": (request) => withProjects((_) => _.sendBundle(request)),
   "projects.deploy": (request) => withProjects((_) => _.deploy(request, options)),

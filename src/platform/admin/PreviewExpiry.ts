@@ -1,4 +1,4 @@
-/** Removes expired previews, on the master. It sets no timer unless a preview has a lifetime. */
+/** Removes expired previews and the histories of removed projects, on the master. It sets no timer unless there are any. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -25,7 +25,10 @@ const pass = Effect.gen(function*() {
   const { role } = yield* (yield* ClusterManager).view
   const now = yield* Clock.currentTimeMillis
   const previews = (yield* (yield* Catalog).values(ProjectRecord.kind))
-    .flatMap(([, { lifetime, owner }]) => lifetime === undefined ? [] : [{ owner, leftMs: lifetime.endsAt - now }])
+    .flatMap(([, record]) => {
+      const endsAt = ProjectRecord.expiresAt(record)
+      return endsAt === undefined ? [] : [{ owner: record.owner, leftMs: endsAt - now }]
+    })
 
   const problems: Array<Problems.Report & { readonly subject: string }> = []
   for (const { leftMs, owner } of previews.filter(({ leftMs }) => role === "master" && leftMs <= 0)) {

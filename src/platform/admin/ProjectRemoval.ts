@@ -1,5 +1,5 @@
-/** Removes a project's functions, or a preview with its jobs and data. The record goes last, so that an interrupted
- * removal can be repeated. */
+/** Removes a project's functions, or a preview with its jobs and data. The record changes last, so that an interrupted
+ * removal can be repeated. A project's removal is a step in its history, which a rollback undoes. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -17,6 +17,8 @@ import { Kv } from "../kv/Kv.ts"
 import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
 import { Placer } from "../placement/Placer.ts"
 import * as Shutdown from "../placement/Shutdown.ts"
+import * as Description from "../projects/Description.ts"
+import * as ProjectHistory from "../projects/ProjectHistory.ts"
 import * as ProjectPages from "../projects/ProjectPages.ts"
 import * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as Projects from "../projects/Projects.ts"
@@ -26,6 +28,8 @@ import * as KvDataRoutes from "./KvDataRoutes.ts"
 import * as VolumeRoutes from "./VolumeRoutes.ts"
 
 const repeatMs = 60_000
+/** The number of removed projects that keep their history. */
+const maxRestorable = 200
 
 const removeNamespace = Effect.fnUntraced(function*(namespace: string) {
   let { next } = yield* KvDataRoutes.removePage(namespace, undefined)
@@ -60,6 +64,48 @@ const toRepeat = (owner: ProjectNames.Owner, now: number): ProjectRecord.Project
   lifetime: { ms: ProjectSchemas.maxLifetimeMs, endsAt: now + repeatMs }
 })
 
+/** Logs what undoes a project's removal, before any function goes. */
+const open = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord) {
+  if (record.owner.preview !== undefined) return record
+
+  const at = yield* Clock.currentTimeMillis
+  const current = yield* ProjectHistory.catchUp(record, { at, withVariables: true })
+  const log = Description.logOf(yield* Projects.observe(record.owner), Description.empty)
+  return yield* ProjectHistory.append(ProjectRecord.begin(current, { at, cause: "deploy", isRemoval: true }), log)
+})
+
+/** Frees a record's history, and then replaces the record. */
+const forget = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, last: ProjectRecord.ProjectRecord) {
+  const emptied = yield* Projects.replace(record, { ...record, revisions: [], head: [] })
+  yield* ProjectPages.sweep(emptied)
+  yield* Projects.replace(emptied, last)
+})
+
+/** `absent` lists the nodes that missed the removal. */
+const closePreview = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, absent: ReadonlyArray<string>) {
+  const { owner } = record
+  const now = yield* Clock.currentTimeMillis
+  yield* forget(record, absent.length === 0 ? Projects.removed(owner) : toRepeat(owner, now))
+
+  const warning = `${
+    abridge(absent, 5)
+  } may still run the preview, so the master repeats the removal until every node responds`
+  return { warnings: absent.length === 0 ? [] : [warning] }
+})
+
+const closeProject = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord) {
+  const restorable = (yield* Projects.records).filter((each) => ProjectRecord.removedAt(each) !== undefined)
+  if (restorable.length >= maxRestorable) {
+    yield* forget(record, Projects.removed(record.owner))
+    return {
+      warnings: [`the removal cannot be undone, because ${maxRestorable} removed projects have a history already`]
+    }
+  }
+
+  yield* ProjectPages.sweep(yield* Projects.replace(record, yield* ProjectHistory.finish(record, Description.empty)))
+  return { warnings: [], formerRevision: ProjectRecord.current(record) }
+})
+
 const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRecord, cancelsJobs: boolean) {
   const { owner } = found
   const members = yield* Projects.membersOf(owner)
@@ -74,11 +120,12 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     cancelledJobs: 0,
     warnings: []
   }
-  if (found.isRemoved && functions.length === 0) return nothing
+  const isGone = found.isRemoved || ProjectRecord.removedAt(found) !== undefined
+  if (isGone && functions.length === 0) return nothing
 
   // A restored preview has no record yet.
   const { isRemoved: _, ...present } = found
-  const record = yield* Projects.replace(found, present)
+  const record = yield* Projects.replace(found, yield* open(present))
   yield* ProjectSwitch.remove(owner, functions)
   const warnings = [...yield* ProjectSwitch.confirm(functions)]
 
@@ -113,17 +160,17 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   const volumes = (yield* VolumePeers.all).map(([name]) => name).filter(isOwn)
   for (const name of volumes) yield* VolumeRoutes.remove({ params: { name } })
 
-  const emptied = yield* Projects.replace(record, { ...record, revisions: [], head: [] })
-  yield* ProjectPages.sweep(emptied)
-  const now = yield* Clock.currentTimeMillis
-  yield* Projects.replace(emptied, absent.length === 0 ? Projects.removed(owner) : toRepeat(owner, now))
-  if (absent.length > 0) {
-    warnings.push(
-      `${abridge(absent, 5)} may still run the preview, so the master repeats the removal until every node responds`
-    )
-  }
+  const closed = owner.preview === undefined ? yield* closeProject(record) : yield* closePreview(record, absent)
   yield* Effect.annotateLogs(Effect.logInfo("a project or a preview was removed"), identity)
-  return { ...nothing, removed: true, namespaces, volumes, cancelledJobs, warnings }
+  return {
+    ...nothing,
+    removed: true,
+    namespaces,
+    volumes,
+    cancelledJobs,
+    ...closed,
+    warnings: [...warnings, ...closed.warnings]
+  }
 })
 
 export const remove = Effect.fnUntraced(
@@ -137,9 +184,13 @@ export const remove = Effect.fnUntraced(
   Effect.scoped
 )
 
-/** Removes a preview, unless a deploy has renewed it. Fails with the reason. */
+/** Removes a preview or a removed project's history, unless a deploy has renewed it. Fails with the reason. */
 export const expire = (owner: ProjectNames.Owner) =>
   Effect.gen(function*() {
     const record = yield* Projects.lock(owner)
-    if ((record.lifetime?.endsAt ?? Infinity) <= (yield* Clock.currentTimeMillis)) yield* removeLocked(record, true)
+    const endsAt = ProjectRecord.expiresAt(record)
+    if (endsAt === undefined || endsAt > (yield* Clock.currentTimeMillis)) return
+
+    if (owner.preview === undefined) yield* forget(record, Projects.removed(owner))
+    else yield* removeLocked(record, true)
   }).pipe(Effect.scoped, Effect.mapError((failure) => AdminError.from(failure).detail))

@@ -46,12 +46,13 @@ const authorize = Effect.fnUntraced(function*(
   return owner
 })
 
-const toRevision = ({ at, cause, commit, number, state }: ProjectRecord.Step): ProjectSchemas.Revision => ({
+const toRevision = ({ at, cause, commit, isRemoval, number, state }: ProjectRecord.Step): ProjectSchemas.Revision => ({
   number,
   state,
   at: iso(at),
   ...commit !== undefined && { commit },
-  ...cause === "manual" && { isManual: true }
+  ...cause === "manual" && { isManual: true },
+  ...isRemoval && { isRemoval }
 })
 
 const listRevisions = (record: ProjectRecord.ProjectRecord): Pick<ProjectSchemas.Listed, "revisions" | "undone"> => {
@@ -62,7 +63,8 @@ const listRevisions = (record: ProjectRecord.ProjectRecord): Pick<ProjectSchemas
   }
 }
 
-export const list = Effect.fnUntraced(function*({ grant }: RouteRequest<"projects.list">) {
+/** Describes every project and preview that a token covers, including the removed projects that have a history. */
+const describeAll = Effect.fnUntraced(function*(grant: Grant.Grant | undefined) {
   yield* (yield* Catalog).refresh
   const members = (yield* Projects.liveVersions).flatMap(({ name, options }) =>
     options?.project ? [{ name, owner: options.project }] : []
@@ -76,11 +78,25 @@ export const list = Effect.fnUntraced(function*({ grant }: RouteRequest<"project
   ]
   const records = new Map(all.map((record) => [`${record.owner.name} ${record.owner.preview ?? ""}`, record]))
   return [...records].sort(([a], [b]) => a < b ? -1 : 1).filter(([, { owner }]) => Grant.coversProject(grant, owner))
-    .map(([, record]): ProjectSchemas.Listed => ({
-      ...Projects.summarize(record),
-      functions: byKey.get(ProjectNames.keyOf(record.owner))?.map(({ name }) => name) ?? [],
-      ...listRevisions(record)
-    }))
+    .map(([, record]) => {
+      const functions = byKey.get(ProjectNames.keyOf(record.owner))?.map(({ name }) => name) ?? []
+      const listed: ProjectSchemas.Listed = {
+        ...Projects.summarize(record),
+        ...record.isEnvironment && { isEnvironment: true },
+        functions,
+        ...listRevisions(record)
+      }
+      return { listed, isRemoved: functions.length === 0 && ProjectRecord.removedAt(record) !== undefined }
+    })
+})
+
+export const list = ({ grant }: RouteRequest<"projects.list">) =>
+  Effect.map(describeAll(grant), (all) => all.flatMap(({ isRemoved, listed }) => isRemoved ? [] : [listed]))
+
+export const show = Effect.fnUntraced(function*(request: RouteRequest<"projects.show">) {
+  const { name } = yield* authorize(request, {})
+  const found = (yield* describeAll(request.grant)).find(({ listed }) => listed.project === name && !listed.preview)
+  return found?.listed ?? (yield* AdminError.of("no-version", `the project ${name} has no history`))
 })
 
 export const plan = (request: RouteRequest<"projects.plan">, { deployer, nodeVersion }: Options) =>

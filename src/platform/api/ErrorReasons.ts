@@ -66,6 +66,12 @@ export const reasons = {
   "start-failed": [422, ["executor"], false, "The version failed its startup check, so nothing was changed."],
   "token-exists": [409, ["admin"], false, "An active access token already has this name."],
   "too-large": [413, ["admin"], false, "The payload, tags or volume exceed the size limit."],
+  "unreadable-history": [
+    409,
+    ["admin"],
+    false,
+    "A later release recorded the project's history. Use an upgraded node."
+  ],
   unshareable: [400, ["admin"], false, "The function [cannot join a group](../functions/groups.md#what-cannot-join)."],
   unavailable: [503, ["catalog"], true, "The job store, a peer, or the function's record or code is unavailable."],
   "unknown-key": [404, ["admin"], false, "The key is not in the keyring."],

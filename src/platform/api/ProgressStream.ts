@@ -25,6 +25,8 @@ export const report = (event: Progress): Effect.Effect<void> => Effect.flatMap(R
 
 export const step = (message: string): Effect.Effect<void> => report({ event: "step", message })
 
+export const warn = (message: string): Effect.Effect<void> => report({ event: "step", message, isWarning: true })
+
 export const output = ({ data, stream }: TaskLink.Output): Effect.Effect<void> => {
   const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(data)
   return report({ event: "output", stream, ...(text.includes("\ufffd") ? { base64: Base64.encode(data) } : { text }) })

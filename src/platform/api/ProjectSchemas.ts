@@ -89,6 +89,8 @@ export const Rollback = Schema.Struct({
   revision: Schema.optionalKey(Schema.Int),
   /** The functions and domains to leave as they are. */
   except: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(ProjectNames.maxFunctions))),
+  /** With `revision`, whether to keep every variable of `shoal env`. Without it, a rollback always does. */
+  keepEnv: Schema.optionalKey(Schema.Boolean),
   dryRun: Schema.optionalKey(Schema.Boolean)
 })
 export type Rollback = typeof Rollback.Type
@@ -107,6 +109,8 @@ export const Removed = Schema.Struct({
   namespaces: Schema.Array(Schema.String),
   volumes: Schema.Array(Schema.String),
   cancelledJobs: Schema.Int,
+  /** The revision that a rollback restores, for a project that keeps its history. */
+  formerRevision: Schema.optionalKey(Schema.Int),
   warnings: Schema.Array(Schema.String)
 })
 export type Removed = typeof Removed.Type
@@ -118,7 +122,9 @@ export const Revision = Schema.Struct({
   /** The Git commit's hash and subject. */
   commit: Schema.optionalKey(Schema.String),
   /** Whether the revision holds changes to single functions. */
-  isManual: Schema.optionalKey(Schema.Boolean)
+  isManual: Schema.optionalKey(Schema.Boolean),
+  /** Whether the revision is the project's removal. */
+  isRemoval: Schema.optionalKey(Schema.Boolean)
 })
 export type Revision = typeof Revision.Type
 
@@ -127,6 +133,8 @@ export const Listed = Schema.Struct({
   preview: Schema.optionalKey(Schema.String),
   revision: Schema.optionalKey(Schema.Int),
   expiresAt: Schema.optionalKey(Schema.String),
+  /** Whether the preview is a lasting one, such as staging. */
+  isEnvironment: Schema.optionalKey(Schema.Boolean),
   functions: Schema.Array(Schema.String),
   /** Oldest first. A state other than `complete` means that the change is running, or was interrupted. */
   revisions: Schema.Array(Revision),

@@ -21,6 +21,10 @@ const change = {
 export class ProjectsGroup extends HttpApiGroup.make("projects").add(
   HttpApiEndpoint.get("list", "/system/projects", { success: Schema.Array(ProjectSchemas.Listed), error })
     .annotateMerge(summary("List the projects and their previews", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("show", "/system/projects/:name", { params: name, success: ProjectSchemas.Listed, error })
+    .annotateMerge(
+      summary("List a project's revisions, even after its removal", { access: ["read", "projectInPath"] })
+    ),
   HttpApiEndpoint.post("plan", "/system/projects/:name/plan", { ...change, error })
     .annotateMerge(summary("Validate a project, and list what a deploy would change", { access, idempotent: true })),
   HttpApiEndpoint.put("sendBundle", "/system/projects/:name/bundles/:digest", {

@@ -51,7 +51,12 @@ export const Stopped = Schema.Struct({ name: Schema.String, stopped: Schema.Bool
 /** One line of a streamed response. `result` is the last line, and carries the response's real status and body. Output
  * is sent as `base64` if it is not valid UTF-8. */
 export const Progress = Schema.Union([
-  Schema.Struct({ event: Schema.Literal("step"), message: Schema.String }),
+  Schema.Struct({
+    event: Schema.Literal("step"),
+    message: Schema.String,
+    /** Marks a warning about what the request is going to do. The result repeats it. */
+    isWarning: Schema.optionalKey(Schema.Boolean)
+  }),
   Schema.Struct({
     event: Schema.Literal("output"),
     stream: Schema.Literals(["stdout", "stderr"]),

@@ -327,8 +327,12 @@ const checkAliases = (record: CatalogState.FunctionRecord, alias: string): Effec
     : reject(`${maxAliasNames} alias names, including removed ones: reuse a name`)
 }
 
+/** Returns the ID of a version. */
+export const versionOf = (digests: Digest.Digest["Service"], draft: Manifest.Draft): Effect.Effect<string> =>
+  digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
+
 const manifestOf = Effect.fnUntraced(function*({ digests, recordStore }: Dependencies, draft: Manifest.Draft) {
-  const version = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
+  const version = yield* versionOf(digests, draft)
   const record = recordStore.get(draft.name)
   const known = record === undefined ? undefined : CatalogState.manifestOf(record, version)
   return known ?? { ...draft, version, createdAt: yield* Clock.currentTimeMillis }

@@ -88,7 +88,7 @@ export const logOf = (before: Description, after: Description): ReadonlyArray<Un
 }
 
 /** Names the parts in which two versions differ, without their values. */
-const compare = (before: Manifest.Manifest, after: Manifest.Manifest): ReadonlyArray<string> => {
+export const compare = (before: Manifest.Manifest, after: Manifest.Manifest): ReadonlyArray<string> => {
   const partsOf = ({ bundle, env, limits, options }: Manifest.Manifest): ReadonlyMap<string, string> =>
     new Map(
       Object.entries({ code: bundle, env, limits, ...options }).map((

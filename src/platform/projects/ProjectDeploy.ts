@@ -10,6 +10,7 @@ import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
 import * as Description from "./Description.ts"
+import * as KeptVariables from "./KeptVariables.ts"
 import * as PreviewLimit from "./PreviewLimit.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
 import * as ProjectPages from "./ProjectPages.ts"
@@ -71,11 +72,14 @@ const open = Effect.fnUntraced(function*(found: Record, request: ProjectPlan.Req
     )
   }
 
-  // If the single deploys since the last revision are all that this commit changes, they are its revision.
-  const opening: ProjectRecord.Opening = { at, cause: "deploy", ...request.commit && { commit: request.commit } }
-  const current = yield* ProjectHistory.catchUp(record, plan.log.length === 0 ? opening : { at, cause: "manual" })
+  // If the single deploys since the last revision are all that this commit changes, they get its label.
+  const label = { at, ...request.commit && { commit: request.commit } }
+  const current = yield* ProjectHistory.catchUp(
+    record,
+    plan.log.length === 0 ? { ...label, withVariables: false } : { at, withVariables: true }
+  )
   const isSame = plan.updates.length + plan.removals.length === 0 && ProjectRecord.unfinished(current) === undefined
-  return yield* Projects.replace(found, isSame ? current : ProjectRecord.begin(current, opening))
+  return yield* Projects.replace(found, isSame ? current : ProjectRecord.begin(current, { ...label, cause: "deploy" }))
 })
 
 export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
@@ -112,7 +116,8 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
   notes.push(...yield* ProjectSwitch.confirm(removals), ...yield* FunctionRemoval.warnOfJobs(removals))
 
   const deployed = Description.withVersions(head, moves.map(({ manifest }) => manifest))
-  const done = yield* Projects.replace(logged, yield* ProjectHistory.finish(logged, deployed))
+  const result = log.length === 0 ? KeptVariables.disregard(deployed, yield* ProjectHistory.head(logged)) : deployed
+  const done = yield* Projects.replace(logged, yield* ProjectHistory.finish(logged, result))
   yield* ProjectPages.sweep(done)
   yield* Effect.annotateLogs(Effect.logInfo("a project was deployed"), {
     project: ProjectNames.keyOf(owner),

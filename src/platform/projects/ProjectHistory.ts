@@ -2,7 +2,9 @@
  * crash at any point. The functions write pages, and return the record for the caller to store. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Description from "./Description.ts"
+import * as KeptVariables from "./KeptVariables.ts"
 import * as ProjectPages from "./ProjectPages.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
@@ -21,19 +23,30 @@ export const head = Effect.fnUntraced(function*(record: Record) {
 export const logTo = (record: Record, revision: number) =>
   ProjectPages.read(record, ProjectRecord.stepsAfter(record, revision).flatMap(({ pages }) => pages))
 
+/** Describes the project as a complete step left it. */
+export const resultOf = Effect.fnUntraced(function*(record: Record, step: ProjectRecord.Step) {
+  const later = record.revisions.slice(record.revisions.indexOf(step) + 1)
+  return Description.undo(yield* head(record), yield* ProjectPages.read(record, later.flatMap(({ pages }) => pages)))
+})
+
+/** Fails if the history has a field that this release does not know. Ignoring one could restore the wrong versions, or
+ * a version without one of its settings. */
+export const ensureReadable = Effect.fnUntraced(function*(record: Record) {
+  const { page, record: whole } = ProjectRecord.stored
+  const isRecordKnown = Option.toArray(yield* Projects.readStored(record.owner))
+    .every((value) => Option.isSome(whole.decodeWhole(value)))
+  const arePagesKnown = (yield* ProjectPages.readStored(record)).every((value) =>
+    Option.isSome(page.decodeWhole(value))
+  )
+  if (!isRecordKnown || !arePagesKnown) return yield* Projects.unreadable(record.owner)
+})
+
 /** Lists every version in the history. */
 export const versions = (record: Record) =>
   Effect.map(
     ProjectPages.read(record, ProjectPages.usedBy(record)),
     (log) => log.flatMap(({ before }) => typeof before === "string" ? [] : [before])
   )
-
-/** Compares the project with its current revision. The log undoes the changes that were made to single functions. */
-export const drift = Effect.fnUntraced(function*(record: Record) {
-  const recorded = yield* head(record)
-  const live = Description.filterDomains(yield* Projects.observe(record.owner), (each) => recorded.domains.has(each))
-  return { live, log: Description.logOf(recorded, live) }
-})
 
 /** Adds to the log of the unfinished step. A preview has none. */
 export const append = Effect.fnUntraced(function*(record: Record, log: ReadonlyArray<ProjectRecord.Undo>) {
@@ -60,16 +73,28 @@ export const finish = Effect.fnUntraced(function*(record: Record, description: D
   // A deploy that ends where it began, as after an interrupted rollback, uses up no history.
   const latest = ProjectRecord.unfinished(record)
   const start = Description.undo(description, yield* ProjectPages.read(record, latest?.pages ?? []))
-  const isIdle = latest?.state === "deploying" && Description.logOf(start, description).length === 0
+  const isIdle = latest?.state === "deploying" && !latest.isRemoval &&
+    Description.logOf(start, description).length === 0
   const described = { ...record, head: pages }
   return isIdle ? ProjectRecord.withLatest(described) : ProjectRecord.end(described, yield* Clock.currentTimeMillis)
 })
 
-/** Makes a revision of the changes to single functions, so that the history has no gaps. After an interrupted step, they
- * join that step. */
-export const catchUp = Effect.fnUntraced(function*(record: Record, opening: ProjectRecord.Opening) {
-  const { live, log } = yield* drift(record)
+/** Makes a revision of the changes to single functions, so that the history has no gaps. A change of `shoal env` alone
+ * counts only `withVariables`. After a step that was interrupted partway, the changes join that step. */
+export const catchUp = Effect.fnUntraced(function*(
+  record: Record,
+  { withVariables, ...label }: Pick<ProjectRecord.Opening, "at" | "commit"> & { readonly withVariables: boolean }
+) {
+  const recorded = yield* head(record)
+  const observed = Description.filterDomains(
+    yield* Projects.observe(record.owner),
+    (each) => recorded.domains.has(each)
+  )
+  const live = withVariables ? observed : KeptVariables.disregard(observed, recorded)
+  const log = Description.logOf(recorded, live)
   if (log.length === 0) return record
-  if (ProjectRecord.unfinished(record) !== undefined) return yield* append(record, log)
-  return yield* finish(yield* append(ProjectRecord.begin(record, opening), log), live)
+
+  const isPartway = (ProjectRecord.unfinished(record)?.pages.length ?? 0) > 0
+  if (isPartway) return yield* append(record, log)
+  return yield* finish(yield* append(ProjectRecord.begin(record, { ...label, cause: "manual" }), log), live)
 })

@@ -8,7 +8,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
-import { type Page, pageKind, type ProjectRecord, type Undo } from "./ProjectRecord.ts"
+import { type Page, pageKind, type ProjectRecord, stored, type Undo } from "./ProjectRecord.ts"
 
 type Log = ReadonlyArray<Undo>
 
@@ -37,6 +37,16 @@ export const read = Effect.fnUntraced(function*({ owner: { name } }: ProjectReco
   const pages = Option.all(yield* Effect.forEach(ids, (id) => catalog.value(pageKind, nameOf(name, id))))
   if (Option.isSome(pages)) return pages.value.flatMap(({ entries }) => entries)
   return yield* AdminError.unavailable(`this node lacks part of the history of ${name}; try again`)
+})
+
+/** Returns the pages that a record uses, as they are stored. */
+export const readStored = Effect.fnUntraced(function*(record: ProjectRecord) {
+  const catalog = yield* Catalog
+  const pages = yield* Effect.forEach(
+    usedBy(record),
+    (id) => catalog.value(stored.page.kind, nameOf(record.owner.name, id))
+  )
+  return Array.getSomes(pages)
 })
 
 const withoutManifest = (entry: Undo): Undo =>

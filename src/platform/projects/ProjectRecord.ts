@@ -35,7 +35,11 @@ const Step = Schema.Struct({
   pages: Schema.Array(Schema.Int),
   /** A `manual` step holds the changes to single functions since the step before. `rollback` requires feature level 8. */
   cause: Schema.optionalKey(Schema.Literals(["deploy", "manual", "rollback"])),
-  commit: Schema.optionalKey(Schema.String)
+  commit: Schema.optionalKey(Schema.String),
+  /** Marks a deploy that removes the whole project. Since 0.11.0, as is the next field. */
+  isRemoval: Schema.optionalKey(Schema.Literal(true)),
+  /** While a rollback undoes a single deploy, that deploy's pages, so that finishing it changes no other function. */
+  undoes: Schema.optionalKey(Schema.Array(Schema.Int))
 })
 export type Step = typeof Step.Type
 
@@ -61,6 +65,8 @@ export type ProjectRecord = typeof ProjectRecord.Type
 
 const keptDeploys = 10
 const maxSteps = 50
+/** How long a removed project can be restored. Its history keeps code on the nodes' disks. */
+export const removalKeptDays = 30
 
 export const empty = (owner: ProjectRecord["owner"]): ProjectRecord => ({ owner, revisions: [], base: 0, highest: 0 })
 
@@ -79,6 +85,19 @@ export const reachable = (record: ProjectRecord): ReadonlyArray<number> =>
 /** Lists the steps that made a new revision. */
 export const origins = (record: ProjectRecord): ReadonlyArray<Step> =>
   finished(record).filter(({ cause }) => cause !== "rollback")
+
+export const isRemoval = (record: ProjectRecord, revision: number): boolean =>
+  origins(record).some((step) => step.number === revision && step.isRemoval === true)
+
+/** Returns the time at which the project was removed, unless it has been deployed or restored since. */
+export const removedAt = (record: ProjectRecord): number | undefined =>
+  unfinished(record) === undefined && isRemoval(record, current(record)) ? record.revisions.at(-1)?.at : undefined
+
+/** Returns the time at which the master deletes a preview, or a removed project's history. */
+export const expiresAt = (record: ProjectRecord): number | undefined => {
+  const at = removedAt(record)
+  return at === undefined ? record.lifetime?.endsAt : at + removalKeptDays * 86_400_000
+}
 
 /** Returns the revision that a step replaced. */
 export const parentOf = ({ base, revisions }: ProjectRecord, step: Step): number =>
@@ -102,7 +121,7 @@ export const withLatest = (record: ProjectRecord, ...latest: ReadonlyArray<Step>
   revisions: [...finished(record), ...latest]
 })
 
-export type Opening = Pick<Step, "at" | "cause" | "commit"> & { readonly number?: number }
+export type Opening = Pick<Step, "at" | "cause" | "commit" | "isRemoval" | "undoes"> & { readonly number?: number }
 
 /** A step continues the log of an interrupted one, so that no rollback returns to a half-applied state. */
 export const begin = (record: ProjectRecord, opening: Opening): ProjectRecord =>
@@ -114,13 +133,17 @@ export const begin = (record: ProjectRecord, opening: Opening): ProjectRecord =>
   })
 
 /** Begins a rollback in the form of 0.9.0, which combines the later steps into one and forgets it at the end. */
-export const beginTruncation = (record: ProjectRecord, target: number): ProjectRecord => {
+export const beginTruncation = (
+  record: ProjectRecord,
+  target: number,
+  { undoes }: Pick<Step, "undoes">
+): ProjectRecord => {
   const undone = stepsAfter(record, target)
   const latest = undone.at(-1)
   if (latest === undefined) return record
 
   const pages = undone.flatMap((step) => step.pages)
-  const combined: Step = { number: latest.number, at: latest.at, state: "rolling-back", pages }
+  const combined: Step = { number: latest.number, at: latest.at, state: "rolling-back", pages, ...undoes && { undoes } }
   return { ...record, revisions: [...record.revisions.slice(0, -undone.length), combined] }
 }
 
@@ -137,12 +160,16 @@ export const end = (record: ProjectRecord, at: number): ProjectRecord => {
   if (latest?.cause === undefined) return withLatest(record)
 
   const highest = Math.max(record.highest, latest.number)
-  const ended = { ...withLatest(record, { ...latest, at, state: "complete" }), highest }
+  const { undoes: _, ...step } = latest
+  const ended = { ...withLatest(record, { ...step, at, state: "complete" }), highest }
   // Another step follows a manual one at once, and may be a rollback to the oldest revision.
   return latest.cause === "manual" && ended.revisions.length <= maxSteps + 1 ? ended : trim(ended)
 }
 
 export const kind = Kind.make({ name: "project", schema: ProjectRecord, isOver: ({ isRemoved }) => isRemoved === true })
+
+/** Reads the values of a kind as plain JSON. */
+const asJson = ({ name }: Kind.Known): Kind.Kind<unknown> => Kind.make({ name, schema: Schema.Unknown })
 
 export const pageKind = Kind.make({
   name: "projectpage",
@@ -150,3 +177,9 @@ export const pageKind = Kind.make({
   isOver: ({ entries }) => entries.length === 0,
   bundlesOf: ({ entries }) => entries.flatMap(({ before }) => typeof before === "string" ? [] : [before.bundle])
 })
+
+/** The stored values as they are, with decoders that reject the fields which a later release may have added. */
+export const stored = {
+  record: { kind: asJson(kind), decodeWhole: Schema.decodeUnknownOption(ProjectRecord, { onExcessProperty: "error" }) },
+  page: { kind: asJson(pageKind), decodeWhole: Schema.decodeUnknownOption(Page, { onExcessProperty: "error" }) }
+} as const

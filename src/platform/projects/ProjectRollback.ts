@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
+import * as ProgressStream from "../api/ProgressStream.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
@@ -29,6 +30,8 @@ import * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
 import * as ProjectSwitch from "./ProjectSwitch.ts"
 import * as RollbackPlan from "./RollbackPlan.ts"
+import * as RollbackReport from "./RollbackReport.ts"
+import * as RollbackTarget from "./RollbackTarget.ts"
 
 type Record = ProjectRecord.ProjectRecord
 
@@ -121,19 +124,21 @@ const leftMixed = (
 const apply = Effect.fnUntraced(
   function*(found: Record, plan: RollbackPlan.Plan, moves: ReadonlyArray<ProjectSwitch.Move>, request: Request) {
     const { owner } = found
+    const { revision, scope } = plan.target
     yield* ProjectSwitch.start(moves)
 
     const at = yield* Clock.currentTimeMillis
     const isUndoable = yield* Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v8, "this"))
-    const current = yield* Projects.replace(found, yield* ProjectHistory.catchUp(found, { at, cause: "manual" }))
+    const current = yield* Projects.replace(found, yield* ProjectHistory.catchUp(found, { at, withVariables: false }))
+    const undone = { ...scope && { undoes: scope.pages } }
     const opened = yield* Projects.replace(
       current,
       isUndoable
         ? yield* ProjectHistory.append(
-          ProjectRecord.begin(current, { at, cause: "rollback", number: plan.target }),
+          ProjectRecord.begin(current, { at, cause: "rollback", number: revision, ...undone }),
           plan.log
         )
-        : ProjectRecord.beginTruncation(current, plan.target)
+        : ProjectRecord.beginTruncation(current, revision, undone)
     )
 
     yield* Effect.tapError(
@@ -156,33 +161,38 @@ const apply = Effect.fnUntraced(
     yield* Projects.replace(opened, yield* ProjectHistory.finish(opened, plan.head))
     yield* Effect.annotateLogs(Effect.logInfo("a project was rolled back"), {
       project: owner.name,
-      revision: plan.target
+      revision
     })
     if (!isUndoable) warnings.push("the later revisions are gone, because the upgrade to Shoal 0.10.0 is not final")
     const formerRevision = ProjectRecord.current(current)
-    return { warnings, ...isUndoable && formerRevision !== plan.target && { formerRevision } }
+    return { warnings, ...isUndoable && formerRevision !== revision && { formerRevision } }
   }
 )
 
 export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: ProjectNames.Owner, given: Request) {
   const found = yield* given.dryRun === true ? Projects.peek(owner) : Projects.lock(owner)
-  const target = yield* RollbackPlan.targetOf(found, given.revision)
-  const plan = yield* RollbackPlan.make(found, target, given.except)
+  yield* ProjectHistory.ensureReadable(found)
+  const target = yield* RollbackTarget.choose(found, given.revision)
+  const keepEnv = given.keepEnv === true || given.revision === undefined
+  const plan = yield* RollbackPlan.make(found, target, { except: given.except ?? [], keepEnv })
   const request = { ...given, grant: yield* ProjectAccess.withHistory(given.grant, found) }
   const moves = yield* prepareAll(plan.before, plan.after, request)
 
-  const { commit } = ProjectRecord.lineage(found, target).at(-1) ?? {}
+  const { revision } = target
+  const { commit } = ProjectRecord.lineage(found, revision).at(-1) ?? {}
   const outcome: ProjectSchemas.Outcome = {
     project: owner.name,
-    revision: target,
+    revision,
     ...commit !== undefined && { commit },
     functions: plan.changes,
     leftBehind: yield* ProjectData.leftBehind(plan.before, Description.versionsIn(plan.after)),
-    warnings: yield* RollbackPlan.warningsOf(found, plan)
+    warnings: yield* RollbackReport.warningsOf(found, plan)
   }
-  const isReached = plan.changes.length + ProjectRecord.stepsAfter(found, target).length === 0
+  const isReached = plan.changes.length + ProjectRecord.stepsAfter(found, revision).length === 0
   if (request.dryRun === true || isReached) return outcome
 
+  yield* ProgressStream.step(RollbackReport.announce(found, plan))
+  yield* Effect.forEach(outcome.warnings, ProgressStream.warn)
   const result = yield* apply(found, plan, moves, request)
   return { ...outcome, ...result, warnings: [...outcome.warnings, ...result.warnings] }
 }, Effect.scoped)

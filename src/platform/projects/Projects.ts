@@ -62,10 +62,26 @@ const nameOf = (owner: ProjectNames.Owner): Effect.Effect<Manifest.FunctionName,
 
 export const removed = (owner: ProjectNames.Owner): Record => ({ ...ProjectRecord.empty(owner), isRemoved: true })
 
+export const unreadable = (owner: ProjectNames.Owner): AdminError.AdminError =>
+  AdminError.of(
+    "unreadable-history",
+    `a later release of Shoal recorded the history of ${ProjectNames.describe(owner)}, and this node cannot read it. ` +
+      "Nothing was changed. Upgrade this node, or use an upgraded one with --server URL"
+  )
+
+/** Returns a record as it is stored. */
+export const readStored = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
+  return yield* (yield* Catalog).value(ProjectRecord.stored.record.kind, yield* nameOf(owner))
+})
+
 /** A project that has never existed is the same as a removed one. */
 const read = Effect.fnUntraced(function*(owner: ProjectNames.Owner) {
-  return Option.getOrElse(yield* (yield* Catalog).value(ProjectRecord.kind, yield* nameOf(owner)), () => removed(owner))
+  const record = yield* (yield* Catalog).value(ProjectRecord.kind, yield* nameOf(owner))
+  if (Option.isSome(record)) return record.value
+  return Option.isSome(yield* readStored(owner)) ? yield* unreadable(owner) : removed(owner)
 })
+
+const isInUse = (record: Record): boolean => !record.isRemoved && ProjectRecord.removedAt(record) === undefined
 
 const inProgress = (owner: ProjectNames.Owner, where = ""): AdminError.AdminError =>
   AdminError.of(
@@ -77,7 +93,7 @@ const inProgress = (owner: ProjectNames.Owner, where = ""): AdminError.AdminErro
 export const replace = Effect.fnUntraced(function*(before: Record, after: Record) {
   const { encode } = ProjectRecord.kind
   if (encode(before) === encode(after)) return after
-  if (before.isRemoved && (yield* records).length >= maxRecords) {
+  if (before.isRemoved && (yield* records).filter(isInUse).length >= maxRecords) {
     return yield* AdminError.badRequest(
       `a cluster is limited to ${maxRecords} projects and previews: remove some first`
     )

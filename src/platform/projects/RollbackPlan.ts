@@ -1,63 +1,59 @@
 /** Decides what a rollback changes, or why it cannot reach its revision. Nothing is changed. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
-import * as Changes from "../catalog/Changes.ts"
 import * as Domains from "../domains/Domains.ts"
+import * as Manifest from "../functions/Manifest.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as Description from "./Description.ts"
+import * as KeptVariables from "./KeptVariables.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
-import * as ProjectRecord from "./ProjectRecord.ts"
+import type * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
+import type * as RollbackTarget from "./RollbackTarget.ts"
 
 type Record = ProjectRecord.ProjectRecord
+type Log = ReadonlyArray<ProjectRecord.Undo>
+/** Says why each of these functions or domains cannot be restored. */
+type Obstacles = ReadonlyMap<string, string>
+
+export interface Options {
+  /** The functions and domains to leave as they are. */
+  readonly except: ReadonlyArray<string>
+  /** Whether to keep the variables of `shoal env` that the undone revisions recorded, like those set since. */
+  readonly keepEnv: boolean
+}
 
 export interface Plan {
-  readonly target: number
+  readonly target: RollbackTarget.Target
   /** The live functions that the rollback may change, with all their domains. */
   readonly before: Description.Description
   readonly after: Description.Description
-  /** The revision as the history records it, whatever the exceptions. */
+  /** The revision as the history records it, whatever stays as it is. */
   readonly head: Description.Description
-  readonly log: ReadonlyArray<ProjectRecord.Undo>
+  readonly log: Log
   readonly changes: ReadonlyArray<ProjectSchemas.Change>
-}
-
-/** By default, a rollback undoes an interrupted deploy, finishes an interrupted rollback, or goes back one revision. */
-export const targetOf = (record: Record, wanted: number | undefined): Effect.Effect<number, AdminError.AdminError> => {
-  const reject = (problem: string) =>
-    Effect.fail(AdminError.of("no-version", `the project ${record.owner.name} ${problem}`))
-  if (record.isRemoved) return reject("has no history; `shoal projects` lists the projects")
-
-  const known = ProjectRecord.reachable(record)
-  if (wanted !== undefined) {
-    return known.includes(wanted)
-      ? Effect.succeed(wanted)
-      : reject(`has no revision ${wanted}: choose one of ${known.join(", ")}`)
-  }
-
-  const open = ProjectRecord.unfinished(record)
-  if (open !== undefined) return Effect.succeed(open.cause === "rollback" ? open.number : ProjectRecord.current(record))
-
-  const latest = ProjectRecord.lineage(record).at(-1)
-  if (latest === undefined) return reject("has no earlier revision: deploy an earlier commit instead")
-  const target = ProjectRecord.parentOf(record, latest)
-  return target === 0
-    ? reject("is at its first revision: to undo that too, and remove the functions that it added, pass --to 0")
-    : Effect.succeed(target)
+  /** The functions outside the target's scope that differ from the revision. */
+  readonly spared: ReadonlyArray<string>
 }
 
 const isOwn = ({ owner }: Record, { manifest }: Description.Entry): boolean =>
   manifest === undefined || ProjectNames.isSame(manifest.options?.project, owner)
 
-/** Looks up a revision's functions in the catalog. `obstacles` says why a name cannot get its version. */
+const entryOf = (manifest: Manifest.Manifest): Description.Entry => ({ manifest, version: manifest.version })
+
+/** Looks up a revision's functions in the catalog. */
 const resolve = Effect.fnUntraced(function*(record: Record, revision: Description.Description) {
   const catalog = yield* Catalog
-  const known = new Set((yield* ProjectHistory.versions(record)).map(({ version }) => version))
+  const known = Map.groupBy(yield* ProjectHistory.versions(record), ({ name }): string => name)
+  const isKnown = (live: Manifest.Manifest): boolean =>
+    (known.get(live.name) ?? []).some((version) => KeptVariables.isSameApart(entryOf(version), entryOf(live)))
+
   const functions = new Map<string, Description.Entry>()
   const obstacles = new Map<string, string>()
   const foreign = new Set<string>()
@@ -70,7 +66,7 @@ const resolve = Effect.fnUntraced(function*(record: Record, revision: Descriptio
 
     const manifest = entry.manifest ?? (found && CatalogState.manifestOf(found, entry.version))
     functions.set(name, { ...entry, manifest })
-    if (isOutside && (live === undefined || !known.has(live.version))) {
+    if (isOutside && (live === undefined || !isKnown(live))) {
       foreign.add(name)
       obstacles.set(name, `${name} no longer belongs to the project`)
     } else if (manifest === undefined) obstacles.set(name, `its version of ${name} has been erased or removed`)
@@ -78,13 +74,15 @@ const resolve = Effect.fnUntraced(function*(record: Record, revision: Descriptio
   return { functions, obstacles, names: [...functions.keys()].filter((name) => !foreign.has(name)) }
 })
 
-const refuse = ({ owner }: Record, target: number, obstacles: ReadonlyMap<string, string>): AdminError.AdminError =>
+const refuse = ({ owner }: Record, revision: number, obstacles: Obstacles): AdminError.AdminError =>
   AdminError.of(
     "revision-incomplete",
-    `the project ${owner.name} cannot return to revision ${target}, because ${abridge([...obstacles.values()], 5)}. ` +
+    `the project ${owner.name} cannot return to revision ${revision}, because ${
+      abridge([...obstacles.values()], 5)
+    }. ` +
       "Nothing was changed. Deploy that revision's commit, or roll back the rest with " +
       [...obstacles.keys()].slice(0, 20).map((each) => `--except '${each}'`).join(" "),
-    { more: { revision: target, except: [...obstacles.keys()] } }
+    { more: { revision, except: [...obstacles.keys()] } }
   )
 
 const changesOf = (before: Description.Description, after: Description.Description) => {
@@ -100,85 +98,109 @@ const changesOf = (before: Description.Description, after: Description.Descripti
   ).filter(({ status }) => status !== "unchanged")
 }
 
-/** `except` lists the functions and domains to leave as they are. */
-export const make = Effect.fnUntraced(function*(record: Record, target: number, except: ReadonlyArray<string> = []) {
-  const log = yield* ProjectHistory.logTo(record, target)
-  const revision = Description.undo(yield* ProjectHistory.head(record), log)
-  const { functions, names, obstacles } = yield* resolve(record, revision)
-  const before = yield* Projects.observe(record.owner, names)
-
-  // A domain that the history does not mention was added by hand, and stays with its function.
-  const mentioned = new Set(log.flatMap(({ domains }) => domains.map(({ domain }) => domain)))
-  const unmanaged = [...before.domains].filter(([domain]) => !mentioned.has(domain))
-  const whole = Description.make(functions, [...unmanaged, ...revision.domains])
-
-  const unknown = except.find((each) => ![before, whole].some((_) => _.functions.has(each) || _.domains.has(each)))
-  if (unknown !== undefined) {
-    return yield* AdminError.badRequest(
-      `--except: ${AdminError.truncate(unknown)} is no function or domain of the project`
-    )
-  }
-  const staying = Description.movedDomains(before, whole).filter((domain) =>
+/** Returns the revision, but with the functions and domains that are out of scope or excepted as they are now. */
+const restrict = (
+  { before, whole }: { readonly before: Description.Description; readonly whole: Description.Description },
+  scope: RollbackTarget.Scope | undefined,
+  except: ReadonlyArray<string>
+) => {
+  const stays = (name: string): boolean => except.includes(name) || scope?.functions.has(name) === false
+  const staysRouted = (domain: string): boolean =>
+    scope?.domains.has(domain) === false ||
     except.some((each) => [domain, before.domains.get(domain), whole.domains.get(domain)].includes(each))
-  )
-  const after = Description.make(
-    [...whole.functions, ...except.map((name) => [name, before.functions.get(name)] as const)],
-    [...whole.domains, ...staying.map((domain) => [domain, before.domains.get(domain) ?? null] as const)]
-  )
 
-  for (const name of except) obstacles.delete(name)
-  for (const { domain, function: owner } of yield* Domains.list) {
-    if ((after.domains.get(domain) ?? owner) !== owner && !before.functions.has(owner)) {
-      obstacles.set(domain, `a function outside the project has ${domain}`)
-    }
+  const functions = Description.namesIn(before, whole)
+    .map((name) => [name, (stays(name) ? before : whole).functions.get(name)] as const)
+  const domains = Description.movedDomains(before, whole).filter(staysRouted)
+    .map((domain) => [domain, before.domains.get(domain) ?? null] as const)
+  return { restricted: Description.make(functions, [...whole.domains, ...domains]), stays }
+}
+
+/** Gives each restored version the variables of `shoal env` that it keeps. `latest` has the current values, and only
+ * those that differ from `since` are kept, if it is given. */
+const keepVariables = Effect.fnUntraced(function*(
+  restored: Description.Description,
+  { latest, since }: {
+    readonly latest: ReadonlyMap<string, Manifest.Manifest>
+    readonly since: Description.Description | undefined
   }
-  if (obstacles.size > 0) return yield* refuse(record, target, obstacles)
+) {
+  const functions = new Map(restored.functions)
+  const obstacles = new Map<string, string>()
+  for (const [name, entry] of restored.functions) {
+    const live = latest.get(name)
+    if (live === undefined || entry.manifest === undefined) continue
 
-  const head = Description.make([...functions].filter(([, entry]) => isOwn(record, entry)), revision.domains)
-  const changes = changesOf(before, after)
-  const plan: Plan = { target, before, after, head, log: Description.logOf(before, whole), changes }
-  return plan
+    const merged = yield* KeptVariables.carry(entry.manifest, { live, since: since?.functions.get(name)?.manifest })
+    if (Schema.is(Manifest.Manifest)(merged)) functions.set(name, { ...entry, ...entryOf(merged) })
+    else obstacles.set(name, `its version of ${name} has no room for the variables of \`shoal env\``)
+  }
+  return { after: Description.make(functions, restored.domains), obstacles }
 })
 
-const warnOfVariables = ({ after, before }: Plan): ReadonlyArray<string> =>
-  [...after.functions].flatMap(([name, { manifest: next }]) => {
-    const live = before.functions.get(name)?.manifest
-    const kept = new Set([live, next].flatMap((each) => each?.options?.keptEnv ?? []))
-    const changed = [...kept].filter((variable) => live !== undefined && live.env[variable] !== next?.env[variable])
-    return changed.length === 0
-      ? []
-      : [`${name}: the rollback undoes \`shoal env\` for ${abridge(changed, 10)}. Repeat that if it still applies`]
-  })
-
-/** Warns about the effects that the list of changes does not show. */
-export const warningsOf = Effect.fnUntraced(function*(record: Record, plan: Plan) {
-  const { after, before, changes, target } = plan
-  const changed = new Set(changes.map(({ name }) => name))
-  const switched = new Set(changes.filter(({ former, version }) => former !== version).map(({ name }) => name))
-  const drifted = ProjectRecord.unfinished(record) === undefined ? (yield* ProjectHistory.drift(record)).log : []
-  const canaries = (yield* (yield* Catalog).list).filter((found) =>
-    after.functions.has(found.name) && !switched.has(found.name) && Changes.findRival(found) === "canary"
+/** Maps each function to its live version, or else to the last one that it had. */
+const latestVersions = (before: Description.Description, log: Log): ReadonlyMap<string, Manifest.Manifest> =>
+  new Map(
+    [
+      ...log.flatMap((entry) => typeof entry.before === "string" ? [] : [entry.before]),
+      ...Description.versionsIn(before)
+    ]
+      .map((manifest) => [manifest.name, manifest])
   )
-  const moved = Description.movedDomains(before, after).filter((each) =>
-    before.domains.has(each) && after.domains.has(each)
-  )
-    .map((each) => `${each} (${after.domains.get(each)})`)
-  const hasGaps = record.head === undefined || ProjectRecord.stepsAfter(record, target).some(({ cause }) => !cause)
 
-  const about = (names: ReadonlyArray<string>, text: string) =>
-    names.length === 0 ? [] : [`${abridge(names, 10)}: ${text}`]
-  return [
-    ...warnOfVariables(plan),
-    ...about(moved, "served by another function after the rollback"),
-    ...about(
-      drifted.map(({ name }) => name).filter((name) => changed.has(name)),
-      "the rollback also undoes a change outside the project's deploys"
-    ),
-    ...about(canaries.map(({ name }) => name), "a canary was deployed, and keeps running. Check `shoal rollout NAME`"),
-    ...about(
-      [...before.domains.keys()].filter((each) => !after.domains.has(each)),
-      "no longer served after the rollback"
-    ),
-    ...hasGaps ? [`Shoal 0.9.0 recorded revision ${target}, so later changes to single functions may stay live`] : []
-  ]
+const findTakenDomains = Effect.fnUntraced(function*(before: Description.Description, after: Description.Description) {
+  const taken = (yield* Domains.list).filter(({ domain, function: owner }) =>
+    (after.domains.get(domain) ?? owner) !== owner && !before.functions.has(owner)
+  )
+  return taken.map(({ domain }) => [domain, `a function outside the project has ${domain}`] as const)
 })
+
+export const make = Effect.fnUntraced(
+  function*(record: Record, target: RollbackTarget.Target, { except, keepEnv }: Options) {
+    const log = yield* ProjectHistory.logTo(record, target.revision)
+    const recorded = yield* ProjectHistory.head(record)
+    const revision = Description.undo(recorded, log)
+    const resolved = yield* resolve(record, revision)
+    const before = yield* Projects.observe(record.owner, resolved.names)
+
+    // A domain that the history does not mention was added by hand, and stays with its function.
+    const mentioned = new Set(log.flatMap(({ domains }) => domains.map(({ domain }) => domain)))
+    const unmanaged = [...before.domains].filter(([domain]) => !mentioned.has(domain))
+    const whole = Description.make(resolved.functions, [...unmanaged, ...revision.domains])
+
+    const unknown = except.find((each) => ![before, whole].some((_) => _.functions.has(each) || _.domains.has(each)))
+    if (unknown !== undefined) {
+      return yield* AdminError.badRequest(
+        `--except: ${AdminError.truncate(unknown)} is no function or domain of the project`
+      )
+    }
+
+    const { restricted, stays } = restrict({ before, whole }, target.scope, except)
+    // 0.9.0 recorded no variables.
+    const since = keepEnv || record.head === undefined ? undefined : recorded
+    const { after, obstacles: overfull } = yield* keepVariables(restricted, {
+      latest: latestVersions(before, log),
+      since
+    })
+    const missing = [...resolved.obstacles].filter(([name]) => !stays(name))
+    const obstacles = new Map([...missing, ...overfull, ...yield* findTakenDomains(before, after)])
+    if (obstacles.size > 0) return yield* refuse(record, target.revision, obstacles)
+
+    // Only the log remembers the variables of a function that the rollback removes.
+    const surviving = Description.make([...recorded.functions].filter(([name]) => after.functions.has(name)), [])
+    const differs = (name: string): boolean =>
+      !KeptVariables.isSameApart(before.functions.get(name), whole.functions.get(name))
+    const plan: Plan = {
+      target,
+      before,
+      after,
+      head: Description.make([...resolved.functions].filter(([, entry]) => isOwn(record, entry)), revision.domains),
+      log: Description.logOf(KeptVariables.disregard(before, surviving), whole),
+      changes: changesOf(before, after),
+      spared: Description.namesIn(before, whole).filter((name) =>
+        stays(name) && !except.includes(name) && differs(name)
+      )
+    }
+    return plan
+  }
+)

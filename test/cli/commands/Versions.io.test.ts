@@ -54,7 +54,7 @@ describe("shoal remove NAME@VERSION", () => {
   it.live("erases the version and names the nodes that still have it", () =>
     Effect.gen(function*() {
       const printed = JSON.stringify(
-        yield* run((flags) => Remove.remove({ ...flags, names: ["hello@b1b1b1"], cancelJobs: false }))
+        yield* run((flags) => Remove.remove({ ...flags, names: ["hello@b1b1b1"], cancelJobs: false, yes: false }))
       )
       assert.include(printed, "erased hello@b1b1b1")
       assert.include(printed, "n3 did not respond")
@@ -63,7 +63,7 @@ describe("shoal remove NAME@VERSION", () => {
   it.live("never takes a malformed version for the whole function", () =>
     Effect.forEach(["hello@", "hello@b1", "hello@../..", "hello@b1b1b1@", "@b1b1b1"], (name) =>
       Effect.map(
-        Effect.flip(run((flags) => Remove.remove({ ...flags, names: [name], cancelJobs: false }))),
+        Effect.flip(run((flags) => Remove.remove({ ...flags, names: [name], cancelJobs: false, yes: false }))),
         (error) => assert.instanceOf(error, Failure.UsageError)
       )))
 })

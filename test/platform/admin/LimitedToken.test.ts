@@ -64,6 +64,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "GET /system/secrets": readable,
   "GET /system/secrets/:name/rotation": [...denied, { status: 200, path: "/system/secrets/SHARED/rotation" }],
   "GET /system/projects": readable,
+  "GET /system/projects/:name": denied,
   "GET /system/queues": readable,
   "GET /system/platforms": readable,
   "GET /system/volumes": readable,

@@ -52,6 +52,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "DELETE /system/functions/:name/versions/:version": ["deploy", "own"],
   "DELETE /system/functions/:name/aliases/:alias": ["deploy", "own"],
   "GET /system/projects": ["read", "always"],
+  "GET /system/projects/:name": ["read", "never"],
   "POST /system/projects/:name/plan": ["deploy", "never"],
   "POST /system/projects/:name/deploy": ["deploy", "never"],
   "POST /system/projects/:name/rollback": ["deploy", "never"],

@@ -79,4 +79,40 @@ describe.each(["client", "master"])(`with a killed %s (SEED=${seed})`, (fault) =
       expect(partial.size).toBeGreaterThan(3)
     }
   )
+
+  it.each([8, 7])("a plain rollback at level %d leaves a hotfix alone when it is repeated", (level) => {
+    let writes = 0
+    for (;; writes++) {
+      const world = ProjectWorld.make({ seed: seed * 100 + writes })
+      const { cluster, state } = world
+      cluster.metas.set("c", { release: level === 7 ? "0.9.0" : "0.10.0", eligible: true, level })
+      cluster.tellMembers()
+      world.deploy(first)
+      world.deploy(second, { prune: true })
+      world.deployAlone("same", "hotfix")
+      world.setEnv("edit", { KEY: "new" })
+
+      const rollback = (at: string) => world.send(at, "POST", "/system/projects/shop/rollback", {})
+      if (!interrupt(world, rollback("a"), fault, writes)) break
+      cluster.get(rollback("b"))
+      expect({ ...outside, ...state() }, `after ${writes} writes`).toEqual({ ...atFirst, same: "hotfix" })
+      expect(world.variables("edit")["KEY"]).toBe("new")
+    }
+    expect(writes).toBeGreaterThan(5)
+  })
+
+  it("a project's removal is undone, whether it was finished or not", () => {
+    let writes = 0
+    for (;; writes++) {
+      const world = ProjectWorld.make({ seed: seed * 100 + writes })
+      const { cluster, state } = world
+      world.deploy(first)
+      const remove = (at: string) => world.send(at, "DELETE", "/system/projects/shop", {})
+      if (!interrupt(world, remove("a"), fault, writes)) break
+      if (writes % 2 === 0) expect([cluster.get(remove("b")).status, state()]).toEqual([200, {}])
+      world.rollback()
+      expect({ ...outside, ...state() }, `after ${writes} writes`).toEqual(atFirst)
+    }
+    expect(writes).toBeGreaterThan(5)
+  })
 })

@@ -48,6 +48,12 @@ export const make = (overrides: AdminWorld.Overrides = {}) => {
       return ask("b", "POST", "/system/functions", { service, bundle: btoa(code), ...more }, grant)
     },
     rollback: (body: object = {}, grant?: Grant) => ask("b", "POST", "/system/projects/shop/rollback", body, grant),
+    /** Sets or unsets variables, as `shoal env` does. */
+    setEnv: (name: string, variables: Record<string, string | undefined>) => {
+      const unset = Object.keys(variables).filter((each) => variables[each] === undefined)
+      return ask("b", "POST", `/system/functions/${name}/update`, { env: variables, unset, persist: true })
+    },
+    variables: (name: string) => cluster.get(cluster.catalog("b").resolve(name, undefined)).env,
     /** Maps each function to its live code, and each domain to its function. */
     state: (): Readonly<Record<string, string | undefined>> => {
       const catalog = cluster.catalog("c")

@@ -50,9 +50,9 @@ describe("a project", () => {
     deploy({ a: "2", b: "hotfix" })
     deployAlone("b", "bad")
     expect(deploy({ a: "2", b: "bad" }).body).toMatchObject({ revision: 4 })
-    for (const expected of [{ a: "2", b: "hotfix" }, { a: "1", b: "hotfix" }, { a: "1", b: "1" }]) {
-      expect(rollback().body).toMatchObject({ warnings: [] })
-      expect(state()).toEqual(expected)
+    for (const [revision, a, b] of [[3, "2", "hotfix"], [2, "1", "hotfix"], [1, "1", "1"]]) {
+      expect(rollback({ revision }).body).toMatchObject({ warnings: [] })
+      expect(state()).toEqual({ a, b })
     }
     expect(ask("b", "GET", "/system/projects").body).toMatchObject([
       { revisions: [{ number: 1 }], undone: [{ isManual: true }, { number: 3 }, { number: 4 }] }

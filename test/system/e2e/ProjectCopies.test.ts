@@ -96,7 +96,10 @@ it("stops at a renamed directory, and keeps the data with the setting that it pr
 
   expect(await run("deploy --prune --start-empty")).toMatch(/left +2 keys/)
   expect(await run("rollback --project shop --dry-run")).toContain("would roll the project shop back to revision 1")
-  expect(await run("rollback --project shop")).toContain("undo it with: shoal rollback --project shop --to 2")
+  expect(await attempt("rollback --project shop")).toMatchObject({
+    stderr: expect.stringMatching(/^undoing revision 2: accounts \(removes it\), users \(brings it back\)/),
+    stdout: expect.stringContaining("undo it with: shoal rollback --project shop --to 2")
+  })
 
   const setting = /"name": "\w+"/.exec(stderr)?.[0]
   write(cwd, { "fns/accounts/function.json": files["fns/users/function.json"].replace("{", `{${setting},`) })

@@ -17,9 +17,10 @@ export const v5: FeatureLevel = { level: 5, since: "0.7.0" }
 export const v6: FeatureLevel = { level: 6, since: "0.8.0" }
 export const v7: FeatureLevel = { level: 7, since: "0.9.0" }
 export const v8: FeatureLevel = { level: 8, since: "0.10.0" }
+export const v9: FeatureLevel = { level: 9, since: "0.11.0" }
 
 /** The level that this release announces. */
-export const current: number = v8.level
+export const current: number = v9.level
 
 interface Member {
   readonly id: string

@@ -1,0 +1,82 @@
+/** Chooses the revision that a rollback returns to, and the part of the project that it may change. */
+import * as Effect from "effect/Effect"
+import * as AdminError from "../api/AdminError.ts"
+import * as Description from "./Description.ts"
+import * as KeptVariables from "./KeptVariables.ts"
+import * as ProjectHistory from "./ProjectHistory.ts"
+import * as ProjectPages from "./ProjectPages.ts"
+import * as ProjectRecord from "./ProjectRecord.ts"
+
+type Record = ProjectRecord.ProjectRecord
+
+/** The changes of one deploy. */
+export interface Scope {
+  /** The deploy's log. */
+  readonly pages: ReadonlyArray<number>
+  readonly functions: ReadonlySet<string>
+  readonly domains: ReadonlySet<string>
+  /** The deploy's result, unless it was interrupted or 0.9.0 recorded it. */
+  readonly result: Description.Description | undefined
+}
+
+export interface Target {
+  readonly revision: number
+  /** Undefined if the whole revision is restored. */
+  readonly scope: Scope | undefined
+}
+
+const reject = ({ owner }: Record, problem: string): AdminError.AdminError =>
+  AdminError.of("no-version", `the project ${owner.name} ${problem}`)
+
+/** A log also has the functions that only gained or lost a domain, so it is compared with the deploy's result. */
+const scopeOf = Effect.fnUntraced(function*(record: Record, pages: ReadonlyArray<number>) {
+  const log = yield* ProjectPages.read(record, pages)
+  const step = ProjectRecord.origins(record).find((each) => pages.length > 0 && each.pages[0] === pages[0])
+  const result = step?.cause === undefined ? undefined : yield* ProjectHistory.resultOf(record, step)
+
+  const before = Description.undo(Description.empty, log)
+  const isChanged = (name: string): boolean =>
+    result === undefined || !KeptVariables.isSameApart(before.functions.get(name), result.functions.get(name))
+  const functions = new Set(log.map(({ name }): string => name).filter(isChanged))
+  const domains = new Set(log.flatMap((entry) => entry.domains.map(({ domain }) => domain)))
+  return { pages, functions, domains, result } satisfies Scope
+})
+
+const undoLatestDeploy = Effect.fnUntraced(function*(record: Record) {
+  for (const step of ProjectRecord.lineage(record).toReversed()) {
+    if (step.cause === "manual") continue
+    const scope = yield* scopeOf(record, step.pages)
+    // 0.10.0 recorded a change of `shoal env` as a deploy, if the next deploy changed nothing else.
+    if (step.pages.length > 0 && scope.functions.size + scope.domains.size === 0) continue
+
+    const revision = ProjectRecord.parentOf(record, step)
+    const wasFirst = revision === 0 || ProjectRecord.isRemoval(record, revision)
+    if (wasFirst && !step.isRemoval) {
+      return yield* reject(
+        record,
+        `is at its first deploy: to undo that too, and remove the functions that it added, pass --to ${revision}`
+      )
+    }
+    return { revision, scope } satisfies Target
+  }
+  return yield* reject(record, "has no earlier deploy to return to: deploy an earlier commit instead")
+})
+
+/** By default, a rollback undoes an interrupted deploy, finishes an interrupted rollback, or undoes the latest deploy
+ * that changed something. */
+export const choose = Effect.fnUntraced(function*(record: Record, wanted: number | undefined) {
+  if (record.isRemoved) return yield* reject(record, "has no history; `shoal projects` lists the projects")
+
+  const known = ProjectRecord.reachable(record)
+  if (wanted !== undefined) {
+    if (known.includes(wanted)) return { revision: wanted, scope: undefined } satisfies Target
+    return yield* reject(record, `has no revision ${wanted}: choose one of ${known.join(", ")}`)
+  }
+
+  const open = ProjectRecord.unfinished(record)
+  if (open === undefined) return yield* undoLatestDeploy(record)
+
+  const revision = open.cause === "rollback" ? open.number : ProjectRecord.current(record)
+  const pages = open.state === "deploying" ? open.pages : open.undoes
+  return { revision, scope: pages && (yield* scopeOf(record, pages)) } satisfies Target
+})

@@ -1,0 +1,232 @@
+import { describe, expect, it } from "@effect/vitest"
+import * as Result from "effect/Result"
+import * as Kind from "../../../src/platform/catalog/Kind.ts"
+import * as ProjectRecord from "../../../src/platform/projects/ProjectRecord.ts"
+import * as ProjectWorld from "./ProjectWorld.ts"
+
+type World = ReturnType<typeof ProjectWorld.make>
+
+/** The second deploy has broken `cart`. */
+const afterBadDeploy = (): World => {
+  const world = ProjectWorld.make()
+  world.deploy({ cart: "good", pay: "1" })
+  world.deploy({ cart: "bad", pay: "1" })
+  return world
+}
+
+/** Edits the stored JSON of every value of a kind, as another release could have written it. */
+const rewrite = ({ cluster }: World, { kind }: { kind: Kind.Kind<unknown> }, edit: (value: any) => unknown) => {
+  const catalog = cluster.catalog("a")
+  for (const [name, value] of cluster.get(catalog.values(kind))) {
+    cluster.get(catalog.update(kind, name, () => Result.succeed(edit(value))))
+  }
+  cluster.world.runFor(1000)
+}
+
+describe("a plain rollback", () => {
+  it("undoes the bad deploy, although a variable and a deploy without changes came after it", () => {
+    const { deploy, rollback, setEnv, state, variables } = afterBadDeploy()
+    setEnv("pay", { KEY: "new" })
+    expect(deploy({ cart: "bad", pay: "1" }).body).toMatchObject({ revision: 2 })
+    expect(rollback().body).toMatchObject({
+      revision: 1,
+      formerRevision: 2,
+      functions: [{ name: "cart" }],
+      warnings: []
+    })
+    expect([state(), variables("pay")]).toEqual([{ cart: "good", pay: "1" }, { KEY: "new" }])
+  })
+
+  it.each(["pay", "cart"])("keeps a rotated key of %s, and does not bring back an unset one", (name) => {
+    const { deploy, rollback, setEnv, state, variables } = ProjectWorld.make()
+    deploy({ cart: "good", pay: "1" })
+    setEnv(name, { KEY: "old", DEBUG: "1" })
+    deploy({ cart: "bad", pay: "1" })
+    setEnv(name, { KEY: "new", DEBUG: undefined })
+    expect(rollback().body).toMatchObject({ warnings: [] })
+    expect([state(), variables(name)]).toEqual([{ cart: "good", pay: "1" }, { KEY: "new" }])
+
+    deploy({ cart: "fixed", pay: "1" })
+    expect(variables(name)).toEqual({ KEY: "new" })
+  })
+
+  it("restores the variables that the deploy declared", () => {
+    const { deploy, rollback, setEnv, variables } = ProjectWorld.make()
+    for (const MODE of ["good", "bad"]) deploy({ cart: { code: "1", env: { MODE, KEY: MODE } } })
+    setEnv("cart", { KEY: "new" })
+    rollback()
+    expect(variables("cart")).toEqual({ MODE: "good", KEY: "new" })
+  })
+
+  it.each(["hotfix", "update"])("leaves another function's %s, and names it", (change) => {
+    const { ask, cluster, deployAlone, rollback, state } = afterBadDeploy()
+    if (change === "hotfix") deployAlone("pay", "fixed")
+    else ask("b", "POST", "/system/functions/pay/update", { limits: { timeoutMs: 99_000 } })
+    const changed = cluster.live("b", "pay")
+
+    expect(rollback().body).toMatchObject({ warnings: [expect.stringMatching(/^pay: left alone.*--to 1$/)] })
+    expect([state()["cart"], cluster.live("b", "pay")]).toEqual(["good", changed])
+    rollback({ revision: 1 })
+    expect(cluster.live("b", "pay")).not.toBe(changed)
+  })
+
+  it("undoes only the second of two bad deploys, with a variable between them", () => {
+    const { deploy, rollback, setEnv, state, variables } = afterBadDeploy()
+    setEnv("pay", { KEY: "new" })
+    deploy({ cart: "worse", pay: "1" })
+    for (const cart of ["bad", "good"]) {
+      rollback()
+      expect([state(), variables("pay")]).toEqual([{ cart, pay: "1" }, { KEY: "new" }])
+    }
+  })
+
+  it("is not stopped by a function that was removed by hand, unless the deploy changed it", () => {
+    const { ask, deploy, rollback, state } = afterBadDeploy()
+    ask("b", "DELETE", "/system/functions", { functionName: "pay" })
+    expect(rollback().body).toMatchObject({ warnings: [expect.stringMatching(/^pay: left alone/)] })
+    expect(state()).toEqual({ cart: "good" })
+
+    for (const code of ["2", "3"]) deploy({ cart: code, pay: code })
+    ask("b", "DELETE", "/system/functions", { functionName: "pay" })
+    expect(rollback().body).toMatchObject({ reason: "revision-incomplete", except: ["pay"] })
+    expect(state()).toEqual({ cart: "3" })
+  })
+
+  it("leaves the hotfix of a function that only lost a domain", () => {
+    const { deploy, deployAlone, rollback, state } = ProjectWorld.make()
+    const env = { NODE_ENV: "test" }
+    deploy({ cart: { code: "1", env }, pay: { code: "1", env, domains: ["shop.test"] } })
+    deploy({ cart: { code: "1", env, domains: ["shop.test"] }, pay: { code: "1", env } })
+    deployAlone("pay", "fixed", { env })
+    rollback()
+    expect(state()).toEqual({ cart: "1", pay: "fixed", "shop.test": "pay" })
+  })
+
+  it("skips a variable that 0.10.0 recorded as a deploy", () => {
+    const world = afterBadDeploy()
+    world.setEnv("pay", { KEY: "new" })
+    world.deploy({ cart: "worse", pay: "1" })
+    rewrite(world, ProjectRecord.stored.record, (record) => ({
+      ...record,
+      revisions: record.revisions.map((step: object) => ({ ...step, cause: "deploy" }))
+    }))
+    world.rollback()
+    expect(world.rollback().body).toMatchObject({ revision: 1 })
+    expect([world.state(), world.variables("pay")]).toEqual([{ cart: "good", pay: "1" }, { KEY: "new" }])
+  })
+
+  it("keeps variables and hotfixes while a node runs 0.9.0", () => {
+    const { cluster, deployAlone, rollback, setEnv, state, variables } = afterBadDeploy()
+    cluster.metas.set("c", { release: "0.9.0", eligible: true, level: 7 })
+    cluster.tellMembers()
+    deployAlone("pay", "fixed")
+    setEnv("cart", { KEY: "new" })
+    expect(rollback().body).toMatchObject({ revision: 1 })
+    expect([state(), variables("cart")]).toEqual([{ cart: "good", pay: "fixed" }, { KEY: "new" }])
+  })
+
+  it("changes nothing if the variables do not fit the earlier version", () => {
+    const { deploy, rollback, setEnv, state } = ProjectWorld.make()
+    deploy({ cart: { code: "good", env: { TEXT: "x".repeat(10_000) } } })
+    deploy({ cart: "bad" })
+    setEnv("cart", { KEY: "x".repeat(10_000) })
+    expect(rollback().body).toMatchObject({ reason: "revision-incomplete", except: ["cart"] })
+    expect(state()).toEqual({ cart: "bad" })
+  })
+})
+
+describe("a rollback to a revision", () => {
+  it("keeps the variables that were set since the current one, in both directions", () => {
+    const { rollback, setEnv, state, variables } = afterBadDeploy()
+    setEnv("cart", { KEY: "new" })
+    for (const [revision, cart] of [[1, "good"], [2, "bad"], [1, "good"]]) {
+      expect(rollback({ revision }).body).toMatchObject({ warnings: [] })
+      expect([state()["cart"], variables("cart")]).toEqual([cart, { KEY: "new" }])
+    }
+  })
+
+  it("names a variable that an undone revision recorded, and keeps it on request", () => {
+    const { deploy, rollback, setEnv, state, variables } = afterBadDeploy()
+    setEnv("pay", { KEY: "new" })
+    deploy({ cart: "worse", pay: "1" })
+    expect(rollback({ revision: 1, dryRun: true }).body).toMatchObject({
+      warnings: [expect.stringMatching(/^pay: .*KEY.*--keep-env/)]
+    })
+    expect(rollback({ revision: 1, keepEnv: true }).body).toMatchObject({ warnings: [] })
+    expect([state(), variables("pay")]).toEqual([{ cart: "good", pay: "1" }, { KEY: "new" }])
+  })
+
+  it("remembers the variables of a function that it removes", () => {
+    const { deploy, rollback, setEnv, variables } = ProjectWorld.make()
+    deploy({ cart: "1" })
+    deploy({ cart: "1", pay: "1" })
+    setEnv("pay", { KEY: "new" })
+    rollback()
+    rollback({ revision: 2 })
+    expect(variables("pay")).toEqual({ KEY: "new" })
+  })
+})
+
+describe("a history from a later release", () => {
+  const step = (fields: object) => (record: any) => ({
+    ...record,
+    revisions: record.revisions.map((each: object) => ({ ...each, ...fields }))
+  })
+  const option = (page: any) => ({
+    ...page,
+    entries: page.entries.map((entry: any) =>
+      typeof entry.before === "string" ? entry : { ...entry, before: { ...entry.before, options: { future: true } } }
+    )
+  })
+
+  it.each([
+    ["a new field", ProjectRecord.stored.record, step({ future: true })],
+    ["a new kind of step", ProjectRecord.stored.record, step({ cause: "future" })],
+    ["a new option", ProjectRecord.stored.page, option]
+  ])("is not rolled back if it has %s", (_, stored, edit) => {
+    const world = afterBadDeploy()
+    rewrite(world, stored, edit)
+    const before = world.digest()
+    for (const body of [{}, { revision: 1 }]) {
+      expect(world.rollback(body).body).toMatchObject({ reason: "unreadable-history" })
+    }
+    expect(world.digest()).toBe(before)
+  })
+
+  it("is not replaced by a deploy that cannot decode it", () => {
+    const world = afterBadDeploy()
+    rewrite(world, ProjectRecord.stored.record, step({ cause: "future" }))
+    expect(world.deploy({ cart: "3" }).body).toMatchObject({ reason: "unreadable-history" })
+  })
+})
+
+describe("a removed project", () => {
+  const remove = ({ ask }: World) => ask("b", "DELETE", "/system/projects/shop", {})
+
+  it("is not listed, and returns with its domains, variables and revisions", () => {
+    const world = ProjectWorld.make()
+    const { ask, deploy, rollback, setEnv, state, variables } = world
+    for (const code of ["1", "2"]) deploy({ cart: { code, domains: ["shop.test"] } })
+    setEnv("cart", { KEY: "new" })
+    expect(remove(world).body).toMatchObject({ removed: true, functions: ["cart"] })
+    expect(remove(world).body).toMatchObject({ removed: false })
+    expect([state(), ask("b", "GET", "/system/projects").body]).toEqual([{}, []])
+    expect(ask("b", "GET", "/system/projects/shop").body).toMatchObject({
+      revisions: [{}, {}, {}, { isRemoval: true }]
+    })
+
+    world.cluster.world.runFor(15 * 60_000)
+    for (const cart of ["2", "1"]) {
+      expect(rollback().status).toBe(200)
+      expect([state(), variables("cart")["KEY"]]).toEqual([{ cart, "shop.test": "cart" }, "new"])
+    }
+  })
+
+  it("is not removed again by a rollback after its next deploy", () => {
+    const world = afterBadDeploy()
+    remove(world)
+    world.deploy({ cart: "new" })
+    expect(world.rollback().body).toMatchObject({ reason: "no-version" })
+    expect(world.state()).toEqual({ cart: "new" })
+  })
+})
