@@ -16,7 +16,6 @@ import { UpgradeTrial } from "../platform/upgrade/UpgradeTrial.ts"
 import * as ControlTrial from "./control/ControlTrial.ts"
 import * as Parallel from "./control/Parallel.ts"
 import * as Sweep from "./control/Sweep.ts"
-import * as FlatState from "./network/FlatState.ts"
 import * as Releases from "./network/Releases.ts"
 
 const usage = `npm run sim -- sweep [FLAGS]
@@ -26,7 +25,7 @@ const usage = `npm run sim -- sweep [FLAGS]
   --releases N   seeds of releases of the platform (default 1000, or --seeds with --only releases)
   --seeds N      seeds of the membership, shared by its scenarios (default 2000)
   --from S       the first seed (default 1)
-  --mixed V      in the membership scenarios, run about half of the members on release V, which must be 0.9.0
+  --mixed V      in the membership scenarios, run about half of the members on release V, 0.9.0 or later
   --trace        with --only control: one seed, and everything that happened
 `
 
@@ -142,10 +141,8 @@ const sweepReleases = (): void => {
   process.stdout.write(`${line}${failures.length} failed\n${failures.slice(0, 10).join("")}`)
 }
 
-const mixWith = (old: Releases.Release): Step => (swim, input, out) => {
-  if (swim.self.bootId % 2 === 0) old.Swim.step(FlatState.of(swim), input, out)
-  else Releases.current.Swim.step(swim, input, out)
-}
+const mixWith = (old: Releases.Release): Step => (swim, input, out) =>
+  Releases.stepOf(swim.self.bootId % 2 === 0 ? old : Releases.current)(swim, input, out)
 
 const step = values.mixed === undefined ? undefined : mixWith(await Releases.load(values.mixed))
 

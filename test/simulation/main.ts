@@ -34,6 +34,11 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/network/main.ts",
     nodeFlags
   },
+  outage: {
+    summary: "A zone's outage among 9, 30 and 100 members, which must harm no member of the larger side",
+    file: "simulation/outage/main.ts",
+    nodeFlags
+  },
   mutants: {
     summary: "Known bugs, each replayed with the seed that detects it; --record finds new seeds",
     file: "simulation/mutants/main.ts"

@@ -132,7 +132,7 @@ const onSuspect = (core: Core.Core, message: Message.Suspect, from: Member.Addre
 
 const onDead = (core: Core.Core, message: Message.Dead, from: Member.Address): void => {
   const deadBefore = Members.deadCount(core.table)
-  Rumor.claim(core, message, "dead", { from, spread: true }, message.from)
+  Rumor.verdict(core, message, { from, spread: true }, message.from)
   if (Members.deadCount(core.table) > deadBefore) Recovery.retryFailedSoon(core)
 }
 

@@ -36,6 +36,15 @@ export const run = (core: Core.Core): void => {
   }
 }
 
+/** Handles a refused stream. If it was checking a peer's verdict, the suspect has exited, and cannot refute anything. */
+export const onRefused = (core: Core.Core, seq: number): void => {
+  const suspicion = core.suspicions.byRow.values().find(({ verdictSeq }) => verdictSeq === seq)
+  if (suspicion === undefined || core.status === "left") return
+
+  Rumor.claim(core, Suspicion.message(core, suspicion), "dead", { spread: true })
+  Recovery.retryFailedSoon(core)
+}
+
 /** Declares a suspect dead, and sends peers either that verdict or the suspicion. */
 const declareDead = (core: Core.Core, suspicion: SuspicionState.Suspicion): void => {
   const { row } = suspicion

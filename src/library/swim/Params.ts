@@ -49,8 +49,8 @@ export interface Params {
   readonly nacks: boolean
   /** When pinging a suspect, tell it about the suspicion so that it can refute it sooner (a Lifeguard extension). */
   readonly buddy: boolean
-  /** Ask peers for newer information about a suspect before declaring it dead. While this member is missing its own
-   * probes, also send them its verdicts only as suspicions. */
+  /** Ask peers for newer information about a suspect before declaring it dead, even if a peer already has. While this
+   * member is missing its own probes, also send them its verdicts only as suspicions. */
   readonly askFirst: boolean
   /** When a peer gossips outdated state, reply with the current state. When a ping comes from an unknown member, ask
    * that member to identify itself. */

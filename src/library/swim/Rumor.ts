@@ -74,6 +74,18 @@ export const claim = (
   if (source.spread) Spread.update(core, about.id, accusation(about, status, accuser))
 }
 
+/** Applies a peer's claim that a member is dead. The peer may have been cut off, together with all who confirmed its
+ * suspicion, so its verdict counts only if this member has failed to reach the suspect too. Until then it is a suspicion,
+ * which a running member refutes. After a real crash, members ask the suspect at about the same time, and agree at once. */
+export const verdict = (core: Core.Core, about: Claim, source: Source, accuser?: Member.MemberId): void => {
+  const row = Members.findActive(core.table, about)
+  const isDisputed = row >= 0 && core.params.askFirst && !Suspicion.isUnrefuted(core, row, about.incarnation)
+  if (!isDisputed) return claim(core, about, "dead", source, accuser)
+
+  claim(core, about, "suspect", { ...source, since: undefined }, accuser)
+  if (Members.incarnation(core.table, row) === about.incarnation) Suspicion.onVerdict(core, row)
+}
+
 /** Stores a member's worse status, and tells the application. */
 const accept = (
   core: Core.Core,
@@ -138,6 +150,7 @@ export const introduce = (
   if (member.id === core.self.id) return LocalMember.onClaim(core, member, source.from)
   if (row < 0) return insert(core, member, source)
   if (Members.identity(core.table, row).bootId !== member.bootId) return onNewProcess(core, row, member, source)
+  if (member.status === "dead") return verdict(core, member, source, source.accuser)
   if (member.status !== "alive") return claim(core, member, member.status, source, source.accuser)
 
   // `alive` is the lowest status, so it wins only with a higher incarnation, which only the member itself can issue.

@@ -1,6 +1,7 @@
 /** Passes each event of a stream to the module that opened it. A stream carries either one ping or a state exchange. PURE. */
 import * as Core from "./Core.ts"
 import * as Join from "./Join.ts"
+import * as Judge from "./Judge.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Outgoing from "./Outgoing.ts"
@@ -10,6 +11,7 @@ import * as RollCall from "./RollCall.ts"
 import type * as Signal from "./Signal.ts"
 import type * as ProbeState from "./state/ProbeState.ts"
 import type { Stream } from "./state/SyncState.ts"
+import * as Suspicion from "./Suspicion.ts"
 import * as Sync from "./Sync.ts"
 
 type Of<Tag extends Signal.Input["_tag"]> = Extract<Signal.Input, { readonly _tag: Tag }>
@@ -30,6 +32,17 @@ export const handle = (core: Core.Core, event: Of<"StreamOpened" | "StreamReceiv
 export const ping = (core: Core.Core, probe: ProbeState.Probe): void => {
   const { address } = Members.identity(core.table, probe.row)
   Sync.open(core, { purpose: "ping", address, argument: probe.seq })
+}
+
+/** Dials the suspects that a peer has just declared dead, to see whether they have exited. Half of the streams stay free
+ * for state exchanges. */
+export const dialSuspects = (core: Core.Core): void => {
+  for (const { row, verdictSeq } of Suspicion.takeUndialed(core)) {
+    const hasRoom = 2 * core.streams.open.size < core.params.maxStreams
+    if (verdictSeq === undefined || !hasRoom || !core.params.streamPing || !core.suspicions.byRow.has(row)) continue
+
+    Sync.open(core, { purpose: "ping", address: Members.identity(core.table, row).address, argument: verdictSeq })
+  }
 }
 
 const onMessage = (core: Core.Core, stream: Stream, message: Message.Message): void => {
@@ -75,6 +88,7 @@ const onClosed = (core: Core.Core, stream: Stream, { error, refused, resolved = 
   if (refused === true && stream.purpose === "ping") {
     Probe.onRefused(core, stream.argument)
     RollCall.onRefused(core, stream.argument)
+    Judge.onRefused(core, stream.argument)
   }
   if (awaitsOutcome(stream)) report(core, stream, error ?? "closed")
 }

@@ -30,6 +30,7 @@ export const start = (core: Core.Core, row: number, accuser: Member.MemberId): v
     max,
     needed,
     accusers: [accuser],
+    verdictSeq: undefined,
     deadline: 0,
     asked: -1,
     timer: 0,
@@ -52,14 +53,34 @@ export const confirm = (core: Core.Core, row: number, accuser: Member.MemberId):
   return true
 }
 
+/** Whether this member has pinged the suspect with the accusation, and has waited in vain for a refutation. */
+export const isUnrefuted = (core: Core.Core, row: number, incarnation: number): boolean => {
+  const self = core.suspicions.byRow.get(row)
+  if (self === undefined || self.incarnation !== incarnation || self.asked < 0) return false
+  return core.now - self.asked >= core.params.probeTimeout
+}
+
+/** Records that a peer has declared the suspect dead, which counts as all the confirmations. */
+export const onVerdict = (core: Core.Core, row: number): void => {
+  const self = core.suspicions.byRow.get(row)
+  if (self === undefined || self.verdictSeq !== undefined || self.due) return
+
+  self.verdictSeq = Core.nextSeq(core)
+  self.deadline = self.start + timeout(self)
+  core.suspicions.undialed.push(self)
+  schedule(core, self)
+}
+
+export const takeUndialed = (core: Core.Core): ReadonlyArray<Suspicion> => core.suspicions.undialed.splice(0)
+
 /** Ends a suspicion. Its timer then goes stale. */
 export const end = (core: Core.Core, row: number): void => {
   core.suspicions.byRow.delete(row)
 }
 
-const timeout = ({ accusers, max, min, needed }: Suspicion): number => {
+const timeout = ({ accusers, max, min, needed, verdictSeq }: Suspicion): number => {
   const confirmations = accusers.length - 1
-  if (confirmations >= needed) return min
+  if (confirmations >= needed || verdictSeq !== undefined) return min
 
   const share = Math.log(confirmations + 1) / Math.log(needed + 1)
   return Math.max(min, max - (max - min) * share)

@@ -226,6 +226,7 @@ const handle = (core: Core.Core, input: Input): void => {
 /** Does the work that the input, or a call between steps, has made due. */
 const followUp = (core: Core.Core): void => {
   if (core.rollCalls.unchecked.size > 0) RollCall.probeUnchecked(core)
+  if (core.suspicions.undialed.length > 0) StreamEvents.dialSuspects(core)
   if (core.exitChecks.size > 0) ExitCheck.sendDue(core)
 
   const { earlyExchange, heal, seedCheck } = core.followUps

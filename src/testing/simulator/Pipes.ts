@@ -42,8 +42,10 @@ const deliver = (world: World, from: End, input: Swim.Input, bytes: number): voi
 export const dial = (world: World, node: SimNode, swim: Swim.Swim, stream: number, to: Member.Address): void => {
   const near = end(node, swim, stream)
   const target = world.find(to)
-  const refuse = (error: string, after: number): void =>
-    world.later(world.now + after, node, near, { _tag: "StreamClosed", now: 0, stream, error })
+  const refuse = (error: "refused" | "timeout", after: number): void => {
+    const refused = error === "refused"
+    world.later(world.now + after, node, near, { _tag: "StreamClosed", now: 0, stream, error, refused })
+  }
   if (target === undefined) return refuse("refused", 0.1)
   if (!world.reaches(node, target) || !world.reaches(target, node)) return refuse("timeout", dialTimeout)
   const there = world.carry(node, target, segment)

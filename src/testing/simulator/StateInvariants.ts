@@ -40,7 +40,8 @@ const probes: Check = ({ probing: { current, overdue, running } }) => {
   return undefined
 }
 
-const suspicions: Check = ({ suspicions: { byRow }, table }) => {
+const suspicions: Check = ({ suspicions: { byRow, undialed }, table }) => {
+  if (undialed.length > 0) return "has not checked a peer's verdict"
   if (byRow.size !== table.counts[1]) return `has ${byRow.size} suspicions for ${table.counts[1]} suspects`
   if (byRow.size > maxScanned) return undefined
 

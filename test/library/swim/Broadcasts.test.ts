@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import type * as Message from "../../../src/library/swim/Message.ts"
 import type * as Swim from "../../../src/library/swim/Swim.ts"
-import { accuse, address, alive, among, id, Machine, start } from "./Machine.ts"
+import { address, alive, among, id, Machine, start } from "./Machine.ts"
 
 const broadcast = (seq: number, extra: Partial<Message.Broadcast> = {}): Message.Broadcast => ({
   _tag: "Broadcast",
@@ -138,7 +138,7 @@ describe("Broadcasts", () => {
 
   it("eventually skips unrecoverable broadcasts from a departed origin", () => {
     const machine = among(5)
-    machine.receive(2, accuse("Dead", 1, 0))
+    machine.bury(1)
     machine.receive(2, broadcast(1))
     machine.answers = true
     machine.advance(1500)
@@ -214,7 +214,7 @@ describe("Broadcasts", () => {
     const machine = among(3)
     machine.answers = true
     machine.receive(2, broadcast(0), broadcast(1), broadcast(0, { origin: id(3), bootId: 1003 }))
-    machine.receive(2, accuse("Dead", 3, 0))
+    machine.bury(3)
     machine.advance(300_000)
     machine.clear()
     machine.step({ _tag: "StreamOpened", now: machine.now, stream: 1, remote: address(9), initiator: false })
@@ -331,7 +331,7 @@ describe("Broadcasts", () => {
 
   it("reserves packet space so that the backlog drains during churn (M5)", () => {
     const machine = among(200, { eagerDelay: 0 })
-    for (let i = 1; i <= 150; i++) machine.receive(200, accuse("Dead", i, 0))
+    for (let i = 1; i <= 150; i++) machine.bury(i)
     for (let i = 0; i < 20; i++) publish(machine, "", new Uint8Array(40))
     machine.clear()
     machine.advance(250)
@@ -351,7 +351,8 @@ describe("Broadcasts", () => {
     const machine = among(5)
     machine.answers = true
     machine.receive(2, broadcast(0))
-    machine.receive(2, alive(99), broadcast(0, { origin: id(99), bootId: 1099 }), accuse("Dead", 99, 0))
+    machine.receive(2, alive(99), broadcast(0, { origin: id(99), bootId: 1099 }))
+    machine.bury(99)
     machine.advance(400_000)
     assert.strictEqual(machine.swim.log.bytes, 0)
     assert.strictEqual(machine.swim.log.lanes.size, 2, "a failed origin may return")

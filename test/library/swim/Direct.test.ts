@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import type * as Message from "../../../src/library/swim/Message.ts"
 import type * as Swim from "../../../src/library/swim/Swim.ts"
-import { accuse, alive, among, id, type Machine } from "./Machine.ts"
+import { alive, among, id, type Machine } from "./Machine.ts"
 
 const direct = (seq: number, extra: Partial<Message.Direct> = {}): Message.Direct => ({
   _tag: "Direct",
@@ -71,7 +71,7 @@ describe("Direct", () => {
     send(machine, 1, 9)
     send(machine, 2, 1)
     send(machine, 3, 2)
-    machine.receive(3, accuse("Dead", 1, 0))
+    machine.bury(1)
     machine.receive(2, alive(2, 0, { bootId: 9999, startedAt: 1_700_000_900_000 }))
     machine.advance(1000)
     assert.deepStrictEqual(outcomes(machine), ["1 unknown-member", "2 member-gone", "3 member-gone"])

@@ -1,12 +1,12 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Swim from "../../../src/library/swim/Swim.ts"
-import { accuse, alive, among, id, type Machine, start } from "./Machine.ts"
+import { alive, among, id, type Machine, start } from "./Machine.ts"
 
 const left = (machine: Machine): Array<number> => Swim.health(machine.swim).quarantined.map((each) => each.left)
 
 /** Fails a member and immediately revives it. */
 const flap = (machine: Machine, incarnation: number): void => {
-  machine.receive(2, accuse("Dead", 1, incarnation))
+  machine.bury(1, incarnation)
   machine.receive(1, alive(1, incarnation + 1))
 }
 
@@ -64,7 +64,10 @@ describe("Flaps", () => {
 
   it("tracks a bounded number of members", () => {
     const machine = calm()
-    for (let i = 10; i < 5000; i++) machine.receive(2, alive(i), accuse("Dead", i, 0))
+    for (let i = 10; i < 5000; i++) {
+      machine.receive(2, alive(i))
+      machine.bury(i)
+    }
     assert.strictEqual(machine.swim.flaps.size, 4096)
   })
 })

@@ -107,6 +107,16 @@ export class Machine {
     this.step({ _tag: "Received", now: this.now, from: address(from), messages })
   }
 
+  /** Delivers a peer's verdict about a member, whose address then refuses the connection that checks it. */
+  bury(index: number, incarnation = 0): void {
+    const before = this.outputs.length
+    this.receive(9, accuse("Dead", index, incarnation))
+    for (const output of this.outputs.slice(before)) {
+      if (output._tag !== "OpenStream" || !Member.sameAddress(output.to, address(index))) continue
+      this.step({ _tag: "StreamClosed", now: this.now, stream: output.stream, error: "refused", refused: true })
+    }
+  }
+
   /** Advances time, firing timers as they come due. */
   advance(duration: number): void {
     const until = this.now + duration

@@ -4,7 +4,7 @@ import * as Join from "../../../src/library/swim/Join.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 import type * as Message from "../../../src/library/swim/Message.ts"
 import * as Swim from "../../../src/library/swim/Swim.ts"
-import { accuse, address, alive, among, id, left, Machine, start } from "./Machine.ts"
+import { address, alive, among, id, left, Machine, start } from "./Machine.ts"
 
 /** Advances time while refusing every connection. */
 const refusing = (machine: Machine, duration: number): Array<number> => {
@@ -50,7 +50,7 @@ describe("Recovery", () => {
   it("stops contacting a forgotten member and refuses to forget a live one", () => {
     const machine = among(3)
     machine.answers = true
-    machine.receive(1, accuse("Dead", 2, 0))
+    machine.bury(2)
     machine.command({ _tag: "Forget", id: id(2) })
     assert.strictEqual(machine.status(2), "left")
     machine.command({ _tag: "Forget", id: id(2) })
@@ -245,7 +245,7 @@ describe("Recovery", () => {
   it("contacts failed members with backoff until `rejoinFor` elapses", () => {
     const machine = among(2, { rejoinFor: 300_000 })
     machine.answers = true
-    machine.receive(2, accuse("Dead", 1, 0))
+    machine.bury(1)
     machine.clear()
     machine.advance(900_000)
     const told = machine.sentOf("Dead").filter(({ to }) => to.host === address(1).host)
@@ -255,10 +255,11 @@ describe("Recovery", () => {
   })
 
   it("tells a dead or departed sender its status at most once per second", () => {
-    for (const [claim, tag] of [[accuse("Dead", 1, 0), "Dead"], [left(1, 0), "Left"]] as const) {
+    for (const tag of ["Dead", "Left"] as const) {
       const machine = among(2)
       machine.answers = true
-      machine.receive(2, claim)
+      if (tag === "Dead") machine.bury(1)
+      else machine.receive(2, left(1, 0))
       machine.advance(10_000) // let the gossip queue drain
       machine.clear()
       const ping = { _tag: "Ping", seq: 1, target: id(0), from: id(1), bootId: 1001, digest: 0 } as const
@@ -278,7 +279,7 @@ describe("Recovery", () => {
   it("exchanges state with a recovered member", () => {
     const machine = among(2)
     machine.advance(2000)
-    machine.receive(2, accuse("Dead", 1, 0))
+    machine.bury(1)
     machine.clear()
     machine.receive(1, alive(1, 1))
     const dial = machine.outputs.find(({ _tag }) => _tag === "OpenStream")
@@ -300,7 +301,7 @@ describe("Recovery", () => {
     const ping = { _tag: "Ping", seq: 1, target: id(0), from: id(2), bootId: 1002 } as const
     const comparesWith = (peer: Machine): boolean => {
       const machine = among(3, { streamPing: false })
-      machine.receive(3, accuse("Dead", 1, 0))
+      machine.bury(1)
       machine.answers = true
       machine.advance(10_000)
       machine.clear()
@@ -333,7 +334,7 @@ describe("Recovery", () => {
     })
     machine.answers = true
     for (let i = 1; i <= 20; i++) {
-      machine.receive(30, accuse("Dead", i, 0))
+      machine.bury(i)
       machine.advance(200)
     }
     machine.advance(60_000)
@@ -350,7 +351,7 @@ describe("Recovery", () => {
 
   it("restores saved members and their ages without overriding newer failures", () => {
     const machine = among(1)
-    machine.receive(1, accuse("Dead", 1, 3))
+    machine.bury(1, 3)
     const { _tag, ...saved } = alive(1, 2)
     assert.strictEqual(_tag, "Alive")
     const old = { ...alive(5), _tag: "State", status: "dead", age: 3_600_000 } as const

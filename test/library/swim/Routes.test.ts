@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Swim from "../../../src/library/swim/Swim.ts"
-import { accuse, alive, among, id, type Machine } from "./Machine.ts"
+import { alive, among, id, type Machine } from "./Machine.ts"
 
 const quiet = { confirmProbes: false, streamPing: false } as const
 
@@ -72,11 +72,12 @@ describe("Routes", () => {
   })
 
   it("removes the entry when the peer is gone", () => {
-    const machine = among(1, quiet)
+    const machine = among(1, { confirmProbes: false })
     unanswered(machine)
     machine.advance(600)
     assert.deepStrictEqual(routes(machine), [{ id: id(1), failed: 1, relayed: false, stream: false }])
-    machine.receive(1, accuse("Dead", 1, 5), alive(2))
+    machine.bury(1, 5)
+    machine.receive(1, alive(2))
     assert.deepStrictEqual(routes(machine), [])
     machine.answers = true
     machine.advance(70_000)

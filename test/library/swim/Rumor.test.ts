@@ -20,8 +20,9 @@ describe("Rumor", () => {
           ? alive(1, incarnation)
           : status === "left"
           ? left(1, incarnation)
-          : accuse(status === "dead" ? "Dead" : "Suspect", 1, incarnation)
-        machine.receive(2, claim)
+          : accuse("Suspect", 1, incarnation)
+        if (status === "dead") machine.bury(1, incarnation)
+        else machine.receive(2, claim)
         if (Member.compareState({ incarnation, status }, highest) > 0) highest = { incarnation, status }
         const known = Swim.member(machine.swim, id(1))
         assert.deepInclude(known, highest)
@@ -31,10 +32,10 @@ describe("Rumor", () => {
 
   it("reports a leave that arrives after a failure", () => {
     const machine = among(2)
-    machine.receive(2, accuse("Dead", 1, 0))
+    machine.bury(1)
     machine.receive(2, left(1, 0))
     assert.strictEqual(machine.status(1), "left")
-    assert.deepStrictEqual(machine.events.map(({ _tag }) => _tag), ["Failed", "Left"])
+    assert.deepStrictEqual(machine.events.map(({ _tag }) => _tag), ["Suspected", "Failed", "Left"])
     machine.receive(2, accuse("Dead", 1, 0))
     assert.strictEqual(machine.status(1), "left")
   })
@@ -45,13 +46,14 @@ describe("Rumor", () => {
     machine.receive(1, alive(1, 1, { meta: new Uint8Array([1]) }))
     machine.receive(2, accuse("Suspect", 1, 1))
     machine.receive(1, alive(1, 2, { meta: new Uint8Array([1]) }))
-    machine.receive(2, accuse("Dead", 1, 2))
+    machine.bury(1, 2)
     machine.receive(1, alive(1, 3, { meta: new Uint8Array([1]) }))
     assert.deepStrictEqual(machine.events.map(({ _tag }) => _tag), [
       "Joined",
       "Updated",
       "Suspected",
       "Refuted",
+      "Suspected",
       "Failed",
       "Joined"
     ])
@@ -86,7 +88,7 @@ describe("Rumor", () => {
       machine.receive(2, forged)
       assert.deepInclude(Swim.member(machine.swim, id(1)), { incarnation: 0, status: "alive" })
     }
-    machine.receive(2, accuse("Dead", 1, highest))
+    machine.bury(1, highest)
     assert.strictEqual(machine.status(1), "dead")
     machine.advance(1)
     machine.receive(1, alive(1, highest + 1))
@@ -143,7 +145,7 @@ describe("Rumor", () => {
     machine.receive(7, elsewhere)
     assert.strictEqual(Swim.member(machine.swim, id(1))?.bootId, 1001)
     assert.deepInclude(machine.sentOf("Alive").find(({ to }) => to.host === address(7).host)?.message, alive(1))
-    machine.receive(2, accuse("Dead", 1, 0))
+    machine.bury(1)
     machine.receive(7, elsewhere)
     assert.strictEqual(Swim.member(machine.swim, id(1))?.bootId, 5)
   })

@@ -83,7 +83,7 @@ describe("Swim", () => {
 
   it("lists itself first, then all peers, including dead ones", () => {
     const machine = among(2)
-    machine.receive(2, { _tag: "Dead", id: id(1), bootId: 1001, incarnation: 0, from: id(2) })
+    machine.bury(1)
     assert.deepStrictEqual(Swim.members(machine.swim).map(({ status }) => status), ["alive", "dead", "alive"])
     assert.strictEqual(Swim.member(machine.swim, id(1))?.status, "dead")
     assert.deepInclude(Swim.health(machine.swim), { alive: 1, suspect: 0, dead: 1, left: 0, score: 0 })

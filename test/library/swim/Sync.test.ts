@@ -102,7 +102,7 @@ describe("Sync", () => {
 
   it("downgrades a reported failure to a suspicion", () => {
     const a = among(10, settled)
-    const b = among(10, settled, 2)
+    const b = among(10, { ...settled, askFirst: false }, 2)
     b.receive(2, accuse("Dead", 1, 0))
     a.answers = true
     exchange(a, b)

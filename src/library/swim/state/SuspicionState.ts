@@ -6,6 +6,8 @@ export interface SuspicionState {
   readonly byRow: Map<number, Suspicion>
   /** Suspicions that have expired. A refutation may still be waiting in the socket, or have ended them since. */
   readonly expired: Array<Suspicion>
+  /** Suspicions that have just had a peer's verdict, and whose suspect must be dialed. Invariant: empty after a step. */
+  readonly undialed: Array<Suspicion>
   /** The ID of the latest timer. It changes whenever a suspicion starts or is rescheduled. */
   lastTimer: number
 }
@@ -23,6 +25,8 @@ export interface Suspicion {
   readonly needed: number
   /** The first accuser, and then those that confirmed it. Invariant: from 1 to `needed + 1` members. */
   readonly accusers: Array<Member.MemberId>
+  /** Set once a peer has declared the suspect dead. The sequence number of the stream that checks the verdict. */
+  verdictSeq: number | undefined
   deadline: number
   /** When we first asked peers about the suspect, or -1 if we have not asked yet. */
   asked: number
@@ -32,4 +36,4 @@ export interface Suspicion {
   due: boolean
 }
 
-export const make = (): SuspicionState => ({ byRow: new Map(), expired: [], lastTimer: 0 })
+export const make = (): SuspicionState => ({ byRow: new Map(), expired: [], undialed: [], lastTimer: 0 })

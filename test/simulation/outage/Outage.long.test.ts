@@ -1,0 +1,22 @@
+/** Runs the first seeds of the smaller outages. `npm run sim -- outage` runs more. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Scenarios from "../../../src/testing/simulator/Scenarios.ts"
+import * as Releases from "../network/Releases.ts"
+import * as Outage from "./Outage.ts"
+
+const previous = await Releases.load("0.10.0")
+
+const sweep = (options: Omit<Outage.Options, "seed">): ReadonlyArray<string> =>
+  Scenarios.range(1, 21).flatMap((seed) => Outage.run({ ...options, seed }))
+
+describe.each([{ cut: 3, size: 9 }, { cut: 10, size: 30 }])("An outage of $cut of $size members", (sizes) => {
+  it("harms no member of the larger side", () => assert.deepStrictEqual(sweep(sizes), []))
+
+  it("does no harm if those members run 0.10.0", () => {
+    assert.deepStrictEqual(sweep({ ...sizes, minority: previous }), [])
+  })
+
+  it("does harm if all members do", () => {
+    assert.isNotEmpty(sweep({ ...sizes, minority: previous, majority: previous }))
+  })
+})
