@@ -43,6 +43,7 @@ export const start = (core: Core.Core, addresses: ReadonlyArray<Member.Address>,
     LocalMember.rejoin(core)
     Suspicion.resume(core)
   } else if (isFirstJoin) {
+    joining.isRanked = false
     if (core.params.readFirst) LocalMember.setAnnounced(core, false)
     else LocalMember.announce(core)
   }
@@ -124,7 +125,7 @@ const contact = (core: Core.Core): void => {
 
   const { joining } = core
   let busy = joining.seeds.filter((seed) => seed.busy).length
-  // A peer has found us before any seed responded, so there is no table left to wait for.
+  // A peer has joined the cluster that we started, so there is no table left to wait for.
   if (JoinState.isSettled(joining) && busy === 0 && core.table.active > 0) LocalMember.setAnnounced(core, true)
 
   let nextAt = Infinity
@@ -205,27 +206,45 @@ export const onResolved = (core: Core.Core, stream: Stream, addresses: ReadonlyA
   contact(core)
 }
 
-/** Handles the end of a peer's half of any exchange. */
+/** Handles the end of a peer's half of any exchange, whichever side opened it. This is where a join completes. */
 export const onPeerState = (core: Core.Core, stream: Stream): void => {
-  if (stream.peer === core.self.id || core.standing.hasLostName) return
-  core.joining.isSynced = true
+  if (core.standing.hasLostName) return
 
+  const { joining } = core
+  const isPeer = stream.peer !== core.self.id
+  const isFromPeer = isPeer && !SyncState.isToSeed(stream) && core.table.active > 0
   // A peer that contacts us while we are still trying our seeds counts as first contact, because they may stay down.
-  if (SyncState.isToSeed(stream) || core.table.active === 0 || !JoinState.isWaiting(core.joining)) return
+  const isFound = isFromPeer && JoinState.isWaiting(joining)
+  // A member without seeds never waits for a join, but its peers also find it when it restarts.
+  const isFoundAlone = isFromPeer && !joining.isSynced && LocalMember.isClockBehind(core)
+  joining.isSynced ||= isPeer
+
+  const isJoining = stream.purpose === "join" || isFound || isFoundAlone
+  if (isJoining && core.params.readFirst && !joining.isRanked) takeRank(core, stream)
+  if (!isFound) return
+
   onFirstContact(core)
   contact(core)
 }
 
-/** Completes a join after the seed's table arrives, by announcing this member. */
-export const onSeedTable = (core: Core.Core, stream: Stream): void => {
-  if (core.standing.hasLostName) return Sync.close(core, stream)
+/** Announces this member as the youngest that it knows. */
+const takeRank = (core: Core.Core, stream: Stream): void => {
+  // Those that are joining through us rank themselves behind us, or the first member of a cluster would lose its place.
+  // A seed's table outweighs that, because the seed may have been running for long.
+  const isSeedTable = stream.purpose === "join"
+  const joiners = core.streams.open.values().filter(({ joiner }) => joiner !== undefined && !isSeedTable)
+  LocalMember.rankLast(core, new Set(joiners.map(({ peer }) => peer)))
 
-  if (!core.standing.isAnnounced) {
-    LocalMember.setAnnounced(core, true)
-    LocalMember.rankLast(core)
-    LocalMember.announce(core, Newcomers.areIntroduced(core))
-  }
-  Sync.introduceSelf(core, stream)
+  // A joiner brings no table, so a seed's table that is still on its way gets its turn.
+  core.joining.isRanked = stream.joiner === undefined
+  LocalMember.setAnnounced(core, true)
+  LocalMember.announce(core, isSeedTable && Newcomers.areIntroduced(core))
+}
+
+/** Ends the exchange with a seed that has sent its table. */
+export const onSeedTable = (core: Core.Core, stream: Stream): void => {
+  if (core.standing.hasLostName) Sync.close(core, stream)
+  else Sync.introduceSelf(core, stream)
 }
 
 /** Handles the result of an exchange that we initiated. */

@@ -59,15 +59,19 @@ export const rejoin = (core: Core.Core): void => {
 }
 
 /** Moves our start time past every peer's, so that a slow clock cannot make a newcomer the oldest member. */
-export const rankLast = (core: Core.Core): void => {
-  const newest = newestStart(core)
+export const rankLast = (core: Core.Core, except: ReadonlySet<Member.MemberId | undefined>): void => {
+  const newest = newestStart(core, except)
   if (newest >= core.self.startedAt) update(core, { startedAt: newest + 1 })
 }
 
-const newestStart = ({ table }: Core.Core): number => {
+/** Whether a peer has started at a time that our clock has not reached yet. */
+export const isClockBehind = (core: Core.Core): boolean => newestStart(core) > Core.wallTime(core)
+
+const newestStart = ({ table }: Core.Core, except?: ReadonlySet<Member.MemberId | undefined>): number => {
   let newest = 0
   Members.forEach(table, (row) => {
-    newest = Math.max(newest, Members.identity(table, row).startedAt)
+    const { id, startedAt } = Members.identity(table, row)
+    if (except?.has(id) !== true) newest = Math.max(newest, startedAt)
   })
   return newest
 }

@@ -36,6 +36,7 @@ export const fill = (machines: ReadonlyArray<Swim.Swim>): void => {
 /** Puts a member in steady state and schedules its next state exchange at a random point in the push-pull interval. */
 const settle = (machine: Swim.Swim): void => {
   machine.joining.hasJoined = true
+  machine.joining.isRanked = true
   machine.recovery.tableVersion = machine.table.version
   machine.recovery.changedAt = machine.now - 60_000
   machine.recovery.pushPullAt = Infinity

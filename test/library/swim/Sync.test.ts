@@ -3,7 +3,7 @@ import * as Member from "../../../src/library/swim/Member.ts"
 import type * as Message from "../../../src/library/swim/Message.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as Swim from "../../../src/library/swim/Swim.ts"
-import { accuse, address, alive, among, id, left, Machine } from "./Machine.ts"
+import { accuse, address, alive, among, id, left, Machine, start } from "./Machine.ts"
 
 /** Runs an exchange between two members and returns the messages each one sent. */
 const connect = (
@@ -98,6 +98,51 @@ describe("Sync", () => {
     assert.strictEqual(Swim.members(joiner.swim).length, 13)
     assert.strictEqual(Swim.member(seed.swim, Member.id("joiner"))?.startedAt, 1_700_000_500_001)
     assert.strictEqual(joiner.eventsOf("JoinDone").length, 1)
+  })
+
+  describe("with a clock that is an hour behind", () => {
+    const later = start + 3_600_000
+    const rename = (machine: Machine, index: number, startedAt: number): Machine => {
+      machine.swim.self = { ...machine.swim.self, id: id(index), bootId: 77, address: address(index), startedAt }
+      machine.answers = true
+      return machine
+    }
+
+    it.each([{ seeds: [address(50)] }, { seeds: [] }])("a member that a peer finds ranks last: %j", ({ seeds }) => {
+      const peer = rename(among(3, settled), 20, later)
+      const restarted = new Machine({}, 5)
+      restarted.command({ _tag: "Join", seeds })
+      exchange(peer, restarted)
+      assert.strictEqual(Swim.self(restarted.swim).startedAt, later + 1)
+
+      restarted.advance(300)
+      assert.deepInclude(restarted.sentOf("Alive").findLast(({ message }) => message.id === id(0))?.message, {
+        startedAt: later + 1
+      })
+    })
+
+    it.each([{ seeds: [address(50)] }, { seeds: [] }])("the first member stays ahead of a joiner: %j", ({ seeds }) => {
+      const first = new Machine({}, 5)
+      first.command({ _tag: "Join", seeds })
+      const joiner = rename(new Machine(settled), 20, later)
+      joiner.command({ _tag: "Join", seeds: [address(0)] })
+      connect(joiner, first, opened(joiner))
+      joiner.receive(3, alive(3))
+      exchange(joiner, first)
+      assert.strictEqual(first.status(3), "alive")
+      assert.strictEqual(Swim.self(first.swim).startedAt, start)
+    })
+
+    it("a member that has taken in a joiner still ranks behind its seed", () => {
+      const restarted = new Machine({}, 5)
+      restarted.command({ _tag: "Join", seeds: [address(50)] })
+      const toSeed = opened(restarted)
+      const joiner = rename(new Machine(settled), 20, start + 5)
+      joiner.command({ _tag: "Join", seeds: [address(0)] })
+      connect(joiner, restarted, opened(joiner))
+      connect(restarted, rename(new Machine(settled), 50, later), toSeed)
+      assert.strictEqual(Swim.self(restarted.swim).startedAt, later + 1)
+    })
   })
 
   it("downgrades a reported failure to a suspicion", () => {

@@ -9,6 +9,8 @@ export interface JoinState {
   hasJoined: boolean
   /** Whether it started a new cluster because there was no seed left to try. It may still join later. */
   isAlone: boolean
+  /** Whether it has taken its rank behind the members in a peer's table, which it does only once. */
+  isRanked: boolean
   /** Whether a peer has sent us its position in every broadcast lane. */
   isSynced: boolean
   /** Whether this member's own address was given as a seed, or is among a seed's addresses. */
@@ -41,6 +43,7 @@ export const make = (): JoinState => ({
   seeds: [],
   hasJoined: false,
   isAlone: false,
+  isRanked: false,
   isSynced: false,
   isSeed: false,
   timer: 0
