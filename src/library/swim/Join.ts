@@ -81,6 +81,7 @@ const makeSeed = (core: Core.Core, address: Member.Address, until: number): Seed
   member: undefined,
   round: undefined,
   isExplored: false,
+  isOnlySelf: false,
   attempts: 0,
   missingSince: Infinity,
   nextAt: core.now,
@@ -174,11 +175,11 @@ const isSatisfied = ({ table }: Core.Core, seed: Seed): boolean => {
   return Member.sameAddress(Members.identity(table, row).address, seed.address)
 }
 
-/** Starts a new cluster if every seed has either reached its retry deadline or turned out to be this member. */
+/** Starts a new cluster if every seed has either reached its retry deadline or led only to this member. */
 const bootstrapIfAlone = (core: Core.Core): void => {
   const { joining } = core
   if (!JoinState.isWaiting(joining)) return
-  if (joining.seeds.some(({ member, until }) => core.now < until && member !== core.self.id)) return
+  if (joining.seeds.some(({ isOnlySelf, until }) => core.now < until && !isOnlySelf)) return
 
   joining.isAlone = true
   Core.notify(core, { _tag: "JoinDone", contacted: 0 })
@@ -273,6 +274,7 @@ const continueRound = (core: Core.Core, seed: Seed, round: SeedRound.SeedRound):
   }
 
   core.joining.isSeed ||= round.includesSelf
+  seed.isOnlySelf = SeedRound.isFirst(round)
   seed.isExplored = core.joining.hasJoined
   if (round.hasResponse) {
     seed.nextAt = core.now + regularDelay(core)

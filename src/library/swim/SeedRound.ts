@@ -15,6 +15,8 @@ export interface SeedRound {
   readonly includesSelf: boolean
   /** Whether a peer has responded at one of the addresses. */
   readonly hasResponse: boolean
+  /** Whether another process has accepted a connection, and then failed the exchange. */
+  readonly hasListener: boolean
   /** The last failure at an address that may be a peer's. */
   readonly peerError: string | undefined
   /** The last failure to connect to an address of this machine. */
@@ -28,6 +30,7 @@ export const start = (addresses: ReadonlyArray<Signal.ResolvedAddress>, self: Me
     untried: others.slice(0, maxAddresses),
     includesSelf: others.length < addresses.length,
     hasResponse: false,
+    hasListener: false,
     peerError: undefined,
     localError: undefined
   }
@@ -51,8 +54,13 @@ export const afterResponse = (round: SeedRound, known: ReadonlyArray<Member.Addr
 export const afterFailure = (round: SeedRound, error: string, hasConnected: boolean): SeedRound => {
   const [tried, ...untried] = round.untried
   const isVacant = tried?.isLocal === true && !hasConnected
-  return isVacant ? { ...round, untried, localError: error } : { ...round, untried, peerError: error }
+  if (isVacant) return { ...round, untried, localError: error }
+  return { ...round, untried, peerError: error, hasListener: round.hasListener || hasConnected }
 }
+
+/** Whether this member is the only one that runs at the name's addresses. Ask once all of them have been tried. */
+export const isFirst = ({ hasListener, hasResponse, includesSelf }: SeedRound): boolean =>
+  includesSelf && !hasResponse && !hasListener
 
 /** Why a round has ended without a response, or `undefined` if every address is this member's own. That includes the other addresses
  * of its machine on which nothing listens, as `localhost` has `::1` for a member that is bound to 127.0.0.1. */

@@ -115,21 +115,39 @@ describe("Recovery", () => {
   })
 
   it.each([
-    { others: [], isAlone: true },
-    { others: [{ address: address(2), isLocal: true }], isAlone: true },
-    { others: [{ address: address(2), isLocal: false }], isAlone: false }
-  ])("is alone only if no address of a host name can be a peer's: %j", ({ isAlone, others }) => {
+    { others: [], warnings: 0 },
+    { others: [{ address: address(2), isLocal: true }], warnings: 0 },
+    { others: [{ address: address(2), isLocal: false }], warnings: 1 }
+  ])("is alone once it has found only itself behind a host name: %j", ({ others, warnings }) => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [named] })
     const resolved = [{ address: address(1), isLocal: false }, ...others]
     for (const stream of dials(machine)) machine.step({ _tag: "StreamClosed", now: 0, stream, resolved })
     for (const stream of dials(machine)) answer(machine, stream, { id: "n0", bootId: 1000 })
     assert.strictEqual(Swim.isStranded(machine.swim), others.length > 0)
+    assert.lengthOf(machine.eventsOf("JoinDone"), others.length > 0 ? 0 : 1)
 
     assert.lengthOf(refusing(machine, 50), others.length)
-    assert.lengthOf(machine.eventsOf("JoinDone"), isAlone ? 1 : 0)
-    assert.lengthOf(machine.eventsOf("JoinRetry"), isAlone ? 0 : 1)
+    assert.deepStrictEqual(machine.eventsOf("JoinDone"), [{ _tag: "JoinDone", contacted: 0 }])
+    assert.lengthOf(machine.eventsOf("JoinRetry"), warnings)
     assert.isFalse(Swim.isStranded(machine.swim), "it is a seed, as if the addresses had been listed")
+    assert.isNotEmpty(refusing(machine, 1000), "it keeps looking for a cluster")
+  })
+
+  it.each([
+    { listed: [0, 2], isAccepted: true },
+    { listed: [2], isAccepted: false }
+  ])("keeps waiting if a host name has a listener that fails, or lacks this member: %j", ({ isAccepted, listed }) => {
+    const machine = new Machine()
+    machine.command({ _tag: "Join", seeds: [named] })
+    const resolved = listed.map((index) => ({ address: address(index), isLocal: false }))
+    for (const stream of dials(machine)) machine.step({ _tag: "StreamClosed", now: 0, stream, resolved })
+    for (const stream of dials(machine)) {
+      if (isAccepted) machine.step({ _tag: "StreamOpened", now: 0, stream, remote: address(2), initiator: true })
+      machine.step({ _tag: "StreamClosed", now: 0, stream, error: "closed" })
+    }
+    assert.lengthOf(machine.eventsOf("JoinRetry"), 1)
+    assert.deepStrictEqual(machine.eventsOf("JoinDone"), [])
   })
 
   it("tries a host name's unknown addresses after the first response, but only once", () => {

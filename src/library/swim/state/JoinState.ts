@@ -28,6 +28,8 @@ export interface Seed {
   /** Whether a round has tried all of the addresses, and ended with this member in a cluster. Later rounds end at the first
    * response. */
   isExplored: boolean
+  /** Whether the latest round found this member at one of the addresses, and no other process. */
+  isOnlySelf: boolean
   /** Consecutive attempts that reached no peer, which lengthen the backoff. */
   attempts: number
   /** Since when the seed has been unreachable or out of the cluster, or `Infinity`. */
