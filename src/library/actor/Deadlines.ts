@@ -5,9 +5,10 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import type * as Scope from "effect/Scope"
+import { Countdown } from "./Countdown.ts"
 
 export interface Deadlines {
-  /** Runs an effect. If it is still running after `ms`, starts `rival`, and the first of them to end wins. A rival that
+  /** Runs an effect. If it is still running after `ms`, not counting pauses of this process, starts `rival`, and the first of them to end wins. A rival that
    * fails at once makes this a timeout. */
   readonly raceAfter: <A, E, R, E2>(
     effect: Effect.Effect<A, E, R>,
@@ -17,8 +18,7 @@ export interface Deadlines {
 }
 
 interface Entry {
-  /** Monotonic time, in milliseconds. */
-  readonly at: number
+  readonly countdown: Countdown
   readonly onDue: () => void
 }
 
@@ -56,21 +56,28 @@ export const make: Effect.Effect<Deadlines, never, Scope.Scope> = Effect.gen(fun
 
   const expire = (until: number): void => {
     timer = undefined
-    const all = [...entries]
-    wakeBy(all.reduce((next, { at }) => at > until ? Math.min(next, at) : next, Infinity))
-    for (const entry of all) if (entry.at <= until && entries.delete(entry)) entry.onDue()
+    const due: Array<Entry> = []
+    let next = Infinity
+    for (const entry of entries) {
+      if (entry.countdown.advance(until)) due.push(entry)
+      else next = Math.min(next, entry.countdown.wakeAt)
+    }
+
+    wakeBy(next)
+    for (const entry of due) if (entries.delete(entry)) entry.onDue()
   }
 
   const watch = <A, E, E2>(fiber: Fiber.Fiber<A, E>, ms: number, rival: () => Effect.Effect<never, E2>) =>
     Effect.callback<A, E | E2>((resume) => {
-      const entry = { at: now() + ms, onDue: () => resume(Effect.raceFirst(Fiber.join(fiber), Effect.suspend(rival))) }
+      const onDue = () => resume(Effect.raceFirst(Fiber.join(fiber), Effect.suspend(rival)))
+      const entry = { countdown: new Countdown({ ms, now: now() }), onDue }
       entries.add(entry)
       fiber.addObserver((exit) => {
         if (!entries.delete(entry)) return
         if (entries.size === 0) onEmpty(now())
         resume(exit)
       })
-      if (entries.has(entry)) wakeBy(entry.at)
+      if (entries.has(entry)) wakeBy(entry.countdown.wakeAt)
     })
 
   return {

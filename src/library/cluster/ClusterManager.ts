@@ -10,6 +10,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Bounded from "../../os/Bounded.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import type { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { MemberId, Run } from "../swim/Member.ts"
@@ -408,7 +409,7 @@ const masterCall = <A, E, R>(
           })
       )
     )
-    return Effect.timeoutOrElse(attempt, {
+    return PeerTimeout.orElse(attempt, {
       duration: options?.within ?? masterTimeout,
       orElse: () => {
         const cause = last instanceof Error && last.message !== "" ? { lastError: last.message } : {}

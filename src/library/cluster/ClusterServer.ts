@@ -7,6 +7,7 @@ import * as PubSub from "effect/PubSub"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import { RequestFrame } from "../peers/LookupFrames.ts"
 import { Caller } from "../peers/PeerServer.ts"
 import * as Member from "../swim/Member.ts"
@@ -246,7 +247,10 @@ export const resolve = (
 
 /** Lets the caller start the version itself if a lookup fails or times out. */
 export const orGranted = <E>(lookup: Effect.Effect<Found, E>, withinMs: number): Effect.Effect<Found> =>
-  PeerCalls.runDetached(lookup).pipe(Effect.timeout(withinMs), Effect.orElseSucceed(() => granted(undefined)))
+  PeerTimeout.orElse(Effect.orElseSucceed(PeerCalls.runDetached(lookup), () => granted(undefined)), {
+    duration: withinMs,
+    orElse: () => Effect.succeed(granted(undefined))
+  })
 
 /** Tries each target in order, and falls back to `otherwise` if all fail. */
 export const firstOf = <E, E2>(

@@ -10,6 +10,7 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import * as Broadcast from "../membership/Broadcast.ts"
 import type { Membership } from "../membership/Membership.ts"
 import type { MemberId } from "../swim/Member.ts"
@@ -148,12 +149,13 @@ export class QueryChannel {
           if (pending.stage === "sent") pending.stage = "delivered"
           return Deferred.await(pending.response)
         }),
-        Effect.timeoutOrElse({
-          duration: request.timeoutMs,
-          // Accept a response that has arrived, even if the acknowledgment of the query was lost.
-          orElse: () =>
-            Deferred.isDoneUnsafe(pending.response) ? Deferred.await(pending.response) : timeouts[pending.stage]
-        }),
+        (asking) =>
+          PeerTimeout.orElse(asking, {
+            duration: request.timeoutMs,
+            // Accept a response that has arrived, even if the acknowledgment of the query was lost.
+            orElse: () =>
+              Deferred.isDoneUnsafe(pending.response) ? Deferred.await(pending.response) : timeouts[pending.stage]
+          }),
         Effect.ensuring(Effect.sync(() => this.#pending.delete(id)))
       )
     })

@@ -7,6 +7,7 @@ import * as Redacted from "effect/Redacted"
 import * as Tcp from "../../os/net/Tcp.ts"
 import { LogThrottle } from "../actor/LogThrottle.ts"
 import { monotonicMillis } from "../actor/MonotonicClock.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import type { Store, StoreError } from "../cluster/Store.ts"
 import type * as ClusterKey from "../membership/ClusterKey.ts"
@@ -59,7 +60,7 @@ const confirmRemoval: Handshakes["confirm"] = ({ address, key }, proof) =>
     }
     socket.on("error", () => finish(false))
     return Effect.sync(() => socket.destroy())
-  }).pipe(Effect.timeoutOrElse({ duration: "3 seconds", orElse: () => Effect.succeed(false) }))
+  }).pipe(Effect.raceFirst(Effect.as(PeerTimeout.sleep("3 seconds"), false)))
 
 const makeHandshakes = Effect.map(Queue.sliding<Refusal>(16), (refusals) => {
   let findProof: ((key: string) => string | undefined) | undefined

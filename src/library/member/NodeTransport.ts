@@ -13,6 +13,7 @@ import * as Dns from "../../os/net/Dns.ts"
 import * as Interfaces from "../../os/net/Interfaces.ts"
 import * as Tcp from "../../os/net/Tcp.ts"
 import * as SystemError from "../../os/SystemError.ts"
+import { Countdown } from "../actor/Countdown.ts"
 import { isLoopback } from "../membership/Loopback.ts"
 import * as SeedResolver from "../membership/SeedResolver.ts"
 import {
@@ -195,8 +196,14 @@ const serve = <R>(
       Effect.ensuring(Effect.sync(() => connection.destroySoon()))
     )
 
-const startTimer = (millis: number, late: () => void): () => void => {
-  const timer = setTimeout(late, millis)
+const startTimer = (ms: number, onTimeout: () => void): () => void => {
+  const countdown = new Countdown({ ms, now: performance.now() })
+  const step = () =>
+    setTimeout(() => {
+      if (countdown.advance(Math.max(countdown.wakeAt, performance.now()))) onTimeout()
+      else timer = step()
+    }, Math.max(1, countdown.wakeAt - performance.now()))
+  let timer: NodeJS.Timeout = step()
   return () => clearTimeout(timer)
 }
 

@@ -12,7 +12,9 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"
 import * as Socket from "effect/socket/Socket"
+import { Countdown } from "../actor/Countdown.ts"
 import { monotonicMillis } from "../actor/MonotonicClock.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import { type Address, sameAddress } from "../swim/Member.ts"
 import type { Params } from "../swim/Params.ts"
 import * as Bytes from "../wire/Bytes.ts"
@@ -37,7 +39,7 @@ interface Connection {
   /** The ID that the peer uses for this stream, or 0 until the peer responds. */
   peer: number
   state: "dialing" | "unconfirmed" | "open" | "closed"
-  readonly until: number
+  readonly lifetime: Countdown
   readonly opened: Deferred.Deferred<void, Socket.SocketError>
   /** Unacknowledged segments, in sequence order. */
   readonly unacked: Map<number, { readonly kind: number; readonly data: Uint8Array; sentAt: number }>
@@ -100,7 +102,7 @@ export class DatagramStreams {
       connection.unacked.set(0, { kind: Kind.open, data: empty, sentAt: -Infinity })
       this.flush(connection)
       const orElse = () => Effect.fail(openError("Timeout"))
-      const opened = Effect.timeoutOrElse(Deferred.await(connection.opened), { duration: openTimeoutMs, orElse })
+      const opened = PeerTimeout.orElse(Deferred.await(connection.opened), { duration: openTimeoutMs, orElse })
       return this.toSocket(connection, opened)
     })
 
@@ -114,7 +116,7 @@ export class DatagramStreams {
         remote,
         peer,
         state,
-        until: monotonicMillis(clock) + params().streamTimeout,
+        lifetime: new Countdown({ ms: params().streamTimeout, now: monotonicMillis(clock) }),
         opened: Deferred.makeUnsafe(),
         unacked: new Map(),
         nextOut: 1,
@@ -237,7 +239,7 @@ export class DatagramStreams {
       while (this.connections.size > 0) {
         yield* Effect.sleep(Math.ceil(params().probeTimeout / 8))
         for (const connection of this.connections.values()) {
-          if (monotonicMillis(clock) < connection.until) this.flush(connection)
+          if (!connection.lifetime.advance(monotonicMillis(clock))) this.flush(connection)
           else {
             this.connections.delete(connection.id)
             endInbox(connection, 1006)

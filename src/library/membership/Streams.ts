@@ -12,7 +12,9 @@ import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Socket from "effect/socket/Socket"
+import { Countdown } from "../actor/Countdown.ts"
 import { monotonicMillis } from "../actor/MonotonicClock.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import type { Address } from "../swim/Member.ts"
 import type { Message } from "../swim/Message.ts"
 import type { StreamFrame } from "../wire/StreamFrame.ts"
@@ -34,7 +36,7 @@ export type StreamInput =
 interface Connection {
   readonly id: number
   /** The deadline, in monotonic milliseconds. */
-  readonly until: number
+  readonly lifetime: Countdown
   /** The reader fiber. Interrupting it closes the connection. */
   readonly fiber: Fiber.Fiber<unknown, unknown>
   /** Frames waiting to be written. */
@@ -146,7 +148,7 @@ export class Streams {
     const { resolve } = transport.dial
     if (resolve === undefined) return connect
 
-    return Effect.flatMap(Effect.timeoutOption(resolve(seed), timeoutMs), (found) => {
+    return Effect.flatMap(PeerTimeout.option(resolve(seed), timeoutMs), (found) => {
       if (found._tag === "None") return post({ _tag: "StreamClosed", stream, error: "open-timeout" })
       return found.value.length === 0 ? connect : post({ _tag: "StreamClosed", stream, resolved: found.value })
     })
@@ -218,10 +220,11 @@ export class Streams {
     fork(Effect.gen({ self: this }, function*() {
       while (this.connections.size > 0) {
         const now = monotonicMillis(clock)
-        let next = now + timeoutMs
+        // A connection that opens in the meantime needs its first step no sooner than this.
+        let next = new Countdown({ ms: timeoutMs, now }).wakeAt
         for (const connection of this.connections.values()) {
-          if (connection.until <= now) this.abort(connection, "timeout")
-          else next = Math.min(next, connection.until)
+          if (connection.lifetime.advance(now)) this.abort(connection, "timeout")
+          else next = Math.min(next, connection.lifetime.wakeAt)
         }
         yield* Effect.sleep(Math.ceil(next - now))
       }
@@ -240,7 +243,7 @@ export class Streams {
       const { clock, greeting, post, timeoutMs } = this.options
       const connection: Connection = {
         id,
-        until: monotonicMillis(clock) + timeoutMs,
+        lifetime: new Countdown({ ms: timeoutMs, now: monotonicMillis(clock) }),
         fiber,
         outgoing: greeting.length > 0 ? [greeting] : [],
         queued: 0,

@@ -10,6 +10,8 @@ import * as Scope from "effect/Scope"
 /** How far a connection has come. `securing` means that the peer's machine has accepted it. */
 export interface Attempt {
   stage: "connecting" | "securing" | "greeting"
+  /** Whether it has started over with a second socket. */
+  isRepeated: boolean
 }
 
 interface Closable {
@@ -66,6 +68,7 @@ export class ConnectionPool<A extends Closable, E> {
       scope: Scope.forkUnsafe(this.#scope),
       opened: Deferred.makeUnsafe(),
       stage: "connecting",
+      isRepeated: false,
       connection: undefined,
       users: 1,
       idleSweeps: 0,

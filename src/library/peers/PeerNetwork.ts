@@ -11,6 +11,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../actor/Background.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import type { Change } from "../membership/Changes.ts"
 import * as Discovery from "../membership/Discovery.ts"
 import { Membership } from "../membership/Membership.ts"
@@ -193,7 +194,7 @@ const make = Effect.fnUntraced(function*(options: {
   // A member that has just started does not know its peers yet.
   const learn = Effect.map(membership.members, (members) => members.forEach((member) => directory.set(member)))
   const contacted = yield* Effect.forkScoped(
-    Effect.andThen(Effect.timeoutOption(membership.ready, firstContact), learn) // the change stream may lag slightly
+    Effect.andThen(PeerTimeout.option(membership.ready, firstContact), learn) // the change stream may lag slightly
   )
   const current = Effect.map(membership.self, (self) => {
     directory.announced(self)

@@ -10,6 +10,7 @@ import * as Socket from "effect/socket/Socket"
 import * as SocketServer from "effect/socket/SocketServer"
 import { LogThrottle } from "../actor/LogThrottle.ts"
 import { monotonicTime } from "../actor/MonotonicClock.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import * as LibraryLog from "../membership/LibraryLog.ts"
 import { formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
@@ -141,7 +142,7 @@ const handshake = Effect.fnUntraced(function*(self: Peers.Self, accepted: Accept
   const { handlers } = accepted
   const reader = yield* socket.reader
   const writer = yield* socket.writer
-  const { hello, pull } = yield* Effect.timeoutOrElse(Peers.readHello(reader.pull), {
+  const { hello, pull } = yield* PeerTimeout.orElse(Peers.readHello(reader.pull), {
     duration: helloTimeout,
     orElse: () => Effect.fail(new Peers.HelloRejected({ reason: "no hello in time" }))
   })

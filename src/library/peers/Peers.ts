@@ -25,6 +25,9 @@ import * as Socket from "effect/socket/Socket"
 import * as Tracer from "effect/Tracer"
 import * as Background from "../actor/Background.ts"
 import * as Deadlines from "../actor/Deadlines.ts"
+import { monotonicTime } from "../actor/MonotonicClock.ts"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
+import { lateness } from "../actor/Stopwatch.ts"
 import { isRefusal } from "../membership/Refusal.ts"
 import { formatAddress, HandshakeFailed, Transport } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
@@ -189,6 +192,7 @@ const isHandshake = Schema.is(HandshakeFailed)
 
 const classifyError = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavailable["reason"], string] => {
   const { reason } = error
+  if (reason._tag === "SocketCloseError") return ["Closed", "the peer closed it during the handshake"]
   if (reason._tag !== "SocketOpenError") return ["Closed", error.message]
   // A failed handshake shows that something is listening, so it is not evidence of a crash.
   if (isHandshake(reason.cause)) {
@@ -235,10 +239,35 @@ const protocolOn = (socket: Socket.Socket, { chosen, onEnd, pongs }: {
     Effect.provide(FrameLimit.watched(chosen.layer, { broken: onEnd, pongs }))
   )
 
-const open = Effect.fnUntraced(function*(self: Self, peer: Peer, { entry, checks }: {
+interface Opening {
   readonly entry: Entry
   readonly checks: Set<LivenessCheck>
-}): Effect.fn.Return<Connection, PeerUnavailable, Transport | Scope.Scope> {
+}
+
+/** A peer closes a connection whose hello is overdue, as it is after a pause of this process. No call has been sent on it,
+ * so a second attempt is safe. A connection that closes at once was turned away, and would be again. */
+const open = Effect.fnUntraced(function*(self: Self, peer: Peer, opening: Opening) {
+  const began = yield* monotonicTime
+  const scope = yield* Scope.fork(yield* Effect.scope)
+  return yield* Effect.catch(
+    Scope.provide(connect(self, peer, opening), scope),
+    Effect.fnUntraced(function*(error) {
+      const wasSlow = (yield* monotonicTime) - began >= callerWaitMs
+      if (error.reason !== "Closed" || !wasSlow) return yield* error
+
+      opening.entry.stage = "connecting"
+      opening.entry.isRepeated = true
+      yield* Scope.close(scope, Exit.void)
+      return yield* connect(self, peer, opening)
+    })
+  )
+})
+
+const connect = Effect.fnUntraced(function*(
+  self: Self,
+  peer: Peer,
+  { entry, checks }: Opening
+): Effect.fn.Return<Connection, PeerUnavailable, Transport | Scope.Scope> {
   const transport = yield* Transport
   const scope = yield* Effect.scope
   const unavailable = (reason: PeerUnavailable["reason"], detail: string) =>
@@ -268,10 +297,11 @@ const open = Effect.fnUntraced(function*(self: Self, peer: Peer, { entry, checks
       HelloRejected: (error) => Effect.fail(unavailable("Incompatible", error.reason)),
       SocketError: (error) => Effect.fail(fromSocket(error))
     }),
-    Effect.timeoutOrElse({
-      duration: handshakeTimeoutMs,
-      orElse: () => Effect.fail(unavailable("Timeout", "no hello"))
-    })
+    (reading) =>
+      PeerTimeout.orElse(reading, {
+        duration: handshakeTimeoutMs,
+        orElse: () => Effect.fail(unavailable("Timeout", "no hello"))
+      })
   )
   pongs.read(answer.size)
   const refusal = Hello.refusal(own, answer.hello)
@@ -310,11 +340,17 @@ const toKey = (peer: Peer, identity: string): string =>
 
 /** Fails once a caller has waited long enough for a handshake. Until then, the transport's own timeout applies. */
 const giveUp = Effect.fnUntraced(function*({ id, rpc }: Peer, attempt: ConnectionPool.Attempt) {
-  do yield* Effect.sleep(callerWaitMs)
-  while (attempt.stage === "connecting")
-  const isGreeting = attempt.stage === "greeting"
-  if (isGreeting) yield* Effect.sleep(callerWaitMs)
-  return yield* new PeerUnavailable({ id, reason: "Timeout", detail: isGreeting ? "no hello" : formatAddress(rpc) })
+  while (true) {
+    const { isRepeated } = attempt
+    do yield* PeerTimeout.sleep(callerWaitMs)
+    while (attempt.stage === "connecting")
+    const isGreeting = attempt.stage === "greeting"
+    if (isGreeting) yield* PeerTimeout.sleep(callerWaitMs)
+
+    // A second socket gets the same time as the first.
+    if (attempt.isRepeated !== isRepeated) continue
+    return yield* new PeerUnavailable({ id, reason: "Timeout", detail: isGreeting ? "no hello" : formatAddress(rpc) })
+  }
 })
 
 const awaitOpen = (peer: Peer, entry: Entry): Effect.Effect<Connection, PeerUnavailable> => {
@@ -336,7 +372,13 @@ const make = Effect.fnUntraced(function*(self: Self) {
     const tasks = [...[...checks].map((check) => check()), ...pool.sweep(idleMs / livenessIntervalMs)]
     return Effect.forEach(tasks, (task) => Effect.forkIn(task, scope), { discard: true })
   })
-  yield* Background.fork("connection checks", Effect.forever(Effect.delay(checkAll, livenessIntervalMs)))
+  // After a pause of this process, the pongs are still unread. A `PeerTimeout` would wake an idle node more often.
+  const awaitInterval = Effect.flatMap(
+    Effect.timed(Effect.sleep(livenessIntervalMs)),
+    ([slept]) =>
+      Duration.toMillis(slept) > livenessIntervalMs + lateness ? PeerTimeout.sleep(callerWaitMs) : Effect.void
+  )
+  yield* Background.fork("connection checks", Effect.forever(Effect.andThen(awaitInterval, checkAll)))
 
   const borrow = (peer: Peer): Effect.Effect<Entry, PeerUnavailable> =>
     Effect.suspend(() => {

@@ -1,6 +1,7 @@
 /** Keeps a stopping member running until a member that is staying has its copy. Invariants: S2 (a graceful stop loses
  * no update), S3 (a member that has left accepts no writes), S4 (every loss is reported). */
 import * as Effect from "effect/Effect"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import * as Reign from "../cluster/election/Reign.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { BootId, Run } from "../swim/Member.ts"
@@ -74,7 +75,7 @@ export class Departure {
     Effect.delay(Effect.suspend(() => Inquiry.askAll(this.holder, this.holder.actor.peek(Outlook.heirs))), 50).pipe(
       Effect.repeat({ until: (replies) => replies.some((reply) => reply._tag === "Answer" && reply.isServing) }),
       Effect.interruptible,
-      Effect.timeoutOption(patience.anyone),
+      (waiting) => PeerTimeout.option(waiting, patience.anyone),
       Effect.asVoid
     )
   )
@@ -92,7 +93,7 @@ export class Departure {
       if (members.length === 0) return
       yield* Effect.sleep(pollInterval.min)
     }
-  }).pipe(Effect.interruptible, Effect.timeoutOption(patience.anyone), Effect.asVoid)
+  }).pipe(Effect.interruptible, (waiting) => PeerTimeout.option(waiting, patience.anyone), Effect.asVoid)
 
   /** With `forHandover`, it considers only eligible members, and does not wait for one to appear. */
   private transfer(held: Version.Version, forHandover: boolean): Effect.Effect<Survey.Departure> {
@@ -101,7 +102,7 @@ export class Departure {
     return Effect.gen({ self: this }, function*() {
       const failed = new Set<BootId>()
       const deadline = holder.now() + maxWait
-      let progress = { at: holder.now(), sent: holder.transfers.sent }
+      let progress = { at: holder.runningTime(), sent: holder.transfers.sent }
       // Asking the master settles the usual case, in which one replica stops.
       let asked = heirs().filter(({ bootId }) => !forHandover && bootId === holder.state.view.reign?.bootId)
       while (true) {
@@ -117,12 +118,15 @@ export class Departure {
             return { _tag: "Copied", by: [verdict.member] } as const
           }
           failed.add(verdict.member.bootId)
-          progress = { at: holder.now(), sent: holder.transfers.sent }
+          progress = { at: holder.runningTime(), sent: holder.transfers.sent }
           continue
         }
         // A member on 0.5.0 cannot be recruited, but may be loading the copy anyway.
-        if (holder.transfers.sent !== progress.sent) progress = { at: holder.now(), sent: holder.transfers.sent }
-        else if (verdict._tag !== "Wait" || forHandover || holder.now() - progress.at > patience.anyone) return verdict
+        if (holder.transfers.sent !== progress.sent) {
+          progress = { at: holder.runningTime(), sent: holder.transfers.sent }
+        } else if (verdict._tag !== "Wait" || forHandover || holder.runningTime() - progress.at > patience.anyone) {
+          return verdict
+        }
         yield* Effect.sleep(100)
       }
     }).pipe(Effect.interruptible)

@@ -97,7 +97,7 @@ export const receive = (
     const heartbeat = Math.min(maxHeartbeat, holder.settings.maxStaleness / 5)
     const decoder = new Frames.Decoder(holder.now())
     const staging = new Staging()
-    let deadline = holder.now() + (purpose === "cache" ? maxSilence.following : maxSilence.loading)
+    let deadline = holder.runningTime() + (purpose === "cache" ? maxSilence.following : maxSilence.loading)
     let isLoading = false
     let hasBatch = false
     const setLoading = (value: boolean) => {
@@ -114,25 +114,26 @@ export const receive = (
       const continues = batch === undefined || (yield* onBatch(batch))
       hasBatch ||= batch !== undefined
       const isSteady = batch !== undefined && holder.isMap
-      deadline = holder.now() + (isSteady ? maxSilence.following : maxSilence.loading)
+      deadline = holder.runningTime() + (isSteady ? maxSilence.following : maxSilence.loading)
       return continues
     })
     const stream = holder.call(from, undefined, (client) =>
       Stream.runForEachWhile(client.StateFollow({ name: holder.name, purpose, version, heartbeat, isMerge }), take))
     // A cache's frames queue behind the responses to its reads.
     const isFetching = () =>
-      purpose === "cache" && holder.now() < transfers.fetchedAt + maxSilence.following
+      purpose === "cache" && holder.runningTime() < transfers.fetchedAt + maxSilence.following
     const stalled = Effect.flatMap(
       holder.until(() =>
-        holder.now() > deadline && !isFetching()
+        holder.runningTime() > deadline && !isFetching()
       ),
       () => Effect.fail(holder.fail(`stopped arriving from ${from.id}`, true))
     )
     const poll = Effect.gen(function*() {
       yield* Effect.sleep(legacyPollInterval)
       const confirmedAt = holder.now()
+      const askedAt = holder.runningTime()
       if ((yield* Inquiry.ask(holder, from))._tag !== "Answer" || !hasBatch || table.version === undefined) return
-      deadline = Math.max(deadline, confirmedAt + maxSilence.following)
+      deadline = Math.max(deadline, askedAt + maxSilence.following)
       table.apply({ version: table.version, confirmedAt, entries: [] })
       holder.notify()
     })

@@ -133,7 +133,7 @@ export class Fetcher {
       }
 
       const took = holder.now() - began
-      holder.transfers.fetchedAt = holder.now()
+      holder.transfers.fetchedAt = holder.runningTime()
       // The cache must reach the same version, so that no later read can go back.
       const version = Version.fromMark(found.mark, undefined)
       const isCaughtUp = (): boolean => Version.contains(table.version, version)

@@ -1,5 +1,6 @@
 /** The side of a state that receives it: it keeps a full copy or a cache current, from whichever source works. */
 import * as Effect from "effect/Effect"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import type { PartUnavailable } from "../cluster/ClusterError.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Run } from "../swim/Member.ts"
@@ -175,6 +176,8 @@ export class Follower {
       }
       yield* holder.draft?.verify ?? Effect.void
       if (Version.isWritten(final)) holder.dispatch({ _tag: "Inherited", reign })
-    }).pipe(Effect.timeoutOrElse({ duration: loadTimeout, orElse: () => holder.fail("did not load in time", true) }))
+    }).pipe((load) =>
+      PeerTimeout.orElse(load, { duration: loadTimeout, orElse: () => holder.fail("did not load in time", true) })
+    )
   }
 }

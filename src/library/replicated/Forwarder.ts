@@ -1,6 +1,7 @@
 /** Sends a member's writes to whichever member is master, and remembers them until they come back. Invariants: S7 (a
  * surviving member's writes outlast the master), S8 (a member's writes to a key keep their order). */
 import * as Effect from "effect/Effect"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import { NoMaster, type NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Reign from "../cluster/election/Reign.ts"
@@ -115,7 +116,7 @@ export class Forwarder {
   private withTimeout(send: Effect.Effect<Outcome, NoMaster>, problem: string): Effect.Effect<Outcome, NoMaster> {
     const { holder } = this.part
     const orElse = () => new NoMaster({ reign: holder.reign, lastError: holder.describe(problem) })
-    return Effect.timeoutOrElse(send, { duration: retryTime, orElse })
+    return PeerTimeout.orElse(send, { duration: retryTime, orElse })
   }
 
   /** A local master calls `take` only once it accepts writes, so that those interrupted during the wait are left out.

@@ -10,6 +10,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { monotonicMillis } from "../actor/MonotonicClock.ts"
 import * as Problems from "../actor/Problems.ts"
+import { Stopwatch } from "../actor/Stopwatch.ts"
 import type { ClusterActor } from "../cluster/ClusterActor.ts"
 import { PartUnavailable } from "../cluster/ClusterError.ts"
 import type { Reign } from "../cluster/election/Reign.ts"
@@ -85,6 +86,9 @@ const callbackTimeout = "10 seconds"
 
 export const summary = (message: string): string => message.replaceAll(/\s+/g, " ").slice(0, 150)
 
+/** Milliseconds between the ticks of every holder, each of which reads its running time. */
+export const upkeepInterval = 1000
+
 export class Holder {
   readonly table = new Table()
   readonly actor: ClusterActor["Service"]
@@ -105,7 +109,9 @@ export class Holder {
   private changed = Deferred.makeUnsafe<void>()
   /** Counts the frames of the snapshots that this member sends and receives, and notes when a replica last answered a
    * read. */
+  /** `fetchedAt` is in running time. */
   readonly transfers = { sent: 0, received: 0, loading: 0, fetchedAt: -Infinity }
+  private readonly stopwatch: Stopwatch
 
   constructor(name: string, resources: Resources, isAdopted: boolean) {
     this.actor = resources.actor
@@ -114,6 +120,7 @@ export class Holder {
     this.isMap = name.endsWith(mapSuffix)
     this.label = this.isMap ? name.slice(0, -mapSuffix.length) : name
     const now = this.now()
+    this.stopwatch = new Stopwatch({ now, step: upkeepInterval })
     this.heard = { usedAt: -Infinity, minMembers: undefined, spreadBy: undefined }
     const isSettled = isAdopted && now - this.actor.peek(({ election }) => election.reignSince) > settleTime
     this.machine = Duty.make(this.view(), now, isSettled)
@@ -180,6 +187,11 @@ export class Holder {
 
   now(): number {
     return monotonicMillis(this.resources.clock)
+  }
+
+  /** A clock that stands still while this process is paused, for timing the silence of other members. */
+  runningTime(): number {
+    return this.stopwatch.read(this.now())
   }
 
   /** Notes a version that has just arrived, so that this member's clock keeps up with its master's from then on. */

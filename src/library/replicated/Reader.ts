@@ -3,6 +3,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import * as PriorityLane from "../actor/PriorityLane.ts"
 import { type Chunk, Cursor } from "./Cursor.ts"
 import * as Entries from "./Entries.ts"
@@ -101,12 +102,12 @@ export class Reader {
       const entry = this.peek(key)
       if (entry !== undefined) return Effect.succeed(entry)
 
-      const found = this.find(key, this.part.holder.now() + readTimeout)
-      return Effect.timeoutOrElse(found, { duration: readTimeout, orElse: () => this.unavailable() })
+      const found = this.find(key, this.part.holder.runningTime() + readTimeout)
+      return PeerTimeout.orElse(found, { duration: readTimeout, orElse: () => this.unavailable() })
     })
   }
 
-  /** Waits until this member or its replica can answer. */
+  /** Waits until this member or its replica can answer. The deadline is in running time. */
   private find(key: string, deadline: number): Effect.Effect<Entries.Entry> {
     const { follower, holder } = this.part
     const isMiss = () =>
@@ -115,7 +116,9 @@ export class Reader {
       const entry = this.peek(key)
       if (entry !== undefined) return Effect.succeed(entry)
       if (!isMiss()) return Effect.andThen(holder.until(() => this.peek(key) !== undefined || isMiss()), attempt)
-      return Effect.filterOrElse(this.fetcher.fetch(key, deadline), (fetched) => fetched !== undefined, () => attempt)
+
+      const fetching = this.fetcher.fetch(key, holder.now() + deadline - holder.runningTime())
+      return Effect.filterOrElse(fetching, (fetched) => fetched !== undefined, () => attempt)
     })
     return attempt
   }
@@ -163,11 +166,11 @@ export class Reader {
     yield* Effect.acquireRelease(watch(1), () => watch(-1))
     const own = [...this.own.all(), ...this.seen.all()]
     const isCurrent = () => table.entries !== undefined && this.isReadable(holder.now())
-    let workedAt = holder.now()
+    let workedAt = holder.runningTime()
     const failure = Effect.flatMap(
       holder.until(() => {
-        if (isCurrent() || holder.transfers.loading > 0) workedAt = holder.now()
-        return holder.now() - workedAt > readTimeout
+        if (isCurrent() || holder.transfers.loading > 0) workedAt = holder.runningTime()
+        return holder.runningTime() - workedAt > readTimeout
       }),
       () => Effect.fail(this.unavailable())
     )

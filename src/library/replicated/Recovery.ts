@@ -94,7 +94,7 @@ export class Recovery {
   run(duty: Duty.Recovering): Effect.Effect<void> {
     const { holder } = this
     return Effect.gen({ self: this }, function*() {
-      const began = holder.now()
+      const began = holder.runningTime()
       const { replaced, served } = holder.state
       let mayBeFound = served === undefined && (yield* Grace.MayHaveRestarted)
       let isIncomplete = yield* this.mayMissMembers
@@ -111,7 +111,7 @@ export class Recovery {
       while (true) {
         const verdict = Survey.recover(replies, {
           epoch: duty.reign.epoch,
-          waited: holder.now() - began,
+          waited: holder.runningTime() - began,
           hasCopy: holder.table.entries !== undefined,
           keepers: new Set(this.keepers.map(({ bootId }) => bootId)),
           isStranded: this.isStranded(),

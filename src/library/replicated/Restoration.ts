@@ -54,13 +54,13 @@ export class Restoration {
   /** Waits for the expected writes, and then lets the others through. */
   readonly finish: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { holder } = this
-    let progress = { at: holder.now(), left: Infinity }
-    while (this.isPending && holder.now() - progress.at < patience) {
+    let progress = { at: holder.runningTime(), left: Infinity }
+    while (this.isPending && holder.runningTime() - progress.at < patience) {
       yield* Effect.sleep(pollInterval)
       const others = this.senders.map(({ member }) => member).filter(({ id }) => id !== holder.actor.self.id)
       this.expect(yield* Inquiry.askAll(holder, others))
       const left = this.senders.reduce((sum, { count }) => sum + count, 0)
-      if (left < progress.left) progress = { at: holder.now(), left }
+      if (left < progress.left) progress = { at: holder.runningTime(), left }
     }
     this.senders = []
     holder.notify()

@@ -21,7 +21,7 @@ import * as Feed from "./Feed.ts"
 import * as Fetcher from "./Fetcher.ts"
 import { Follower } from "./Follower.ts"
 import type { Forwarder } from "./Forwarder.ts"
-import { Holder, type Loss, mapSuffix, wholeKey } from "./Holder.ts"
+import { Holder, type Loss, mapSuffix, upkeepInterval, wholeKey } from "./Holder.ts"
 import { Master } from "./Master.ts"
 import * as Metrics from "./Metrics.ts"
 import { Reader } from "./Reader.ts"
@@ -126,6 +126,7 @@ const tick = (part: StatePart): Effect.Effect<never> => {
   let idleAt = startedAt
   return Effect.forever(Effect.gen(function*() {
     const now = holder.now()
+    holder.runningTime()
     holder.dispatch({
       _tag: "Tick",
       isFresh: now - table.confirmedAt < freshTime,
@@ -143,7 +144,7 @@ const tick = (part: StatePart): Effect.Effect<never> => {
       holder.writeOff()
       yield* holder.lose("failover", "lacks updates that this member has read")
     }
-    yield* Effect.sleep("1 second")
+    yield* Effect.sleep(upkeepInterval)
   }))
 }
 

@@ -12,6 +12,7 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import { NoMaster } from "../cluster/ClusterError.ts"
 import type { Dot } from "../cluster/state/Version.ts"
 import type { Outcome, Write } from "../cluster/StateRpc.ts"
@@ -149,7 +150,7 @@ export class Updates<A> {
           Effect.sync(() => queue.delete(call))
         )
       })
-    return Effect.timeoutOrElse(Effect.andThen(checkKey, Effect.contextWith(enqueue)), {
+    return PeerTimeout.orElse(Effect.andThen(checkKey, Effect.contextWith(enqueue)), {
       duration: timeout,
       orElse: () => this.noMaster("has too many updates waiting for one key")
     })

@@ -8,6 +8,7 @@ import { identity } from "effect/Function"
 import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as PeerTimeout from "../actor/PeerTimeout.ts"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
 import type { NoMaster } from "../cluster/ClusterError.ts"
 import type { InvalidEntry } from "../replicated/MapCodec.ts"
@@ -91,10 +92,11 @@ export const make = Effect.fnUntraced(function*(
   const keys = Effect.suspend(() => list(map, { key: `listing/${bootId}`, value: String(++listings) })).pipe(
     (listing) => withinOneReign(actor, listing),
     lock.withPermits(1),
-    Effect.timeoutOrElse({
-      duration: listingTimeout,
-      orElse: () => new NoCopy({ reason: "unavailable", detail: `got no current copy within ${listingTimeout}` })
-    })
+    (listing) =>
+      PeerTimeout.orElse(listing, {
+        duration: listingTimeout,
+        orElse: () => new NoCopy({ reason: "unavailable", detail: `got no current copy within ${listingTimeout}` })
+      })
   )
   const remove: TextStore["remove"] = (key) => map.remove(stored(key))
   const modify: TextStore["modify"] = (key, f) =>

@@ -51,7 +51,9 @@ describe("ConnectionPool", () => {
       const { open, pool, sockets } = yield* setUp
       yield* pool.release(yield* pool.add(undefined, open))
       yield* pool.release(yield* pool.add("failed", (entry) => Effect.andThen(open(entry), Effect.fail("refused"))))
-      yield* pool.release(yield* pool.add("silent", () => Effect.andThen(open({ stage: "connecting" }), Effect.never)))
+      yield* pool.release(
+        yield* pool.add("silent", () => Effect.andThen(open({ stage: "connecting", isRepeated: false }), Effect.never))
+      )
       assert.deepStrictEqual([sockets.size, pool.size], [0, 0])
     }))
 })

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as PubSub from "effect/PubSub"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as PeerTimeout from "../../actor/PeerTimeout.ts"
 import * as LibraryLog from "../../membership/LibraryLog.ts"
 import * as Leadership from "./Leadership.ts"
 
@@ -104,7 +105,7 @@ export const make = Effect.fnUntraced(function*<M>(options: {
     campaign: (name) => open(name, false),
     observe: (name) => open(name, true),
     awaitContact: (ready) =>
-      Effect.timeoutOrElse(ready, { duration: contactTimeout, orElse: () => Effect.andThen(isolate, ready) }).pipe(
+      PeerTimeout.orElse(ready, { duration: contactTimeout, orElse: () => Effect.andThen(isolate, ready) }).pipe(
         Effect.map(() => void (isIsolated = false))
       )
   }

@@ -10,6 +10,7 @@ import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as PubSub from "effect/PubSub"
 import * as Stream from "effect/Stream"
+import * as PeerTimeout from "../../actor/PeerTimeout.ts"
 import type { MemberId, Run } from "../../swim/Member.ts"
 import { Malformed } from "../ClusterError.ts"
 import type { Feed } from "../ClusterRpc.ts"
@@ -158,7 +159,7 @@ const listen = (
         (beat) => directory.post(last = { _tag: "BeatReceived", from: target, ...beat })
       )
       yield* Effect.catchTag(beats, "RpcClientError", () => Effect.void)
-      const seen = yield* Effect.timeoutOption(Fiber.join(gone), goneTimeout)
+      const seen = yield* PeerTimeout.option(Fiber.join(gone), goneTimeout)
       return Option.getOrElse(seen, () => false) ? "refused" as const : "closed" as const
     })).pipe(
       Effect.catchTags({
