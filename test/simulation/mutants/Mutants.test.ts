@@ -15,11 +15,11 @@ describe("the mutants", () => {
     }
   })
 
-  it("each have a recorded seed, unless they run on real processes", () => {
-    assert.sameMembers(
+  it("include every name that has a recorded seed", () => {
+    assert.includeMembers(
+      Mutants.all.map(({ name }) => name),
       Object.keys(Mutants.readSeeds()),
-      Mutants.all.filter(({ simulation }) => simulation !== "real").map(({ name }) => name),
-      "run `npm run sim -- mutants --record`"
+      "remove the name from seeds.json"
     )
   })
 })

@@ -1,4 +1,4 @@
-/** Proves that the simulations detect known bugs. Each mutant's seed must fail with the mutant, and pass without it. */
+/** Proves that the simulations detect known bugs. Some seed must fail with each mutant, and pass without it. */
 import * as Os from "node:os"
 import process from "node:process"
 import { parseArgs } from "node:util"
@@ -9,10 +9,11 @@ import * as Trials from "./Trials.ts"
 
 const usage = `Usage: npm run sim -- mutants [NAME...] [--record] [--from S] [--seeds N]
 
-Replays each mutant's recorded seed. A name selects a mutant, or those of a simulation: contract, maps, election,
-network, kv, lifecycle or real. The default is all but real, which runs a fixed scenario on real processes and needs root.
+Tries each mutant's recorded seed, and searches for another if that one misses. A name selects a mutant, or those of a
+simulation: contract, maps, election, network, kv, lifecycle or real. The default is all but real, which runs a fixed
+scenario on real processes and needs root.
 
-  --record   search for a seed if the recorded one does not detect its mutant, and save it in seeds.json
+  --record   save the seeds that were found in seeds.json, which shortens the next run
   --from S   the first seed to search (default: 1)
   --seeds N  the number of seeds to search (default: 300)`
 
@@ -76,21 +77,17 @@ const fail = (mutant: Mutant.Mutant, problem: string): void => {
 const checkSimulated = async (mutant: Mutant.Mutant): Promise<void> => {
   const began = performance.now()
   const seed = Mutants.readSeeds()[mutant.name]
-  let found = seed === undefined ? undefined : await detect(mutant, [seed])
-  if (found === undefined && values.record) {
-    found = await search(mutant, firstSeed)
-    if (found === undefined) {
-      return fail(mutant, `no seed from ${firstSeed} to ${lastSeed} violates [${mutant.violates}]`)
-    }
-    Mutants.recordSeed(mutant, found)
-  }
-  if (found === undefined) {
-    const problem = seed === undefined ? "it has no seed" : `it survives seed ${seed}`
-    return fail(mutant, `${problem}. To find one, run: npm run sim -- mutants ${mutant.name} --record`)
-  }
+  // Any change of timing can make the recorded seed miss, so it is only a first guess.
+  const guessed = seed === undefined ? undefined : await detect(mutant, [seed])
+  const found = guessed ?? await search(mutant, firstSeed)
+  if (found === undefined) return fail(mutant, `no seed from ${firstSeed} to ${lastSeed} violates [${mutant.violates}]`)
+
+  if (found !== seed && values.record) Mutants.recordSeed(mutant, found)
   detected.set(mutant, runOf(mutant, found))
+
   const seconds = ((performance.now() - began) / 1000).toFixed(0)
-  console.log(`${mutant.name}: seed ${found} violates [${mutant.violates}] (${seconds} s)`)
+  const news = found === seed ? "" : `; the recorded seed was ${seed ?? "missing"}`
+  console.log(`${mutant.name}: seed ${found} violates [${mutant.violates}] (${seconds} s)${news}`)
 }
 
 /** Runs the seeds on the unchanged source. Mutants that share a seed share its run. */
