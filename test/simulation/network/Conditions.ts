@@ -1,16 +1,13 @@
 /** The conditions of a real network, each with the checks that library members must pass under it. The member `x` is the
  * one whose behavior decides the outcome, so a mixed cluster runs it on the current release. */
-import { Effect, Option, Schema, type Scope, Stream } from "effect"
+import { Effect, Option, Schema, Stream } from "effect"
 import { TestClock } from "effect/testing"
 import { Broadcast, Member, Membership } from "../../../src/index.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
+import * as Interruptions from "./Interruptions.ts"
 import * as Releases from "./Releases.ts"
+import type { Check, Condition } from "./Trial.ts"
 import * as Trial from "./Trial.ts"
-
-export type Property = "joins" | "accurate" | "waits" | "resets" | "explains" | "delivers"
-
-type Check = (property: Property, holds: boolean, violation: string) => void
-type Condition = (run: Trial.Run, check: Check) => Effect.Effect<void, Error, Scope.Scope>
 
 const membership = Membership.Membership
 const write = Trial.Prices.use(({ set }) => set("k", 1))
@@ -29,6 +26,21 @@ const sharedName: Condition = Effect.fnUntraced(function*(run, check) {
   const known = yield* newcomer.run(membership.use(({ members, ready }) => Effect.andThen(ready, members)))
   check("joins", known.length === 2, "the newcomer was ready alone")
   check("joins", Option.isSome(yield* newcomer.run(read)), "the newcomer reported a key as absent")
+})
+
+/** The seed's name lists three machines, which start one at a time, each once the last is ready. */
+const firstMember: Condition = Effect.fnUntraced(function*(run, check) {
+  const { cluster, start } = yield* Trial.make(run, { isUnlisted: true })
+  cluster.net.names.set(Trial.seedName, ["10.0.0.1", "10.0.0.2", "10.0.0.3"])
+  const isReady = membership.use(({ ready }) => Effect.map(Effect.timeoutOption(ready, "5 seconds"), Option.isSome))
+
+  for (const [index, name] of ["x", "z", "a"].entries()) {
+    const member = yield* start(name)
+    check("joins", yield* member.run(isReady), `${name} was not ready after 5 s`)
+    const known = yield* member.run(membership.use(({ members }) => members))
+    check("joins", known.length === index + 1, `${name} was ready with ${known.length} members`)
+    yield* TestClock.adjust(100 * (run.seed % 50))
+  }
 })
 
 /** Two newcomers start together, and may meet each other before the running member. For some seeds, the name also lists
@@ -96,6 +108,12 @@ const flapping: Condition = Effect.fnUntraced(function*(run, check) {
     yield* TestClock.adjust(Math.round(Prng.jitter(random, up, jitter)))
   }
   yield* TestClock.adjust("10 seconds")
+})
+
+/** The same among members that believe every verdict, and so depend on the flapping member to withhold its own. */
+const flappingAmongOld: Condition = Effect.fnUntraced(function*(run, check) {
+  const old = yield* Effect.promise(() => Releases.load("0.10.0"))
+  yield* flapping({ ...run, releaseOf: (name) => name === "x" ? run.releaseOf(name) : old }, check)
 })
 
 /** The master and its replicas fail together. The seed picks one of the three documented ways to end the wait. */
@@ -184,9 +202,14 @@ const smallMtu: Condition = Effect.fnUntraced(function*(run, check) {
 
 const conditions = {
   "shared-name": sharedName,
+  "first-member": firstMember,
   "scale-up": scaleUp,
   "slow-scale-up": slowScaleUp,
   flapping,
+  "flapping-among-old": flappingAmongOld,
+  "zone-outage": Interruptions.zoneOutage,
+  "paused-caller": Interruptions.pausedCaller,
+  "slow-clock": Interruptions.slowClock,
   "lost-holders": lostHolders,
   firewall,
   "small-mtu": smallMtu

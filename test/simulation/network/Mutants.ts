@@ -1,10 +1,11 @@
 /** Known bugs that only a real network exposes, each of which the checks must detect. `npm run sim -- mutants` runs them. */
 import type { Mutant } from "../mutants/Mutant.ts"
 import type * as Conditions from "./Conditions.ts"
+import type { Property } from "./Trial.ts"
 
 interface Bug {
   readonly only: Conditions.Name
-  readonly violates: Conditions.Property
+  readonly violates: Property
   /** Relative to `src/library`. */
   readonly file: string
   readonly original: string
@@ -47,15 +48,64 @@ const bugs: Readonly<Record<string, Bug>> = {
     original: "isIncomplete,",
     replacement: "isIncomplete: holder.actor.membership.isExploring?.(),"
   },
+  "first-never-ready": {
+    only: "first-member",
+    violates: "joins",
+    file: "swim/SeedRound.ts",
+    original: "hasListener: round.hasListener || hasConnected",
+    replacement: "hasListener: true"
+  },
+  "found-keeps-rank": {
+    only: "slow-clock",
+    violates: "ranks",
+    file: "swim/Join.ts",
+    original: "|| isFound || isFoundAlone",
+    replacement: ""
+  },
+  "lone-seed-keeps-rank": {
+    only: "slow-clock",
+    violates: "ranks",
+    file: "swim/LocalMember.ts",
+    original: "newestStart(core) > Core.wallTime(core)",
+    replacement: "false"
+  },
+  "verdict-believed": {
+    only: "zone-outage",
+    violates: "accurate",
+    file: "swim/Rumor.ts",
+    original: "!Suspicion.isUnrefuted(core, row, about.incarnation)",
+    replacement: "false"
+  },
+  "any-suspicion-confirms": {
+    only: "zone-outage",
+    violates: "accurate",
+    file: "swim/Rumor.ts",
+    original: "!Suspicion.isUnrefuted(core, row, about.incarnation)",
+    replacement: "!core.suspicions.byRow.has(row)"
+  },
+  "pause-counts": {
+    only: "paused-caller",
+    violates: "calls",
+    file: "actor/Stopwatch.ts",
+    original: "gap > this.step + lateness",
+    replacement: "false"
+  },
+  "no-second-connection": {
+    only: "paused-caller",
+    violates: "calls",
+    file: "peers/Peers.ts",
+    original: "error.reason !== \"Closed\" || !wasSlow",
+    replacement: "true"
+  },
   "unreliable-verdict": {
-    only: "flapping",
+    only: "flapping-among-old",
     violates: "accurate",
     file: "swim/Judge.ts",
     original: "Verdicts.isReliable(core.awareness, suspicion.accusers.length)",
     replacement: "true"
   },
   "verdict-in-correction": {
-    only: "flapping",
+    only: "flapping-among-old",
     violates: "accurate",
     file: "swim/Rumor.ts",
     original: "Outgoing.reply(core, stateOf(core, row))",

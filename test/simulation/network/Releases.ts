@@ -12,7 +12,13 @@ export const current: Release = Shoal
 
 export const port = 7000
 
-export const load = (version: string): Promise<Release> => Previous.load<Release>(version)
+const loaded = new Map<string, Promise<Release>>()
+
+export const load = (version: string): Promise<Release> => {
+  const release = loaded.get(version) ?? Previous.load<Release>(version)
+  loaded.set(version, release)
+  return release
+}
 
 /** A release's state machine, which runs on today's state. It must be 0.9.0 or later. */
 export const stepOf = ({ release, Swim }: Release): Step =>

@@ -15,6 +15,12 @@ export interface Run {
   readonly verbose?: boolean | undefined
 }
 
+export type Property = "joins" | "ranks" | "accurate" | "calls" | "waits" | "resets" | "explains" | "delivers"
+
+export type Check = (property: Property, holds: boolean, violation: string) => void
+
+export type Condition = (run: Run, check: Check) => Effect.Effect<void, Error, Scope.Scope>
+
 export interface Options {
   readonly membership?: Partial<MembershipConfig.Options>
   readonly startEmptyAfter?: number | undefined
