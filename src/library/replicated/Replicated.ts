@@ -118,7 +118,8 @@ export interface ReplicationOptions {
    * or as many values as there are replicas plus one. Default: only the oldest members hold copies. */
   readonly spreadBy?: string | undefined
   /** How long a new master without a copy waits for unreachable members that may hold one, with a minimum of 4 seconds. It
-   * then starts empty, and reports a `reset` loss. Set it on every member. `minMembers` still applies. Default: no limit. */
+   * then starts empty, and reports a `reset` loss. Set it on every member. `minMembers` still applies. A negative
+   * duration or `NaN` is ignored, with a warning. Default: no limit. */
   readonly startEmptyAfter?: Duration.Input | undefined
   /** Runs for each loss, for up to 10 seconds. Unlike a consumer of `losses`, it also sees a loss during shutdown. */
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
@@ -154,6 +155,20 @@ const withActor = <A>(
 
 const minStaleness = 1000
 
+/** Effect reads `NaN` as zero, which would discard a state at the first chance. */
+const waitLimitOf = (startEmptyAfter: Duration.Input | undefined): Effect.Effect<number | undefined> => {
+  if (startEmptyAfter === undefined) return Effect.undefined
+
+  const millis = Duration.toMillis(startEmptyAfter)
+  const parts = typeof startEmptyAfter === "object" ? Object.values(startEmptyAfter) : [startEmptyAfter]
+  if (millis >= 0 && !parts.some(Number.isNaN)) return Effect.succeed(millis)
+
+  return Effect.logWarning("ignored startEmptyAfter because it is negative or not a number").pipe(
+    Effect.annotateLogs({ remedy: "Set it to a duration such as \"1 minute\". Until then, the wait has no limit." }),
+    Effect.as(undefined)
+  )
+}
+
 const settingsOf = Effect.fnUntraced(function*(
   { maxStaleness = defaults.maxStaleness, minMembers, onLoss, spreadBy, startEmptyAfter }: ReplicationOptions,
   interval: Duration.Input
@@ -169,7 +184,7 @@ const settingsOf = Effect.fnUntraced(function*(
     maxStaleness: Duration.toMillis(maxStaleness),
     minMembers,
     spreadBy,
-    startEmptyAfter: startEmptyAfter === undefined ? undefined : Duration.toMillis(startEmptyAfter),
+    startEmptyAfter: yield* waitLimitOf(startEmptyAfter),
     onLoss: onLoss &&
       ((loss) =>
         Effect.catchDefect(

@@ -121,7 +121,8 @@ const lostHolders: Condition = Effect.fnUntraced(function*(run, check) {
   const remedy = (["option", "forget", "restart"] as const)[run.seed % 3]
   const { cluster, logged, losses, startAll } = yield* Trial.make(run, {
     membership: { minorityTimeout: "10 seconds" },
-    startEmptyAfter: remedy === "option" ? 70_000 : undefined
+    // Values that are no duration must not end the wait.
+    startEmptyAfter: remedy === "option" ? 70_000 : [undefined, NaN, -1, undefined][run.seed % 4]
   })
   const holders = yield* startAll("abcd")
   const survivors = yield* startAll("xyz")

@@ -125,6 +125,13 @@ const bugs: Readonly<Record<string, Bug>> = {
     original: "waited >= startEmptyAfter",
     replacement: "true"
   },
+  "nan-is-no-wait": {
+    only: "lost-holders",
+    violates: "waits",
+    file: "replicated/Replicated.ts",
+    original: "millis >= 0 && !parts.some(Number.isNaN)",
+    replacement: "millis >= 0"
+  },
   "remedy-only-on-master": {
     only: "lost-holders",
     violates: "explains",
