@@ -33,6 +33,7 @@ export interface Trial {
   readonly cluster: TestCluster.TestCluster<never, never>
   readonly names: ReadonlyArray<string>
   readonly terms: ReadonlyArray<Term>
+  readonly releaseOf: (name: string) => Releases.Release
   /** The running members, oldest first. */
   readonly running: () => ReadonlyArray<string>
   /** The members that are doing the work, except paused ones. */
@@ -68,11 +69,17 @@ export const until = Effect.fnUntraced(function*(holds: () => boolean, limit: nu
 
 const health = Membership.Membership.use(({ health }) => health)
 
+const releaseOf = ({ beside, seed, strategy }: Options, name: string): Releases.Release => {
+  const isOld = (Number(name.slice(1)) + Math.floor(seed / strategies.length)) % 2 === 0
+  return isOld && beside !== undefined && strategy !== "nodes" ? beside : Releases.current
+}
+
 const makeCluster = (
-  { beside, seed, strategy }: Options,
+  options: Options,
   job: (name: string) => Layer.Layer<never, never, Leader.Leader>,
   failures: ReadonlyMap<string, Latch.Latch>
 ): Effect.Effect<Trial["cluster"], never, Scope.Scope> => {
+  const { beside, seed, strategy } = options
   const common = { seed, seeds: voters.slice(0, 2) }
   if (strategy === "nodes") {
     return TestCluster.makeNodes({ ...common, layer: ({ name }) => Layer.provide(job(name), Leader.layerNode) })
@@ -96,8 +103,7 @@ const makeCluster = (
 
   const join = [1, 2].map((host) => `10.0.0.${host}:${Releases.port}`)
   const layer = ({ ip, name }: TestCluster.Self) => {
-    const isOld = (Number(name.slice(1)) + Math.floor(seed / strategies.length)) % 2 === 0
-    const release = isOld ? beside : Releases.current
+    const release = releaseOf(options, name)
     return Layer.provideMerge(work(release, name), Releases.member(release, ip, { name, join }))
   }
   return TestCluster.make({ seed, seeds: [], layer })
@@ -144,6 +150,7 @@ export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Ret
     cluster,
     names,
     terms,
+    releaseOf: (name) => releaseOf(options, name),
     leaders,
     start,
     running: () => [...running],
