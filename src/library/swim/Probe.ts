@@ -12,6 +12,7 @@ import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
 import * as Routes from "./Routes.ts"
 import * as Rumor from "./Rumor.ts"
+import * as Spread from "./Spread.ts"
 import type { Probe } from "./state/ProbeState.ts"
 import type * as SuspicionState from "./state/SuspicionState.ts"
 import * as Suspicion from "./Suspicion.ts"
@@ -186,6 +187,10 @@ const fail = (core: Core.Core, probe: Probe, onFailure: (core: Core.Core, needed
   // A failed call, a refused connection and silence together leave no need to wait for a refutation.
   const hasExited = probe.requested && probe.refused
   const peer = { id: Members.identity(core.table, probe.row).id, bootId: probe.bootId, incarnation: probe.incarnation }
+  // The gossip queue holds one claim per member, so another accuser's may have replaced ours before it was sent.
+  if (Suspicion.awaitsConfirmations(core, probe.row)) {
+    Spread.update(core, peer.id, { _tag: "Suspect", ...peer, from: core.self.id })
+  }
   Rumor.claim(core, peer, hasExited ? "dead" : "suspect", { spread: true })
 
   if (probe.requested) onFailure(core, peer)

@@ -53,6 +53,12 @@ export const confirm = (core: Core.Core, row: number, accuser: Member.MemberId):
   return true
 }
 
+/** Whether this member is among the accusers, and too few others are. */
+export const awaitsConfirmations = (core: Core.Core, row: number): boolean => {
+  const self = core.suspicions.byRow.get(row)
+  return self !== undefined && self.accusers.length <= self.needed && self.accusers.includes(core.self.id)
+}
+
 /** Whether this member has pinged the suspect with the accusation, and has waited in vain for a refutation. */
 export const isUnrefuted = (core: Core.Core, row: number, incarnation: number): boolean => {
   const self = core.suspicions.byRow.get(row)
@@ -86,9 +92,13 @@ const timeout = ({ accusers, max, min, needed, verdictSeq }: Suspicion): number 
   return Math.max(min, max - (max - min) * share)
 }
 
-/** Once peers have been asked, they get a full probe interval to respond, even if a confirmation has moved the deadline. */
-const expiresAt = ({ params }: Core.Core, self: Suspicion): number =>
-  params.askFirst && self.asked >= 0 ? Math.max(self.deadline, self.asked + params.probeInterval) : self.deadline
+/** Once peers have been asked, they get a full probe interval to respond, even if a confirmation has moved the deadline.
+ * A peer's verdict waits only until the suspicion is unrefuted, as it would have had it arrived then. */
+const expiresAt = ({ params }: Core.Core, self: Suspicion): number => {
+  if (!params.askFirst || self.asked < 0) return self.deadline
+  if (self.verdictSeq !== undefined) return self.asked + params.probeTimeout
+  return Math.max(self.deadline, self.asked + params.probeInterval)
+}
 
 /** Whether we are the only accuser and are unhealthy ourselves. If so, the fault may be ours and not the suspect's. */
 const isDoubtful = ({ awareness, self: { id } }: Core.Core, { accusers }: Suspicion): boolean =>

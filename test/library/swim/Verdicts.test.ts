@@ -11,11 +11,27 @@ const healthy = (params: Parameters<typeof among>[1] = {}): Machine => {
 
 const entry: Message.State = { ...alive(1), _tag: "State", status: "dead", age: 5000 }
 
+describe("An accusation that lacks confirmations", () => {
+  it("is gossiped again after the next failed probe, in case another accuser's replaced it", () => {
+    const machine = among(3, { awareness: false })
+    const { message: { id: suspect } } = machine.until("Suspect", 3000)
+    const index = [1, 2, 3].find((each) => id(each) === suspect) ?? assert.fail()
+    machine.receive(9, accuse("Suspect", index, 0, 9))
+    machine.clear()
+    machine.advance(6000)
+    assert.isTrue(
+      machine.sentOf("Suspect").some(({ message, to }) =>
+        message.id === suspect && message.from === id(0) && to.host !== address(index).host
+      )
+    )
+  })
+})
+
 describe("A peer's verdict", () => {
   it.each([accuse("Dead", 1, 0), accuse("Dead", 1, 3), entry])("is a suspicion that can be refuted: %j", (verdict) => {
     const machine = healthy()
     machine.receive(2, verdict)
-    machine.advance(3900)
+    machine.advance(3400)
     assert.strictEqual(machine.status(1), "suspect")
     assert.deepStrictEqual(machine.sentOf("Dead"), [])
     assert.isTrue(machine.sentOf("Suspect").some(({ to }) => to.host === address(1).host))
@@ -33,7 +49,7 @@ describe("A peer's verdict", () => {
     assert.strictEqual(machine.status(1), "suspect")
   })
 
-  it("takes effect after the shortest suspicion timeout", () => {
+  it("takes effect within the shortest suspicion timeout", () => {
     const machine = healthy()
     machine.receive(2, accuse("Dead", 1, 0))
     machine.advance(4000)
@@ -46,7 +62,7 @@ describe("A peer's verdict", () => {
     machine.advance(10_000)
     machine.clear()
     machine.receive(2, accuse("Dead", 1, 0))
-    machine.advance(900)
+    machine.advance(400)
     assert.strictEqual(machine.status(1), "suspect")
     assert.isTrue(machine.sentOf("Ask").some(({ message }) => message.id === id(1)))
     machine.advance(100)
