@@ -89,8 +89,8 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   /** Whether writes can start immediately.
    * @internal */
   readonly isOpen: Effect.Effect<boolean>
-  /** The time at which this node last became master. If the value changes between two reads, another node was master in
-   * the meantime.
+  /** The time at which this node last became the only master. If the value changes between two reads, another node was
+   * master in the meantime, perhaps on the other side of a partition.
    * @internal */
   readonly tenure: Effect.Effect<number>
   /** Asks the current master to transfer its role to the member `to`. Times out after 15 s. A rejected handover
@@ -166,7 +166,7 @@ const make = Effect.gen(function*() {
     mastership: mastership(actor),
     writable: writable(actor),
     isOpen: readOr(actor, (state) => HandoverDriver.isOpen(state.succession), false),
-    tenure: Effect.sync(() => actor.peek((state) => state.election.masterSince)),
+    tenure: Effect.sync(() => actor.peek((state) => state.election.soleMasterSince)),
     handover: (to) => Effect.withSpan(handover(actor, own, to), "ClusterManager.handover", { attributes: { to } }),
     retire: Effect.withSpan(retire(actor, own), "ClusterManager.retire"),
     takesPart: (part) => Effect.sync(() => void actor.parts.set(part.name, part)),

@@ -209,6 +209,7 @@ const conditions = {
   flapping,
   "flapping-among-old": flappingAmongOld,
   "zone-outage": Interruptions.zoneOutage,
+  "rival-master": Interruptions.rivalMaster,
   "paused-caller": Interruptions.pausedCaller,
   "slow-clock": Interruptions.slowClock,
   "lost-holders": lostHolders,

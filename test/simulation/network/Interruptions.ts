@@ -1,8 +1,8 @@
-/** The conditions in which members are interrupted: by a zone's outage, a pause, or a restart with a wrong clock. */
+/** The conditions in which members are interrupted: by an outage, a pause, or a restart with a wrong clock. */
 import { Clock, Effect, Fiber, Layer, Logger, Schema, Stream } from "effect"
 import { Rpc, RpcGroup } from "effect/rpc"
 import { TestClock } from "effect/testing"
-import { Membership } from "../../../src/index.ts"
+import { ClusterManager, Membership } from "../../../src/index.ts"
 import type { Change } from "../../../src/library/membership/Changes.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import { TestCluster } from "../../../src/testing/index.ts"
@@ -100,6 +100,31 @@ export const pausedCaller: Condition = Effect.fnUntraced(function*(run, check) {
 
   const error = yield* Fiber.join(calling)
   check("calls", error === undefined, `the call failed: ${error}`)
+})
+
+/** A member is cut off until it becomes master too. The writes that it had sent arrive after the heal, although it has
+ * repeated them since. The master that prevails drops those that are queued, if it sees that its tenure has ended. */
+export const rivalMaster: Condition = Effect.fnUntraced(function*(run, check) {
+  const cluster = yield* makeCluster(run, ({ ip, name }) => {
+    const release = run.releaseOf(name)
+    const member = Releases.member(release, ip, { name, join: [1, 2].map(addressOf) })
+    return Layer.provideMerge(Layer.orDie(release.Roles.layer), member)
+  })
+  const start = (name: string) => Effect.tap(cluster.start(name), TestClock.adjust("1 second"))
+  const master = yield* start("x")
+  const majority = [master, ...yield* Effect.forEach(["a", "b"], start)]
+  const rival = yield* start("c")
+  yield* TestClock.adjust("10 seconds")
+
+  const tenure = master.run(ClusterManager.ClusterManager.use(({ tenure }) => tenure))
+  const before = yield* tenure
+  yield* cluster.partition(majority, [rival])
+  yield* TestClock.adjust(20_000 + Prng.below(Prng.make(run.seed), 5000))
+  check("fences", (yield* tenure) === before, "the tenure ended before the master knew of a rival")
+
+  yield* cluster.heal
+  yield* TestClock.adjust("40 seconds")
+  check("fences", (yield* tenure) !== before, "the tenure continued although another member had been master")
 })
 
 const anHourBehind = Layer.effect(

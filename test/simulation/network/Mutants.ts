@@ -83,6 +83,13 @@ const bugs: Readonly<Record<string, Bug>> = {
     original: "!Suspicion.isUnrefuted(core, row, about.incarnation)",
     replacement: "!core.suspicions.byRow.has(row)"
   },
+  "rival-keeps-tenure": {
+    only: "rival-master",
+    violates: "fences",
+    file: "cluster/election/Election.ts",
+    original: "!wasMaster || self.pending !== undefined",
+    replacement: "!wasMaster"
+  },
   "pause-counts": {
     only: "paused-caller",
     violates: "calls",

@@ -15,7 +15,16 @@ export interface Run {
   readonly verbose?: boolean | undefined
 }
 
-export type Property = "joins" | "ranks" | "accurate" | "calls" | "waits" | "resets" | "explains" | "delivers"
+export type Property =
+  | "joins"
+  | "ranks"
+  | "fences"
+  | "accurate"
+  | "calls"
+  | "waits"
+  | "resets"
+  | "explains"
+  | "delivers"
 
 export type Check = (property: Property, holds: boolean, violation: string) => void
 

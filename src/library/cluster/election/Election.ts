@@ -141,6 +141,7 @@ const obey = (
   self.reign = reign
   self.reignSince = now
   if (!wasMaster) self.masterSince = now
+  if (!wasMaster || self.pending !== undefined) self.soleMasterSince = now
   if (!Reign.isLower(reign, self.pending?.reign)) self.pending = undefined
 
   Epochs.use(self, reign.epoch)

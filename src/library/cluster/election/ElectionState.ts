@@ -23,6 +23,8 @@ export interface ElectionState {
   reignSince: number
   /** When this node last became master. */
   masterSince: number
+  /** The same, or when it last prevailed over a rival master, if that is later. */
+  soleMasterSince: number
   /** Invariant: its reign is higher than `reign`. */
   pending: Pending | undefined
   /** The latest reign that was put on hold, even after the contest is over. */
@@ -194,6 +196,7 @@ export const make = (options: Options): ElectionState => {
     reign,
     reignSince: Number.NEGATIVE_INFINITY,
     masterSince: now,
+    soleMasterSince: now,
     pending: undefined,
     rival: undefined,
     expected: Number.POSITIVE_INFINITY,

@@ -10,6 +10,7 @@ describe("Election", () => {
       reign: "Election",
       reignSince: "Election",
       masterSince: "Election",
+      soleMasterSince: "Election",
       pending: "Election",
       rival: "Election",
       expected: "Election",
