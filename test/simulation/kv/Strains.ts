@@ -45,12 +45,13 @@ const expectLostRow = (cluster: KvCluster, machine: number, property: string): v
   expect(found === "", `[${property}] a row that one file lost is ${JSON.stringify(found)}`)
 }
 
-/** The rows that all disks have compared or verified so far. */
-const rowsCompared = (cluster: KvCluster): number =>
-  cluster.running.flatMap((machine) => {
-    const { rowsByCommand } = cluster.machine(machine).storage.kv
-    return ["compare", "verify"].map((command) => rowsByCommand.get(command) ?? 0)
-  }).reduce((sum, rows) => sum + rows, 0)
+/** Starts counting the rows that each machine's disk reads for these commands. */
+const countRows = (cluster: KvCluster, ...commands: ReadonlyArray<string>): (machine: number) => number => {
+  const total = (machine: number): number =>
+    commands.reduce((sum, command) => sum + (cluster.machine(machine).storage.kv.rowsByCommand.get(command) ?? 0), 0)
+  const before = new Map(cluster.running.map((machine) => [machine, total(machine)]))
+  return (machine) => total(machine) - (before.get(machine) ?? 0)
+}
 
 /** The master avoids these machines for an hour. */
 export const onceSlow = new WeakSet<object>()
@@ -191,18 +192,20 @@ export const strains = {
       const { cluster, holders, wait } = scene
       const [away = 0, other = 0] = cluster.shuffle(holders)
       grow(cluster, other)
-      const spares = cluster.running.filter((machine) => !holders.includes(machine))
-      const filled = () => spares.map((machine) => cluster.machine(machine).storage.kv.rowsByCommand.get("fill")).join()
-      const [before, filledBefore] = [rowsCompared(cluster), filled()]
+      const compared = countRows(cluster, "compare", "verify")
+      const filled = countRows(cluster, "fill")
       cluster.split([away])
       deleteSome(scene, other)
       wait(5000)
       cluster.heal()
-      // A spare with a slow disk may hold the seat only until the holder returns.
-      const isReplaced = cluster.settle().some((machine) => !holders.includes(machine)) || filled() !== filledBefore
-      const rows = rowsCompared(cluster) - before
+      cluster.settle()
+
+      // A spare that takes the seat loads the whole store from one holder. That is left out, and the rest is bounded.
+      const fills = cluster.running.filter((machine) => !holders.includes(machine) && filled(machine) > 0).length
+      const others = cluster.running.filter((machine) => machine !== away).map(compared).sort((a, b) => b - a)
+      const rows = others.slice(fills).reduce((sum, each) => sum + each, compared(away))
       const isLogShort = limitsOf(cluster.world).logBytes < 2 ** 20
-      expect(isReplaced || isLogShort || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
+      expect(isLogShort || rows < bulkKeys, `[recovery] a short absence cost ${rows} rows`)
     }
   },
   /** The logs lose entries while a holder is away, as they do while 0.8.0 writes to the files. */
