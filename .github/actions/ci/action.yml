@@ -28,6 +28,7 @@ runs:
         sudo chown -R 0 "$RUNNER_TEMP/cache"
         trap 'sudo chown -R "$USER" "$RUNNER_TEMP/cache" "$RUNNER_TEMP/results"' EXIT
         docker run --rm --init --privileged --env CI --env ARGUMENTS --volume "$PWD:/source:ro" --volume /tmp \
+          --env GITHUB_EVENT_NAME --env GITHUB_RUN_NUMBER \
           --volume "$RUNNER_TEMP/cache:/cache" --env XDG_CACHE_HOME=/cache --env npm_config_cache=/cache/npm \
           --volume "$RUNNER_TEMP/results:/shoal/.ci/results" \
           ${MAMBA_EXE:+--volume "$MAMBA_EXE:/usr/local/bin/micromamba:ro"} \

@@ -2,8 +2,10 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Yaml from "yaml"
+import { simulations } from "../../simulation/main.ts"
 import * as Projects from "../Projects.ts"
 import * as Gate from "./Gate.ts"
+import * as Seeds from "./Seeds.ts"
 import * as Selection from "./Selection.ts"
 import * as Suites from "./Suites.ts"
 
@@ -18,6 +20,22 @@ describe("CI levels", () => {
   it("run every test file in the full or the extended level", () => {
     assert.isNotEmpty(files)
     assert.isEmpty(new Set(files).difference(new Set(idsOf("--full --extended"))))
+  })
+
+  it("run every simulation that `npm run sim` lists", () => {
+    const lines = tasksOf("--full --extended").map(({ command }) => command([]))
+    const isRun = (name: string): boolean =>
+      lines.some((line) => line.some((word) => word.includes("simulation/main.ts")) && line.includes(name))
+    assert.deepStrictEqual(Object.keys(simulations).filter((name) => !isRun(name)), [])
+  })
+
+  it("start scheduled sweeps at a seed that no earlier run has used", () => {
+    const onRun = (run: string) => Seeds.first({ GITHUB_EVENT_NAME: "schedule", GITHUB_RUN_NUMBER: run })
+    assert.isAtLeast(onRun("1"), 1 + 4000)
+    assert.isAtLeast(onRun("8"), onRun("7") + 4000)
+    assert.strictEqual(Seeds.first({ GITHUB_EVENT_NAME: "push", GITHUB_RUN_NUMBER: "7" }), 1)
+    assert.strictEqual(Seeds.first({ SHOAL_FIRST_SEED: "70001" }), 70_001)
+    assert.throws(() => Seeds.first({ SHOAL_FIRST_SEED: "x" }), "SHOAL_FIRST_SEED")
   })
 
   it("give each task its own ID", () => {

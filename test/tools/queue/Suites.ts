@@ -5,6 +5,7 @@ import type { CommandLine } from "../Privileges.ts"
 import type * as Programs from "../Programs.ts"
 import * as Projects from "../Projects.ts"
 import * as Gate from "./Gate.ts"
+import * as Seeds from "./Seeds.ts"
 import type { Task } from "./Task.ts"
 
 type Options = Partial<Task> & Pick<Task, "levels">
@@ -162,6 +163,7 @@ const regular = [
   sim("lifecycle:short", "lifecycle --seeds=2", { ...gateOnly, ...lifecycle }),
   sim("lifecycle", "lifecycle", { ...full, ...lifecycle }),
   sim("mutants", "mutants", { ...full, ...compute }),
+  sim("hot-key", "hot-key", { ...full, ...compute }),
 
   project("io", gate),
   variant("oldest-effect", libraryFiles.filter(isSensitive), { ...gate, ...oldestEffect }),
@@ -227,6 +229,13 @@ const compatibility = [
 
 const sweep = { ...extended, needs: [] }
 
+/** A sweep from `Seeds.first`. `args` ends with the option that takes the first seed. The log starts with the command. */
+const seeded = (id: string, args: string): Task => {
+  const line = `${args}${Seeds.first(process.env)}`
+  const script = "echo \"npm run sim -- $*\"; exec \"$0\" test/simulation/main.ts \"$@\""
+  return command(id, ["sh", "-c", script, process.execPath, ...line.split(" ")], sweep)
+}
+
 const slowest = [
   project("extended", {
     ...extended,
@@ -241,12 +250,23 @@ const slowest = [
   // Every node stores every function, so one process cannot have both the most nodes and the most functions.
   sim("fleet:nodes", "large 1000 100", sweep),
   sim("fleet:functions", "large 100 10000", sweep),
-  sim("sweeps:warm-set", "warm", sweep),
-  sim("sweeps:network", "network", sweep),
-  sim("sweeps:network-mixed", "network --seeds=50 --mixed=0.9.0", sweep),
-  sim("sweeps:kv-histories", "kv", sweep),
-  sim("sweeps:replicated-contract", "replicated --seeds=2000", sweep),
-  sim("sweeps:replicated-maps", "replicated --maps --seeds=2000", sweep)
+  sim("fleet:costs", "costs", sweep),
+  seeded("sweeps:all", "sweep --from="),
+  seeded("sweeps:election", "election --from="),
+  seeded("sweeps:outage", "outage --from="),
+  seeded("sweeps:network", "network --from="),
+  ["0.9.0", "0.10.0"].flatMap((version) => [
+    seeded(`sweeps:membership-${version}`, `sweep --control=0 --releases=0 --mixed=${version} --from=`),
+    seeded(`sweeps:election-${version}`, `election --mixed=${version} --from=`),
+    seeded(`sweeps:outage-${version}`, `outage --seeds=50 --mixed=${version} --from=`),
+    seeded(`sweeps:network-${version}`, `network --seeds=50 --mixed=${version} --from=`)
+  ]),
+  seeded("sweeps:warm-set", "warm --from="),
+  seeded("sweeps:jobs", "jobs "),
+  seeded("sweeps:fuzz", "fuzz --seed="),
+  seeded("sweeps:kv-histories", "kv --from="),
+  seeded("sweeps:replicated-contract", "replicated --seeds=2000 --from="),
+  seeded("sweeps:replicated-maps", "replicated --maps --seeds=2000 --from=")
 ]
 
 const releaseFiles = ["test/system/e2e/Releases.shared.test.ts", "test/system/e2e/Upgrade.test.ts"]
