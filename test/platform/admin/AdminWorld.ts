@@ -107,6 +107,37 @@ export interface Overrides {
   readonly starter?: Starter
 }
 
+/** The services below a node's admin API. */
+export const services = (cluster: CatalogCluster, node: string, overrides: Overrides = {}) =>
+  Layer.mergeAll(
+    overrides.certificates ?? Layer.mock(Certificates)({ list: Effect.succeed([]) }),
+    overrides.jobs ??
+      Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]), list: () => Effect.succeed([]) }),
+    overrides.placer ?? IdlePlacer.layer(),
+    overrides.secrets ?? Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }),
+    membership,
+    IdleExaminer.layer,
+    NodeCipher.layer,
+    NodeCrypto.layerDigest,
+    Layer.mock(Activity)({ outbox: new Outbox(), read: () => Effect.succeed(overrides.activity ?? noActivity) }),
+    Layer.mock(Jobs)({}),
+    Layer.mock(Keys)({}),
+    Layer.mock(Kv)({
+      exists: Effect.succeed(false),
+      namespaces: Effect.succeed((overrides.filled ?? []).map((namespace) => ({ namespace, keys: 1, bytes: 1 }))),
+      review: () => Effect.undefined
+    }),
+    Layer.mock(Sealing)({}),
+    Layer.mock(Volumes.Loader)({}),
+    Layer.succeed(AdminDomain, undefined),
+    Layer.succeed(Catalog.Catalog, cluster.catalog(node)),
+    Layer.succeed(ClusterManager, cluster.manager(node)),
+    Layer.succeed(Doctor, { checkup: Effect.succeed({ node, findings: [] }) }),
+    Layer.succeed(Listeners, () => ({})),
+    Layer.succeed(Logs, logs),
+    Layer.succeed(Stats, { of: () => Effect.succeed(new Map()) })
+  )
+
 /** Builds a node's admin API, with real deploys, rollouts and tokens. */
 export const layer = (
   cluster: CatalogCluster,
@@ -116,34 +147,7 @@ export const layer = (
   Admin.layer({ leave: overrides.leave ?? Effect.void, nodeVersion: "24.0.0" }).pipe(
     Layer.provide(Deployer.layer({ granted: overrides.granted ?? [] })),
     Layer.provide([RolloutController.layer, Tokens.layer]),
-    Layer.provide([
-      overrides.certificates ?? Layer.mock(Certificates)({ list: Effect.succeed([]) }),
-      overrides.jobs ??
-        Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]), list: () => Effect.succeed([]) }),
-      overrides.placer ?? IdlePlacer.layer(),
-      overrides.secrets ?? Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }),
-      membership,
-      IdleExaminer.layer,
-      NodeCipher.layer,
-      NodeCrypto.layerDigest,
-      Layer.mock(Activity)({ outbox: new Outbox(), read: () => Effect.succeed(overrides.activity ?? noActivity) }),
-      Layer.mock(Jobs)({}),
-      Layer.mock(Keys)({}),
-      Layer.mock(Kv)({
-        exists: Effect.succeed(false),
-        namespaces: Effect.succeed((overrides.filled ?? []).map((namespace) => ({ namespace, keys: 1, bytes: 1 }))),
-        review: () => Effect.undefined
-      }),
-      Layer.mock(Sealing)({}),
-      Layer.mock(Volumes.Loader)({}),
-      Layer.succeed(AdminDomain, undefined),
-      Layer.succeed(Catalog.Catalog, cluster.catalog(node)),
-      Layer.succeed(ClusterManager, cluster.manager(node)),
-      Layer.succeed(Doctor, { checkup: Effect.succeed({ node, findings: [] }) }),
-      Layer.succeed(Listeners, () => ({})),
-      Layer.succeed(Logs, logs),
-      Layer.succeed(Stats, { of: () => Effect.succeed(new Map()) })
-    ])
+    Layer.provide(services(cluster, node, overrides))
   )
 
 export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Overrides = {}) => {

@@ -1,10 +1,16 @@
 import { describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Kind from "../../../src/platform/catalog/Kind.ts"
+import { hash } from "node:crypto"
+import * as ProjectRemoval from "../../../src/platform/admin/ProjectRemoval.ts"
+import type * as Kind from "../../../src/platform/catalog/Kind.ts"
 import * as ProjectRecord from "../../../src/platform/projects/ProjectRecord.ts"
+import * as AdminWorld from "../admin/AdminWorld.ts"
 import * as ProjectWorld from "./ProjectWorld.ts"
 
 type World = ReturnType<typeof ProjectWorld.make>
+
+type Stored = ProjectRecord.ProjectRecord & ProjectRecord.Page
 
 /** The second deploy has broken `cart`. */
 const afterBadDeploy = (): World => {
@@ -15,10 +21,10 @@ const afterBadDeploy = (): World => {
 }
 
 /** Edits the stored JSON of every value of a kind, as another release could have written it. */
-const rewrite = ({ cluster }: World, { kind }: { kind: Kind.Kind<unknown> }, edit: (value: any) => unknown) => {
+const rewrite = ({ cluster }: World, { kind }: { kind: Kind.Kind<unknown> }, edit: (value: Stored) => unknown) => {
   const catalog = cluster.catalog("a")
   for (const [name, value] of cluster.get(catalog.values(kind))) {
-    cluster.get(catalog.update(kind, name, () => Result.succeed(edit(value))))
+    cluster.get(catalog.update(kind, name, () => Result.succeed(edit(value as Stored))))
   }
   cluster.world.runFor(1000)
 }
@@ -168,13 +174,13 @@ describe("a rollback to a revision", () => {
 })
 
 describe("a history from a later release", () => {
-  const step = (fields: object) => (record: any) => ({
+  const step = (fields: object) => (record: Stored) => ({
     ...record,
     revisions: record.revisions.map((each: object) => ({ ...each, ...fields }))
   })
-  const option = (page: any) => ({
+  const option = (page: Stored) => ({
     ...page,
-    entries: page.entries.map((entry: any) =>
+    entries: page.entries.map((entry) =>
       typeof entry.before === "string" ? entry : { ...entry, before: { ...entry.before, options: { future: true } } }
     )
   })
@@ -220,6 +226,22 @@ describe("a removed project", () => {
       expect(rollback().status).toBe(200)
       expect([state(), variables("cart")["KEY"]]).toEqual([{ cart, "shop.test": "cart" }, "new"])
     }
+  })
+
+  it("loses its history and its code after 30 days", () => {
+    const world = afterBadDeploy()
+    remove(world)
+    const age = (days: number) => {
+      const revisions = ({ revisions }: Stored) =>
+        revisions.map((step) => ({ ...step, at: step.at - days * 86_400_000 }))
+      rewrite(world, ProjectRecord.stored.record, (record) => ({ ...record, revisions: revisions(record) }))
+      world.cluster.get(
+        Effect.provide(ProjectRemoval.expire({ name: "shop" }), AdminWorld.services(world.cluster, "a"))
+      )
+      return world.cluster.partsOf("a").recordStore.state.needed.has(hash("sha256", "bad"))
+    }
+    expect([age(29), age(1)]).toEqual([true, false])
+    expect(world.rollback().body).toMatchObject({ reason: "no-version" })
   })
 
   it("is not removed again by a rollback after its next deploy", () => {

@@ -97,7 +97,7 @@ it("stops at a renamed directory, and keeps the data with the setting that it pr
   expect(await run("deploy --prune --start-empty")).toMatch(/left +2 keys/)
   expect(await run("rollback --project shop --dry-run")).toContain("would roll the project shop back to revision 1")
   expect(await attempt("rollback --project shop")).toMatchObject({
-    stderr: expect.stringMatching(/^undoing revision 2: accounts \(removes it\), users \(brings it back\)/),
+    stderr: expect.stringMatching(/^undoing revision 2 \(.*\): accounts \(removes it\), users \(brings it back\)/),
     stdout: expect.stringContaining("undo it with: shoal rollback --project shop --to 2")
   })
 
