@@ -42,9 +42,9 @@ const namesIn = (directory: string): ReadonlyArray<string> => {
 
 const textOf = (file: string): string => {
   try {
-    return Fs.statSync(file).isFile() && Fs.statSync(file).size <= 2 ** 20
-      ? TextFile.decode(Fs.readFileSync(file)) ?? ""
-      : ""
+    if (!FileTree.isFile(file) || Fs.statSync(file).size > 2 ** 20) return ""
+    const bytes = Fs.readFileSync(file)
+    return TextFile.decode(bytes) ?? bytes.toString("latin1")
   } catch {
     return ""
   }
@@ -61,7 +61,7 @@ const referencedBy = (text: string, directory: string): ReadonlyArray<string> =>
 export const list = (directory: string): ReadonlyArray<string> =>
   namesIn(directory).flatMap((name) => {
     if (variableFiles.test(name)) return [name]
-    const isKnown = configurations.some((pattern) => pattern.test(name))
+    const isKnown = configurations.some((pattern) => pattern.test(name.toLowerCase()))
     if (!isKnown && !templateNames.test(name) && !scripts.test(name)) return []
 
     const text = textOf(Path.join(directory, name))

@@ -81,6 +81,7 @@ const foreign = {
   "fns/mailer/wrangler.staging.jsonc": `{ "vars": { "KEY": "PRIVATE" }, oops`,
   "fns/mailer/.dev.vars.staging": "KEY=PRIVATE",
   "fns/mailer/netlify.toml": `[build.environment]\nKEY = "PRIVATE"`,
+  "fns/mailer/Fly.toml": Buffer.from(`# café\n[env]\nKEY = "PRIVATE"`, "latin1"),
   "fns/mailer/vercel.json": { env: { KEY: "PRIVATE" } },
   "fns/mailer/app.json": { env: { KEY: { value: "PRIVATE" } } },
   "fns/mailer/ecosystem.config.js": `module.exports = { apps: [{ env_production: { KEY: "PRIVATE" } }] }`,
