@@ -50,7 +50,6 @@ interface Connection {
   readonly inbox: Queue.Queue<Uint8Array, Socket.SocketError>
 }
 
-const { Kind } = Segment
 /** This byte precedes the envelope, so that segments can be distinguished from gossip without decryption. */
 const marker = Uint8Array.of(0x44)
 /** The maximum number of segments in flight per stream. */
@@ -89,8 +88,8 @@ export class DatagramStreams {
         const opened = this.options.sealing.open(envelope)
         const segment = Result.isSuccess(opened) ? Segment.decode(opened.success) : undefined
         if (segment === undefined) rest.push({ from, payload: envelope }) // the actor counts and logs the rejection
-        else if (segment.kind === Kind.open) yield* this.onOpen(segment, from)
-        else if (segment.kind === Kind.ack) this.onAck(segment)
+        else if (segment.kind === Segment.Kind.open) yield* this.onOpen(segment, from)
+        else if (segment.kind === Segment.Kind.ack) this.onAck(segment)
         else this.onData(segment, from)
       }
       if (Arr.isReadonlyArrayNonEmpty(rest)) return rest
@@ -99,7 +98,7 @@ export class DatagramStreams {
 
   readonly dial: Transport["Service"]["dial"] = (to, { openTimeoutMs = 1000 } = {}) =>
     Effect.map(this.create(to, "dialing", 0), (connection) => {
-      connection.unacked.set(0, { kind: Kind.open, data: empty, sentAt: -Infinity })
+      connection.unacked.set(0, { kind: Segment.Kind.open, data: empty, sentAt: -Infinity })
       this.flush(connection)
       const orElse = () => Effect.fail(openError("Timeout"))
       const opened = PeerTimeout.orElse(Deferred.await(connection.opened), { duration: openTimeoutMs, orElse })
@@ -138,12 +137,12 @@ export class DatagramStreams {
         const { params, sealing } = this.options
         const bytes = Bytes.concat(chunks.filter((chunk) => chunk instanceof Uint8Array))
         const size = params().datagramBudget - marker.length - sealing.overhead - Segment.overhead
-        for (let at = 0; at < bytes.length; at += size) enqueue(Kind.data, bytes.subarray(at, at + size))
+        for (let at = 0; at < bytes.length; at += size) enqueue(Segment.Kind.data, bytes.subarray(at, at + size))
         this.flush(connection)
       })
     const close = Effect.sync(() => {
       if (connection.state === "dialing") connection.unacked.clear()
-      else enqueue(Kind.end, empty)
+      else enqueue(Segment.Kind.end, empty)
       connection.state = "closed"
       this.flush(connection)
     })
@@ -189,7 +188,7 @@ export class DatagramStreams {
     if (segment.seq >= connection.nextIn) held.set(segment.seq, segment)
     for (let next = held.get(connection.nextIn); next !== undefined; next = held.get(connection.nextIn)) {
       held.delete(connection.nextIn++)
-      if (next.kind === Kind.end) endInbox(connection, 1000)
+      if (next.kind === Segment.Kind.end) endInbox(connection, 1000)
       else Queue.offerUnsafe(inbox, next.data)
     }
     if (connection.state !== "unconfirmed") return
@@ -198,7 +197,7 @@ export class DatagramStreams {
   }
 
   private acknowledge({ from, seq, to }: Segment.Segment, remote: Address): void {
-    this.send([{ kind: Kind.ack, to: from, from: to, seq, data: empty }], remote)
+    this.send([{ kind: Segment.Kind.ack, to: from, from: to, seq, data: empty }], remote)
   }
 
   /** Sends the segments in the window that are new or due for retransmission. Removes a closed stream once the peer

@@ -211,41 +211,42 @@ export const fromInet = (inet: NetAddress.InetAddress): Address => {
 }
 
 /** Adapts an Effect `DatagramSocket` for use in a custom transport. */
-export const fromDatagramSocket = Effect.fnUntraced(function*(
+export const fromDatagramSocket = (
   socket: DatagramSocket.DatagramSocket,
   bind: Address
-): Effect.fn.Return<Datagrams, TransportError, Scope.Scope> {
-  const refuse = (error: DatagramSocket.DatagramSocketError) =>
-    new TransportError({
-      reason: error.reason._tag === "DatagramSocketOpenError" ? error.reason.kind : "Closed",
-      address: formatAddress(bind),
-      cause: error
-    })
-  const reader = yield* Effect.mapError(socket.reader, refuse)
-  const writer = yield* socket.writer
-  return {
-    address: fromInet(reader.address),
-    pull: reader.pull.pipe(
-      Effect.map((batch) => {
-        const out: Array<Incoming> = []
-        for (const datagram of batch) out.push({ payload: datagram.payload, from: fromInet(datagram.address) })
-        return out as [Incoming, ...Array<Incoming>]
-      }),
-      Effect.mapError(refuse)
-    ),
-    sendAll: (datagrams) => {
-      const out: Array<DatagramSocket.OutgoingDatagram> = []
-      for (const { payload, to } of datagrams) {
-        const address = toInet(to)
-        if (address !== undefined) out.push({ payload, address })
-      }
-      const sent = isNonEmpty(out) ? Effect.mapError(writer.writeAll(out), toNotSent) : Effect.void
-      const nowhere = datagrams.length - out.length
-      return nowhere === 0 ? sent : Effect.andThen(sent, new NotSent({ reason: "no-address", count: nowhere }))
-    },
-    dropped: reader.dropped
-  }
-})
+): Effect.Effect<Datagrams, TransportError, Scope.Scope> =>
+  Effect.gen(function*(): Effect.fn.Return<Datagrams, TransportError, Scope.Scope> {
+    const refuse = (error: DatagramSocket.DatagramSocketError) =>
+      new TransportError({
+        reason: error.reason._tag === "DatagramSocketOpenError" ? error.reason.kind : "Closed",
+        address: formatAddress(bind),
+        cause: error
+      })
+    const reader = yield* Effect.mapError(socket.reader, refuse)
+    const writer = yield* socket.writer
+    return {
+      address: fromInet(reader.address),
+      pull: reader.pull.pipe(
+        Effect.map((batch) => {
+          const out: Array<Incoming> = []
+          for (const datagram of batch) out.push({ payload: datagram.payload, from: fromInet(datagram.address) })
+          return out as [Incoming, ...Array<Incoming>]
+        }),
+        Effect.mapError(refuse)
+      ),
+      sendAll: (datagrams) => {
+        const out: Array<DatagramSocket.OutgoingDatagram> = []
+        for (const { payload, to } of datagrams) {
+          const address = toInet(to)
+          if (address !== undefined) out.push({ payload, address })
+        }
+        const sent = isNonEmpty(out) ? Effect.mapError(writer.writeAll(out), toNotSent) : Effect.void
+        const nowhere = datagrams.length - out.length
+        return nowhere === 0 ? sent : Effect.andThen(sent, new NotSent({ reason: "no-address", count: nowhere }))
+      },
+      dropped: reader.dropped
+    }
+  })
 
 /** The socket reports only the first failure in a batch, so the count is always 1. */
 const toNotSent = ({ reason }: DatagramSocket.DatagramSocketError): NotSent =>

@@ -85,7 +85,7 @@ const maxBatchTime = 20
 const maxReleases = 8
 /** A response that takes this many milliseconds says little about a lifetime, so a read asks once more. */
 const slowResponse = 250
-const { noText } = Entries
+const noText = Entries.noText
 const unknown: Base = { text: noText, expiresAt: undefined, stamp: undefined }
 
 const lifetimeOf = ({ expiresAt }: Base, { ttl }: Draft, now: number): Duration.Duration => {

@@ -278,52 +278,51 @@ const runTimers = (core: Core.Core): void => {
 }
 
 const fire = (core: Core.Core, timer: Timers.Timer): void => {
-  const { Kind } = Core
   switch (timer.kind) {
-    case Kind.probe:
+    case Core.Kind.probe:
       return Probe.onTick(core)
-    case Kind.probeTimeout:
+    case Core.Kind.probeTimeout:
       return Probe.onTimeout(core, timer.a, StreamEvents.ping)
-    case Kind.extraEnd:
+    case Core.Kind.extraEnd:
       return Probe.onExtraEnd(core, timer.a)
-    case Kind.nack:
+    case Core.Kind.nack:
       return Probe.onNackTimer(core, timer.a)
-    case Kind.relayEnd:
+    case Core.Kind.relayEnd:
       return Probe.onRelayEnd(core, timer.a)
-    case Kind.suspicion:
+    case Core.Kind.suspicion:
       return Suspicion.onTimer(core, timer.a, timer.b, Probe.ask)
-    case Kind.judge:
+    case Core.Kind.judge:
       core.isJudgeScheduled = false
       return Judge.run(core)
-    case Kind.gossip:
+    case Core.Kind.gossip:
       return Spread.onTick(core)
-    case Kind.eager:
+    case Core.Kind.eager:
       return Spread.onEager(core)
-    case Kind.pushPull:
+    case Core.Kind.pushPull:
       return Recovery.onPushPull(core, timer.a)
-    case Kind.recovery:
+    case Core.Kind.recovery:
       return Recovery.onRetryTimer(core, timer.a)
-    case Kind.stream:
+    case Core.Kind.stream:
       return StreamEvents.onTimeout(core, timer.a)
-    case Kind.leave:
+    case Core.Kind.leave:
       return Leaving.onTimer(core)
-    case Kind.burst:
+    case Core.Kind.burst:
       return Burst.onTimer(core)
-    case Kind.flush:
+    case Core.Kind.flush:
       return Flush.onTimer(core)
-    case Kind.reap:
+    case Core.Kind.reap:
       return reap(core)
-    case Kind.repair:
+    case Core.Kind.repair:
       return Broadcasts.onRepair(core)
-    case Kind.direct:
+    case Core.Kind.direct:
       return Direct.onTimer(core)
-    case Kind.newcomers:
+    case Core.Kind.newcomers:
       return Newcomers.introduce(core)
-    case Kind.search:
+    case Core.Kind.search:
       return SeedSearch.onTimer(core)
-    case Kind.rollCall:
+    case Core.Kind.rollCall:
       return RollCall.onTimer(core)
-    case Kind.join:
+    case Core.Kind.join:
       return Join.onTimer(core, timer.a)
   }
 }
