@@ -39,8 +39,10 @@ export interface Ballot {
   fence: number
   known: number
   /** For a candidate or leader, the time at which its candidacy began. For a follower, the time at which a majority of
-   * voters became free to grant a lease. */
+   * voters became free to grant a lease, or at which `older` has changed since. */
   since: number
+  /** The number of older members when this follower last planned its turn. */
+  older: number
   /** When the current attempt times out. */
   deadline: number
   /** The number of consecutive failed attempts. */
@@ -85,6 +87,7 @@ export const make = (
   fence: 0,
   known: 0,
   since: Infinity,
+  older: 0,
   deadline: Infinity,
   tries: 0,
   next: options.now,
@@ -212,7 +215,9 @@ const follow = (self: Ballot, { isObserver = false, older }: Observation): Lease
     self.since = Infinity
     self.due = free > time ? free : Infinity
   } else {
-    self.since = Math.min(self.since, time)
+    // When a failure is detected, every turn moves up. Counted from the old start, several could be due at once.
+    self.since = older === self.older ? Math.min(self.since, time) : time
+    self.older = older
     self.due = self.since + spacing * (Math.min(older, maxTurns) + jitter(self) * Math.min(self.tries, maxTurns))
     if (time >= self.due) {
       self.since = time

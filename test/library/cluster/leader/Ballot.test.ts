@@ -16,6 +16,19 @@ describe("Ballot", () => {
     assert.deepStrictEqual([step(1), step(2), step(3)], [undefined, "hold", undefined])
   })
 
+  it("keeps its distance from an older candidate when the leader's failure moves their turns up", () => {
+    const voters = ["a", "b", "c"].map((name) => Member.id(name))
+    const ballot = Ballot.make({ candidate: 7, voters, lease: 5000, now: 0, wall: 0 })
+    const step = (now: number, older: number) => Ballot.step(ballot, { now, wall: now, older })
+    for (const voter of voters) {
+      Ballot.recordVote(ballot, voter, { candidate: 7, at: 0, granted: false, fence: 1, left: 0 })
+    }
+    assert.strictEqual(step(0, 2), "look")
+
+    // The older candidate's turn comes at this moment.
+    assert.deepStrictEqual([step(200, 1), step(399, 1), step(400, 1)], [undefined, undefined, "hold"])
+  })
+
   it("takes its turn by age once another member has led, however often it has lost", () => {
     const voters = ["a", "b", "c"].map((name) => Member.id(name))
     const ballot = Ballot.make({ candidate: 7, voters, lease: 5000, now: 0, wall: 0 })
