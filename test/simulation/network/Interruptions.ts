@@ -89,10 +89,12 @@ export const pausedCaller: Condition = Effect.fnUntraced(function*(run, check) {
   yield* cluster.start("a")
   const caller = yield* cluster.start("x")
   yield* TestClock.adjust(5000 + Prng.below(random, 5000))
-  cluster.net.conditions.latency = [10, 20]
+  // On the slower link, the handshake is still running when the caller's last timer starts.
+  const latency = run.seed % 2 === 0 ? 20 : 320
+  cluster.net.conditions.latency = [0.9 * latency, latency]
 
   const calling = yield* caller.fork(call(run, { from: "x", to: "a", ms: 0 }))
-  yield* TestClock.adjust(1 + Prng.below(random, 60))
+  yield* TestClock.adjust(1 + Prng.below(random, 4 * latency))
   yield* caller.pause
   yield* TestClock.adjust(900 + Prng.below(random, 2600))
   yield* caller.resume
