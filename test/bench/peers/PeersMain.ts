@@ -4,8 +4,9 @@
  * supported, a boot ID. Rates are per CPU second, without sockets or timers. A library is skipped if its toolchain
  * (Go or Rust) is missing.
  *
- * `--flapping` instead counts the runs, of 200, in which one member's flapping link makes a healthy member report another
- * as failed. Each library follows the schedule in `test/simulation/network/Conditions.ts`. */
+ * `--flapping` instead counts the runs, of 200, in which a healthy member reports another as failed, because of one
+ * member's flapping link or the outage of three members in nine. Each library follows the schedules in
+ * `test/simulation/network/Conditions.ts` and `test/simulation/outage/Outage.ts`. */
 import { execFileSync, spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"

@@ -1,12 +1,10 @@
-//! Runs five members in virtual time, one of them behind a flapping link. Times are in milliseconds.
+//! Runs members in virtual time, some of which lose their link to the others. Times are in milliseconds.
 use foca::{Config, Foca, Identity, Notification, PostcardCodec, Runtime, Timer};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
-
-const FLAPPER: usize = 4;
 
 /// Rejoins after it is declared down, as the other libraries' members do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +38,8 @@ struct World {
     now: u64,
     /// The member that is handling an event.
     current: usize,
+    /// The members from this index on are behind the link.
+    healthy: usize,
     agenda: BTreeMap<(u64, u64), (usize, Event)>,
     added: u64,
     is_down: bool,
@@ -56,11 +56,11 @@ impl World {
 impl Runtime<Id> for World {
     fn notify(&mut self, notification: Notification<'_, Id>) {
         if let Notification::MemberDown(id) = notification {
-            self.is_wrong |= self.current != FLAPPER && id.index != FLAPPER;
+            self.is_wrong |= self.current < self.healthy && id.index < self.healthy;
         }
     }
     fn send_to(&mut self, to: Id, data: &[u8]) {
-        if !self.is_down || (self.current != FLAPPER && to.index != FLAPPER) {
+        if !self.is_down || (self.current < self.healthy) == (to.index < self.healthy) {
             self.add(self.now + 1, to.index, Event::Data(data.to_vec()));
         }
     }
@@ -69,33 +69,50 @@ impl Runtime<Id> for World {
     }
 }
 
-/// Returns whether a healthy member reported another as failed.
+/// The first fault begins within a second of this time.
+const SETTLED: u64 = 20_000;
+
 fn flap(seed: u64) -> bool {
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut world = World::default();
-    let config = Config::new_lan(NonZeroU32::new(5).unwrap());
-    let mut members: Vec<_> = (0..=FLAPPER)
-        .map(|index| Foca::new(Id { index, run: 0 }, config.clone(), SmallRng::from_rng(&mut random), PostcardCodec))
-        .collect();
-    for index in 1..=FLAPPER {
-        world.add(1000 * index as u64 + random.random_range(0..1000), index, Event::Join);
-    }
-
+    let mut world = World { healthy: 4, ..World::default() };
     let (down, up): (u64, u64) = if seed % 2 == 0 { (400, 100) } else { (6000, 300) };
     let has_jitter = random.random_bool(0.5);
-    let mut at = random.random_range(10_000..11_000);
+    let mut at = SETTLED + random.random_range(0..1000);
     for _ in 0..60_000u64.div_ceil(down + up) {
         for (is_down, length) in [(true, down), (false, up)] {
-            world.add(at, FLAPPER, Event::Link { is_down });
+            world.add(at, 0, Event::Link { is_down });
             at += if has_jitter { random.random_range(length / 2..length * 3 / 2) } else { length };
         }
     }
+    run(world, random, 5, at + 10_000)
+}
+
+fn outage(seed: u64) -> bool {
+    let mut random = SmallRng::seed_from_u64(seed);
+    let mut world = World { healthy: 6, ..World::default() };
+    let at = SETTLED + random.random_range(0..1000);
+    let healed = at + (3000.0 * 20f64.powf(random.random())) as u64;
+    world.add(at, 0, Event::Link { is_down: true });
+    world.add(healed, 0, Event::Link { is_down: false });
+    run(world, random, 9, healed + 60_000)
+}
+
+/// Returns whether a healthy member reported another as failed.
+fn run(mut world: World, mut random: SmallRng, size: usize, until: u64) -> bool {
+    let config = Config::new_lan(NonZeroU32::new(size as u32).unwrap());
+    let mut members: Vec<_> = (0..size)
+        .map(|index| Foca::new(Id { index, run: 0 }, config.clone(), SmallRng::from_rng(&mut random), PostcardCodec))
+        .collect();
+    for index in 1..size {
+        world.add(1000 * index as u64 + random.random_range(0..1000), index, Event::Join);
+    }
 
     while let Some(((now, _), (index, event))) = world.agenda.pop_first() {
-        if now > at + 10_000 {
+        if now > until {
             break;
         }
-        assert!(now < 9000 || now >= 10_000 || members[index].num_members() == FLAPPER, "members are missing");
+        let is_settling = !(SETTLED - 1000..SETTLED).contains(&now);
+        assert!(is_settling || members[index].num_members() == size - 1, "members are missing");
         (world.now, world.current) = (now, index);
         let member = &mut members[index];
         let result = match event {
@@ -108,12 +125,13 @@ fn flap(seed: u64) -> bool {
             }
         };
         if let Err(error) = result {
-            eprintln!("foca, seed {seed}: {error}");
+            eprintln!("foca: {error}");
         }
     }
     world.is_wrong
 }
 
 pub fn figures() -> Vec<(String, f64)> {
-    vec![("runs with a false failure".into(), (1..=200).filter(|&seed| flap(seed)).count() as f64)]
+    let count = |is_wrong: fn(u64) -> bool| (1..=200).filter(|&seed| is_wrong(seed)).count() as f64;
+    vec![("false failures, flapping link".into(), count(flap)), ("false failures, zone outage".into(), count(outage))]
 }
