@@ -1,5 +1,6 @@
 /** `shoal projects`, and `shoal rollback` and `shoal remove` for a project. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
@@ -135,12 +136,12 @@ const confirmRemoval = Effect.fnUntraced(function*(server: URL, { json, yes }: R
       : `This removes the environment ${owner.preview} of ${owner.name}: ${functions}. ` +
         "Its keys, volumes and jobs are deleted permanently.\n"
   )
-  const question = `Without an answer in ${answerTimeout}, or with --yes, the removal goes ahead. Continue?`
-  const isConfirmed = yield* Effect.timeoutOrElse(Question.confirm(question), {
-    duration: answerTimeout,
-    orElse: () => Effect.as(printError("no answer\n"), true)
-  })
-  if (!isConfirmed) return yield* new CommandError({ message: "canceled; nothing was removed" })
+  yield* printError(
+    `For the sake of scripts, it goes ahead in ${answerTimeout} unless you press a key. --yes skips this.\n`
+  )
+  const answer = yield* Question.confirm("Continue?", answerTimeout)
+  if (Option.isNone(answer)) return yield* printError("no key was pressed\n")
+  if (!answer.value) return yield* new CommandError({ message: "canceled; nothing was removed" })
 })
 
 export const remove = Effect.fn("Projects.remove")(

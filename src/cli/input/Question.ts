@@ -1,5 +1,8 @@
 /** Asks the user to confirm a destructive command. */
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import process from "node:process"
 import { createInterface } from "node:readline"
 import { Session } from "../Session.ts"
 
@@ -9,15 +12,27 @@ export const canAsk: Effect.Effect<boolean, never, Session> = Effect.map(
   ({ input, terminal }) => terminal.interactive && "isTTY" in input()
 )
 
-/** Prints the question, and returns whether the answer is yes. */
-export const confirm = Effect.fnUntraced(function*(question: string) {
+/** Prints the question, and returns whether the answer is yes. Returns `None` if no key is pressed within `patience`. */
+export const confirm = Effect.fnUntraced(function*(question: string, patience: Duration.Input = "Infinity") {
   const { input, printError } = yield* Session
-  yield* printError(`${question} [y/N] `)
+  const stdin = input()
+  const prompt = `${question} [y/N] `
 
-  const reader = createInterface({ input: input(), terminal: false })
-  const line = yield* Effect.ensuring(
-    Effect.promise(() => reader[Symbol.asyncIterator]().next()),
-    Effect.sync(() => reader.close())
+  // Only in raw mode does a key arrive before Enter.
+  const isRaw = "setRawMode" in stdin
+  const reader = yield* Effect.acquireRelease(
+    Effect.sync(() =>
+      createInterface({ input: stdin, prompt, terminal: isRaw, ...isRaw && { output: process.stderr } })
+    ),
+    (opened) => Effect.sync(() => opened.close())
   )
-  return /^y(es)?$/i.test(String(line.value).trim())
-})
+  let isAttended = false
+  stdin.once("data", () => isAttended = true)
+  yield* isRaw ? Effect.sync(() => reader.prompt()) : printError(prompt)
+
+  // Ctrl-C and Ctrl-D close the reader.
+  const line = Effect.promise(() => reader[Symbol.asyncIterator]().next())
+  const answer = Effect.map(line, ({ value }) => Option.some(/^y(es)?$/i.test(String(value).trim())))
+  const unattended = Effect.delay(Effect.suspend(() => isAttended ? Effect.never : Effect.succeedNone), patience)
+  return yield* Effect.raceFirst(answer, unattended)
+}, Effect.scoped)

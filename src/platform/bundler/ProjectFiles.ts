@@ -160,8 +160,8 @@ const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modul
   const members = Packages.membersOf(workspace)
   if (members.length === 0) return
 
-  // A function needs no package.json.
-  const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
+  // A function needs no package.json. One among the files that a server publishes is only a sample.
+  const exclude = (path: string): boolean => /^(?:node_modules|public|static|assets|www)$/.test(Path.basename(path))
   const unlisted = Fs.globSync(`{*,*/*}/${VariableFiles.markers}`, { cwd: workspace, exclude })
     .map((file) => Path.join(workspace, file, ".."))
     .filter((directory) => cwd === workspace || !FileTree.isInside(cwd, directory))

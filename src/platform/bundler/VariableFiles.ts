@@ -6,19 +6,22 @@ import * as TextFile from "../../os/text/TextFile.ts"
 import * as FileTree from "./FileTree.ts"
 
 /** Files that exist to hold variables. `FileTree` already treats `.env` and its relatives as credentials. */
-const variableFiles = /^(?:\.dev\.vars\.(?!example$).+|\.runtimeconfig\.json|local\.settings\.json|samconfig\.\w+)$/
+const variableFiles =
+  /^(?:\.dev\.vars\.(?!example$).+|\.runtimeconfig\.json|local\.settings\.json|samconfig\.\w+|env\.ya?ml)$/
 
 /** Configuration files, also with the name of an environment, as in `wrangler.staging.toml`. */
 const configurations = [
   /^(?:wrangler|netlify|fly|railway)(?:[.-].+)?\.(?:toml|jsonc?)$/,
-  /^(?:serverless|vercel|now|app|ecosystem|pm2)(?:\.config)?\.(?:json|ya?ml)$/,
+  /^(?:serverless|vercel|now|app|ecosystem|pm2|project|zappa_settings)(?:\.config)?\.(?:json|ya?ml)$/,
   /^(?:serverless|vercel|(?:ecosystem|pm2|sst)\.config)\.[cm]?[jt]s$/,
   /^(?:serverless|render|apphosting|cloudbuild|(?:docker-)?compose)(?:[.-].+)?\.ya?ml$/
 ]
 /** A template for AWS or a stack for OpenFaaS can have any name. */
 const templateNames = /\.ya?ml$|^template\.json$/
 const templateText = /AWS::(?:Serverless|Lambda)|\bname:\s*["']?(?:open)?faas\b/
-const variableSection = /(?:\b|_)(?:env(?:ironment|_\w+|Vars)?|vars|variables)["']?\s*[:=\].]|-env-vars\b/i
+/** A text, as in `"env": "prod"`, is no section. */
+const variableSection =
+  /(?:\b|_)(?:env(?:ironment|_\w+|Vars)?|vars|variables)["']?\s*(?:[:=](?![ \t]*["'])|[\].])|-env-vars\b/i
 
 /** The ways in which a configuration or a script names a file of variables. */
 const references = [
@@ -61,6 +64,7 @@ const referencedBy = (text: string, directory: string): ReadonlyArray<string> =>
 export const list = (directory: string): ReadonlyArray<string> =>
   namesIn(directory).flatMap((name) => {
     if (variableFiles.test(name)) return [name]
+    if (name === ".chalice") return [".chalice/config.json"]
     const isKnown = configurations.some((pattern) => pattern.test(name.toLowerCase()))
     if (!isKnown && !templateNames.test(name) && !scripts.test(name)) return []
 

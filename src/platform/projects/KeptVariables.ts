@@ -61,13 +61,20 @@ export const disregard = (live: Description.Description, recorded: Description.D
     live.domains
   )
 
-/** Returns `target` with the variables of `live`, or only with those that have changed `since` another version. The
- * result may exceed the limits of a manifest. */
-export const carry = Effect.fnUntraced(function*(target: Version, { live, since = target }: {
+/** Lists the variables that differ in any function of two descriptions. */
+export const changedBetween = (one: Description.Description, other: Description.Description): ReadonlyArray<string> =>
+  Description.versionsIn(one).flatMap((version) =>
+    differences(version, other.functions.get(version.name)?.manifest ?? version)
+  )
+
+/** Returns `target` with the variables of `live`, or only with those that have changed `since` another version, or are
+ * among the `known` changes. The result may exceed the limits of a manifest. */
+export const carry = Effect.fnUntraced(function*(target: Version, { known, live, since = target }: {
+  readonly known: ReadonlyArray<string>
   readonly live: Version
   readonly since?: Version | undefined
 }): Effect.fn.Return<Version, never, Digest.Digest> {
-  const changed = differences(live, since)
+  const changed = [...known, ...differences(live, since)]
   const names = differences(live, target).filter((name) => changed.includes(name))
   if (names.length === 0) return target
 

@@ -11,6 +11,9 @@ import * as Projects from "./Projects.ts"
 
 type Record = ProjectRecord.ProjectRecord
 
+/** The names must fit in the record. */
+const maxChangedEnv = 64
+
 /** Describes the current revision. It has only the domains that deploys declared, so that a rollback leaves the others
  * alone. 0.9.0 stored no description, so the live versions stand in for it. */
 export const head = Effect.fnUntraced(function*(record: Record) {
@@ -82,14 +85,19 @@ export const finish = Effect.fnUntraced(function*(record: Record, description: D
 /** Makes a revision of the changes to single functions, so that the history has no gaps. A change of `shoal env` alone
  * counts only `withVariables`. After a step that was interrupted partway, the changes join that step. */
 export const catchUp = Effect.fnUntraced(function*(
-  record: Record,
+  { changedEnv = [], ...found }: Record,
   { withVariables, ...label }: Pick<ProjectRecord.Opening, "at" | "commit"> & { readonly withVariables: boolean }
 ) {
-  const recorded = yield* head(record)
+  const recorded = yield* head(found)
   const observed = Description.filterDomains(
-    yield* Projects.observe(record.owner),
+    yield* Projects.observe(found.owner),
     (each) => recorded.domains.has(each)
   )
+  const changed = withVariables
+    ? []
+    : [...new Set([...changedEnv, ...KeptVariables.changedBetween(observed, recorded)])]
+  const record: Record = changed.length === 0 ? found : { ...found, changedEnv: changed.slice(-maxChangedEnv) }
+
   const live = withVariables ? observed : KeptVariables.disregard(observed, recorded)
   const log = Description.logOf(recorded, live)
   if (log.length === 0) return record

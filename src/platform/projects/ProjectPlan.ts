@@ -159,7 +159,14 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   ]
   const adopted = changes.filter(({ differences }) => differences?.includes("project") === true).map(({ name }) => name)
   const undeclared = [...head.domains].filter(([domain, name]) => !declared.has(domain) && names.includes(name))
+  const isPromoted = request.isEnvironment === true && !record.isEnvironment && !record.isRemoved
   const warnings = [
+    ...isPromoted
+      ? [
+        `${owner.preview} was a plain preview, and keeps the data and the variables of \`shoal env\` that any token for ` +
+        `previews gave it. To start clean, run \`shoal remove --preview ${owner.preview}\` and deploy again`
+      ]
+      : [],
     ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),
     ...about(undeclared.map(([domain]) => domain), "no longer declared, but served until `shoal domains remove`"),
     ...about([...before.domains.keys()].filter((each) => !after.domains.has(each)), "no longer served after the prune")

@@ -105,8 +105,12 @@ const restrict = (
   except: ReadonlyArray<string>
 ) => {
   const stays = (name: string): boolean => except.includes(name) || scope?.functions.has(name) === false
+  // The deploy added the domain, but it has been given to another function by hand since.
+  const isReassigned = (domain: string): boolean =>
+    scope?.result !== undefined && !whole.domains.has(domain) &&
+    before.domains.get(domain) !== scope.result.domains.get(domain)
   const staysRouted = (domain: string): boolean =>
-    scope?.domains.has(domain) === false ||
+    scope?.domains.has(domain) === false || isReassigned(domain) ||
     except.some((each) => [domain, before.domains.get(domain), whole.domains.get(domain)].includes(each))
 
   const functions = Description.namesIn(before, whole)
@@ -116,11 +120,12 @@ const restrict = (
   return { restricted: Description.make(functions, [...whole.domains, ...domains]), stays }
 }
 
-/** Gives each restored version the variables of `shoal env` that it keeps. `latest` has the current values, and only
- * those that differ from `since` are kept, if it is given. */
+/** Gives each restored version the variables of `shoal env` that it keeps. `latest` has the current values, and if
+ * `since` is given, only the `known` changes and those that differ from it are kept. */
 const keepVariables = Effect.fnUntraced(function*(
   restored: Description.Description,
-  { latest, since }: {
+  { known, latest, since }: {
+    readonly known: ReadonlyArray<string>
     readonly latest: ReadonlyMap<string, Manifest.Manifest>
     readonly since: Description.Description | undefined
   }
@@ -131,7 +136,11 @@ const keepVariables = Effect.fnUntraced(function*(
     const live = latest.get(name)
     if (live === undefined || entry.manifest === undefined) continue
 
-    const merged = yield* KeptVariables.carry(entry.manifest, { live, since: since?.functions.get(name)?.manifest })
+    const merged = yield* KeptVariables.carry(entry.manifest, {
+      known,
+      live,
+      since: since?.functions.get(name)?.manifest
+    })
     if (Schema.is(Manifest.Manifest)(merged)) functions.set(name, { ...entry, ...entryOf(merged) })
     else obstacles.set(name, `its version of ${name} has no room for the variables of \`shoal env\``)
   }
@@ -179,6 +188,7 @@ export const make = Effect.fnUntraced(
     // 0.9.0 recorded no variables.
     const since = keepEnv || record.head === undefined ? undefined : recorded
     const { after, obstacles: overfull } = yield* keepVariables(restricted, {
+      known: record.changedEnv ?? [],
       latest: latestVersions(before, log),
       since
     })

@@ -45,7 +45,7 @@ const remove = ({ answer, env = {}, flags, interactive = true, preview }: Case) 
     Effect.result,
     Effect.map(() => ({ asked: printed.stderr.includes("[y/N]"), removed: removals > before }))
   )
-  return { run, printed }
+  return { run, printed, stdin }
 }
 
 it.live.each<[string, Case, boolean, boolean]>([
@@ -70,4 +70,15 @@ it.effect("does not stop a script whose terminal nobody watches", () =>
     while (!printed.stderr.includes("[y/N]")) yield* TestClock.withLive(Effect.sleep(5))
     yield* TestClock.adjust("60 seconds")
     expect(yield* Fiber.join(fiber)).toEqual({ asked: true, removed: true })
+  }))
+
+it.effect("waits for the answer once a key has been pressed", () =>
+  Effect.gen(function*() {
+    const { printed, run, stdin } = remove({})
+    stdin.write("n")
+    const fiber = yield* Effect.forkChild(run)
+    while (!printed.stderr.includes("[y/N]") || stdin.readableLength > 0) yield* TestClock.withLive(Effect.sleep(5))
+    yield* TestClock.adjust("1 hour")
+    stdin.end("\n")
+    expect(yield* Fiber.join(fiber)).toEqual({ asked: true, removed: false })
   }))

@@ -40,7 +40,7 @@ class History {
   readonly outcomes: Array<string> = []
   /** The value that `shoal env` has given KEY in each live function. */
   readonly keys = new Map<string, string | undefined>()
-  /** The functions whose KEY has changed since the current revision. */
+  /** The functions whose KEY has changed since the latest deploy. */
   readonly freshKeys = new Set<string>()
   source: State = { a: "a0", b: "b0", "x.test": "a" }
   live: State = {}
@@ -62,7 +62,7 @@ class History {
 
   record(state: State, cause: Revision["cause"]) {
     this.current = this.revisions.push({ state, parent: this.current, cause }) - 1
-    this.freshKeys.clear()
+    if (cause !== "single functions") this.freshKeys.clear()
   }
 
   /** Changes to single functions are saved as a revision first. A variable alone may be, before a deploy's changes. */
@@ -76,7 +76,11 @@ class History {
 
   become(state: State) {
     this.live = state
-    for (const name of names) if (!(name in state)) this.keys.delete(name)
+    for (const name of names) {
+      if (!(name in state)) {
+        for (const each of [this.keys, this.freshKeys]) each.delete(name)
+      }
+    }
   }
 
   /** Returns the outcome, or the reason for a refusal, which must have written nothing. */
@@ -146,6 +150,7 @@ class History {
     const KEY = this.keys.get(name) !== undefined && this.pick([true, false, false]) ? undefined : `${this.counter++}`
     expect(this.world.setEnv(name, { KEY }).status).toBe(200)
     this.keys.set(name, KEY)
+    // Setting a variable and unsetting it again, with no command in between, leaves no trace.
     if (KEY === undefined) this.freshKeys.delete(name)
     else this.freshKeys.add(name)
   }
@@ -222,7 +227,6 @@ class History {
 
     this.outcomes.push(target > this.current ? "forward" : "back")
     this.current = target
-    this.freshKeys.clear()
     this.become(state)
   }
 }

@@ -238,7 +238,9 @@ describe("a project's token", () => {
     const { ask, deploy, state } = ProjectWorld.make()
     const staging = (fields: object) => deploy({ "a--staging--shop": "1" }, { preview: "staging", ...fields })
     expect(staging({ lifetimeMs: 60_000 }).body).toHaveProperty("expiresAt")
-    expect(staging({ isEnvironment: true }).body).not.toHaveProperty("expiresAt")
+    const promoted = staging({ isEnvironment: true }).body
+    expect(promoted).not.toHaveProperty("expiresAt")
+    expect(promoted).toMatchObject({ warnings: [expect.stringContaining("was a plain preview")] })
     for (const isEnvironment of [false, true]) expect(staging({ isEnvironment, lifetimeMs: 1000 }).status).toBe(400)
     expect(ask("b", "DELETE", "/system/projects/shop", { preview: "staging" }, { ...grant, previewsOnly: true }).status)
       .toBe(403)

@@ -108,6 +108,16 @@ describe("a plain rollback", () => {
     expect(state()).toEqual({ cart: "1", pay: "fixed", "shop.test": "pay" })
   })
 
+  it("leaves a domain that the deploy added, if it was given to another function by hand", () => {
+    const { ask, deploy, rollback, state } = ProjectWorld.make()
+    deploy({ cart: "good", pay: "1" })
+    deploy({ cart: { code: "bad", domains: ["shop.test"] }, pay: "1" })
+    ask("b", "DELETE", "/system/domains", { domain: "shop.test" })
+    ask("b", "POST", "/system/domains", { domain: "shop.test", function: "pay" })
+    rollback()
+    expect(state()).toEqual({ cart: "good", pay: "1", "shop.test": "pay" })
+  })
+
   it("skips a variable that 0.10.0 recorded as a deploy", () => {
     const world = afterBadDeploy()
     world.setEnv("pay", { KEY: "new" })
@@ -148,6 +158,18 @@ describe("a rollback to a revision", () => {
     for (const [revision, cart] of [[1, "good"], [2, "bad"], [1, "good"]]) {
       expect(rollback({ revision }).body).toMatchObject({ warnings: [] })
       expect([state()["cart"], variables("cart")]).toEqual([cart, { KEY: "new" }])
+    }
+  })
+
+  it("does not bring back a variable that a rollback kept, and that was then unset", () => {
+    const { deployAlone, rollback, setEnv, variables } = afterBadDeploy()
+    setEnv("cart", { KEY: "leaked" })
+    deployAlone("cart", "hotfix")
+    expect(rollback().body).toMatchObject({ formerRevision: 3 })
+    setEnv("cart", { KEY: undefined })
+    for (const revision of [3, 1, 3]) {
+      rollback({ revision })
+      expect(variables("cart")).toEqual({})
     }
   })
 
