@@ -10,8 +10,8 @@ import * as Hosts from "../../simulation/replicated/Hosts.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const project = process.argv[2] ?? assert.fail("pass the project's directory")
-const healthy = [..."abcdef"]
-const zone = [..."xyz"]
+const healthy = "abcdef".split("")
+const zone = "xyz".split("")
 /** These end at about the time at which the zone's members reach their verdicts. */
 const outageSeconds = [7, 8, 7.5, 6, 7, 9, 8, 6.5, 12, 7]
 

@@ -53,8 +53,8 @@ export const zoneOutage: Condition = Effect.fnUntraced(function*(run, check) {
   const random = Prng.make(run.seed)
   const cluster = yield* makeCluster(run, worker(run))
   const start = (name: string) => Effect.tap(cluster.start(name), TestClock.adjust(Prng.below(random, 500)))
-  const healthy = yield* Effect.forEach([..."xbdfhj"], start)
-  const zone = yield* Effect.forEach([..."ace"], start)
+  const healthy = yield* Effect.forEach("xbdfhj".split(""), start)
+  const zone = yield* Effect.forEach("ace".split(""), start)
   yield* TestClock.adjust("10 seconds")
 
   const length = Outage.lengthOf(random)
