@@ -32,7 +32,10 @@ export const confirm = Effect.fnUntraced(function*(question: string, patience: D
 
   // Ctrl-C and Ctrl-D close the reader.
   const line = Effect.promise(() => reader[Symbol.asyncIterator]().next())
-  const answer = Effect.map(line, ({ value }) => Option.some(/^y(es)?$/i.test(String(value).trim())))
+  const answer = line.pipe(
+    Effect.tap(({ done }) => done === true ? printError("\n") : Effect.void),
+    Effect.map(({ value }) => Option.some(/^y(es)?$/i.test(String(value).trim())))
+  )
   const unattended = Effect.delay(Effect.suspend(() => isAttended ? Effect.never : Effect.succeedNone), patience)
   return yield* Effect.raceFirst(answer, unattended)
 }, Effect.scoped)

@@ -61,10 +61,12 @@ export const disregard = (live: Description.Description, recorded: Description.D
     live.domains
   )
 
-/** Lists the variables that differ in any function of two descriptions. */
+const qualify = ({ name }: Version, variable: string): string => `${name}/${variable}`
+
+/** Lists the variables that differ between two descriptions, as `FUNCTION/VARIABLE`. */
 export const changedBetween = (one: Description.Description, other: Description.Description): ReadonlyArray<string> =>
   Description.versionsIn(one).flatMap((version) =>
-    differences(version, other.functions.get(version.name)?.manifest ?? version)
+    differences(version, other.functions.get(version.name)?.manifest ?? version).map((name) => qualify(version, name))
   )
 
 /** Returns `target` with the variables of `live`, or only with those that have changed `since` another version, or are
@@ -74,8 +76,10 @@ export const carry = Effect.fnUntraced(function*(target: Version, { known, live,
   readonly live: Version
   readonly since?: Version | undefined
 }): Effect.fn.Return<Version, never, Digest.Digest> {
-  const changed = [...known, ...differences(live, since)]
-  const names = differences(live, target).filter((name) => changed.includes(name))
+  const changed = differences(live, since)
+  const names = differences(live, target).filter((name) =>
+    changed.includes(name) || known.includes(qualify(live, name))
+  )
   if (names.length === 0) return target
 
   const draft = copy(target, names, live)

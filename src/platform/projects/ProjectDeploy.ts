@@ -79,7 +79,11 @@ const open = Effect.fnUntraced(function*(found: Record, request: ProjectPlan.Req
     plan.log.length === 0 ? { ...label, withVariables: false } : { at, withVariables: true }
   )
   const isSame = plan.updates.length + plan.removals.length === 0 && ProjectRecord.unfinished(current) === undefined
-  return yield* Projects.replace(found, isSame ? current : ProjectRecord.begin(current, { ...label, cause: "deploy" }))
+  if (isSame) return yield* Projects.replace(found, current)
+
+  const { changedEnv: __, ...settled } = current
+  const next = ProjectRecord.begin(plan.log.length === 0 ? current : settled, { ...label, cause: "deploy" })
+  return yield* Projects.replace(found, next)
 })
 
 export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(

@@ -93,9 +93,7 @@ export const catchUp = Effect.fnUntraced(function*(
     yield* Projects.observe(found.owner),
     (each) => recorded.domains.has(each)
   )
-  const changed = withVariables
-    ? []
-    : [...new Set([...changedEnv, ...KeptVariables.changedBetween(observed, recorded)])]
+  const changed = [...new Set([...changedEnv, ...KeptVariables.changedBetween(observed, recorded)])]
   const record: Record = changed.length === 0 ? found : { ...found, changedEnv: changed.slice(-maxChangedEnv) }
 
   const live = withVariables ? observed : KeptVariables.disregard(observed, recorded)

@@ -53,7 +53,7 @@ const ProjectRecord = Schema.Struct({
   base: Schema.Int,
   /** The highest number that a revision has had. */
   highest: Schema.Int,
-  /** The variables that `shoal env` has changed since the latest deploy, as far as a command has noticed. Comparing with
+  /** The variables that `shoal env` has changed since the latest deploy, as `FUNCTION/VARIABLE`. Comparing with
    * the current revision would miss one that a rollback has kept, and that was then unset. Since 0.11.0. */
   changedEnv: Schema.optionalKey(Schema.Array(Schema.String)),
   lifetime: Schema.optionalKey(Schema.Struct({ ms: Schema.Finite, endsAt: Schema.Finite })),

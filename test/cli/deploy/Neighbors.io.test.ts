@@ -89,6 +89,8 @@ const foreign = {
   "fns/mailer/keys.live.yml": "KEY: PRIVATE",
   "fns/mailer/infra.yaml": "Type: AWS::Serverless::Function\nEnvironment:\n  Variables:\n    KEY: PRIVATE",
   "fns/mailer/stack.yml": "provider:\n  name: openfaas\nenvironment_file:\n  - a.yml\n  - b.yml",
+  "fns/mailer/env.yaml": "KEY: PRIVATE",
+  "fns/mailer/zappa_settings.json": { live: { environment_variables: { KEY: "PRIVATE" } } },
   "fns/mailer/b.yml": "KEY: PRIVATE",
   "fns/mailer/deploy.sh": "gcloud functions deploy mailer --env-vars-file=google.yaml",
   "fns/mailer/google.yaml": "KEY: PRIVATE"
@@ -110,6 +112,8 @@ it.each<[string, string, Projects.Files]>([
   const kept = {
     "fns/shop/app.json": { env: { OWN: "1" } },
     "fns/web/vercel.json": { cleanUrls: true },
+    "fns/web/app.json": { env: "prod" },
+    "public/demo/wrangler.toml": `[vars]\nKEY = "sample"`,
     "fns/web/package.json": {},
     "fns/web/dist/app.json": { env: "browser" },
     "fns/mailer/openapi.yml": "variables: {}"

@@ -184,6 +184,18 @@ describe("a rollback to a revision", () => {
     expect([state(), variables("pay")]).toEqual([{ cart: "good", pay: "1" }, { KEY: "new" }])
   })
 
+  it("tells a recent change from an older one of the same name, also across a removal", () => {
+    const { ask, deploy, rollback, setEnv, variables } = ProjectWorld.make()
+    deploy({ cart: "1", pay: "1" })
+    for (const name of ["cart", "pay"]) setEnv(name, { KEY: "old" })
+    deploy({ cart: "2", pay: "1" })
+    setEnv("cart", { KEY: "new" })
+    ask("b", "DELETE", "/system/projects/shop", {})
+    rollback()
+    rollback({ revision: 1 })
+    expect([variables("cart"), variables("pay")]).toEqual([{ KEY: "new" }, {}])
+  })
+
   it("remembers the variables of a function that it removes", () => {
     const { deploy, rollback, setEnv, variables } = ProjectWorld.make()
     deploy({ cart: "1" })
