@@ -407,6 +407,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ["moveFailingWork needs Roles.layer", "Remove the option, or use `Leader.layer()` so that any node can lead."],
     ["ignored Roles options", "Build `Roles.layerWith` once, and provide that layer wherever it is needed."],
     ["ignored onLoss", "Pass `onLoss` to the first layer of the store, or share one layer."],
+    ["ignored startEmptyAfter", "Set it to a duration such as `\"1 minute\"`, or remove the option."],
     ["a store's listing may miss recent writes", "The store is full. Remove keys, or give them a lifetime."],
     ["skipping scheduled runs", "Raise `maxDelay` if you want the job to run even when it is late."],
     ["ignoring member state", "Make new fields in your `MemberState` schema optional."],
