@@ -119,10 +119,11 @@ const flappingAmongOld: Condition = Effect.fnUntraced(function*(run, check) {
 /** The master and its replicas fail together. The seed picks one of the three documented ways to end the wait. */
 const lostHolders: Condition = Effect.fnUntraced(function*(run, check) {
   const remedy = (["option", "forget", "restart"] as const)[run.seed % 3]
+  // Values that are no duration must not end the wait, as they do on earlier releases.
+  const noLimit = run.releaseOf("a") === Releases.current ? [undefined, NaN, -1, undefined][run.seed % 4] : undefined
   const { cluster, logged, losses, startAll } = yield* Trial.make(run, {
     membership: { minorityTimeout: "10 seconds" },
-    // Values that are no duration must not end the wait.
-    startEmptyAfter: remedy === "option" ? 70_000 : [undefined, NaN, -1, undefined][run.seed % 4]
+    startEmptyAfter: remedy === "option" ? 70_000 : noLimit
   })
   const holders = yield* startAll("abcd")
   const survivors = yield* startAll("xyz")
