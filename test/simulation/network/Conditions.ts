@@ -34,7 +34,7 @@ const firstMember: Condition = Effect.fnUntraced(function*(run, check) {
   cluster.net.names.set(Trial.seedName, ["10.0.0.1", "10.0.0.2", "10.0.0.3"])
   const isReady = membership.use(({ ready }) => Effect.map(Effect.timeoutOption(ready, "5 seconds"), Option.isSome))
 
-  for (const [index, name] of ["x", "z", "a"].entries()) {
+  for (const [index, name] of ["x", "z", "v"].entries()) {
     const member = yield* start(name)
     check("joins", yield* member.run(isReady), `${name} was not ready after 5 s`)
     const known = yield* member.run(membership.use(({ members }) => members))
