@@ -257,8 +257,9 @@ export class ControlChecks implements Watcher {
   }
 }
 
-/** Log messages expected after a full disk or a power loss. */
+/** Log messages expected after a full disk, a power loss or a long partition. */
 const expected = [
+  /cannot sync the catalog with its peers.*timed out/,
   /could not save the current master and epoch to disk/,
   /cannot write the catalog to disk/,
   /damaged catalog files have not been restored/,
