@@ -51,6 +51,11 @@ export class Body {
     return this.#ended
   }
 
+  /** Whether the current stream has been given the whole body. */
+  get isSent(): boolean {
+    return this.#ended && this.#stream !== undefined
+  }
+
   get isPaused(): boolean {
     return this.#paused
   }

@@ -5,6 +5,7 @@
  *
  * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
 import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import type * as Hop from "../forward/Hop.ts"
 import type { InstancePool } from "../instances/InstancePool.ts"
@@ -50,6 +51,12 @@ export interface CallInfo {
   /** The canary nodes at the time the call arrived. `wantsCanary` is true if the call was assigned to them. */
   readonly canaries?: Canaries | undefined
   readonly wantsCanary?: boolean | undefined
+}
+
+/** A call's run on an unresponsive peer, which continues while the call is tried elsewhere. */
+export interface EarlierRun extends Pick<Call, "isOnCanary" | "offered" | "placedAt" | "startedAt" | "startWaitMs"> {
+  readonly node: Link.NodeRef
+  readonly stream: Mux.MuxStream
 }
 
 /** Clears a stream's callbacks so that the call can be garbage collected. */
@@ -112,6 +119,8 @@ export abstract class Call implements Lifetime.View {
   report: ScalingPolicy.Report | undefined
   /** True if the body is withheld until the peer accepts the call. */
   offered = false
+  /** Written by `Forwarder`. It has at most one run per peer, and is undefined once the response has begun. */
+  earlierRuns: Set<EarlierRun> | undefined
 
   // Response: written from the response head onward.
 

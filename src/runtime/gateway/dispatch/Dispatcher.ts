@@ -159,6 +159,7 @@ export class Dispatcher implements CallLifecycle {
 
   replied(call: Call, now: number): void {
     Lifetime.respond(call.lifetime, now)
+    if (call.earlierRuns !== undefined) this.forwarder.cancelEarlierRuns(call)
     // A whole response ends right after its head. Any other has a client whose pace the sweeps must watch.
     if (call.upstream?.isWhole !== true) this.#options.wake()
     call.respondedAt = now
@@ -189,6 +190,7 @@ export class Dispatcher implements CallLifecycle {
   settle(call: Call, outcome: Outcome): void {
     if (call.done) return
     call.done = true
+    if (call.earlierRuns !== undefined) this.forwarder.cancelEarlierRuns(call)
 
     const now = this.now()
     this.local.work.onCallEnded(call, outcome, now)
@@ -233,6 +235,7 @@ export class Dispatcher implements CallLifecycle {
     if (call.done) return
     call.upstream?.cancel()
     if (call.slot?.isOnProbation === true) this.#judge(call, call.slot, CallError.status(reason))
+    if (this.forwarder.fallBack(call, reason)) return
 
     this.rejections.failed(call, reason)
     const idempotent = call.dispatchState.idempotent
@@ -445,7 +448,8 @@ export class Dispatcher implements CallLifecycle {
 
   /** Reports an event to the call's state machine, and carries out the resulting action. */
   step(call: Call, event: DispatchState.Event): void {
-    if (call.done) return
+    // An earlier run may have responded while the call was waiting for a lookup or a timer.
+    if (call.done || call.replied) return
     this.#route(call, event)
 
     // Runs last so that it adds no latency to the call.

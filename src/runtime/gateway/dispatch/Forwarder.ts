@@ -1,4 +1,7 @@
-/** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
+/** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses.
+ *
+ * A silent peer may only have stalled, and a second run may not fit into the rest of the timeout. So the first run
+ * continues while the call is tried elsewhere, and the first response wins. */
 import { young } from "../../../os/v8/Closures.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Mux from "../../mux/Mux.ts"
@@ -8,7 +11,7 @@ import type { PeerPool } from "../forward/PeerPool.ts"
 import type { Peers } from "../instances/InstancePool.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
-import type { Call } from "./Call.ts"
+import { type Call, clearCallbacks, type EarlierRun } from "./Call.ts"
 import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as Canaries from "./Canaries.ts"
@@ -24,6 +27,18 @@ export interface Options {
   readonly now: () => number
   readonly tracing?: Tracing | undefined
 }
+
+/** The failures that concern only the place where a call was tried, so that a run elsewhere may still succeed. */
+const localFailures: ReadonlySet<CallError.Reason> = new Set([
+  "concurrency",
+  "crashed",
+  "host-crash",
+  "no-capacity",
+  "out-of-memory",
+  "peer-lost",
+  "start-failed",
+  "unavailable"
+])
 
 export class Forwarder {
   /** Set only while an upgrade sends traffic to canary nodes. */
@@ -101,9 +116,10 @@ export class Forwarder {
     // Nodes older than 0.3.0 cannot receive a WebSocket.
     if (upgrade === true && peers.listLegacy().includes(node.id)) return this.#onPeerLost(call, node, { sent: false })
 
-    call.node = node.id
-    call.report = call.pool.balancer.report(node.id)
-    call.report.inflight++
+    const earlier = call.earlierRuns?.values().find((run) => run.node.id === node.id)
+    if (earlier !== undefined) return this.#resume(call, earlier)
+
+    this.#assign(call, node)
     call.isOnCanary = call.info.canaries?.nodes.has(node.id) === true
     call.placedAt = now
     call.startedAt = now
@@ -136,6 +152,12 @@ export class Forwarder {
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
   }
 
+  #assign(call: Call, { id }: Link.NodeRef): void {
+    call.node = id
+    call.report = call.pool.balancer.report(id)
+    call.report.inflight++
+  }
+
   /** Starts an instance in the background if `Locality` asks for one. Sessions and WebSockets often rely on one process's
    * memory, so they are not split just to save time, unless the deploy has chosen that. */
   #followVisitors({ info, pool }: Call, distanceMs: number, now: number): void {
@@ -154,15 +176,18 @@ export class Forwarder {
     }
     if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
 
+    this.#listen(call, node, stream)
+    if (!call.offered) call.sendBody(stream)
+  }
+
+  #listen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream): void {
     call.upstream = stream
     stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : this.#onHead(call, raw))
     stream.onData = young((chunk, release) => call.deliver(chunk, release))
     stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
     stream.onCancel = young(() => this.#onPeerLost(call, node, { sent: true }))
     stream.onError = young((code, message) => this.#onError(call, node, { code, message }))
-
     if (call.offered) this.#offer(call, stream)
-    else call.sendBody(stream)
   }
 
   /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
@@ -226,17 +251,78 @@ export class Forwarder {
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }
 
-  /** Reroutes idempotent calls away from an unresponsive peer. Other calls wait until the peer recovers or
+  /** Tries the idempotent calls of an unresponsive peer elsewhere too. Other calls wait until the peer recovers or
    * disconnects. */
-  rerouteFrom(node: string): void {
+  rerouteFrom(id: string): void {
+    const node = this.#options.peers.find(id)
     this.#lifecycle.calls.forEach((call) => {
-      if (call.node !== node || call.upstream === undefined || call.replied) return
+      const { body, upstream: stream } = call
+      if (call.node !== id || stream === undefined || call.replied) return
       if (!call.dispatchState.idempotent || !call.replayable) return
 
-      call.upstream.cancel()
+      // The rest of an unfinished upload goes to the next run, so this one could never finish.
+      const isUnfinished = call.earlierRuns === undefined && body?.isSent === false
+      if (node === undefined || isUnfinished) stream.cancel()
+      else this.#setAside(call, node, stream)
       // The peer may just be overloaded, so do not count this as a canary error. Crashes are detected separately.
-      this.#onPeerLost(call, { id: node }, { sent: true, isFault: false })
+      this.#onPeerLost(call, { id }, { sent: true, isFault: false })
     })
+  }
+
+  /** Lets the current run continue without the call, until it responds or fails. */
+  #setAside(call: Call, node: Link.NodeRef, stream: Mux.MuxStream): void {
+    const { isOnCanary, offered, placedAt, startedAt, startWaitMs } = call
+    const run = { node, stream, isOnCanary, offered, placedAt, startedAt, startWaitMs }
+    call.detach()
+    call.earlierRuns ??= new Set()
+    call.earlierRuns.add(run)
+
+    // `#resume` replaces these callbacks, so each passes its event on to its successor.
+    stream.onHead = (raw, isHint) => {
+      if (isHint === true) return
+      this.#resume(call, run)
+      stream.onHead?.(raw)
+    }
+    // The response to an offer begins in the data.
+    stream.onData = (chunk, release) => {
+      this.#resume(call, run)
+      stream.onData?.(chunk, release)
+    }
+    stream.onCancel = () => void call.earlierRuns?.delete(run)
+    stream.onError = (code, message) => {
+      if (code !== Hop.failedCode("handler-error")) return void call.earlierRuns?.delete(run)
+      this.#resume(call, run)
+      stream.onError?.(code, message)
+    }
+  }
+
+  /** Gives up the call's current attempt, and returns to an earlier run. */
+  #resume(call: Call, run: EarlierRun): void {
+    const { node, stream, ...attempt } = run
+    call.earlierRuns?.delete(run)
+    call.upstream?.cancel()
+    this.#options.tracing?.ran(call, "aborted")
+    this.#lifecycle.release(call)
+
+    Object.assign(call, attempt)
+    this.#assign(call, node)
+    this.#listen(call, node, stream)
+  }
+
+  /** Returns to an earlier run instead of failing the call. Returns false if the call has to fail. */
+  fallBack(call: Call, reason: CallError.Reason): boolean {
+    const [run] = call.earlierRuns ?? []
+    if (run === undefined || !localFailures.has(reason)) return false
+    this.#resume(call, run)
+    return true
+  }
+
+  cancelEarlierRuns(call: Call): void {
+    for (const { stream } of call.earlierRuns ?? []) {
+      clearCallbacks(stream)
+      stream.cancel()
+    }
+    call.earlierRuns = undefined
   }
 
   #onPeerLost(call: Call, { id: node }: Pick<Link.NodeRef, "id">, { isFault, sent }: {

@@ -61,6 +61,7 @@ export class RouteLookup {
       const waiting = pool.waiting
       pool.waiting = []
       for (const each of waiting) {
+        if (each.replied) continue
         each.startWaitMs = this.#options.now() - each.arrivedAt
         if (!each.done) this.locate(each, true)
       }
