@@ -70,9 +70,9 @@ spec:
         turn: first
     spec:
       # An upper bound; a pod exits as soon as it is done. It allows for 600 s to hand over code,
-      # 2 s to notify peers, SHOAL_LINGER, the longest function timeout (30 s by default), 30 s for slow
-      # clients, and a 5 s margin.
-      terminationGracePeriodSeconds: 677
+      # 2 s to notify peers, SHOAL_LINGER, the longest function timeout (30 s by default) for calls
+      # and again for waitUntil tasks, 30 s for slow clients, and a 5 s margin.
+      terminationGracePeriodSeconds: 707
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

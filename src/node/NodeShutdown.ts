@@ -39,7 +39,8 @@ const waitsMs = {
   "wind down": maxLingerMs + 2 * longestDrainMs,
   "stop background processes": maxGraceMs,
   "announce the departure": 0,
-  "drain calls": maxLingerMs + longestCallMs,
+  // The last call may leave a `waitUntil` task, which gets as long again.
+  "drain calls": maxLingerMs + 2 * longestCallMs,
   "hand over late arrivals": maxHandoverMs,
   "flush logs": 0,
   "release resources": 0

@@ -1,8 +1,8 @@
 /** Shuts a gateway down gracefully.
  *
  * A node whose calls can go elsewhere tells its peers to stop forwarding, and serves clients a little longer, with
- * `Connection: close`, so that load balancers notice. It then closes its listeners, finishes its calls and stops its
- * instances.
+ * `Connection: close`, so that load balancers notice. It then closes its listeners, finishes its calls and `waitUntil`
+ * tasks, and stops its instances.
  *
  * Some calls have nowhere else to go: those on a socket that stays open for the next process, and those to the node's
  * volumes. Such a node first winds down: it keeps serving while its slow work ends, and stops at a `QuietMoment`.
@@ -17,6 +17,7 @@ import type { PeerPool } from "./forward/PeerPool.ts"
 import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { advertisedKeepAliveMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
+import * as InstanceStop from "./instances/InstanceStop.ts"
 import type { Slot } from "./instances/Slot.ts"
 import type { Log } from "./Log.ts"
 import { PendingWork } from "./PendingWork.ts"
@@ -141,7 +142,18 @@ export class Drain {
       this.#work.listCalls().every((call) => call.arrivedAt > endedAt || this.#work.isSubscription(call))
     )
     await this.#awaitExits([])
-    await dispatcher.local.executor.close()
+    await this.#stopInstances()
+  }
+
+  /** Closing the executor terminates the instances by process, which is faster than stopping each one. */
+  async #stopInstances(): Promise<void> {
+    const { dispatcher: { local }, log } = this.#parts
+    const onWait = (names: ReadonlyArray<string>): void => {
+      const fields = { functions: names.slice(0, maxNamed).join(", ") }
+      log({ level: "info", message: "draining; waiting for waitUntil tasks to finish", fields })
+    }
+    await InstanceStop.finish(local, local.running, { reason: "the node is stopping", awaited: "tasks", onWait })
+    await local.executor.close()
   }
 
   async #announce(): Promise<void> {

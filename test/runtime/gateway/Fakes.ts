@@ -112,6 +112,13 @@ export class FakeInstance implements Executor.Instance {
     return Promise.resolve(!this.working && this.inflight === 0)
   }
 
+  /** Simulates `waitUntil` tasks. */
+  tasks: Executor.Tasks = { running: 0, overdue: 0 }
+
+  countTasks(): Promise<Executor.Tasks> {
+    return Promise.resolve(this.tasks)
+  }
+
   /** Simulates a timer or a socket. */
   hasTimers: boolean
 

@@ -59,7 +59,8 @@ describe("examples/kubernetes", () => {
     assert.strictEqual(said.match(/ passed /g)?.length, 5, said)
     const { env, terminationGracePeriodSeconds } = await pod()
     const linger = Number.parseInt(env.find(({ name }) => name === "SHOAL_LINGER")?.value ?? "", 10)
-    const needed = (maxHandoverMs + Drain.announceMs + Manifest.defaults.timeoutMs + Drain.responsesMs) / 1000 + linger
+    const needed = (maxHandoverMs + Drain.announceMs + 2 * Manifest.defaults.timeoutMs + Drain.responsesMs) / 1000 +
+      linger
     assert.strictEqual(terminationGracePeriodSeconds, needed + 5)
   })
 

@@ -180,6 +180,12 @@ export interface ExitReason {
 export const unread = "unread"
 export const displaced = "displaced"
 
+/** The numbers of unfinished `waitUntil` tasks. An `overdue` task has outlasted its call's timeout. */
+export interface Tasks {
+  readonly running: number
+  readonly overdue: number
+}
+
 export interface Instance {
   readonly id: string
   readonly version: string
@@ -217,6 +223,8 @@ export interface Instance {
   ping(timeoutMs?: number): Promise<boolean>
   /** Checks that no call or `waitUntil` task is running. Resolves to false on timeout. */
   isIdle(withinMs: number): Promise<boolean>
+  /** Resolves to undefined on exit or timeout. A server that is called on its port cannot be asked. */
+  countTasks?(withinMs: number): Promise<Tasks | undefined>
   /** Checks that only a call can make the instance run code: it is idle, and has no timers, sockets, watchers, threads,
    * child processes or shutdown listeners, whether or not they are unref'd. Resolves to false for an app, on timeout,
    * and in any doubt. It costs the instance a few milliseconds, and the answer holds until the next call. */

@@ -9,6 +9,8 @@ import type * as Control from "./Control.ts"
 export type Query =
   /** Asks whether a function has no background work or, for `IsDormant`, also nothing else that could wake it. */
   | { readonly _tag: "IsIdle" | "IsDormant"; readonly member?: number }
+  /** Asks for a function's `Executor.Tasks`, as two numbers with a space between them. */
+  | { readonly _tag: "CountTasks"; readonly member?: number }
   /** Calls `LocalServer.activate`, and ends with its result. It may precede the first `Load`. */
   | { readonly _tag: "UseLocalListener" }
 

@@ -96,6 +96,10 @@ export class GroupedFunction implements FunctionScope.Scope, Mux.StreamOwner, Un
     return !FunctionScope.run(this, Call.hasBackgroundWork)
   }
 
+  get tasks(): Executor.Tasks {
+    return FunctionScope.run(this, Call.countTasks)
+  }
+
   get isDormant(): boolean {
     return this.isIdle && this.resources.isEmpty &&
       !shutdownEvents.some((event) => this.events.listeners(event).some(Shutdown.isActive))

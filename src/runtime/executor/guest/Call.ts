@@ -136,6 +136,11 @@ export const hasBackgroundWork = (): boolean => {
   return false
 }
 
+export const countTasks: () => { running: number; overdue: number } = FunctionScope.local(() => ({
+  running: 0,
+  overdue: 0
+}))
+
 const warnUnfinished = (timeoutMs: number): void =>
   console.warn(
     `a waitUntil task is still running after ${timeoutMs} ms and will be lost if the instance stops; ` +
@@ -171,9 +176,13 @@ class CallContext implements Context {
     const key = {}
     backgroundWork().set(key, performance.now() + timeoutMs)
     const reporter = WorkReporter.current()
+    const tasks = countTasks()
+    tasks.running++
     let isOverdue = false
     const timer = setTimeout(() => {
       isOverdue = true
+      tasks.running--
+      tasks.overdue++
       warnUnfinished(timeoutMs)
       reporter.onTaskFailed(new StackTraces.UsageError(`the task was still running after ${timeoutMs} ms`))
     }, timeoutMs).unref()
@@ -184,6 +193,7 @@ class CallContext implements Context {
       })
       .finally(() => {
         clearTimeout(timer)
+        tasks[isOverdue ? "overdue" : "running"]--
         backgroundWork().delete(key)
       })
   }

@@ -3,12 +3,13 @@
  * A `Load` request loads the function, and later streams carry its calls. See `Requests`.
  *
  * Invariants: F1 (every call ends exactly once, so one that arrives before the function has loaded is failed). */
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import type * as Control from "../channel/Control.ts"
 import * as Requests from "../channel/Requests.ts"
 import * as StackTraces from "../StackTraces.ts"
-import { Call } from "./Call.ts"
+import { Call, countTasks } from "./Call.ts"
 import * as Handler from "./Handler.ts"
 import * as HandlerDetection from "./HandlerDetection.ts"
 import * as LocalServer from "./LocalServer.ts"
@@ -58,6 +59,10 @@ export class InstanceServer implements Queries.Subject {
 
   get isIdle(): boolean {
     return !this.#options.hasBackgroundWork()
+  }
+
+  get tasks(): Executor.Tasks {
+    return countTasks()
   }
 
   get isDormant(): boolean {

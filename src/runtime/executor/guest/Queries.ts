@@ -1,4 +1,5 @@
 /** Answers the node's queries, for a separate instance and for a group alike. */
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Requests from "../channel/Requests.ts"
 import * as LocalServer from "./LocalServer.ts"
 
@@ -8,6 +9,7 @@ export interface Subject {
   readonly isIdle: boolean
   /** Whether nothing but a call can wake it. */
   readonly isDormant: boolean
+  readonly tasks: Executor.Tasks
 }
 
 /** Returns the trailer of the response. `subject` is undefined for a member that has been unloaded. */
@@ -18,6 +20,10 @@ export const answer = (query: Requests.Query, subject: Subject | undefined): Uin
     case "IsIdle":
       // An unloaded member has no work left to wait for.
       return encode(subject?.isIdle ?? true)
+    case "CountTasks": {
+      const { overdue = 0, running = 0 } = subject?.tasks ?? {}
+      return Buffer.from(`${running} ${overdue}`)
+    }
     case "IsDormant":
       return encode(subject?.isDormant ?? false)
   }

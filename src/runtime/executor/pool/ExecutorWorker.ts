@@ -177,6 +177,13 @@ export class ExecutorWorker {
     return await this.ask(query, withinMs) === Requests.yes
   }
 
+  /** See `Executor.Instance.countTasks`. A function can forge the answer, so anything but two counts is ignored. */
+  async countTasks(withinMs: number, member?: number): Promise<Executor.Tasks | undefined> {
+    const answer = await this.ask({ _tag: "CountTasks", ...member !== undefined && { member } }, withinMs)
+    const counts = /^(\d{1,9}) (\d{1,9})$/.exec(answer ?? "")
+    return counts === null ? undefined : { running: Number(counts[1]), overdue: Number(counts[2]) }
+  }
+
   #failCalls(reason: Executor.ExitReason): void {
     const { kind, message } = reason
     const { onEnding } = this

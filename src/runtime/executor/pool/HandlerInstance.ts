@@ -32,6 +32,10 @@ export class HandlerInstance extends ExecutorInstance {
     return this.inflight === 0 && await this.worker.confirm({ _tag: "IsIdle" }, withinMs)
   }
 
+  countTasks(withinMs: number): Promise<Executor.Tasks | undefined> {
+    return this.worker.countTasks(withinMs)
+  }
+
   async isDormant(withinMs: number): Promise<boolean> {
     // An app can have other processes, which its event loop does not show.
     if (this.worker.host.runtime === "process") return false

@@ -58,6 +58,7 @@ export class LocalDispatch implements Owner<Call> {
   readonly stopped: ReadonlyMap<string, string>
   /** When each function's queue was last cleared. */
   readonly clearedQueues: ReadonlyMap<string, number>
+  readonly running = new Map<Executor.Instance, Link.Version>()
   readonly exiting = new Map<Slot, string>()
   readonly volumes: VolumeGate
   readonly eviction: Eviction
@@ -251,11 +252,13 @@ export class LocalDispatch implements Owner<Call> {
     if (CallError.isReason(code)) return this.#lifecycle.fail(call, code)
     if (health._tag === "Ended") return this.#onExit(call, health.reason)
 
-    // The stream can break before the exit is reported.
-    const cancel = this.setTimer(exitReasonMs, () => this.#lifecycle.fail(call, "crashed"))
+    // The stream can break before the exit is reported. The call may return to an earlier run meanwhile.
+    const cancel = this.setTimer(exitReasonMs, () => {
+      if (call.slot === slot) this.#lifecycle.fail(call, "crashed")
+    })
     void slot.instance.exited.then((reason) => {
       cancel()
-      this.#onExit(call, reason)
+      if (call.slot === slot) this.#onExit(call, reason)
     })
   }
 
@@ -333,6 +336,10 @@ export class LocalDispatch implements Owner<Call> {
 
   async repair(manifest: Link.Version): Promise<boolean> {
     return await this.link.ask("repair", manifest.bundle, this.#options.bundleMs) ?? false
+  }
+
+  get metrics(): GatewayMetrics {
+    return this.#options.metrics
   }
 
   get link(): ControlLink {

@@ -42,11 +42,11 @@ const explain = (
 }
 
 export class RejectionLog {
-  readonly #options: Pick<Options, "log" | "now">
+  readonly #options: Pick<Options, "log" | "metrics" | "now">
   #windowEndsAt = -Infinity
   #lines = 0
 
-  constructor(options: Pick<Options, "log" | "now">) {
+  constructor(options: Pick<Options, "log" | "metrics" | "now">) {
     this.#options = options
   }
 
@@ -62,6 +62,11 @@ export class RejectionLog {
 
   failed({ info, pool: { manifest }, replied }: Call, reason: CallError.Reason): void {
     if (info.entry && !replied && reason === "body-too-large") this.tooLarge(manifest, info.callId)
+    if (!replied || reason !== "draining") return
+
+    this.#options.metrics.cutOff.stream++
+    const remedy = "its client should reconnect, and --connection-drain sets how long it may stay open"
+    this.#write(manifest, info.callId, `cut off a stream because its instance or node is stopping; ${remedy}`)
   }
 
   timedOut(call: Call, timeout: Timeout): void {

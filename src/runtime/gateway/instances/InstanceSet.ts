@@ -11,6 +11,7 @@ import type { Stage } from "../dispatch/FunctionIndex.ts"
 import { workMs } from "./IdlePolicy.ts"
 import * as InstancePolicy from "./InstancePolicy.ts"
 import * as InstanceStart from "./InstanceStart.ts"
+import * as InstanceStop from "./InstanceStop.ts"
 import * as KeepWarm from "./KeepWarm.ts"
 import type { LeaseRenewal } from "./LeaseRenewal.ts"
 import { Slot } from "./Slot.ts"
@@ -31,13 +32,15 @@ export interface Crash {
   readonly hadStarted: boolean
 }
 
-export interface Owner extends InstanceStart.Resources {
+export interface Owner extends InstanceStart.Resources, Pick<InstanceStop.Options, "metrics"> {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly isDraining: boolean
   readonly hasLeft: boolean
   /** The functions that `shoal stop` keeps offline. */
   readonly stopped: ReadonlyMap<string, string>
+  /** Every instance that has joined a pool and has not exited. */
+  readonly running: Map<Executor.Instance, Link.Version>
   /** The function of each instance that takes no more calls, until its process has exited. */
   readonly exiting: Map<Slot, string>
   /** Whether a version is pinned to another node. */
@@ -263,20 +266,14 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
   /** Stops sending calls to an instance, and stops it once its calls and its background work have finished. */
   async retire(slot: Slot, reason: string): Promise<void> {
-    const { now } = this.#owner
-    const pause = () => Clock.sleep(this.#owner, drainPollMs, { ref: false })
     this.#remove(slot)
     this.#owner.exiting.set(slot, this.manifest.name)
 
     // Calls and connections have their own deadlines.
-    while (!slot.hasEnded && slot.inflight + slot.connections > 0) await pause()
-
-    // Background work gets as long as a call.
-    const deadline = now() + this.manifest.limits.timeoutMs
-    while (!slot.hasEnded && now() < deadline && !await slot.instance.isIdle(drainPollMs)) await pause()
-
-    if (!slot.hasEnded) await slot.instance.stop(reason)
-    this.#owner.exiting.delete(slot)
+    while (!slot.hasEnded && slot.inflight + slot.connections > 0) {
+      await Clock.sleep(this.#owner, drainPollMs, { ref: false })
+    }
+    await this.#stop(slot, reason, "calls")
   }
 
   /** Takes the only instance out of the routing table, and leaves it running. */
@@ -343,7 +340,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
     // The instance may have received a call or exited during the check.
     if (!idle || slot.inflight + slot.connections > 0 || slot.use === "withdrawn") return false
-    await this.stop(slot, reason)
+    await this.#stop(slot, reason, "nothing")
     return true
   }
 
@@ -371,10 +368,13 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     await slot.instance.stop("spinning")
   }
 
-  async stop(slot: Slot, reason: string): Promise<void> {
+  async #stop(slot: Slot, reason: string, awaited: InstanceStop.Awaited): Promise<void> {
     this.#remove(slot)
     this.#owner.exiting.set(slot, this.manifest.name)
-    await slot.instance.stop(reason)
+    if (!slot.hasEnded) {
+      await InstanceStop.finish(this.#owner, new Map([[slot.instance, this.manifest]]), { reason, awaited })
+    }
+    if (!slot.hasEnded) await slot.instance.stop(reason)
     this.#owner.exiting.delete(slot)
   }
 
@@ -494,6 +494,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     const slot = new Slot(instance, this.#owner.now(), startReason)
     slot.isOnProbation = InstancePolicy.needsProbation(startReason)
     this.slots.push(slot)
+    this.#owner.running.set(instance, this.manifest)
     instance.onSuperseded = () => void this.#supersede(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
     void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))
@@ -515,6 +516,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
   #onExit(slot: Slot, reason: Executor.ExitReason): void {
     slot.markEnded(reason)
+    this.#owner.running.delete(slot.instance)
     this.#remove(slot)
     this.#noteUnsaved(slot.instance.discarded ?? [], true)
     if (reason.kind !== "stopped") this.#onUnexpectedExit(slot, reason)

@@ -14,19 +14,18 @@ import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import { Cutover, type Options as CutoverOptions } from "./Cutover.ts"
-
-const pollMs = 20
+import * as InstanceStop from "./InstanceStop.ts"
 
 type User = Executor.Instance | Executor.Task
 
-interface Options extends CutoverOptions {
+interface Options extends CutoverOptions, Pick<InstanceStop.Options, "metrics"> {
   readonly self: string
   readonly link: ControlLink
 }
 
 interface State {
-  /** The users that may still be running, and how long each may take to finish its calls. */
-  readonly users: Map<User, number>
+  /** The users that may still be running, and their versions. */
+  readonly users: Map<User, Link.Version>
   /** The last start or release. They take turns. */
   last: Promise<unknown>
   releases: number
@@ -102,7 +101,7 @@ export class VolumeGate {
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
       }
       const user = await start({ root, paths })
-      state.users.set(user, timeoutMs)
+      state.users.set(user, manifest)
       // An instance counts as exited while it finishes its calls after an uncaught exception.
       const forget = () => state.users.delete(user)
       void user.exited.then(() => this.#options.setTimer(timeoutMs + Lifecycle.maxGraceMs, forget, { ref: false }))
@@ -151,7 +150,7 @@ export class VolumeGate {
     const hasWaitingCalls = (): boolean => this.#poolsOf(name).some((_) => _.slots.length === 0 && _.queue.size > 0)
     try {
       await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
-      const withinMs = Math.max(limits.timeoutMs, ...state.users.values())
+      const withinMs = Math.max(limits.timeoutMs, ...state.users.values().map((version) => version.limits.timeoutMs))
       await cutover.awaitQuiet(withinMs, () => state.releases !== releases || isCanceled() || hasWaitingCalls())
     } finally {
       state.cutover = undefined
@@ -160,20 +159,17 @@ export class VolumeGate {
   }
 
   async #stop(name: string, isSelected: (user: User) => boolean, endsCalls: boolean): Promise<void> {
-    const { now } = this.#options
+    const reason = "its volume is needed elsewhere"
     const { users } = this.#stateOf(name)
     for (const pool of this.#poolsOf(name)) if (pool.manifest.options?.volumes !== undefined) pool.withdraw()
     const cutover = new Cutover(name, this.#options, this.#lifecycle)
     cutover.closeStreams()
     // An app may take no notice that a call has ended, and would then never seem idle.
-    const isAbrupt = endsCalls && cutover.endCalls() > 0
+    const awaited = endsCalls && cutover.endCalls() > 0 ? "nothing" : "calls"
     await Promise.all(
-      [...users].filter(([user]) => isSelected(user)).map(async ([user, timeoutMs]) => {
-        const deadline = now() + (isAbrupt ? 0 : timeoutMs)
-        while ("isIdle" in user && user.isClosed !== true && now() < deadline && !await user.isIdle(100)) {
-          await Clock.sleep(this.#options, pollMs)
-        }
-        await user.stop("its volume is needed elsewhere")
+      [...users].filter(([user]) => isSelected(user)).map(async ([user, manifest]) => {
+        if ("isIdle" in user) await InstanceStop.finish(this.#options, new Map([[user, manifest]]), { reason, awaited })
+        await user.stop(reason)
         users.delete(user)
       })
     )

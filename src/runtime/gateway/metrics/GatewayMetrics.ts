@@ -65,6 +65,7 @@ export class GatewayMetrics {
   #longest = 0
   readonly #connectionsClosed = new Map<string, number>()
   readonly #moves = new Map<string, { readonly labels: Readonly<Record<string, string>>; value: number }>()
+  readonly cutOff = { stream: 0, task: 0 }
   connectionsOpened = 0
   startWaits = 0
   forwarded = 0
@@ -243,6 +244,11 @@ export class GatewayMetrics {
         each("coldStarts")
       ),
       counter("shoal_function_evictions_total", "Instances stopped early to make room, by function", each("evictions")),
+      counter(
+        "shoal_gateway_cut_off_total",
+        "Streams and waitUntil tasks that were cut off because their instance or node stopped, by kind",
+        Object.entries(this.cutOff).map(([kind, value]) => ({ labels: { kind }, value }))
+      ),
       counter(
         "shoal_gateway_moves_total",
         "Attempts to start a warm function on another node, or again on this one, by reason and outcome",

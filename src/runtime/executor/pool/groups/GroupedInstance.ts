@@ -233,6 +233,10 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
     return this.inflight === 0 && await this.#link.worker.confirm({ _tag: "IsIdle", member: this.member }, withinMs)
   }
 
+  countTasks(withinMs: number): Promise<Executor.Tasks | undefined> {
+    return this.#link.worker.countTasks(withinMs, this.member)
+  }
+
   async isDormant(withinMs: number): Promise<boolean> {
     return this.inflight === 0 && await this.#link.worker.confirm({ _tag: "IsDormant", member: this.member }, withinMs)
   }
