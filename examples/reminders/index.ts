@@ -14,9 +14,12 @@ export const Api = HttpApi.make("reminders").add(
 const Inboxes = KvNamespace.make("DATA", Schema.Record(Schema.String, Schema.String), { prefix: "inbox/" })
 const Remind = Job.make("remind", { payload: Reminder })
 
+// A visitor's disconnect interrupts a handler, so one that writes opts out.
+const add = (reminder: typeof Reminder.Type) => Effect.uninterruptible(Remind.enqueue(reminder, { delay: "1 hour" }))
+
 const routes = HttpApiBuilder.group(Api, "reminders", (handlers) =>
   handlers
-    .handle("add", ({ payload }) => Effect.orDie(Remind.enqueue(payload, { delay: "1 hour" })))
+    .handle("add", ({ payload }) => Effect.orDie(add(payload)))
     .handle("inbox", ({ params }) =>
       Inboxes.get(params.user).pipe(
         Effect.map(Option.match({ onNone: () => [], onSome: (inbox) => Object.values(inbox) })),

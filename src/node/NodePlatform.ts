@@ -74,8 +74,8 @@ export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.ef
       runIn(name === null ? findNamespace(catalog, binding) : findBinding(catalog, name, binding))
     )
   })
-  const enqueue = Enqueue.make({ ...Enqueue.own, server: () => server })
+  const queue = Enqueue.connect({ ...Enqueue.own, server: () => server })
   const platformOf = (name?: string) =>
-    Platform.of({ name, server, enqueue, kv: (binding) => open(JSON.stringify([name, binding])) })
+    Platform.of({ name, server, ...queue, kv: (binding) => open(JSON.stringify([name, binding])) })
   return Context.make(Platform, platformOf()).pipe(Context.add(Host, { platformOf }))
 }))

@@ -73,6 +73,44 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     await eventually(() => job(first)).toMatchObject(dead(1, /410, which is not retried$/))
   })
 
+  const sendJob = (name: string, body: unknown, options: object) =>
+    json<{ id: string; state: string }>("plain/enqueue", { body: JSON.stringify({ name, body, options }) })
+  const cancel = (name: string, id: string) => json("plain/cancel", { body: JSON.stringify([name, id]) })
+  const flaky = (failures: number) => ({ failures, at: new Date(7) })
+
+  it("sends a typed job from a plain handler, and lists the jobs for one that has a path", async () => {
+    const [first, second] = await Promise.all(
+      [1, 2].map(() => sendJob("shop", flaky(0), { job: "flaky", idempotencyKey: null }))
+    )
+    for (const sent of [first, second]) await eventually(() => json(`shop/count/${sent?.id}`)).toBe(7)
+    expect(first?.id).not.toBe(second?.id)
+
+    const { id } = await sendJob("shop", flaky(0), { path: "/paid" })
+    await eventually(() => job(id)).toMatchObject(dead(1, /job: NAME.*flaky/))
+  })
+
+  it("tells the sender of a repeated key what became of its job, and requeues a dead one on request", async () => {
+    const repeat = (options = {}) => sendJob("shop", flaky(9), { job: "flaky", idempotencyKey: "event", ...options })
+    const { id } = await repeat()
+    await eventually(() => repeat()).toEqual({ id, state: "dead" })
+    const before = (await logs(id)).length
+
+    expect(await repeat({ requeueDead: true })).toEqual({ id, state: expect.stringMatching(/waiting|running/) })
+    await eventually(async () => (await logs(id)).length).toBeGreaterThan(before)
+  })
+
+  it("cancels a job, but not under another function's name", async () => {
+    const { id } = await sendJob("shop", flaky(0), { job: "flaky", delay: "7 days" })
+    expect([await cancel("plain", id), await cancel("shop", id), await cancel("shop", id)])
+      .toEqual([null, "waiting", "cancelled"])
+    expect(await job(id)).toMatchObject({ state: "cancelled", attempts: 0 })
+
+    const typed = await json<{ id: string }>("shop/reconsider")
+    expect(typed).toMatchObject({ state: "waiting" })
+    expect(await sendJob("shop", flaky(0), { job: "flaky", idempotencyKey: "✓ 7", requeueDead: true }))
+      .toEqual({ id: typed.id, state: "cancelled" })
+  })
+
   const receivedBy = async (id: string) => {
     await eventually(() => job(id)).toMatchObject({ state: "succeeded" })
     return json<{ headers: Record<string, string>; body: string }>("plain/recorded", { body: id })

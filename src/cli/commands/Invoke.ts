@@ -23,9 +23,11 @@ export interface InvokeFlags extends Flags {
   readonly async?: boolean
   readonly delay?: string | undefined
   readonly idempotencyKey?: string | undefined
+  readonly requeueDead?: boolean
 }
 
 const Warned = Schema.Struct({ warnings: Schema.Array(Schema.String) })
+const Repeated = Schema.Struct({ state: Schema.String })
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]*(?:[:@][A-Za-z0-9._-]+)?$/
 const methods = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"] as const
 
@@ -47,6 +49,10 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
     const { body } = yield* Client.read(reply)
     for (const { warnings } of Option.toArray(Option.filter(Client.parseJson(body), Schema.is(Warned)))) {
       for (const warning of warnings) yield* session.printError(`warning: ${warning}\n`)
+    }
+    for (const { state } of Option.toArray(Option.filter(Client.parseJson(body), Schema.is(Repeated)))) {
+      const advice = state === "dead" ? "; to run it again, pass --requeue-dead" : ""
+      yield* session.printError(`the key already has a job, whose state is ${state}${advice}\n`)
     }
     return yield* session.print(`${String(reply.headers["x-call-id"])}\n`)
   }
@@ -84,23 +90,27 @@ const buildRequest = Effect.fnUntraced(function*(flags: InvokeFlags) {
 })
 
 /** Converts the flags of an async call to header lines. */
-const jobHeaders = Effect.fnUntraced(function*({ async, delay, idempotencyKey: key }: InvokeFlags, method: string) {
-  const fail = (message: string) => new UsageError({ message })
-  if (async !== true && (delay ?? key) !== undefined) {
-    return yield* fail("--delay and --idempotency-key require --async")
+const jobHeaders = Effect.fnUntraced(
+  function*({ async, delay, idempotencyKey: key, requeueDead }: InvokeFlags, method: string) {
+    const fail = (message: string) => new UsageError({ message })
+    if (async !== true && (delay ?? key) !== undefined) {
+      return yield* fail("--delay and --idempotency-key require --async")
+    }
+    if (requeueDead === true && key === undefined) return yield* fail("--requeue-dead requires --idempotency-key")
+    if (async === true && method !== "POST") return yield* fail("--method: async calls must use POST")
+    if (delay !== undefined && Option.isNone(DurationText.parse(delay, { allowZero: true }))) {
+      return yield* fail(`--delay: "${delay}" is not a duration; use a value such as 30s or 5m`)
+    }
+    if (key !== undefined && !/^[ -~]{1,255}$/.test(key)) {
+      return yield* fail("--idempotency-key: expected 1 to 255 printable ASCII characters")
+    }
+    return [
+      ...delay === undefined ? [] : [`X-Shoal-Delay: ${delay}`],
+      ...key === undefined ? [] : [`Idempotency-Key: ${key}`],
+      ...requeueDead === true ? ["X-Shoal-Requeue: dead"] : []
+    ]
   }
-  if (async === true && method !== "POST") return yield* fail("--method: async calls must use POST")
-  if (delay !== undefined && Option.isNone(DurationText.parse(delay, { allowZero: true }))) {
-    return yield* fail(`--delay: "${delay}" is not a duration; use a value such as 30s or 5m`)
-  }
-  if (key !== undefined && !/^[ -~]{1,255}$/.test(key)) {
-    return yield* fail("--idempotency-key: expected 1 to 255 printable ASCII characters")
-  }
-  return [
-    ...delay === undefined ? [] : [`X-Shoal-Delay: ${delay}`],
-    ...key === undefined ? [] : [`Idempotency-Key: ${key}`]
-  ]
-})
+)
 
 /** Headers that the HTTP client sets itself. */
 const reservedHeaders = new Set(["connection", "content-length", "transfer-encoding"])

@@ -21,6 +21,7 @@ import { CommandError } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Report from "../output/Report.ts"
 import * as GitCommit from "../project/GitCommit.ts"
+import * as LossRemedy from "../project/LossRemedy.ts"
 import * as ProjectBuild from "../project/ProjectBuild.ts"
 import * as ProjectOption from "../project/ProjectOption.ts"
 import * as ProjectReport from "../project/ProjectReport.ts"
@@ -114,17 +115,6 @@ const summarize = (
   ].join("\n")
 }
 
-const explainRename = (target: Target.Target) => (error: CommandError): CommandError => {
-  const { from, reason, to } = error.answer ?? {}
-  if (reason !== "data-left-behind") return error
-  const [former, renamed] = [from, to].map((name) => Target.declaredName(target, String(name)))
-  return Projects.withRemedy(
-    error,
-    `Nothing was deployed. To keep the data, set "name": "${former}" in the function.json of ${renamed}. ` +
-      "To go on without it, pass --prune --start-empty."
-  )
-}
-
 /** A dry run needs no cluster, unless the user has chosen one. */
 const connect = Effect.fnUntraced(function*(flags: Flags) {
   const server = yield* ProjectOption.connect(flags)
@@ -196,7 +186,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: str
     ...input,
     reads: ProjectSchemas.Outcome,
     timeout: "2 minutes"
-  }).pipe(Effect.mapError(explainRename(target)))
+  }).pipe(Effect.mapError(LossRemedy.add(target)))
 
   const unchanged = new Set(plan.functions.filter(({ status }) => status === "unchanged").map(({ name }) => name))
   const changed = bundles.filter(({ name }) => !unchanged.has(name))
@@ -212,7 +202,8 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(directory: str
   const query = { commit: yield* GitCommit.describe(directory) }
   const { json, read } = yield* Effect.catch(
     ProgressStream.send(server, AdminRequest.make("POST /system/projects/:name/deploy", { ...input, query })),
-    (error) => explain(server, plan, bundles, error)
+    (error) =>
+      LossRemedy.applies(error) ? Effect.fail(LossRemedy.add(target)(error)) : explain(server, plan, bundles, error)
   )
   const outcome = yield* read(ProjectSchemas.Outcome)
   const isDirect = session.tunnel === undefined && !(yield* AdminDomain.is(server))

@@ -103,7 +103,7 @@ export const deploy = Command.make(
     dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
     prune: toggle("prune", "Remove the project's functions that it no longer declares, but not their data"),
     rebuild: toggle("rebuild", "Bundle every function of the project again, without the local cache"),
-    startEmpty: toggle("start-empty", "Move a domain to a renamed function although its data stays behind"),
+    startEmpty: toggle("start-empty", "Go on although keys or waiting jobs are left behind"),
     takeOver: toggle("take-over", "Replace functions that belong to another project"),
     preview: text({
       flag: "preview",
@@ -293,6 +293,7 @@ export const invoke = Command.make("invoke", {
     metavar: "KEY",
     description: "With --async, deduplicate jobs by this key"
   }),
+  requeueDead: toggle("requeue-dead", "With --idempotency-key, run the key's job again if it is dead"),
   ...client
 }, (flags) => runAnonymous(flags, () => import("../commands/Invoke.ts"), (_) => _.invoke(flags))).pipe(
   Command.withDescription("Call a function and print its response"),

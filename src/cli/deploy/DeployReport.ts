@@ -5,6 +5,7 @@ import type { Plan } from "../../platform/bundler/Bundled.ts"
 import * as Decisions from "../../platform/bundler/site/Decisions.ts"
 import type * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
+import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as UnsavedData from "../../platform/functions/UnsavedData.ts"
 import * as Table from "../output/Table.ts"
@@ -55,7 +56,7 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
     `${name} runs as a ${kind} because ${reason}`,
     ...typeof command === "string" ? [`command: ${command}`] : [],
     ...Object.entries(options.kv ?? {}).map(([name, to]) =>
-      `kv: ${name} (${to === true ? "private" : `shared as ${to}`})`
+      `kv: ${name} (${KvNames.isPrivate(to) ? "private" : `shared as ${to}`})`
     ),
     ...plan.environment === undefined ? [] : [`Wrangler environment: ${plan.environment}`],
     ...plan.stores ?? [],

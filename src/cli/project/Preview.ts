@@ -6,6 +6,7 @@ import * as Record from "effect/Record"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import type * as Project from "../../platform/declaration/Project.ts"
 import { FunctionName } from "../../platform/functions/Manifest.ts"
+import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
 import type { Target } from "./Target.ts"
@@ -31,7 +32,7 @@ export const isolate = ({ environment, owner }: Required<Target>, member: Projec
   const declared = FunctionJson.bindingsOf(own.kv)
   const { group, kv, schedules, ...options } = bundle.options
   const toNamespace = (to: string | true, binding: string): string | true =>
-    to === true || Object.hasOwn(declared, binding) ? to : ProjectNames.qualify(owner, to)
+    KvNames.isPrivate(to) || Object.hasOwn(declared, binding) ? to : ProjectNames.qualify(owner, String(to))
 
   return {
     ...bundle,
@@ -49,5 +50,6 @@ export const isolate = ({ environment, owner }: Required<Target>, member: Projec
 export const findTooLong = (owner: ProjectNames.Owner, members: ReadonlyArray<Project.Member>): string | undefined =>
   members.flatMap(({ name, settings: { group, kv } }) => [name, group, ...Object.values(FunctionJson.bindingsOf(kv))])
     .filter((name) => typeof name === "string")
+    .filter((name) => !KvNames.isFormer(name))
     .map((name) => ProjectNames.qualify(owner, name))
     .find((name) => name.length > 63)

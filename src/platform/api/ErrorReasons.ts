@@ -12,7 +12,7 @@ export const reasons = {
     409,
     ["admin"],
     false,
-    "A renamed function would start empty. See `shoal deploy --start-empty`."
+    "The deploy would strand keys or waiting jobs. See `shoal deploy --start-empty`."
   ],
   "deploy-in-progress": [
     409,

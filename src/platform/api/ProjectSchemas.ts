@@ -28,7 +28,7 @@ export const Deploy = Schema.Struct({
   prune: Schema.optionalKey(Schema.Boolean),
   /** Whether to replace functions that belong to another project. */
   takeOver: Schema.optionalKey(Schema.Boolean),
-  /** Whether a domain may pass to a new function and leave data behind. A plain preview's always may. */
+  /** Whether the deploy may strand keys or waiting jobs. A plain preview's always may. */
   startEmpty: Schema.optionalKey(Schema.Boolean),
   /** Marks a preview that lasts, such as staging. It never expires, and a token for previews cannot remove it. */
   isEnvironment: Schema.optionalKey(Schema.Boolean),

@@ -2,6 +2,7 @@
 import * as Schema from "effect/Schema"
 import * as SettingChanges from "../deploy/SettingChanges.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as KvNames from "../functions/protocol/KvNames.ts"
 import * as FunctionJson from "./FunctionJson.ts"
 
 type Fields = FunctionJson.Decoded
@@ -44,10 +45,11 @@ export const select = (
   const derived = own.name ?? (baseName && `${baseName}-${name}`)
   if (derived !== undefined && !isName(derived)) return `the environment "${name}" needs a shorter "name"`
   const inherited = own.kv === undefined ? FunctionJson.bindingsOf(base.kv) : {}
-  const unshared = Object.keys(inherited).filter((binding) => inherited[binding] !== true)
+  const unshared = Object.keys(inherited).filter((binding) => !KvNames.isPrivate(inherited[binding] ?? true))
   const fields: Fields = {
     ...shared,
-    ...unshared.length > 0 && { kv: Object.keys(inherited) },
+    ...unshared.length > 0 &&
+      { kv: { ...inherited, ...Object.fromEntries(unshared.map((binding) => [binding, true] as const)) } },
     ...own,
     name: derived,
     limits

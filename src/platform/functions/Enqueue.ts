@@ -1,5 +1,8 @@
-/** Implements `context.enqueue`, which makes an async call through the node's gateway. */
-import type { Enqueue } from "./Handler.ts"
+/** Implements `context.enqueue` and `context.cancel`, which call the node's gateway. */
+import * as EnqueueOptions from "./EnqueueOptions.ts"
+import type { Cancel, Enqueue, JobState } from "./Handler.ts"
+import { warningPrefix } from "./Lifecycle.ts"
+import * as JobHeaders from "./protocol/JobHeaders.ts"
 import * as TransportHeaders from "./protocol/TransportHeaders.ts"
 
 export interface Gateway {
@@ -32,28 +35,68 @@ const headersFor = (body: unknown, given: Headers): Headers => {
   return headers
 }
 
+/** `Headers` would turn a null into text, which is the same key for every job. */
+const hasMissingKey = (headers: object = {}): boolean =>
+  Object.entries(headers).some(([name, value]) => name.toLowerCase() === "idempotency-key" && (value ?? null) === null)
+
 /** As JSON, these would be `{}`. */
 const toBytes = (body: unknown): unknown => {
   if (body instanceof DataView) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength)
   return body instanceof ArrayBuffer ? new Uint8Array(body) : body
 }
 
-export const make =
-  ({ fetch, server }: Gateway): Enqueue =>
-  async (name, given, { delayMs, headers: own, idempotencyKey, path = "" } = {}) => {
-    if (!/^[a-z\d][\w.:@-]*$/.test(name)) throw new TypeError(`cannot enqueue a job: "${name}" is not a function name`)
-    const base = `${server()}/async-function/${name}/`
-    const url = new URL(base + path.replace(/^\//, ""))
-    if (!url.href.startsWith(new URL(base).href)) {
-      throw new TypeError(`cannot enqueue a job: ${path} is outside the function's URL`)
-    }
-    const body = given instanceof Blob ? await given.bytes() : toBytes(given)
+/** A typed job's payload is always JSON, even if it is a string. */
+const toPayload = (body: unknown): string =>
+  body instanceof Blob || toBytes(body) instanceof Uint8Array
+    ? EnqueueOptions.invalid("the payload of a typed job must be a JSON value")
+    : JSON.stringify(body ?? null)
+
+const toUrl = (server: string | undefined, name: string, path: string, action?: string): URL => {
+  if (!/^[a-z\d][\w.:@-]*$/.test(name)) EnqueueOptions.invalid(`"${name}" is not a function name`, action)
+  const base = `${server}/async-function/${name}/`
+  const url = new URL(base + path.replace(/^\//, ""))
+  return url.href.startsWith(new URL(base).href)
+    ? url
+    : EnqueueOptions.invalid(`${path} is outside the function's URL`, action)
+}
+
+/** A duration has at most nine digits. */
+const toDuration = (ms: number): string => ms < 1e9 ? `${Math.max(0, Math.ceil(ms))}ms` : `${Math.ceil(ms / 1000)}s`
+
+const toError = (action: string, text: string): Error => {
+  const { message, reason, retryable }: Record<string, unknown> = JSON.parse(text)
+  return Object.assign(new Error(`cannot ${action}: ${String(message)}`), { reason, retryable })
+}
+
+const maxWarnings = 64
+
+/** Returns a function that logs each text once. */
+const makeWarn = (): (text: string) => void => {
+  const warned = new Set<string>()
+  return (text) => {
+    if (warned.has(text) || warned.size >= maxWarnings) return
+    warned.add(text)
+    console.warn(warningPrefix + text)
+  }
+}
+
+export const make = ({ fetch, server }: Gateway): Enqueue => {
+  const warn = makeWarn()
+  return async (name, given, wanted) => {
+    const options = wanted ?? {}
+    const { headers: own, job, onDuplicate, requeueDead } = options
+    const { delayMs, ignored, key, path } = EnqueueOptions.check(options)
+    const url = toUrl(server(), name, path)
+
+    const value = job === undefined ? given : toPayload(given)
+    const body = value instanceof Blob ? await value.bytes() : toBytes(value)
     const headers = headersFor(body, new Headers(own))
-    if (delayMs !== undefined) {
-      const isExact = delayMs < 1e9 // A duration has at most nine digits.
-      headers.set("x-shoal-delay", isExact ? `${Math.max(0, Math.ceil(delayMs))}ms` : `${Math.ceil(delayMs / 1000)}s`)
-    }
-    if (idempotencyKey !== undefined) headers.set("idempotency-key", idempotencyKey)
+    if (job !== undefined) headers.set("content-type", "application/json")
+    if (delayMs !== undefined) headers.set("x-shoal-delay", toDuration(delayMs))
+    if (key !== undefined) headers.set("idempotency-key", key)
+    else if (hasMissingKey(own)) headers.delete("idempotency-key")
+    if (requeueDead === true) headers.set(JobHeaders.requeue, "dead")
+
     const isText = body === undefined || typeof body === "string"
     const response = await fetch(url, {
       method: "POST",
@@ -62,7 +105,33 @@ export const make =
     })
     const text = await response.text()
     const callId = response.headers.get("x-call-id")
-    if (response.status === 202 && callId !== null) return callId
-    const { message, reason, retryable }: Record<string, unknown> = JSON.parse(text)
-    throw Object.assign(new Error(`cannot enqueue a job for ${name}: ${String(message)}`), { reason, retryable })
+    if (response.status !== 202 || callId === null) throw toError(`enqueue a job for ${name}`, text)
+
+    for (const subject of ignored) warn(`enqueue() ignores ${subject}. ${EnqueueOptions.usage}`)
+    const { duplicate, state }: { readonly duplicate?: true; readonly state?: JobState } = JSON.parse(text || "{}")
+    if (duplicate) onDuplicate?.(state)
+    if (state === "dead" && onDuplicate === undefined) {
+      warn(
+        `a job for ${name} was dropped, because its idempotency key belongs to a dead one. Pass requeueDead: true to run that again`
+      )
+    }
+    return callId
   }
+}
+
+export const makeCancel = ({ fetch, server }: Gateway): Cancel => async (name, callId) => {
+  if (typeof callId !== "string" || !/^[\w-]+$/.test(callId)) {
+    EnqueueOptions.invalid("pass the function's name, and the call ID that enqueue() returned", "cancel")
+  }
+
+  const response = await fetch(toUrl(server(), name, callId, "cancel"), { method: "DELETE" })
+  const text = await response.text()
+  if (response.status !== 200) throw toError(`cancel a job of ${name}`, text)
+  const { state }: { readonly state: JobState | null } = JSON.parse(text)
+  return state
+}
+
+export const connect = (gateway: Gateway): { readonly enqueue: Enqueue; readonly cancel: Cancel } => ({
+  enqueue: make(gateway),
+  cancel: makeCancel(gateway)
+})

@@ -1,20 +1,37 @@
 /** The types of a plain handler and its arguments. `shoal types` writes a function's `Env`. PURE. */
 
+import type * as Duration from "effect/Duration"
+
+/** What has become of a job. A `dead` one has failed for good. */
+export type JobState = "waiting" | "running" | "succeeded" | "dead" | "cancelled"
+
 /** The options of `context.enqueue`. */
 export interface EnqueueOptions {
+  /** Sends the body as the payload of the `Job` with this name, which an Effect function handles. */
+  readonly job?: string | undefined
   /** The path and query to call, relative to the function. Default: `/`. */
   readonly path?: string | undefined
   /** May be a request's headers. Those of its connection and its body's framing are dropped. */
   readonly headers?: Readonly<Record<string, string>> | undefined
-  /** How long to wait before the first attempt, in milliseconds. */
+  /** How long to wait before the first attempt, such as `"7 days"` or `"30s"`, up to 30 days. */
+  readonly delay?: Duration.Input | `${number}${"ms" | "s" | "m" | "h" | "d"}` | undefined
+  /** The same, in milliseconds. */
   readonly delayMs?: number | undefined
-  /** Deduplicates jobs. If several jobs for the same function have the same key, only one is queued. */
-  readonly idempotencyKey?: string | undefined
+  /** Deduplicates jobs. If several jobs for the same function have the same key, only one is queued. Null is no key. */
+  readonly idempotencyKey?: string | null | undefined
+  /** If the key's job is dead, runs it again at once, with the body that it had. */
+  readonly requeueDead?: boolean | undefined
+  /** Is called if the key already has a job, with that job's state after any requeue. */
+  readonly onDuplicate?: ((state: JobState | undefined) => void) | undefined
 }
 
 /** Enqueues a job, and resolves to its call ID once the job is durable. `name` may end in `:alias` or `@version`. A
  * string, `Uint8Array`, `ArrayBuffer` or `Blob` is sent unchanged, and any other body is sent as JSON. */
 export type Enqueue = (name: string, body?: unknown, options?: EnqueueOptions) => Promise<string>
+
+/** Cancels one of a function's jobs by its call ID. Resolves to the state that the job had, or to null if it has expired.
+ * Only a `waiting` job is sure not to run, because an attempt is not interrupted. */
+export type Cancel = (name: string, callId: string) => Promise<JobState | null>
 
 /** The third argument of a fetch handler. */
 export interface Context {
@@ -30,6 +47,8 @@ export interface Context {
   /** Keeps the instance alive for background work, for up to one call timeout. A rejection is logged. */
   waitUntil(work: Promise<unknown>): void
   readonly enqueue: Enqueue
+  /** Only a context that you build yourself can lack it. */
+  readonly cancel?: Cancel
 }
 
 /** The first argument of a scheduled handler. */

@@ -10,7 +10,7 @@ import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
 import type { UnsavedData } from "./UnsavedData.ts"
 
-/** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`, and `Kv` handles `kv` and `kvPort`. */
+/** `LinkServer` handles these methods, except that `Jobs` handles those for jobs, and `Kv` handles `kv` and `kvPort`. */
 export interface ControlApi {
   /** Looks up where a version is warm. If it runs nowhere, the lookup also requests its start lease. */
   readonly locate: Request<string, { readonly nodes: ReadonlyArray<Link.NodeRef>; readonly lease: Link.Lease }>
@@ -35,7 +35,8 @@ export interface ControlApi {
   readonly volume: Request<string, string | Link.Failure>
   /** Runs a scheduled command, on the node that has the function's volume if there is one. */
   readonly command: Request<TaskLink.Run, TaskLink.Exit>
-  readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | { readonly shortfall?: JobLink.Shortfall | undefined }>
+  readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | JobLink.Receipt>
+  readonly cancelJob: Request<Omit<JobLink.Job, "request">, JobLink.Refusal | JobLink.Cancelled>
   /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
   readonly kv: Request<KvLink.Operation, KvLink.Result | KvLink.Oversized>
   /** Passes a port to the database thread, which answers each `LeasedRead` on it. The port closes with that thread. */

@@ -1,8 +1,9 @@
 /** The feature level that a version needs. An older node would drop the settings that it does not know, so the compiler
  * demands a level for each option and each limit. PURE. */
-import { type FeatureLevel, v1, v2, v3, v4, v5, v6, v7, v8 } from "../../library/cluster/state/FeatureLevel.ts"
+import { type FeatureLevel, v1, v2, v3, v4, v5, v6, v7, v8, v9 } from "../../library/cluster/state/FeatureLevel.ts"
 import type { Limits } from "./Manifest.ts"
 import type { Options } from "./options/Options.ts"
+import * as KvNames from "./protocol/KvNames.ts"
 
 const optionLevels: Readonly<Record<keyof Options, FeatureLevel>> = {
   secrets: v1,
@@ -50,7 +51,7 @@ const limitLevels: Readonly<Record<keyof Limits, FeatureLevel | undefined>> = {
 }
 
 const levels: ReadonlyMap<string, FeatureLevel | undefined> = new Map(
-  Object.entries({ ...optionLevels, ...limitLevels, command: v3 })
+  Object.entries({ ...optionLevels, ...limitLevels, command: v3, "./NAME": v9 })
 )
 
 export interface Requirement {
@@ -64,7 +65,8 @@ export const of = (
   { limits, options }: { readonly limits?: Partial<Limits>; readonly options?: Options | undefined }
 ): Requirement | undefined => {
   const command = options?.schedules?.find((schedule) => schedule.command !== undefined)
-  const names = Object.entries({ ...options, ...limits, command }).flatMap(([name, value]) =>
+  const former = Object.values(options?.kv ?? {}).find(KvNames.isFormer)
+  const names = Object.entries({ ...options, ...limits, command, "./NAME": former }).flatMap(([name, value]) =>
     value === undefined ? [] : [name]
   )
   const [level] = names.flatMap((name) => levels.get(name) ?? []).sort((a, b) => b.level - a.level)

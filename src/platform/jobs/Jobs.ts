@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../library/actor/Background.ts"
@@ -41,6 +42,29 @@ const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
   } as const)[reason],
   message,
   mayBeStored: reason === "Unavailable"
+})
+
+/** Looks up the job that a repeated ID belongs to. That job is stored, so only a failed requeue fails the request. */
+const inspect = Effect.fnUntraced(function*(store: JobStore["Service"], { id, requeuesDead }: JobLink.Offer) {
+  const lookup = store.get(id)
+  const found = yield* requeuesDead === true ? lookup : Effect.orElseSucceed(lookup, Option.none)
+  if (Option.isNone(found)) return {}
+  if (requeuesDead !== true || found.value.state !== "dead") return { state: found.value.state }
+
+  return Option.match(yield* store.retry(id), { onNone: () => ({}), onSome: ({ job: { state } }) => ({ state }) })
+})
+
+const cancel = Effect.fnUntraced(function*(
+  store: JobStore["Service"],
+  { function: name, id }: Omit<JobLink.Job, "request">
+): Effect.fn.Return<JobLink.Cancelled, JobStoreError> {
+  const before = Option.getOrUndefined(yield* store.get(id))
+  if (before?.queue !== name) return { state: null }
+
+  const change = Option.getOrUndefined(yield* store.cancel(id))
+  if (change?.changed !== true) return { state: change?.job.state ?? null }
+  // An attempt may have begun since the lookup.
+  return { state: change.job.attempts > before.attempts ? "running" : before.state }
 })
 
 /** Runs one attempt of a job. */
@@ -85,12 +109,21 @@ const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): E
         Effect.tapError(({ reason }) => JobMetrics.countRejection(reason))
       )
 
-  link.handle({
-    offerJob: (job, reply) =>
-      fork(Effect.match(offer(job), {
-        onSuccess: ({ shortfall }) => reply.end({ shortfall }),
+  const accept = Effect.fnUntraced(function*(job: JobLink.Offer): Effect.fn.Return<JobLink.Receipt, JobStoreError> {
+    const { duplicate, shortfall } = yield* offer(job)
+    return duplicate ? { duplicate: yield* inspect(store, job) } : { shortfall }
+  })
+  const respond = <A>(result: Effect.Effect<A, JobStoreError>, reply: { end(value: A | JobLink.Refusal): void }) =>
+    fork(
+      Effect.match(result, {
+        onSuccess: (value) => reply.end(value),
         onFailure: (error) => reply.end(toRefusal(error))
-      }))
+      })
+    )
+
+  link.handle({
+    offerJob: (job, reply) => respond(accept(job), reply),
+    cancelJob: (job, reply) => respond(cancel(store, job), reply)
   })
   return { enqueue: (job) => offer({ ...job, request: JobLink.encodeRequest(job.request), isCustomId: true }) }
 })

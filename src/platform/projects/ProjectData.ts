@@ -1,21 +1,28 @@
 /** Finds the data that a change to a project leaves behind. Data belongs to a function's name, so it does not follow a
  * renamed directory. */
 import * as Effect from "effect/Effect"
-import { abridge } from "../../os/text/Phrase.ts"
-import * as AdminError from "../api/AdminError.ts"
-import { describeData, type LeftData } from "../api/ProjectSchemas.ts"
+import type { LeftData } from "../api/ProjectSchemas.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import { type Description, versionsIn } from "./Description.ts"
 
-type Versions = ReadonlyArray<KvNames.Version & { readonly domains?: ReadonlyArray<string> }>
+type Versions = ReadonlyArray<KvNames.Version>
 
 const timeout = "5 seconds"
 
 const namespacesIn = (versions: Versions): ReadonlyMap<string, string> =>
   new Map(versions.flatMap((version) => KvNames.namespacesOf(version).map((namespace) => [namespace, version.name])))
+
+/** Counts the keys of each namespace that has any. Returns undefined if the store does not respond. */
+export const countKeys: Effect.Effect<ReadonlyMap<string, number> | undefined, never, Kv> = Kv.use(({ namespaces }) =>
+  namespaces.pipe(
+    Effect.timeout(timeout),
+    Effect.map((all) => new Map(all.filter(({ keys }) => keys > 0).map(({ keys, namespace }) => [namespace, keys]))),
+    Effect.orElseSucceed(() => undefined)
+  )
+)
 
 /** A store that does not respond must not block a rollback, so its namespaces are listed without a count. */
 const findNamespaces = Effect.fnUntraced(function*(before: Description, after: Versions) {
@@ -23,8 +30,7 @@ const findNamespaces = Effect.fnUntraced(function*(before: Description, after: V
   const unbound = [...namespacesIn(versionsIn(before))].filter(([namespace]) => !bound.has(namespace))
   if (unbound.length === 0) return []
 
-  const stored = yield* Effect.orElseSucceed(Effect.timeout((yield* Kv).namespaces, timeout), () => undefined)
-  const counts = stored && new Map(stored.map(({ keys, namespace }) => [namespace, keys]))
+  const counts = yield* countKeys
   return unbound.map(([name, user]): LeftData => ({
     function: user,
     kind: "namespace",
@@ -33,19 +39,25 @@ const findNamespaces = Effect.fnUntraced(function*(before: Description, after: V
   }))
 })
 
-const findJobs = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
+/** A running job finishes, even if its function is removed. */
+export const findJobs = Effect.fnUntraced(function*(names: ReadonlyArray<string>, which: "pending" | "waiting") {
   if (names.length === 0) return []
   const queues = yield* Effect.orElseSucceed(
     Effect.timeout((yield* JobStore).counts("cluster"), timeout),
     () => undefined
   )
-  const counts = queues && new Map(queues.map(({ queue, running, waiting }) => [queue, waiting + running]))
+  const counts = queues &&
+    new Map(
+      queues.map((
+        { held = 0, queue, running, waiting }
+      ) => [queue, waiting + held + (which === "pending" ? running : 0)])
+    )
   return names.map((name): LeftData => ({
     function: name,
     kind: "jobs",
     name,
     ...counts && { count: counts.get(name) ?? 0 }
-  }))
+  })).filter(({ count }) => count !== 0)
 })
 
 const missingFrom = (after: Versions, before: Description): ReadonlyArray<string> => [
@@ -57,26 +69,6 @@ export const leftBehind = Effect.fnUntraced(function*(before: Description, after
   const removed = missingFrom(after, before)
   const volumes = (yield* VolumePeers.all).filter(([name]) => removed.includes(name))
     .map(([name]): LeftData => ({ function: name, kind: "volume", name }))
-  return [...yield* findNamespaces(before, after), ...volumes, ...yield* findJobs(removed)]
+  return [...yield* findNamespaces(before, after), ...volumes, ...yield* findJobs(removed, "pending")]
     .filter(({ count }) => count !== 0)
-})
-
-/** Fails if a domain would pass to a new function from one that leaves data behind. */
-export const checkRenames = Effect.fnUntraced(function*(before: Description, after: Versions) {
-  const removed = missingFrom(after, before)
-  const renames = after.filter(({ name }) => !before.functions.has(name))
-    .flatMap(({ domains = [], name }) =>
-      domains.map((domain) => ({ domain, from: before.domains.get(domain) ?? "", to: name }))
-    )
-    .filter(({ from }) => removed.includes(from))
-  const all = renames.length === 0 ? [] : yield* leftBehind(before, after)
-  for (const { domain, from, to } of renames) {
-    const data = all.filter((each) => each.function === from)
-    if (data.length === 0) continue
-    return yield* AdminError.of(
-      "data-left-behind",
-      `${domain} would pass from ${from} to ${to}, and leave behind ${abridge(data.map(describeData), 5)}`,
-      { more: { domain, from, to } }
-    )
-  }
 })

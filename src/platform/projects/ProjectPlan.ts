@@ -9,6 +9,7 @@ import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Changes from "../catalog/Changes.ts"
+import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import type * as Manifest from "../functions/Manifest.ts"
@@ -17,6 +18,7 @@ import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as Description from "./Description.ts"
 import * as ProjectAccess from "./ProjectAccess.ts"
 import * as ProjectData from "./ProjectData.ts"
+import * as ProjectGuard from "./ProjectGuard.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
 import type * as ProjectRecord from "./ProjectRecord.ts"
 import * as Projects from "./Projects.ts"
@@ -107,6 +109,27 @@ const planOne = Effect.fnUntraced(function*(
 const about = (names: ReadonlyArray<string>, text: string): ReadonlyArray<string> =>
   names.length === 0 ? [] : [`${text}: ${abridge(names, 10)}`]
 
+/** Names the domains that move, and the variables of `shoal env` that follow neither a domain nor a new name. */
+const warnOfMoves = (before: Description.Description, after: Description.Description): ReadonlyArray<string> => {
+  const moves = Description.movedDomains(before, after).flatMap((domain) => {
+    const from = before.domains.get(domain)
+    const to = after.domains.get(domain)
+    return from === undefined || to === undefined ? [] : [{ domain, from, to }]
+  })
+  const variables = Description.versionsIn(before).flatMap(({ name, options: { keptEnv = [] } = {} }) => {
+    const successors = moves.filter(({ from }) => from === name).map(({ to }) => after.functions.get(to)?.manifest)
+    const isLeft = (variable: string): boolean =>
+      successors.length === 0
+        ? !after.functions.has(name)
+        : successors.some((next) => !DeployEnvironment.namesOf(next ?? {}).includes(variable))
+    return keptEnv.filter(isLeft).map((variable) => `${variable} of ${name}`)
+  })
+  return [
+    ...about(moves.map(({ domain, from, to }) => `${domain} (from ${from} to ${to})`), "domains move"),
+    ...about(variables, "variables of `shoal env` stay behind")
+  ]
+}
+
 export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, request: Request) {
   const { owner } = record
   if (record.isEnvironment && request.isEnvironment !== true) {
@@ -133,7 +156,12 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const removals = prunes ? gone.map(([name]) => name) : []
   const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
   const isLasting = owner.preview === undefined || request.isEnvironment === true
-  if (isLasting && request.startEmpty !== true) yield* ProjectData.checkRenames(before, functions)
+  if (isLasting && request.startEmpty !== true) {
+    const wanted = { versions: functions, domains: declared }
+    yield* ProjectGuard.refuse(
+      yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })
+    )
+  }
 
   const donors = [...names, ...removals]
   const planned = yield* Effect.forEach(
@@ -167,6 +195,7 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
         `previews gave it. To start clean, run \`shoal remove --preview ${owner.preview}\` and deploy again`
       ]
       : [],
+    ...warnOfMoves(before, after),
     ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),
     ...about(undeclared.map(([domain]) => domain), "no longer declared, but served until `shoal domains remove`"),
     ...about([...before.domains.keys()].filter((each) => !after.domains.has(each)), "no longer served after the prune")

@@ -6,6 +6,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as Changes from "../catalog/Changes.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
+import * as ProjectGuard from "./ProjectGuard.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
 import type { Plan } from "./RollbackPlan.ts"
@@ -79,6 +80,7 @@ export const warningsOf = Effect.fnUntraced(function*(record: Record, plan: Plan
 
   return [
     ...warnOfVariables(plan),
+    ...(yield* ProjectGuard.ofRollback(record, before, after)).slice(0, maxNames).map(({ message }) => message),
     ...about(moved, "served by another function after the rollback"),
     ...about(yield* findHotfixes(record, plan), "the rollback also undoes a change outside the project's deploys"),
     ...about(

@@ -187,6 +187,10 @@ export class MemoryGateway {
 
   #accept({ version }: Instance, incoming: Incoming, { header, refuse }: Intake): Response {
     const { body, client, headers, method, target: { ref, url } } = incoming
+    const cancelled = JobRules.findCancelled(method, url)
+    if (cancelled !== undefined) {
+      return Response.json({ callId: cancelled, state: this.queue.cancel(version, cancelled) })
+    }
     if (method !== "POST") return refuse("method-not-allowed", JobRules.wrongMethod)
     const message = JobRules.findProblem(version, header)
     if (message !== undefined) return refuse("bad-request", { message })
@@ -202,8 +206,12 @@ export class MemoryGateway {
       headers: JobRules.headersOf(headers, body),
       body: Buffer.from(body).toString("base64")
     }
+    const state = this.queue.inspect(id, header(JobHeaders.requeue) !== undefined)
     this.queue.offer(version, id, request, JobRules.parseDelay(header("x-shoal-delay") ?? "0"))
-    return Response.json({ callId: id }, { status: 202, headers: { "x-call-id": id } })
+    return Response.json(JobRules.describeReceipt(id, { duplicate: state && { state } }), {
+      status: 202,
+      headers: { "x-call-id": id }
+    })
   }
 
   async #deliver({ record: { attempts, function: name, id }, request }: Entry): Promise<Result> {

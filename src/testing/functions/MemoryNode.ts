@@ -116,8 +116,8 @@ export class MemoryNode {
         : `${wanted} may mean ${[...matches].join(" or ")}: use that name, or provide Functions.layerAs`
       return Binding.make(wanted, () => Promise.reject(new KvError("unbound", message)))
     }
-    const enqueue = Enqueue.make({ server: () => server, fetch: this.fetch })
-    return { name: versions.length === 1 ? versions[0]?.name : undefined, server, kv, enqueue }
+    const queue = Enqueue.connect({ server: () => server, fetch: this.fetch })
+    return { name: versions.length === 1 ? versions[0]?.name : undefined, server, kv, ...queue }
   }
 
   async restart(name: string, handler: object | undefined): Promise<void> {

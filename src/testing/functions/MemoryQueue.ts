@@ -2,9 +2,9 @@
  *
  * Invariants: M5 (the records, and the attempts in one advance, are bounded). */
 import * as Duration from "effect/Duration"
-import * as Triggers from "../../platform/functions/effect/Triggers.ts"
 import type * as JobLink from "../../platform/functions/protocol/JobLink.ts"
 import * as ScheduledCall from "../../platform/functions/protocol/ScheduledCall.ts"
+import * as TypedJobs from "../../platform/functions/protocol/TypedJobs.ts"
 import * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import { isFinished } from "../../platform/jobs/store/Job.ts"
 import { retention } from "../../platform/jobs/store/StoreRules.ts"
@@ -57,7 +57,7 @@ export class MemoryQueue {
   }
 
   offer(version: Version, id: string, request: JobLink.Request, delayMs = 0): void {
-    if ((this.#byId.get(id)?.expiresAt ?? -Infinity) > this.#timeline.now()) return
+    if (this.#find(id) !== undefined) return
     const { body, headers, url: path } = request
     const parent = this.#byId.get(LogCapture.currentCall.getStore()?.head.callId ?? "")
     const depth = delayMs === 0 && parent?.record.runAt === this.#timeline.now() ? parent.depth + 1 : 0
@@ -67,7 +67,7 @@ export class MemoryQueue {
     const record: JobRecord = {
       id,
       function: version.name,
-      name: path.startsWith(Triggers.jobPrefix) ? path.slice(Triggers.jobPrefix.length) : undefined,
+      name: path.startsWith(TypedJobs.prefix) ? path.slice(TypedJobs.prefix.length) : undefined,
       schedule: headers.find(([name]) => name === ScheduledCall.cronHeader)?.[1],
       path,
       body: Buffer.from(body, "base64").toString(),
@@ -82,12 +82,45 @@ export class MemoryQueue {
     this.#schedule(entry, delayMs)
   }
 
+  /** Returns the state of the job that has an ID, if one has, after requeuing it on request. */
+  inspect(id: string, requeuesDead: boolean): JobRecord["state"] | undefined {
+    const entry = this.#find(id)
+    if (requeuesDead && entry?.record.state === "dead") {
+      entry.record = { ...entry.record, attempts: 0 }
+      this.redeliver(id)
+    }
+    return entry?.record.state
+  }
+
+  /** Returns the state that the job had. */
+  cancel({ name }: Version, id: string): JobRecord["state"] | null {
+    const entry = this.#find(id)
+    if (entry?.record.function !== name) return null
+
+    const { state } = entry.record
+    if (state !== "succeeded" && state !== "cancelled") this.#finish(entry, "cancelled")
+    this.#lanes.get(name)?.due.delete(entry)
+    return state
+  }
+
   redeliver(id: string): void {
     const entry = this.#byId.get(id)
     if (entry === undefined) throw new Error(`there is no job with the ID ${id}`)
     if (!this.#finished.delete(entry)) throw new Error(`the job ${id} has not finished: advance the time first`)
     entry.expiresAt = Infinity
     this.#schedule(entry, 0)
+  }
+
+  #find(id: string): Entry | undefined {
+    const entry = this.#byId.get(id)
+    return entry !== undefined && entry.expiresAt > this.#timeline.now() ? entry : undefined
+  }
+
+  #finish(entry: Entry, state: "succeeded" | "dead" | "cancelled"): void {
+    const { failedTimeToLive, timeToLive } = retention
+    entry.record = { ...entry.record, state }
+    entry.expiresAt = this.#timeline.now() + Duration.toMillis(state === "dead" ? failedTimeToLive : timeToLive)
+    this.#finished.add(entry)
   }
 
   #makeRoom(): boolean {
@@ -106,7 +139,10 @@ export class MemoryQueue {
     const lane = this.#lanes.get(entry.version.name) ?? { due: new Set(), running: 0 }
     this.#lanes.set(entry.version.name, lane)
     entry.record = { ...entry.record, state: "waiting", runAt: this.#timeline.now() + delayMs }
+    const { record } = entry
     this.#timeline.world.after(delayMs, () => {
+      // It has been cancelled meanwhile.
+      if (entry.record !== record) return
       lane.due.add(entry)
       this.#fill(lane)
     })
@@ -134,11 +170,10 @@ export class MemoryQueue {
     lane.running--
     if (lane.due.size > 0) world.after(0, () => this.#fill(lane))
 
+    if (this.#finished.has(entry)) return
+
     if ("message" in outcome) entry.record = { ...entry.record, error: outcome.message }
     if (outcome._tag === "Retry" || outcome._tag === "Shed") return this.#schedule(entry, outcome.delayMs ?? 0)
-    const isDone = outcome._tag === "Done"
-    entry.record = { ...entry.record, state: isDone ? "succeeded" : "dead" }
-    entry.expiresAt = now() + Duration.toMillis(isDone ? retention.timeToLive : retention.failedTimeToLive)
-    this.#finished.add(entry)
+    this.#finish(entry, outcome._tag === "Done" ? "succeeded" : "dead")
   }
 }

@@ -47,7 +47,7 @@ export interface JobRecord {
   readonly schedule: string | undefined
   readonly path: string
   readonly body: string
-  readonly state: "waiting" | "running" | "succeeded" | "dead"
+  readonly state: "waiting" | "running" | "succeeded" | "dead" | "cancelled"
   readonly attempts: number
   /** When the next attempt is due, or the last one was. */
   readonly runAt: number

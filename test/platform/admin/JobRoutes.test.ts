@@ -90,6 +90,9 @@ describe("the doctor's job check", () => {
       isWell: false,
       text: "work has 2 dead jobs"
     }])
-    expect(JobCheck.evaluate([queue], (name) => name === "work")).toEqual([])
+    expect(JobCheck.evaluate([{ ...queue, dead: 0 }], (name) => name === "work")).toEqual([])
+    expect(JobCheck.evaluate([{ ...queue, dead: 2 }], (name) => name === "work")).toMatchObject([
+      { isWarning: true, message: "work was removed, and has 2 dead jobs" }
+    ])
   })
 })

@@ -1,5 +1,8 @@
-import { expect, it } from "@effect/vitest"
+import { expect, it, onTestFinished, vi } from "@effect/vitest"
+import * as Duration from "effect/Duration"
+import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as Enqueue from "../../../src/platform/functions/Enqueue.ts"
+import * as EnqueueOptions from "../../../src/platform/functions/EnqueueOptions.ts"
 
 const sentFor = async (body: unknown, headers: Record<string, string>) => {
   let sent: object = {}
@@ -44,4 +47,78 @@ it("keeps a forwarded type that is JSON", async () => {
 
 it.each([["text"], [{ a: 1 }]])("keeps the caller's own description of %j", async (body) => {
   expect(await sentFor(body, { ...always, ...description })).toEqual({ ...always, ...description })
+})
+
+const send = async (options: unknown, body?: unknown, reply = "{}") => {
+  let sent = new Request("http://node.invalid")
+  const fetch = async (url: unknown, init?: RequestInit) => {
+    sent = new Request(String(url), init)
+    return new Response(reply, { status: 202, headers: { "x-call-id": "1" } })
+  }
+  await Enqueue.make({ server: () => "http://node.invalid", fetch })("mail", body, options as never)
+  return sent
+}
+const keyOf = async (options: unknown) => (await send(options)).headers.get("idempotency-key")
+
+it("takes a missing key as no key", async () => {
+  for (const idempotencyKey of [null, undefined, false]) expect(await keyOf({ idempotencyKey })).toBeNull()
+  expect(await keyOf({ headers: { "Idempotency-Key": null } })).toBeNull()
+})
+
+it("keeps a key that fits in a header, and tells any others apart", async () => {
+  for (const key of ["order 7", "null", "é", "k".repeat(255), 7, 0]) {
+    expect(await keyOf({ idempotencyKey: key })).toBe(String(key))
+  }
+  const texts = ["✓", "✗", "a\nb", "a\rb", "\0", " ", "  ", "\ud800", "\ud801", "k".repeat(256), " ".repeat(1e6) + "✓"]
+  const keys = await Promise.all(texts.map((idempotencyKey) => keyOf({ idempotencyKey })))
+  expect(new Set(keys).size).toBe(texts.length)
+  for (const key of keys) expect(key).toMatch(/^sha256:\w{64}$/)
+})
+
+it("reads a delay as Effect does", async () => {
+  const random = Prng.make(1)
+  const units = ["nanos", "micro", "millis", "second", "minutes", "hour", "days", "week"] as const
+  for (let round = 0; round < 200; round++) {
+    const amount = Prng.below(random, 400) / 4
+    const text = `${amount} ${units[Prng.below(random, units.length)] ?? "days"}` as const
+    const whole = Math.floor(amount)
+    const forms = [text, Duration.fromInputUnsafe(text), amount, BigInt(whole * 1e6), [whole, 5e6], {
+      days: whole,
+      minutes: 1
+    }]
+    for (const delay of forms as Array<Duration.Input>) {
+      const expected = Duration.toMillis(Duration.fromInputUnsafe(delay))
+      expect(EnqueueOptions.check({ delay }).delayMs, text).toBeCloseTo(expected, 3)
+    }
+  }
+  expect((await send({ delay: "2m" })).headers.get("x-shoal-delay")).toBe("120000ms")
+})
+
+it.each([
+  { delay: "tomorrow" },
+  { delay: "30" },
+  { delay: new Date() },
+  { delay: Number.NaN },
+  { delay: { months: 1 } },
+  { delay: Duration.infinity },
+  { idempotencyKey: "" },
+  { idempotencyKey: { id: 1 } },
+  { idempotencyKey: Number.NaN },
+  { job: "a/b" },
+  { job: "paid", path: "/paid" }
+])("rejects %j", (options) => expect(send(options)).rejects.toMatchObject({ reason: "bad-request", retryable: false }))
+
+it("warns about an unknown option, and about a key of a dead job", async () => {
+  const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
+  onTestFinished(() => warn.mockRestore())
+  await send({ delaySeconds: 5 })
+  await send({ idempotencyKey: "k" }, "", `{"duplicate":true,"state":"dead"}`)
+  expect(warn.mock.calls).toEqual([[expect.stringContaining(`"delaySeconds"`)], [
+    expect.stringContaining("requeueDead")
+  ]])
+})
+
+it("sends a typed job's payload as JSON, even a string", async () => {
+  const sent = await send({ job: "paid" }, "7")
+  expect([new URL(sent.url).pathname, await sent.text()]).toEqual(["/async-function/mail/.shoal/jobs/paid", `"7"`])
 })

@@ -37,7 +37,7 @@ export const rejected = (context: Handler.Context) => [
   // @ts-expect-error -- a wrong value
   Names.update("a", () => 1),
   // @ts-expect-error -- a wrong option
-  context.enqueue("mail", {}, { delay: 1 }),
+  context.enqueue("mail", {}, { delay: "soon" }),
   // @ts-expect-error -- no platform
   Effect.runFork(enqueue),
   // @ts-expect-error -- no mailer

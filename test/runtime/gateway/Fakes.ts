@@ -340,6 +340,7 @@ export class FakeControl {
       command: ignore,
       discarded: ignore,
       offerJob: ignore,
+      cancelJob: ignore,
       evicted: ignore,
       crashed: ignore,
       shortage: ignore,

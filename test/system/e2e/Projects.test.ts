@@ -107,6 +107,10 @@ it("rejects a branch name with a slash, and a prune whose glob matches nothing",
 it("reports a pruned function's jobs, and rolls it back with its data", async () => {
   Fs.rmSync(Path.join(cwd, "fns/stock"), { recursive: true })
   expect(await attempt(onMerge, tokens[0])).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/2 pending jobs of stock.*"name": "stock".*--start-empty/s)
+  })
+  expect(await attempt(`${onMerge} --start-empty`, tokens[0])).toMatchObject({
     code: 0,
     stderr: expect.stringContaining("2 pending jobs")
   })

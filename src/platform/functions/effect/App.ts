@@ -69,7 +69,7 @@ const start = async <E>(
   /* oxlint-disable effecttsgo/any-unknown-in-error-context -- the router's own; it becomes a response */
   const routes = Context.get(context, HttpRouter.HttpRouter).asHttpEffect()
   const handle = HttpEffect.toWebHandlerWith<HttpRouter.HttpRouter, HttpServerRequest | Scope.Scope>(context)(
-    Effect.flatMap(HttpServerRequest, (request) => Triggers.route(triggers, request) ?? routes).pipe(
+    Effect.flatMap(HttpServerRequest, (request) => Triggers.route(triggers, request, routes)).pipe(
       Effect.updateContext(withAddress<Scope.Scope>)
     )
   )

@@ -18,13 +18,13 @@ const Defaults = Context.Reference<Context.Context<never>>("shoal/functions/Defa
 
 export const make = (instance: RouterLink.Instance | undefined): Context.Context<Services> => {
   const server = Enqueue.own.server() ?? DefaultServer.defaultValue()
-  const enqueue = Enqueue.make({ ...Enqueue.own, server: () => server })
+  const queue = Enqueue.connect({ ...Enqueue.own, server: () => server })
   // `Kv.open` imports Node.js modules, which would keep `Functions.client` out of browsers.
   const kv = (name: string) => Binding.findOwn(name) ?? Binding.unbound(name)
   const defaults = Reporting.services.pipe(
     Context.merge(Files.make()),
     Context.merge(Context.isContext(instance?.services) ? instance.services : Context.empty()),
-    Context.add(Platform, { name: instance?.name, server, enqueue, kv })
+    Context.add(Platform, { name: instance?.name, server, kv, ...queue })
   )
   return Context.add(defaults, Defaults, defaults)
 }

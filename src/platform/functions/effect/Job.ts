@@ -2,15 +2,18 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import type { JobState } from "../Handler.ts"
 import * as JobHeaders from "../protocol/JobHeaders.ts"
+import * as TypedJobs from "../protocol/TypedJobs.ts"
 import { Call } from "./Call.ts"
 import { Platform } from "./Platform.ts"
 import * as Reporting from "./Reporting.ts"
 import * as Triggers from "./Triggers.ts"
 
-/** A job was not accepted. `reason` is `bad-request` for an invalid payload, and otherwise the platform's, such as
+/** A job was not accepted, or not cancelled. `reason` is `bad-request` for an invalid payload, and otherwise the platform's, such as
  * `not-found` or `no-capacity`. After `unavailable`, the job may have been stored anyway. If `retryable` is true, a
  * retry may succeed and cannot create a duplicate. */
 export class EnqueueError extends Schema.TaggedError<EnqueueError>()("EnqueueError", {
@@ -32,9 +35,12 @@ export interface Options<A> {
 export interface EnqueueOptions {
   /** The time before the first attempt, up to 30 days. */
   readonly delay?: Duration.Input | undefined
-  /** Until the job expires, enqueuing a job of the same name with this key returns its ID instead. The name and the
-   * percent-encoded key can have 254 characters together. */
+  /** Until the job expires, enqueuing a job of the same name with this key returns its ID instead. */
   readonly idempotencyKey?: string | undefined
+  /** If the key's job is dead, runs it again at once, with the payload that it had. */
+  readonly requeueDead?: boolean | undefined
+  /** Is called if the key already has a job, with that job's state after any requeue. */
+  readonly onDuplicate?: ((state: JobState | undefined) => void) | undefined
 }
 
 /** The second argument of a handler. */
@@ -50,6 +56,9 @@ export interface Job<A> {
   readonly name: string
   /** Succeeds with the job's ID once it is on disk. */
   readonly enqueue: (payload: A, options?: EnqueueOptions) => Effect.Effect<string, EnqueueError, Platform>
+  /** Cancels a job by its ID. Succeeds with the state that it had, or with `None` if it has expired. Only a `waiting` job
+   * is sure not to run, because an attempt is not interrupted. */
+  readonly cancel: (id: string) => Effect.Effect<Option.Option<JobState>, EnqueueError, Platform>
   /** Handles the job in `Functions.run`. It runs at least once. Any failure is logged and retried, and a payload that
    * cannot be decoded makes the job dead at once. */
   readonly toLayer: <X, E, R>(
@@ -64,9 +73,7 @@ export interface Job<A> {
  * const handler = Welcome.toLayer(({ to }) => Effect.log(`welcoming ${to}`))
  * const send = Welcome.enqueue({ to: "Ada" }, { delay: "1 hour" }) */
 export const make = <A>(name: string, options: Options<A>): Job<A> => {
-  if (!/^\w[\w.-]{0,99}$/.test(name)) {
-    throw new TypeError(`"${name}" is not a job name: use up to 100 letters, digits, dots, hyphens and underscores`)
-  }
+  if (!TypedJobs.isName(name)) throw new TypeError(`"${name}" is not a job name: use ${TypedJobs.nameRule}`)
   const key = Triggers.jobKey(name)
   const codec = Schema.fromJsonString(Schema.toCodecJson(options.payload))
   const invalid = (problem: string): EnqueueError =>
@@ -77,31 +84,47 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
       message: `cannot enqueue ${key}: ${problem}`
     })
 
+  const toError = (isRepeatable: boolean) => (cause: unknown): EnqueueError => {
+    const { message, reason = "unavailable", retryable = isRepeatable } = Object(cause)
+    return new EnqueueError({ job: name, reason, retryable, message: String(message) })
+  }
+  const findTarget = Platform.use(({ name: own }) => {
+    const target = options.function ?? own
+    return target === undefined
+      ? invalid(`set "function" in Job.make, or provide Functions.layerAs`)
+      : Effect.succeed(target)
+  })
+
   const enqueue = Effect.fn(`enqueue ${name}`, { kind: "producer" })(
-    function*(payload: A, { delay = 0, idempotencyKey }: EnqueueOptions = {}) {
+    function*(payload: A, { delay = 0, idempotencyKey, ...duplicates }: EnqueueOptions = {}) {
       const platform = yield* Platform
-      const target = options.function ?? platform.name
-      if (target === undefined) return yield* invalid(`set "function" in Job.make, or provide Functions.layerAs`)
+      const target = yield* findTarget
       if (idempotencyKey === "") return yield* invalid("the idempotency key is empty")
       const body = yield* Effect.mapError(Schema.encodeEffect(codec)(payload), ({ message }) => invalid(message))
 
+      const hasKey = (idempotencyKey ?? null) !== null
       const traceparent = yield* Effect.withFiber((fiber) => Effect.succeed(Reporting.traceparentOf(fiber)))
       const delayMs = Duration.toMillis(Duration.fromInputUnsafe(delay))
       return yield* Effect.tryPromise({
         try: () =>
           platform.enqueue(target, body, {
-            path: Triggers.jobPrefix + name,
+            ...duplicates,
+            path: TypedJobs.prefix + name,
             headers: { "content-type": "application/json", ...traceparent && { traceparent } },
             delayMs,
-            idempotencyKey: idempotencyKey && `${name}/${encodeURI(idempotencyKey)}`
+            idempotencyKey: hasKey ? TypedJobs.keyOf(name, String(idempotencyKey)) : undefined
           }),
-        catch: (cause) => {
-          const { message, reason = "unavailable", retryable = idempotencyKey !== undefined } = Object(cause)
-          return new EnqueueError({ job: name, reason, retryable, message: String(message) })
-        }
+        catch: toError(hasKey)
       })
     }
   )
+
+  const cancel = Effect.fn(`cancel ${name}`)(function*(id: string) {
+    const { cancel: send } = yield* Platform
+    const target = yield* findTarget
+    if (send === undefined) return yield* invalid("the provided Platform has no cancel")
+    return Option.fromNullOr(yield* Effect.tryPromise({ try: () => send(target, id), catch: toError(true) }))
+  })
 
   const toLayer = <X, E, R>(handler: (payload: A, attempt: Attempt) => Effect.Effect<X, E, R>) =>
     Triggers.layer<E, R | Call>(
@@ -122,5 +145,5 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
       })
     )
 
-  return { name, enqueue, toLayer }
+  return { name, enqueue, cancel, toLayer }
 }

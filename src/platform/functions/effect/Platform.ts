@@ -1,6 +1,6 @@
 /** The service behind jobs and data. An instance, `Node.layer` and `TestFunctions.layer` each provide it. */
 import * as Context from "effect/Context"
-import type { Enqueue } from "../Handler.ts"
+import type { Cancel, Enqueue } from "../Handler.ts"
 import type { Binding } from "../kv/Namespace.ts"
 
 /** Gives access to the cluster's store and job queue. `Job`, `KvNamespace` and `KvStore` are built on it. */
@@ -13,6 +13,8 @@ export class Platform extends Context.Service<Platform, {
   readonly kv: (binding: string) => Binding
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
+  /** The same as `context.cancel`. Only a `Platform` that you provide yourself can lack it. */
+  readonly cancel?: Cancel
 }>()("shoal/functions/Platform") {}
 
 /** Lets a host app or a test act as any function. See `layerAs`. */

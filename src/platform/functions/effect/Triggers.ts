@@ -3,6 +3,7 @@ import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as ErrorReporter from "effect/ErrorReporter"
+import * as HttpServerError from "effect/http/HttpServerError"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Layer from "effect/Layer"
@@ -10,6 +11,7 @@ import * as Scope from "effect/Scope"
 import * as Tracer from "effect/Tracer"
 import * as JobHeaders from "../protocol/JobHeaders.ts"
 import * as ScheduledCall from "../protocol/ScheduledCall.ts"
+import * as TypedJobs from "../protocol/TypedJobs.ts"
 import type { Call } from "./Call.ts"
 import * as Defaults from "./Defaults.ts"
 import * as Reporting from "./Reporting.ts"
@@ -24,8 +26,6 @@ export class Triggers extends Context.Service<
 
 /** The requirements of a layer whose handler needs `R`. Each attempt has its own `Call` and scope. */
 export type Requirements<R> = Triggers | Exclude<R, Call | Scope.Scope>
-
-export const jobPrefix = "/.shoal/jobs/"
 
 export const jobKey = (name: string): string => `the job ${name}`
 
@@ -72,24 +72,44 @@ export const layer = <E, R>(
       ))
   }))
 
-/** Returns undefined if the request is for the router. */
-export const route = (
+const listJobs = (triggers: Triggers["Service"]): ReadonlyArray<string> =>
+  [...triggers.keys()].filter((key) => key.startsWith(jobKey(""))).map((key) => key.slice(jobKey("").length))
+
+/** A plain handler may have put a job's name in its path. */
+const explainMiss = <E, R>(routes: Effect.Effect<Response, E, R>, jobs: ReadonlyArray<string>) =>
+  jobs.length === 0 ? routes : Effect.catchIf(
+    routes,
+    (error) => HttpServerError.isHttpServerError(error) && error.reason._tag === "RouteNotFound",
+    () =>
+      refuse(
+        404,
+        `no route has this job's path. To send a typed job, pass { job: NAME }, with one of ${jobs.join(", ")}`
+      )
+  )
+
+/** Passes a request to its job's or its schedule's handler, or else to `routes`. */
+export const route = <E, R>(
   triggers: Triggers["Service"],
-  request: HttpServerRequest
-): Effect.Effect<Response> | undefined => {
+  request: HttpServerRequest,
+  routes: Effect.Effect<Response, E, R>
+): Effect.Effect<Response, E, R> => {
   const { headers } = request
-  if (headers[JobHeaders.attempt] === undefined) return undefined
+  if (headers[JobHeaders.attempt] === undefined) return routes
 
   // With `keepPrefix`, the path begins with the function's URL.
   const path = request.url.replace(/^\/function\/[^/]+/, "")
   if (headers[ScheduledCall.timeHeader] !== undefined) {
-    if (![...triggers.keys()].some((key) => key.startsWith(scheduleKey("")))) return undefined
+    if (![...triggers.keys()].some((key) => key.startsWith(scheduleKey("")))) return routes
     const key = scheduleKey(path)
     return triggers.get(key)?.(request) ?? refuse(501, `${key} has no handler: pass that path to layerScheduled()`)
   }
-  if (!path.startsWith(jobPrefix)) return undefined
+  if (!path.startsWith(TypedJobs.prefix)) return explainMiss(routes, listJobs(triggers))
+
+  const key = jobKey(path.slice(TypedJobs.prefix.length))
+  const handle = triggers.get(key)
+  if (handle !== undefined) return handle(request)
 
   // The job is retried, because its sender may have gone live just before its handler.
-  const key = jobKey(path.slice(jobPrefix.length))
-  return triggers.get(key)?.(request) ?? refuse(501, `${key} has no handler: add its toLayer() to the function`)
+  const known = listJobs(triggers).join(", ") || "none"
+  return refuse(501, `${key} has no handler: add its toLayer() to the function, whose jobs are: ${known}`)
 }

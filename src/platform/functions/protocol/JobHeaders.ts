@@ -7,6 +7,9 @@ export const attempt = "x-shoal-attempt"
 /** Says why a call failed. With it, even a 2xx response counts as an error, and a job records it as its reason. */
 export const failure = "x-shoal-failure"
 
+/** Is `dead` if a repeated idempotency key is to requeue a dead job. Unlike the others, a caller sets it. */
+export const requeue = "x-shoal-requeue"
+
 const maxReasonLength = 500
 
 /** Makes text fit in that header, and safe to print. */

@@ -1,6 +1,7 @@
 /** The jobs that the gateway and the control plane exchange. The gateway accepts and runs jobs, and the control plane
  * stores them. PURE. */
 import * as Predicate from "effect/Predicate"
+import type { JobState } from "../Handler.ts"
 
 /** The stored HTTP request of a job. The method is always POST. */
 export interface Request {
@@ -56,6 +57,19 @@ export interface Offer extends Job {
   readonly delayMs?: number | undefined
   /** True if the same ID may be offered again, in which case the job must run only once. */
   readonly isCustomId: boolean
+  /** Whether to retry the job that has this ID, if it is dead. */
+  readonly requeuesDead?: boolean | undefined
+}
+
+export interface Receipt {
+  readonly shortfall?: Shortfall | undefined
+  /** Set if a job had the ID already. Its state is unknown if the store failed just then. */
+  readonly duplicate?: { readonly state?: JobState } | undefined
+}
+
+/** The state that a job had before it was cancelled, or null if its function has no job with that ID. */
+export interface Cancelled {
+  readonly state: JobState | null
 }
 
 export interface Refusal {

@@ -1,6 +1,7 @@
 /** Names key-value bindings, their namespaces, and the variables that lead an instance to them. PURE. */
 
-/** Maps each binding to the name of a shared namespace, or to `true` for a private one. */
+/** Maps each binding to the name of a shared namespace, to `true` for a private one, or to `./NAME` for the private one
+ * of the function's binding NAME. */
 export type Bindings = Readonly<Record<string, string | true>>
 
 export interface Version {
@@ -25,8 +26,21 @@ export const isShared = (name: string): boolean => /^[A-Za-z0-9][\w-]{0,62}$/.te
 export const isNamespace = (name: string): boolean =>
   isShared(name) || /^[a-z0-9][a-z0-9-]{0,62}\/[A-Za-z_]\w{0,99}$/.test(name)
 
+/** Whether a binding names the private namespace of another. It is relative, so it never reaches another function's. */
+export const isFormer = (to: string | true): boolean => to !== true && /^\.\/[A-Za-z_]\w{0,99}$/.test(to)
+
+/** Returns the value that binds a function to one of its private namespaces. */
+export const toFormer = (namespace: string): string => `.${namespace.slice(namespace.indexOf("/"))}`
+
+export const isPrivate = (to: string | true): boolean => to === true || isFormer(to)
+
+const namespaceOf = (name: string, binding: string, to: string | true): string => {
+  if (to === true) return `${name}/${binding}`
+  return isFormer(to) ? name + to.slice(1) : to
+}
+
 /** Returns the namespace of each binding. A private one is named `FUNCTION/BINDING`. */
 export const byBinding = ({ name, options }: Version): ReadonlyMap<string, string> =>
-  new Map(Object.entries(options?.kv ?? {}).map(([binding, to]) => [binding, to === true ? `${name}/${binding}` : to]))
+  new Map(Object.entries(options?.kv ?? {}).map(([binding, to]) => [binding, namespaceOf(name, binding, to)]))
 
 export const namespacesOf = (version: Version): ReadonlyArray<string> => [...byBinding(version).values()]

@@ -26,12 +26,25 @@ const describeLag = ({ function: name, lagMs }: JobSchemas.Queue): Check.Problem
 
 type IsRemoved = (name: string) => boolean
 
-/** Returns nothing if the cluster has no jobs. Those of a removed function are expected to die. */
+/** Only a warning, because the removal may have been meant to end them. */
+const describeOrphans = ({ dead, function: name }: JobSchemas.Queue): Check.Problem =>
+  Check.warning(
+    check,
+    `${name} orphans`,
+    `${name} was removed, and has ${dead} dead ${dead === 1 ? "job" : "jobs"}`,
+    `To run them, deploy a function named ${name} and run \`shoal jobs retry ${name} --all\`. ` +
+      `To discard them, run \`shoal remove ${name} --cancel-jobs\`.`
+  )
+
+/** Returns nothing if the cluster has no jobs. */
 export const evaluate = (all: ReadonlyArray<JobSchemas.Queue>, isRemoved: IsRemoved): Check.Results => {
   const queues = all.filter((queue) => !isRemoved(queue.function))
   const dead = queues.filter(({ dead }) => dead > 0).map((_) => Check.about(_.function, describeDead(_)))
   const late = queues.filter(({ lagMs }) => lagMs > maxLagMs).map((_) => Check.about(_.function, describeLag(_)))
-  return queues.length === 0 ? [] : Check.orPass([...dead, ...late], check, "no jobs are dead or overdue")
+  const orphans = all.filter((queue) => queue.dead > 0 && isRemoved(queue.function)).map(describeOrphans)
+  return queues.length === 0
+    ? orphans
+    : Check.orPass([...dead, ...late, ...orphans], check, "no jobs are dead or overdue")
 }
 
 export const examine = (store: JobStore["Service"], isRemoved: IsRemoved): Effect.Effect<Check.Results> =>

@@ -12,7 +12,9 @@ import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 import * as WorkReporter from "./WorkReporter.ts"
 
-const enqueue = Enqueue.make(Enqueue.own)
+/** Each function in a group has its own warnings. */
+const enqueue = FunctionScope.local(() => Enqueue.make(Enqueue.own))
+const cancel = Enqueue.makeCancel(Enqueue.own)
 
 /** The gateway's timer starts slightly before the worker's, so an abort this close to the deadline counts as a
  * timeout. */
@@ -153,7 +155,8 @@ class CallContext implements Context {
   readonly base: string
   readonly client: string | undefined
   readonly depth: number
-  readonly enqueue = enqueue
+  readonly enqueue = enqueue()
+  readonly cancel = cancel
   readonly #call: Call
 
   constructor(call: Call) {

@@ -6,6 +6,7 @@
 import * as Crypto from "node:crypto"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
 import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type * as Target from "../../../platform/functions/protocol/Target.ts"
@@ -21,7 +22,7 @@ const sweepMs = 1000
 
 const timedOut: JobLink.Refusal = {
   reason: "unavailable",
-  message: "timed out while storing the job",
+  message: "the job store did not respond in time",
   mayBeStored: true
 }
 
@@ -49,14 +50,6 @@ interface Pending {
 
 const headerOf = ({ request }: Client, name: string): string | undefined => request.headers[name]?.toString()
 
-const warn = ({ copies, degraded }: JobLink.Shortfall) => ({
-  copies,
-  warnings: [
-    `the job is stored on only ${copies === 1 ? "1 node" : `${copies} nodes`}, because ${degraded.join(", ")} ` +
-    "cannot store jobs; run `shoal doctor`"
-  ]
-})
-
 export class JobIntake {
   readonly #link: ControlLink
   readonly #clearedQueues: ReadonlyMap<string, number>
@@ -64,6 +57,7 @@ export class JobIntake {
   readonly #pending = new Set<Pending>()
   readonly #idPrefix = Crypto.randomBytes(6).toString("hex")
   #pendingBytes = 0
+  #cancelling = 0
   #sequence = 0
   #timer: NodeJS.Timeout | undefined
 
@@ -76,6 +70,8 @@ export class JobIntake {
     const { exchange, manifest } = submission
     const { request, response } = exchange
     if (response.destroyed) return
+    const cancelled = JobRules.findCancelled(request.method, submission.target.url)
+    if (cancelled !== undefined) return this.#cancel(submission, cancelled)
     if (request.method !== "POST") {
       return exchange.error("method-not-allowed", JobRules.wrongMethod, ["Allow", "POST"])
     }
@@ -97,19 +93,31 @@ export class JobIntake {
     exchange.readBody(limit, (body) => this.#offer(pending, submission, body ?? new Uint8Array()))
   }
 
+  /** A cancellation is safe to repeat, so its failure is always retryable. */
+  #cancel({ exchange, manifest }: Submission, id: string): void {
+    if (this.#cancelling >= maxPending) {
+      return exchange.error("no-capacity", { message: "too many cancellations are waiting" })
+    }
+
+    this.#cancelling++
+    this.#link.request("cancelJob", { id, function: manifest.name }, { timeoutMs }, (result = timedOut) => {
+      this.#cancelling--
+      if ("reason" in result) exchange.error("unavailable", { message: result.message })
+      else exchange.answer(200, "application/json", JSON.stringify({ callId: id, ...result }))
+    })
+  }
+
   /** Responds to the client once the store has accepted or refused its job. */
-  #respond(pending: Pending, refusal: JobLink.Refusal | undefined, shortfall?: JobLink.Shortfall): void {
+  #respond(pending: Pending, result: JobLink.Refusal | JobLink.Receipt): void {
     this.#remove(pending)
     const { exchange, id } = pending
-    if (refusal !== undefined) {
+    if ("reason" in result) {
       const idempotent = headerOf(exchange, "idempotency-key") !== undefined
-      return exchange.error(refusal.reason, { message: refusal.message, begun: refusal.mayBeStored, idempotent })
+      return exchange.error(result.reason, { message: result.message, begun: result.mayBeStored, idempotent })
     }
     const { response } = exchange
     if (response.headersSent || response.destroyed) return
-    const body = shortfall === undefined ?
-      `{"callId":"${id}"}` :
-      Buffer.from(JSON.stringify({ callId: id, ...warn(shortfall) })).toString("latin1")
+    const body = Buffer.from(JSON.stringify(JobRules.describeReceipt(id, result))).toString("latin1")
     const headers = ["Content-Type", "application/json", "Content-Length", String(body.length), "X-Call-Id", id]
     exchange.finishHead(headers)
     response.writeHead(202, headers)
@@ -118,11 +126,13 @@ export class JobIntake {
 
   /** Creates a job ID. The client's `X-Call-Id` is not used, because a client that repeated it would have its second
    * job dropped as a duplicate. Generated IDs start with a timestamp, so that they sort at the end of the store's
-   * index. */
+   * index. They end with random digits, because knowing an ID is enough to cancel its job. */
   #makeId({ exchange, manifest }: Submission): string {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined
-      ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}`
+      ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}${
+        Crypto.randomUUID().slice(-12)
+      }`
       : JobRules.idOf(manifest, key, this.#clearedQueues.get(manifest.name))
   }
 
@@ -133,6 +143,7 @@ export class JobIntake {
       id: pending.id,
       function: manifest.name,
       isCustomId: headerOf(exchange, "idempotency-key") !== undefined,
+      requeuesDead: headerOf(exchange, JobHeaders.requeue) !== undefined,
       delayMs: delay === undefined ? undefined : JobRules.parseDelay(delay),
       request: JobLink.encodeRequest({
         ref: target.ref,
@@ -147,10 +158,9 @@ export class JobIntake {
       })
     }
     // `#sweep` enforces the deadline, which is cheaper than a timer for each job.
-    pending.cancel = this.#link.request("offerJob", offer, { isBatched: true }, (result = timedOut) => {
-      if ("reason" in result) this.#respond(pending, result)
-      else this.#respond(pending, undefined, result.shortfall)
-    }).cancel
+    pending.cancel =
+      this.#link.request("offerJob", offer, { isBatched: true }, (result = timedOut) => this.#respond(pending, result))
+        .cancel
   }
 
   #remove(pending: Pending): void {

@@ -4,6 +4,7 @@ import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
 import * as DurationText from "../../../os/text/DurationText.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
 import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
@@ -32,11 +33,32 @@ export const findProblem = (manifest: Version, header: (name: string) => string 
   if (key === "" || (key?.length ?? 0) > maxKeyLength) {
     return `Idempotency-Key must have 1 to ${maxKeyLength} characters`
   }
+  if ((header(JobHeaders.requeue) ?? "dead") !== "dead") return `X-Shoal-Requeue must be "dead"`
   const callback = header("x-callback-url")
   return callback === undefined ? undefined : JobPolicy.refuseCallback(manifest, callback)
 }
 
-export const wrongMethod: CallError.Detail = { message: "async calls must use POST" }
+export const wrongMethod: CallError.Detail = {
+  message: "async calls must use POST; to cancel a job, send DELETE with its call ID as the path"
+}
+
+/** Returns the ID in a request that cancels a job. Knowing it is the permission, so this excludes a scheduled run, whose
+ * ID anyone can compute. */
+export const findCancelled = (method: string | undefined, url: string): string | undefined =>
+  method === "DELETE" ? /^\/((?:key|job|[a-z\d]{8,9})-[a-z\d]+)$/.exec(url)?.[1] : undefined
+
+/** Returns the body of the 202 response. */
+export const describeReceipt = (callId: string, { duplicate, shortfall }: JobLink.Receipt): object => ({
+  callId,
+  ...duplicate && { duplicate: true, ...duplicate },
+  ...shortfall && {
+    copies: shortfall.copies,
+    warnings: [
+      `the job is stored on only ${shortfall.copies === 1 ? "1 node" : `${shortfall.copies} nodes`}, because ` +
+      `${shortfall.degraded.join(", ")} cannot store jobs; run \`shoal doctor\``
+    ]
+  }
+})
 
 export const bodyLimitOf = ({ limits }: Version): number => Math.min(limits.bodyBytes, JobPolicy.maxBodyBytes)
 

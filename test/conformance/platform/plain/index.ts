@@ -57,6 +57,14 @@ type Env = { DATA: Kv.Binding; WRAPPED: Kv.Binding; SHOAL_SERVER: string }
 
 const fetchHandler: Handler.Fetch<Env> = async (request, env, context) => {
   switch (new URL(request.url).pathname) {
+    case "/enqueue": {
+      const { body, name, options } = await request.json() as { name: string; body: unknown; options: object }
+      let state: unknown = "new"
+      const id = await context.enqueue(name, body, { ...options, onDuplicate: (found) => state = found })
+      return Response.json({ id, state })
+    }
+    case "/cancel":
+      return Response.json(await context.cancel?.(...await request.json() as [string, string]))
     case "/lifetimes":
       return Response.json([await lifetimes(env.DATA, "small"), await lifetimes(opened, "x".repeat(100_000))])
     case "/renewals":

@@ -22,6 +22,13 @@ export default Functions.run(Layer.mergeAll(
     "/flaky/:failures",
     Effect.flatMap(HttpRouter.params, ({ failures }) => Flaky.enqueue({ failures: Number(failures), at: new Date(7) }))
   ),
+  route(
+    "/reconsider",
+    Effect.gen(function*() {
+      const id = yield* Flaky.enqueue({ failures: 0, at: new Date(7) }, { delay: "1 day", idempotencyKey: "✓ 7" })
+      return { id, state: Option.getOrNull(yield* Flaky.cancel(id)) }
+    })
+  ),
   route("/old", Job.make("flaky", { payload: Schema.Struct({ failures: Schema.Int }) }).enqueue({ failures: 0 })),
   route("/unknown", Job.make("unknown", { payload: Schema.Void }).enqueue()),
   route(

@@ -1,0 +1,36 @@
+/** Prints the settings that keep the data or the jobs at which a project's deploy has stopped. */
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { CommandError } from "../Failure.ts"
+import * as Target from "./Target.ts"
+
+const Loss = Schema.Struct({
+  from: Schema.String,
+  to: Schema.optionalKey(Schema.String),
+  binding: Schema.optionalKey(Schema.String),
+  namespace: Schema.optionalKey(Schema.String)
+})
+const decode = Schema.decodeUnknownOption(Schema.Array(Loss))
+
+const describe = (target: Target.Target, { binding, from, namespace, to }: typeof Loss.Type): string => {
+  const [former, next] = [from, to].map((name) => name && Target.declaredName(target, name))
+  if (binding !== undefined && namespace !== undefined) {
+    const setting = `"kv": { "${binding}": "${Target.declaredName(target, namespace)}" }`
+    return `To keep the keys, set ${setting} in the function.json of ${next}.`
+  }
+  const file = next === undefined ? "its successor's function.json" : `the function.json of ${next}`
+  return `To keep the data and jobs of ${former}, set "name": "${former}" in ${file}, and declare no other ${former}.`
+}
+
+export const applies = ({ answer }: CommandError): boolean => answer?.["reason"] === "data-left-behind"
+
+export const add = (target: Target.Target) => (error: CommandError): CommandError => {
+  const { answer = {}, message, reason = "failed" } = error
+  if (!applies(error)) return error
+
+  // A node on 0.10.0 describes only one loss.
+  const losses = Option.getOrElse(decode(answer["losses"] ?? [answer]), () => [])
+  const settings = new Set(losses.slice(0, 5).map((loss) => describe(target, loss)))
+  const remedy = ["Nothing was deployed.", ...settings, "To go on without them, add --start-empty."].join(" ")
+  return new CommandError({ message, reason, retryable: false, remedy, answer })
+}

@@ -1,0 +1,114 @@
+/** Checks the options of `context.enqueue`, which plain JavaScript passes without a type check. An option that was
+ * misread would run a job at the wrong time, or drop it as a duplicate. */
+import type { EnqueueOptions } from "./Handler.ts"
+import * as TypedJobs from "./protocol/TypedJobs.ts"
+
+export interface Checked {
+  readonly path: string
+  readonly delayMs: number | undefined
+  /** Fits in a header. */
+  readonly key: string | undefined
+  /** Describes the options that have no effect. */
+  readonly ignored: ReadonlyArray<string>
+}
+
+const known: Readonly<Record<keyof EnqueueOptions, true>> = {
+  job: true,
+  path: true,
+  headers: true,
+  delay: true,
+  delayMs: true,
+  idempotencyKey: true,
+  requeueDead: true,
+  onDuplicate: true
+}
+
+export const usage: string = `Its options are { ${Object.keys(known).join(", ")} }`
+
+export const invalid = (problem: string, action = "enqueue"): never => {
+  throw Object.assign(new TypeError(`cannot ${action} a job: ${problem}`), { reason: "bad-request", retryable: false })
+}
+
+/** The spellings of Effect's `Duration`, which an executor does not load, and of the CLI. */
+const units: ReadonlyArray<readonly [spelling: RegExp, ms: number]> = [
+  [/^nano(?:s|seconds)?$/, 1e-6],
+  [/^micro(?:s|seconds)?$/, 1e-3],
+  [/^(?:ms|milli(?:s|seconds)?)$/, 1],
+  [/^(?:s|seconds?)$/, 1000],
+  [/^(?:m|minutes?)$/, 60_000],
+  [/^(?:h|hours?)$/, 3_600_000],
+  [/^(?:d|days?)$/, 86_400_000],
+  [/^weeks?$/, 604_800_000]
+]
+
+const scale = (amount: unknown, unit: string): number => {
+  const [, ms] = units.find(([spelling]) => spelling.test(unit)) ?? []
+  return typeof amount === "number" && ms !== undefined && !Number.isNaN(amount)
+    ? amount * ms
+    : invalid(`delay must be a duration, such as "30 seconds" or "7 days", or a number of milliseconds`)
+}
+
+const toMillis = (delay: unknown): number => {
+  if (typeof delay === "bigint") return scale(Number(delay), "nanos")
+  if (typeof delay === "string") {
+    const [, amount, unit = ""] = /^(-?\d+(?:\.\d+)?)\s*([a-z]+)$/.exec(delay) ?? []
+    return scale(Number(amount), unit)
+  }
+  if (Array.isArray(delay)) return scale(delay[0], "seconds") + scale(delay[1], "nanos")
+  if (typeof delay !== "object" || delay === null) return scale(delay, "millis")
+
+  // A `Duration` describes itself in its JSON. Any other object has an amount for each unit, as in `{ days: 7 }`.
+  const fields: unknown = "toJSON" in delay ? JSON.parse(JSON.stringify(delay)) : delay
+  const { _id, millis, nanos } = Object(fields)
+  if (_id === "Duration") return millis === undefined ? scale(Number(nanos), "nanos") : scale(millis, "millis")
+  if (typeof fields !== "object") return scale(fields, "")
+  return Object.entries(Object(fields)).reduce((sum, [unit, amount = 0]) => sum + scale(amount, unit), 0)
+}
+
+/** Returns undefined for a missing key, such as a header that the request lacks. */
+const toText = (key: unknown): string | undefined => {
+  if (key === undefined || key === null || key === false) return undefined
+
+  // These would be the same text for every job.
+  const text = `${key as string}`
+  const isConstant = key === true || Number.isNaN(key) || (typeof key !== "string" && text.startsWith("[object "))
+  if (isConstant || typeof key === "function") return invalid("the idempotency key must be a string or a number")
+  return text === "" ? invalid("the idempotency key is empty; for none, pass null") : text
+}
+
+/** A key that fits in a header stays as it is, so that it matches the same key from an HTTP client. */
+const toHeader = (key: string): string => {
+  if (/^[\t -~\x80-\xff]{1,255}$/.test(key.replace(/^[\t\n\r ]+/, "").replace(/(?<![\t\n\r ])[\t\n\r ]+$/, ""))) {
+    return key
+  }
+  return `sha256:${process.getBuiltinModule("node:crypto").hash("sha256", JSON.stringify(key))}`
+}
+
+const findIgnored = (options: EnqueueOptions): ReadonlyArray<string> => {
+  if (typeof options !== "object") return ["options that are not an object"]
+
+  const unknown = Object.entries(options).filter(([name, value]) => value !== undefined && !Object.hasOwn(known, name))
+  return [
+    // An object that was passed by mistake may have data for names.
+    ...unknown.map(([name]) => /^[a-z_]{1,32}$/i.test(name) ? `the option "${name}"` : "an unknown option"),
+    ...options.delay !== undefined && options.delayMs !== undefined ? [`"delay" beside "delayMs"`] : []
+  ]
+}
+
+/** Throws an error whose `reason` is `bad-request`. */
+export const check = (options: EnqueueOptions): Checked => {
+  const { delay = null, delayMs, idempotencyKey, job, path } = options
+  if (job !== undefined && (typeof job !== "string" || !TypedJobs.isName(job))) {
+    invalid(`"job" must be a job's name, of ${TypedJobs.nameRule}`)
+  }
+  if (job !== undefined && path !== undefined) invalid(`a typed job has no path, so pass either "job" or "path"`)
+
+  const text = toText(idempotencyKey)
+  const key = text === undefined || job === undefined ? text : TypedJobs.keyOf(job, text)
+  return {
+    path: job === undefined ? path ?? "" : TypedJobs.prefix + job,
+    delayMs: delayMs ?? (delay === null ? undefined : toMillis(delay)),
+    key: key === undefined ? undefined : toHeader(key),
+    ignored: findIgnored(options)
+  }
+}
