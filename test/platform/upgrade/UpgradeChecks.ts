@@ -53,6 +53,7 @@ const slackMs = 15 * second
 const unnoticedMs = 5 * second
 
 export class UpgradeChecks {
+  private readonly givenUp = new Set<string>()
   readonly violations: Array<string> = []
   /** The outcome of the last upgrade. */
   end = "nothing"
@@ -113,7 +114,13 @@ export class UpgradeChecks {
     if (verdict?.reason === "judged" && verdict.numbers.next.calls < release.plan.calls) {
       this.violated("P3", "promoted without enough calls")
     }
-    const begun = launches.filter(({ state, version }) => version === release.to && state !== "failed").length
+    // A node that restarts in place can report after it was given up. It is running by then, beside its substitute.
+    for (const { id, name, replaces, state } of launches) {
+      if (state === "failed" && name === replaces) this.givenUp.add(id)
+    }
+    const begun =
+      launches.filter(({ id, state, version }) => version === release.to && state !== "failed" && !this.givenUp.has(id))
+        .length
     if (verdict?.outcome !== "promoted") {
       if (verdict === undefined && begun > Upgrade.canariesFor(upgrade)) {
         this.violated("P3", "too many nodes before a verdict")

@@ -5,6 +5,7 @@ import { Functions, Job, KvNamespace, KvStore } from "shoal"
 
 const Counts = KvNamespace.counters("DATA")
 const Flaky = Job.make("flaky", { payload: Schema.Struct({ failures: Schema.Int, at: Schema.Date }) })
+const steady = { failures: 0, at: new Date(7) }
 const many = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
   Effect.replicateEffect(effect, 300, { concurrency: "unbounded" })
 
@@ -25,7 +26,7 @@ export default Functions.run(Layer.mergeAll(
   route(
     "/reconsider",
     Effect.gen(function*() {
-      const id = yield* Flaky.enqueue({ failures: 0, at: new Date(7) }, { delay: "1 day", idempotencyKey: "✓ 7" })
+      const id = yield* Flaky.enqueue(steady, { delay: "1 day", idempotencyKey: "✓ 7" })
       return { id, state: Option.getOrNull(yield* Flaky.cancel(id)) }
     })
   ),
