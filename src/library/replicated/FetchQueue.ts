@@ -68,11 +68,13 @@ export class FetchQueue<A extends Waiting> {
     return this.waiting.splice(0, Math.max(0, first))
   }
 
-  /** Returns the keys of the next request. In overload, every third request takes the newest
-   * keys, so that reads are quick again as soon as a burst ends. */
+  /** Returns the keys of the next request. In overload, every third request takes the newest keys, and so does the
+   * next one if it can take all that are recent. Reads are then quick again as soon as a burst ends. */
   next(now: number): ReadonlyArray<A> {
     const { waiting } = this
-    const isNewestFirst = now > (waiting[0]?.since ?? now) + maxWait && ++this.turns % 3 === 0
+    const isLate = (item: A | undefined): boolean => now > (item?.since ?? now) + maxWait
+    const hasBurstEnded = isLate(waiting.at(-1 - this.batchKeys)) && !isLate(waiting.at(-1))
+    const isNewestFirst = isLate(waiting[0]) && (hasBurstEnded || ++this.turns % 3 === 0)
     const candidates = isNewestFirst ? waiting.slice(-this.batchKeys).reverse() : waiting.slice(0, this.batchKeys)
     let size = 0
     const batch = candidates.filter(({ key }, at) => (size += key.length) <= maxBatchSize || at === 0)

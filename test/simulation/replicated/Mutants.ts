@@ -388,7 +388,7 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     ""
   ),
   "late-reads-fetched": mutant("read-flood", "burst", "replicated/FetchQueue", "Math.max(0, first)", "0"),
-  "new-reads-wait": mutant("read-flood", "burst", "replicated/FetchQueue", "++this.turns % 3 === 0", "false"),
+  "new-reads-wait": mutant("read-flood", "burst", "replicated/FetchQueue", "isLate(waiting[0]) && ", "false && "),
   "refusal-elects": mutant("tcp-firewall", "refusal", "cluster/ClusterActor", "isDecisive && ", "false && "),
   "refusal-empties": mutant("half-healed", "absent", "replicated/Recovery", "answers(member)", "Effect.succeed(false)"),
   "firewall-empties": mutant("firewall", "absent", "replicated/Recovery", "waitsAsMinority || ", ""),
