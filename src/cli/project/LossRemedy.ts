@@ -14,12 +14,14 @@ const decode = Schema.decodeUnknownOption(Schema.Array(Loss))
 
 const describe = (target: Target.Target, { binding, from, namespace, to }: typeof Loss.Type): string => {
   const [former, next] = [from, to].map((name) => name && Target.declaredName(target, name))
-  if (binding !== undefined && namespace !== undefined) {
-    const setting = `"kv": { "${binding}": "${Target.declaredName(target, namespace)}" }`
-    return `To keep the keys, set ${setting} in the function.json of ${next}.`
+  if (namespace !== undefined) {
+    const entry = `"${binding ?? "NEW_NAME"}": "${Target.declaredName(target, namespace)}"`
+    return `To keep those keys, give their new binding the entry ${entry} under "kv" in the function.json of ${
+      next ?? "its function"
+    }.`
   }
-  const file = next === undefined ? "its successor's function.json" : `the function.json of ${next}`
-  return `To keep the data and jobs of ${former}, set "name": "${former}" in ${file}, and declare no other ${former}.`
+  const condition = next === undefined ? `If another function replaces ${former}` : `If ${next} replaces ${former}`
+  return `${condition}, set "name": "${former}" in its function.json, which keeps the data and the jobs.`
 }
 
 export const applies = ({ answer }: CommandError): boolean => answer?.["reason"] === "data-left-behind"

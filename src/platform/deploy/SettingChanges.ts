@@ -56,9 +56,14 @@ export const lost = (before: Settings, after: Settings): ReadonlyArray<string> =
     ...before.options?.staticDirectory?.endsWith(Publication.directory) === true ? ["staticDirectory"] : [],
     ...before.options?.health === WorkerdLink.healthPath ? ["health"] : []
   ])
+  // A renamed binding still has its namespace.
+  const renamed = Object.entries(before.options?.kv ?? {}).filter(([binding, to]) =>
+    Object.values(after.options?.kv ?? {}).includes(to === true ? `./${binding}` : to)
+  )
+  const kept = renamed.length === 0 ? {} : { kv: { ...Object.fromEntries(renamed), ...after.options?.kv } }
   return findMissing(
     { ...explicitLimits(before), ...declared },
-    { ...Object.fromEntries(unchanged), ...explicitLimits(after), ...explicitOptions(after) },
+    { ...Object.fromEntries(unchanged), ...explicitLimits(after), ...explicitOptions(after), ...kept },
     ""
   )
 }

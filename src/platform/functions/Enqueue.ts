@@ -84,14 +84,14 @@ export const make = ({ fetch, server }: Gateway): Enqueue => {
   const warn = makeWarn()
   return async (name, given, wanted) => {
     const options = wanted ?? {}
-    const { headers: own, job, onDuplicate, requeueDead } = options
-    const { delayMs, ignored, key, path } = EnqueueOptions.check(options)
+    const { headers: own, onDuplicate, requeueDead } = options
+    const { delayMs, ignored, isTyped, key, path } = EnqueueOptions.check(options)
     const url = toUrl(server(), name, path)
 
-    const value = job === undefined ? given : toPayload(given)
+    const value = isTyped ? toPayload(given) : given
     const body = value instanceof Blob ? await value.bytes() : toBytes(value)
     const headers = headersFor(body, new Headers(own))
-    if (job !== undefined) headers.set("content-type", "application/json")
+    if (isTyped) headers.set("content-type", "application/json")
     if (delayMs !== undefined) headers.set("x-shoal-delay", toDuration(delayMs))
     if (key !== undefined) headers.set("idempotency-key", key)
     else if (hasMissingKey(own)) headers.delete("idempotency-key")

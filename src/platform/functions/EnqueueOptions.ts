@@ -5,6 +5,7 @@ import * as TypedJobs from "./protocol/TypedJobs.ts"
 
 export interface Checked {
   readonly path: string
+  readonly isTyped: boolean
   readonly delayMs: number | undefined
   /** Fits in a header. */
   readonly key: string | undefined
@@ -65,6 +66,9 @@ const toMillis = (delay: unknown): number => {
   return Object.entries(Object(fields)).reduce((sum, [unit, amount = 0]) => sum + scale(amount, unit), 0)
 }
 
+/** Includes the result of `isLate && "1 hour"`. */
+const isImmediate = (delay: unknown): boolean => [undefined, null, false, "", "0"].includes(delay as string)
+
 /** Returns undefined for a missing key, such as a header that the request lacks. */
 const toText = (key: unknown): string | undefined => {
   if (key === undefined || key === null || key === false) return undefined
@@ -76,11 +80,10 @@ const toText = (key: unknown): string | undefined => {
   return text === "" ? invalid("the idempotency key is empty; for none, pass null") : text
 }
 
-/** A key that fits in a header stays as it is, so that it matches the same key from an HTTP client. */
+/** A key that fits in a header stays as it is, so that it matches the same key from an HTTP client. A header would
+ * lose any white space around it. */
 const toHeader = (key: string): string => {
-  if (/^[\t -~\x80-\xff]{1,255}$/.test(key.replace(/^[\t\n\r ]+/, "").replace(/(?<![\t\n\r ])[\t\n\r ]+$/, ""))) {
-    return key
-  }
+  if (/^(?![\t ])[\t -~\x80-\xff]{1,255}(?<![\t ])$/.test(key)) return key
   return `sha256:${process.getBuiltinModule("node:crypto").hash("sha256", JSON.stringify(key))}`
 }
 
@@ -97,7 +100,8 @@ const findIgnored = (options: EnqueueOptions): ReadonlyArray<string> => {
 
 /** Throws an error whose `reason` is `bad-request`. */
 export const check = (options: EnqueueOptions): Checked => {
-  const { delay = null, delayMs, idempotencyKey, job, path } = options
+  const { delay, delayMs, idempotencyKey, path } = options
+  const job = options.job ?? undefined
   if (job !== undefined && (typeof job !== "string" || !TypedJobs.isName(job))) {
     invalid(`"job" must be a job's name, of ${TypedJobs.nameRule}`)
   }
@@ -107,7 +111,8 @@ export const check = (options: EnqueueOptions): Checked => {
   const key = text === undefined || job === undefined ? text : TypedJobs.keyOf(job, text)
   return {
     path: job === undefined ? path ?? "" : TypedJobs.prefix + job,
-    delayMs: delayMs ?? (delay === null ? undefined : toMillis(delay)),
+    isTyped: job !== undefined,
+    delayMs: delayMs ?? (isImmediate(delay) ? undefined : toMillis(delay)),
     key: key === undefined ? undefined : toHeader(key),
     ignored: findIgnored(options)
   }

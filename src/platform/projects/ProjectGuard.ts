@@ -21,18 +21,24 @@ export interface Loss {
   readonly from: string
   readonly to: string | undefined
   readonly domain?: string
-  /** Within one function, the binding that would start empty, and the value of `"kv"` that keeps the keys. */
+  /** The binding that would start empty, if only one would, and the value that lets it keep the keys, if one does. */
   readonly binding?: string
   readonly namespace?: string
   readonly message: string
 }
 
-/** `to` may be taking the place of `from`. If `binding` is given, only that binding of theirs is. */
+/** One function's binding of one namespace. */
+interface Use {
+  readonly function: string
+  readonly binding: string
+  readonly namespace: string
+}
+
+/** A use that ends, and those that may be taking its place. */
 interface Succession {
-  readonly from: KvNames.Version
-  readonly to: KvNames.Version
+  readonly old: Use
+  readonly heirs: ReadonlyArray<Use>
   readonly domain?: string
-  readonly binding?: string
 }
 
 const layoutOf = (description: Description.Description): Layout => ({
@@ -43,97 +49,83 @@ const layoutOf = (description: Description.Description): Layout => ({
 const byName = ({ versions }: Layout): ReadonlyMap<string, KvNames.Version> =>
   new Map(versions.map((version) => [version.name, version]))
 
-const binds = (version: KvNames.Version | undefined, binding: string): boolean =>
-  Object.hasOwn(version?.options?.kv ?? {}, binding)
+const usesOf = (version: KvNames.Version | undefined): ReadonlyArray<Use> =>
+  version === undefined
+    ? []
+    : [...KvNames.byBinding(version)].map(([binding, namespace]) => ({ function: version.name, binding, namespace }))
 
-/** Describes the project before each step of its history, newest first. */
-const readPast = Effect.fnUntraced(function*(record: ProjectRecord, live: Description.Description) {
+const has = (version: KvNames.Version | undefined, { namespace }: Use): boolean =>
+  usesOf(version).some((use) => use.namespace === namespace)
+
+const isIn = ({ functions }: Description.Description, use: Use): boolean =>
+  has(functions.get(use.function)?.manifest, use)
+
+/** The project now and before each step of its history, newest first. An environment has no history. */
+interface States {
+  readonly live: Description.Description
+  readonly past: ReadonlyArray<Description.Description>
+  /** The state before the latest deploy. A rename can take two deploys, and may remove the old name first. */
+  readonly previous: Description.Description
+}
+
+const readStates = Effect.fnUntraced(function*(record: ProjectRecord, live: Description.Description) {
+  const steps = record.revisions.toReversed()
   const past: Array<Description.Description> = []
-  for (const step of record.revisions.toReversed()) {
-    past.push(Description.undo(past.at(-1) ?? live, yield* ProjectPages.read(record, step.pages)))
+  for (const { pages } of steps) {
+    past.push(Description.undo(past.at(-1) ?? live, yield* ProjectPages.read(record, pages)))
   }
-  return past
+
+  const at = steps.findIndex(({ cause }) => cause !== "manual")
+  const isDeploy = steps[at]?.cause !== "rollback" && steps[at]?.isRemoval !== true
+  return { live, past, previous: (isDeploy ? past[at] : undefined) ?? live } satisfies States
 })
 
-/** A rename can take two deploys, in either order. So the functions that the latest one has pruned count as well. */
-const withLatestPruned = (
-  record: ProjectRecord,
-  live: Description.Description,
-  past: ReadonlyArray<Description.Description>
-) => {
-  const at = record.revisions.toReversed().findIndex(({ cause }) => cause !== "manual")
-  const step = record.revisions.at(-1 - at)
-  const earlier = step?.cause === "rollback" || step?.isRemoval ? undefined : past[at]
-  const pruned = [...earlier?.functions ?? []].filter(([name]) => !live.functions.has(name))
-  const domains = [...earlier?.domains ?? []].filter(([, owner]) => !live.functions.has(owner))
-  return Description.make([...pruned, ...live.functions], [...domains, ...live.domains])
-}
-
-const findSuccessions = (
-  { after, before, live }: Readonly<Record<"after" | "before" | "live", Layout>>,
-  past: ReadonlyArray<Description.Description> | undefined
-): ReadonlyArray<Succession> => {
-  const former = byName(before)
-  const current = byName(live)
-  const next = byName(after)
-  const same = after.versions.flatMap((to) => {
-    const from = current.get(to.name)
-    return from === undefined ? [] : [{ from, to }]
-  })
-  const byDomain = [...after.domains].flatMap(([domain, name]) => {
-    const from = former.get(before.domains.get(domain) ?? name)
-    const to = next.get(name)
-    return from === undefined || to === undefined || from.name === name ? [] : [{ from, to, domain }]
-  })
-
-  // A binding that has always existed beside the pruned function's does not replace it. An environment has no history.
-  const isLater = (from: string, to: string, binding: string): boolean => {
-    if (!binds(current.get(to), binding)) return true
-    const lacked = ({ functions }: Description.Description) =>
-      functions.has(from) && !binds(functions.get(to)?.manifest, binding)
-    return current.has(from) && (past === undefined || past.some(lacked))
-  }
-  const byBinding = before.versions.filter(({ name }) => !next.has(name)).flatMap((from) =>
-    [...KvNames.byBinding(from).keys()].flatMap((binding) =>
-      after.versions.filter((to) => binds(to, binding) && isLater(from.name, to.name, binding))
-        .map((to) => ({ from, to, binding }))
-    )
+/** Finds the namespaces that are no longer bound. A later binding of the same function may replace one, and so may a later
+ * binding of the same name if the function is gone. One that has always existed beside it does not. */
+const findUnbound = ({ live, past, previous }: States, after: Layout): ReadonlyArray<Succession> => {
+  const remaining = byName(after)
+  const next = after.versions.flatMap(usesOf)
+  const bound = new Set(next.map(({ namespace }) => namespace))
+  const former = [previous, live].flatMap(Description.versionsIn).flatMap(usesOf).filter(({ namespace }) =>
+    !bound.has(namespace)
   )
-  return [...same, ...byDomain, ...byBinding]
+
+  const isLater = (heir: Use, old: Use): boolean =>
+    !isIn(live, heir) || (isIn(live, old) && past.some((state) => isIn(state, old) && !isIn(state, heir)))
+  const isRelated = (heir: Use, old: Use): boolean =>
+    remaining.has(old.function) ? heir.function === old.function : heir.binding === old.binding
+  return former.map((old) => ({ old, heirs: next.filter((heir) => isRelated(heir, old) && isLater(heir, old)) }))
 }
 
-/** Lists the namespaces that only the predecessor binds, and those that only the successor does. */
-const compare = ({ binding, from, to }: Succession) => {
-  const only = (version: KvNames.Version, other: KvNames.Version) =>
-    [...KvNames.byBinding(version)].filter(([name, namespace]) =>
-      (binding ?? name) === name && !KvNames.namespacesOf(other).includes(namespace)
-    )
-  return { left: only(from, to), taken: only(to, from) }
+/** Finds the namespaces that a domain leaves. Its visitors lose them even if another function still has them. */
+const findRerouted = ({ live, previous }: States, after: Layout): ReadonlyArray<Succession> => {
+  const next = byName(after)
+  return [...after.domains].flatMap(([domain, name]) => {
+    const { domains, functions } = live.domains.has(domain) ? live : previous
+    const from = functions.get(domains.get(domain) ?? name)?.manifest
+    const to = next.get(name)
+    if (from?.name === name) return []
+
+    const heirs = usesOf(to).filter((use) => !has(from, use))
+    return usesOf(from).filter((use) => !has(to, use)).map((old) => ({ old, heirs, domain }))
+  })
 }
 
 /** Returns the value of a binding that leads to a namespace which the same function has used. */
 const toSetting = (namespace: string): string => KvNames.isShared(namespace) ? namespace : KvNames.toFormer(namespace)
 
-const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<Succession>, after: Layout) {
-  const bound = new Set(after.versions.flatMap(KvNames.namespacesOf))
-  const candidates = successions.map((succession) => {
-    const { left, taken } = compare(succession)
-    // A domain's visitors lose the keys even if another function still has them.
-    return {
-      ...succession,
-      taken,
-      left: left.filter(([, name]) => succession.domain !== undefined || !bound.has(name))
-    }
-  }).filter(({ left, taken }) => left.length > 0 && taken.length > 0)
+const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<Succession>) {
+  const candidates = successions.filter(({ heirs }) => heirs.length > 0)
   if (candidates.length === 0) return []
 
   const counts = yield* ProjectData.countKeys
-  return candidates.flatMap(({ domain, from: { name: from }, left, taken, to: { name: to } }): ReadonlyArray<Loss> => {
-    const filled = left.filter(([, name]) => counts === undefined || counts.has(name))
-    const empty = taken.filter(([, name]) => counts?.has(name) !== true)
-    const [binding, fresh] = empty.find(([name]) => filled.some(([old]) => old === name)) ?? empty[0] ?? []
-    const [, name] = filled.find(([old]) => old === binding) ?? filled[0] ?? []
-    if (binding === undefined || name === undefined) return []
+  const losses = new Map<string, Loss>()
+  for (const { domain, heirs, old: { binding, function: from, namespace: name } } of candidates) {
+    const empty = heirs.filter(({ namespace }) => counts?.has(namespace) !== true)
+    const namesakes = empty.filter((heir) => heir.binding === binding)
+    const likely = namesakes.length > 0 ? namesakes : empty
+    const [heir] = likely
+    if (heir === undefined || counts?.has(name) === false || losses.has(name)) continue
 
     const keys = describeData({
       function: from,
@@ -141,11 +133,18 @@ const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<
       name,
       ...counts && { count: counts.get(name) ?? 0 }
     })
-    const move = domain === undefined ? "" : `${domain} would pass from ${from} to ${to}, so `
-    const message = `${move}the empty namespace ${fresh} would take the place of ${keys}`
-    const isRebound = from === to || KvNames.isShared(name)
-    return [{ from, to, message, ...domain && { domain }, ...isRebound && { binding, namespace: toSetting(name) } }]
-  })
+    const move = domain === undefined ? "" : `${domain} would pass from ${from} to ${heir.function}, so `
+    const fresh = likely.slice(0, 3).map(({ namespace }) => namespace).join(" or ")
+    losses.set(name, {
+      from,
+      to: likely.every((each) => each.function === heir.function) ? heir.function : undefined,
+      message: `${move}the empty namespace ${fresh} would take the place of ${keys}`,
+      ...domain && { domain },
+      ...(from === heir.function || KvNames.isShared(name)) && { namespace: toSetting(name) },
+      ...likely.length === 1 && { binding: heir.binding }
+    })
+  }
+  return [...losses.values()]
 })
 
 /** A domain that passes from a removed function to a new one also leaves a volume or jobs behind. */
@@ -169,12 +168,11 @@ export const findLosses = Effect.fnUntraced(function*(
     readonly removed: ReadonlyArray<string>
   }
 ) {
-  const past = record.owner.preview === undefined ? yield* readPast(record, live) : undefined
-  const before = layoutOf(withLatestPruned(record, live, past ?? []))
+  const states = yield* readStates(record, live)
   const settled = new Set([...removed, ...byName(after).keys()])
   const staying = Description.versionsIn(live).filter(({ name }) => !settled.has(name))
   const whole = { ...after, versions: [...after.versions, ...staying] }
-  const keys = yield* findReplacedKeys(findSuccessions({ before, live: layoutOf(live), after: whole }, past), whole)
+  const keys = yield* findReplacedKeys([...findRerouted(states, whole), ...findUnbound(states, whole)])
 
   const isRenamed = [...after.domains].some(([domain, to]) => live.domains.has(domain) && !live.functions.has(to))
   const renames = isRenamed
@@ -188,9 +186,17 @@ export const findLosses = Effect.fnUntraced(function*(
     message: `${describeData(data)} would die, because the function is removed`
   }))
 
-  // One cause is enough for each function, but jobs are always named.
-  const causes = Map.groupBy([...renames, ...keys], ({ from }) => from).values().flatMap((all) => all.slice(0, 1))
-  return [...causes, ...jobs.filter(({ from }) => !renames.some((each) => each.from === from))]
+  const isNamed = ({ from }: Loss): boolean => renames.some((each) => each.from === from)
+  return [...renames, ...[...keys, ...jobs].filter((loss) => !isNamed(loss))]
+})
+
+/** A function that is no longer declared keeps its keys until it is pruned. Its successor has keys of its own by then, so
+ * the time to say so is when that is added. */
+export const warnOfUnpruned = Effect.fnUntraced(function*(live: Description.Description, after: Layout) {
+  const losses = yield* findReplacedKeys(findUnbound({ live, past: [], previous: live }, after))
+  return losses.filter(({ from }) => !byName(after).has(from)).slice(0, 5).map(({ from, message }) =>
+    `${message}. If that is a rename, set "name": "${from}" in the new function's function.json`
+  )
 })
 
 export const ofRollback = (record: ProjectRecord, live: Description.Description, after: Description.Description) =>

@@ -156,8 +156,8 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const removals = prunes ? gone.map(([name]) => name) : []
   const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
   const isLasting = owner.preview === undefined || request.isEnvironment === true
+  const wanted = { versions: functions, domains: declared }
   if (isLasting && request.startEmpty !== true) {
-    const wanted = { versions: functions, domains: declared }
     yield* ProjectGuard.refuse(
       yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })
     )
@@ -196,6 +196,7 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
       ]
       : [],
     ...warnOfMoves(before, after),
+    ...prunes ? [] : yield* ProjectGuard.warnOfUnpruned(before, wanted),
     ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),
     ...about(undeclared.map(([domain]) => domain), "no longer declared, but served until `shoal domains remove`"),
     ...about([...before.domains.keys()].filter((each) => !after.domains.has(each)), "no longer served after the prune")

@@ -65,11 +65,32 @@ it("takes a missing key as no key", async () => {
   expect(await keyOf({ headers: { "Idempotency-Key": null } })).toBeNull()
 })
 
+it("runs a job at once if its options are switched off", async () => {
+  for (const delay of [false, null, "0"]) {
+    expect((await send({ delay, job: null })).headers.has("x-shoal-delay")).toBe(false)
+  }
+})
+
 it("keeps a key that fits in a header, and tells any others apart", async () => {
   for (const key of ["order 7", "null", "é", "k".repeat(255), 7, 0]) {
     expect(await keyOf({ idempotencyKey: key })).toBe(String(key))
   }
-  const texts = ["✓", "✗", "a\nb", "a\rb", "\0", " ", "  ", "\ud800", "\ud801", "k".repeat(256), " ".repeat(1e6) + "✓"]
+  const texts = [
+    "✓",
+    "✗",
+    "a ",
+    " a",
+    "a\n",
+    "a\nb",
+    "a\rb",
+    "\0",
+    " ",
+    "  ",
+    "\ud800",
+    "\ud801",
+    "k".repeat(256),
+    " ".repeat(1e6) + "✓"
+  ]
   const keys = await Promise.all(texts.map((idempotencyKey) => keyOf({ idempotencyKey })))
   expect(new Set(keys).size).toBe(texts.length)
   for (const key of keys) expect(key).toMatch(/^sha256:\w{64}$/)

@@ -39,6 +39,12 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
       binding: "USERS",
       namespace: "./DATA"
     }],
+    ["a binding is added, and then the old one removed", [{ old: fn(own) }, { old: fn({ ...own, USERS: true }) }, {
+      old: fn({ USERS: true })
+    }], { to: "old", binding: "USERS" }],
+    ["a binding is removed, and then the new one added", [{ old: fn(own) }, { old: fn(undefined) }, {
+      old: fn({ USERS: true })
+    }], { to: "old", binding: "USERS" }],
     ["a binding becomes shared", [{ old: fn(own) }, { old: fn({ DATA: "all" }) }], { to: "old", binding: "DATA" }]
   ])("stops if %s", (_, steps, loss) => {
     const { body, deploy } = run(steps)
@@ -61,6 +67,36 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
     }]],
     ["both share the namespace", [{ old: fn({ DATA: "all" }, site) }, { next: fn({ DATA: "all" }, site) }], ["all"]]
   ])("passes if %s", (_, steps, filled) => expect(run(steps, filled).status).toBe(200))
+
+  it("names every namespace, and guesses no binding among several", () => {
+    const steps = [{ old: fn({ A: true, B: true }) }, { old: fn({ C: true, D: true }) }]
+    expect(run(steps, ["old/A", "old/B"]).body).toHaveProperty("losses", [
+      { from: "old", to: "old", namespace: "./A" },
+      { from: "old", to: "old", namespace: "./B" }
+    ])
+  })
+
+  it("warns about a rename without a prune", () => {
+    const { deploy } = run([{ old: fn(own) }])
+    expect(deploy({ next: fn(own) }).body).toMatchObject({ warnings: [expect.stringContaining(`"name": "old"`)] })
+  })
+
+  it("lets an environment prune a function beside one that has a binding of that name", () => {
+    const { deploy } = ProjectWorld.make({ filled: ["old--staging--shop/DATA"] })
+    const staging = (...names: Array<string>) =>
+      deploy(Object.fromEntries(names.map((name) => [`${name}--staging--shop`, fn(own)])), {
+        preview: "staging",
+        isEnvironment: true
+      }).status
+    expect([staging("old", "a"), staging("a", "next"), staging("a")]).toEqual([200, 409, 200])
+  })
+
+  it("does not call a binding removed if it keeps its namespace", () => {
+    expect(run([{ old: fn(own) }, { old: fn({ USERS: "./DATA" }) }]).body).toMatchObject({
+      warnings: [],
+      leftBehind: []
+    })
+  })
 
   it("needs every node for a binding that keeps its namespace", () => {
     const { cluster, deploy } = ProjectWorld.make()
