@@ -15,10 +15,11 @@ const decode = Schema.decodeUnknownOption(Schema.Array(Loss))
 const describe = (target: Target.Target, { binding, from, namespace, to }: typeof Loss.Type): string => {
   const [former, next] = [from, to].map((name) => name && Target.declaredName(target, name))
   if (namespace !== undefined) {
-    const entry = `"${binding ?? "NEW_NAME"}": "${Target.declaredName(target, namespace)}"`
-    return `To keep those keys, give their new binding the entry ${entry} under "kv" in the function.json of ${
+    const kept = Target.declaredName(target, namespace)
+    const setting = `"kv": { "${binding ?? "<its new name>"}": "${kept}" }`
+    return `To keep ${kept.replace("./", "")}, set ${setting} for ${
       next ?? "its function"
-    }.`
+    }, with true for any other private binding.`
   }
   const condition = next === undefined ? `If another function replaces ${former}` : `If ${next} replaces ${former}`
   return `${condition}, set "name": "${former}" in its function.json, which keeps the data and the jobs.`
