@@ -5,8 +5,9 @@
 
 /** How late a reading may be, in milliseconds, without counting as a pause. */
 export const lateness = 100
-/** After this many pauses in a row, the gaps count again. A process that is always late must still time out. */
-const maxPauses = 8
+/** After this many pauses in a row, the gaps count again. A process that is always late is busy, and does read its
+ * sockets between the steps, so it must still time out promptly. */
+const maxPauses = 2
 
 export class Stopwatch {
   private readonly step: number

@@ -31,7 +31,15 @@ describe("Countdown", () => {
     }
   })
 
-  it("expires in a process that is always late", () => {
-    assert.isBelow(expiry(1000, (due) => due + 200), 6000)
+  it("leaves out two pauses in a row", () => {
+    const pauses = [60_000, 60_000]
+    assert.strictEqual(expiry(1000, (due) => due + (pauses.shift() ?? 0)), 121_500)
   })
+
+  it.each([[1000, 2000], [2000, 3600], [4000, 6400]])(
+    "ends %i ms after %i in a process that is always busy",
+    (ms, at) => {
+      assert.strictEqual(expiry(ms, (due) => Math.ceil(due / 400) * 400), at)
+    }
+  )
 })
