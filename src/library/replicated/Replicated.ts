@@ -119,7 +119,8 @@ export interface ReplicationOptions {
   readonly spreadBy?: string | undefined
   /** How long a new master without a copy waits for unreachable members that may hold one, with a minimum of 4 seconds. It
    * then starts empty, and reports a `reset` loss. Set it on every member. `minMembers` still applies. A negative
-   * duration or `NaN` is ignored, with a warning. Default: no limit. */
+   * duration or the number `NaN` is ignored, with a warning. Zero applies, also with a warning, because Effect turns
+   * `Duration.seconds(NaN)` into zero. Default: no limit. */
   readonly startEmptyAfter?: Duration.Input | undefined
   /** Runs for each loss, for up to 10 seconds. Unlike a consumer of `losses`, it also sees a loss during shutdown. */
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
@@ -161,11 +162,16 @@ const waitLimitOf = (startEmptyAfter: Duration.Input | undefined): Effect.Effect
 
   const millis = Duration.toMillis(startEmptyAfter)
   const parts = typeof startEmptyAfter === "object" ? Object.values(startEmptyAfter) : [startEmptyAfter]
-  if (millis >= 0 && !parts.some(Number.isNaN)) return Effect.succeed(millis)
+  const isValid = millis >= 0 && !parts.some(Number.isNaN)
+  if (isValid && millis > 0) return Effect.succeed(millis)
 
-  return Effect.logWarning("ignored startEmptyAfter because it is negative or not a number").pipe(
-    Effect.annotateLogs({ remedy: "Set it to a duration such as \"1 minute\". Until then, the wait has no limit." }),
-    Effect.as(undefined)
+  // Zero is valid, but cannot be told from a `Duration` that was built from `NaN`.
+  const warning = isValid
+    ? "startEmptyAfter is zero or a Duration of NaN, so unreachable state is discarded after 4 seconds"
+    : "ignored startEmptyAfter because it is negative or not a number, so the wait has no limit"
+  return Effect.logWarning(warning).pipe(
+    Effect.annotateLogs({ remedy: "Set it to a duration such as \"1 minute\"." }),
+    Effect.as(isValid ? 0 : undefined)
   )
 }
 

@@ -1,11 +1,25 @@
 import { assert, describe, it } from "@effect/vitest"
-import { Effect, identity, Metric, Option, Schema, Stream } from "effect"
+import { Duration, Effect, identity, Metric, Option, Schema, Stream } from "effect"
 import { TestClock } from "effect/testing"
 import type { Handover } from "../../../src/index.ts"
 import * as Metrics from "../../../src/library/replicated/Metrics.ts"
 import { fill, get, increment, remove, set, size, start, Stock, transfer } from "./Fixtures.ts"
 
 describe("a shared map", () => {
+  it.effect.each([
+    { startEmptyAfter: Duration.seconds(NaN), warning: "startEmptyAfter is zero" },
+    { startEmptyAfter: 0, warning: "startEmptyAfter is zero" },
+    { startEmptyAfter: NaN, warning: "ignored startEmptyAfter" },
+    { startEmptyAfter: 1, warning: undefined }
+  ])(
+    "warns about a startEmptyAfter that may be a mistake: %j",
+    ({ startEmptyAfter, warning }) =>
+      Effect.gen(function*() {
+        const { logs } = yield* start("a", { startEmptyAfter })
+        assert.strictEqual(/startEmptyAfter is zero|ignored startEmptyAfter/.exec(logs.join("\n"))?.[0], warning)
+      })
+  )
+
   it.effect("shows every member its own writes, and lets it confirm another's", () =>
     Effect.gen(function*() {
       const { on } = yield* start("abcd", { replicateEvery: "1 minute" })
