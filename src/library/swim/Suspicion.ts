@@ -72,6 +72,8 @@ export const onVerdict = (core: Core.Core, row: number): void => {
   if (self === undefined || self.verdictSeq !== undefined || self.due) return
 
   self.verdictSeq = Core.nextSeq(core)
+  // The peer has waited out the timeout, so only its last step remains: asking the suspect.
+  self.start = Math.min(self.start, core.now + core.params.probeInterval - self.min)
   self.deadline = self.start + timeout(self)
   core.suspicions.undialed.push(self)
   schedule(core, self)

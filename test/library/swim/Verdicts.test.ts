@@ -31,7 +31,7 @@ describe("A peer's verdict", () => {
   it.each([accuse("Dead", 1, 0), accuse("Dead", 1, 3), entry])("is a suspicion that can be refuted: %j", (verdict) => {
     const machine = healthy()
     machine.receive(2, verdict)
-    machine.advance(3400)
+    machine.advance(400)
     assert.strictEqual(machine.status(1), "suspect")
     assert.deepStrictEqual(machine.sentOf("Dead"), [])
     assert.isTrue(machine.sentOf("Suspect").some(({ to }) => to.host === address(1).host))
@@ -44,15 +44,15 @@ describe("A peer's verdict", () => {
   it("is not believed sooner because others confirm or repeat it", () => {
     const machine = healthy()
     for (const from of [2, 3, 4]) machine.receive(from, accuse("Suspect", 1, 0, from), accuse("Dead", 1, 0, from))
-    machine.advance(2000)
+    machine.advance(400)
     machine.receive(5, accuse("Dead", 1, 0, 5))
     assert.strictEqual(machine.status(1), "suspect")
   })
 
-  it("takes effect within the shortest suspicion timeout", () => {
+  it("takes effect one probe timeout later, even if this member had no suspicion", () => {
     const machine = healthy()
     machine.receive(2, accuse("Dead", 1, 0))
-    machine.advance(4000)
+    machine.advance(500)
     assert.strictEqual(machine.status(1), "dead")
   })
 

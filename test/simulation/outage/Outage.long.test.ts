@@ -12,6 +12,8 @@ const sweep = (options: Omit<Outage.Options, "seed">): ReadonlyArray<string> =>
 describe.each([{ cut: 3, size: 9 }, { cut: 10, size: 30 }])("An outage of $cut of $size members", (sizes) => {
   it("harms no member of the larger side", () => assert.deepStrictEqual(sweep(sizes), []))
 
+  it("does no harm on a network that loses packets", () => assert.deepStrictEqual(sweep({ ...sizes, loss: 0.1 }), []))
+
   it("does no harm if those members run 0.10.0", () => {
     assert.deepStrictEqual(sweep({ ...sizes, minority: previous }), [])
   })

@@ -11,6 +11,8 @@ export interface Options {
   readonly size: number
   /** The number of members that are cut off. */
   readonly cut: number
+  /** The share of packets that every link loses, from 0 to 1. */
+  readonly loss?: number | undefined
   readonly minority?: Releases.Release | undefined
   readonly majority?: Releases.Release | undefined
 }
@@ -36,7 +38,7 @@ export const run = (options: Options): ReadonlyArray<string> => {
     profile: "lan",
     settings: "shoal",
     params: {},
-    network: Plan.calm,
+    network: { ...Plan.calm, loss: options.loss ?? Plan.calm.loss },
     actions: [{ _tag: "Partition", at: before, groups: [zone] }, { _tag: "Heal", at: before + length }],
     duration: before + length + after,
     untilKnown: false,
