@@ -218,9 +218,12 @@ export const onPeerState = (core: Core.Core, stream: Stream): void => {
   const isFound = isFromPeer && JoinState.isWaiting(joining)
   // A member without seeds never waits for a join, but its peers also find it when it restarts.
   const isFoundAlone = isFromPeer && !joining.isSynced && LocalMember.isClockBehind(core)
+  // A joiner may arrive before those peers do, and its table says nothing about them.
+  const isFoundLate = isPeer && !joining.isRanked && stream.joiner === undefined && hasEarlierCluster(core)
+  if (isPeer) recordJoiner(core, stream)
   joining.isSynced ||= isPeer
 
-  const isJoining = stream.purpose === "join" || isFound || isFoundAlone
+  const isJoining = stream.purpose === "join" || isFoundLate || isFound || isFoundAlone
   if (isJoining && core.params.readFirst && !joining.isRanked) takeRank(core, stream)
   if (!isFound) return
 
@@ -228,13 +231,30 @@ export const onPeerState = (core: Core.Core, stream: Stream): void => {
   contact(core)
 }
 
+const recordJoiner = ({ joining, table }: Core.Core, { joiner, peer }: Stream): void => {
+  const isFounder = !joining.isSynced || joining.oldestJoiner !== undefined
+  const row = isFounder && joiner !== undefined && peer !== undefined ? Members.find(table, peer) : -1
+  if (row < 0) return
+
+  joining.oldestJoiner = Math.min(joining.oldestJoiner ?? Infinity, Members.identity(table, row).startedAt)
+}
+
+/** Whether our slow clock ranks us ahead of a member that was running before our first joiner. Every member of a cluster
+ * that we started ranks behind one of our joiners, so this one belongs to another. */
+const hasEarlierCluster = (core: Core.Core): boolean => {
+  const { oldestJoiner } = core.joining
+  return oldestJoiner !== undefined && LocalMember.isClockBehind(core, openJoiners(core), oldestJoiner)
+}
+
+const openJoiners = ({ streams }: Core.Core): ReadonlySet<Member.MemberId | undefined> =>
+  new Set(streams.open.values().filter(({ joiner }) => joiner !== undefined).map(({ peer }) => peer))
+
 /** Announces this member as the youngest that it knows. */
 const takeRank = (core: Core.Core, stream: Stream): void => {
   // Those that are joining through us rank themselves behind us, or the first member of a cluster would lose its place.
   // A seed's table outweighs that, because the seed may have been running for long.
   const isSeedTable = stream.purpose === "join"
-  const joiners = core.streams.open.values().filter(({ joiner }) => joiner !== undefined && !isSeedTable)
-  LocalMember.rankLast(core, new Set(joiners.map(({ peer }) => peer)))
+  LocalMember.rankLast(core, isSeedTable ? undefined : openJoiners(core))
 
   // A joiner brings no table, so a seed's table that is still on its way gets its turn.
   core.joining.isRanked = stream.joiner === undefined

@@ -16,6 +16,7 @@ import * as WallClock from "./WallClock.ts"
 
 /** The sender of a claim, if it arrived in a datagram and can be replied to. */
 type Sender = Member.Address | undefined
+type Names = ReadonlySet<Member.MemberId | undefined>
 
 // Announcing
 
@@ -59,19 +60,20 @@ export const rejoin = (core: Core.Core): void => {
 }
 
 /** Moves our start time past every peer's, so that a slow clock cannot make a newcomer the oldest member. */
-export const rankLast = (core: Core.Core, except: ReadonlySet<Member.MemberId | undefined>): void => {
+export const rankLast = (core: Core.Core, except?: Names): void => {
   const newest = newestStart(core, except)
   if (newest >= core.self.startedAt) update(core, { startedAt: newest + 1 })
 }
 
-/** Whether a peer has started at a time that our clock has not reached yet. */
-export const isClockBehind = (core: Core.Core): boolean => newestStart(core) > Core.wallTime(core)
+/** Whether a peer has started at a time that our clock has not reached yet. Only start times below `before` count. */
+export const isClockBehind = (core: Core.Core, except?: Names, before?: number): boolean =>
+  newestStart(core, except, before) > Core.wallTime(core)
 
-const newestStart = ({ table }: Core.Core, except?: ReadonlySet<Member.MemberId | undefined>): number => {
+const newestStart = ({ table }: Core.Core, except?: Names, before = Infinity): number => {
   let newest = 0
   Members.forEach(table, (row) => {
     const { id, startedAt } = Members.identity(table, row)
-    if (except?.has(id) !== true) newest = Math.max(newest, startedAt)
+    if (startedAt < before && except?.has(id) !== true) newest = Math.max(newest, startedAt)
   })
   return newest
 }

@@ -127,9 +127,41 @@ describe("Sync", () => {
       const joiner = rename(new Machine(settled), 20, later)
       joiner.command({ _tag: "Join", seeds: [address(0)] })
       connect(joiner, first, opened(joiner))
-      joiner.receive(3, alive(3))
+      joiner.receive(3, alive(3, 0, { startedAt: later + 1 }))
       exchange(joiner, first)
       assert.strictEqual(first.status(3), "alive")
+      assert.strictEqual(Swim.self(first.swim).startedAt, start)
+    })
+
+    it.each([{ seeds: [address(0)] }, { seeds: [address(50)] }, { seeds: [] }])(
+      "a member that has taken in a joiner ranks last, once, when its old peers find it: %j",
+      ({ seeds }) => {
+        const restarted = new Machine({}, 5)
+        restarted.command({ _tag: "Join", seeds })
+        const joiner = rename(new Machine(settled), 21, later + 5000)
+        joiner.command({ _tag: "Join", seeds: [address(0)] })
+        connect(joiner, restarted, opened(joiner))
+        assert.strictEqual(Swim.self(restarted.swim).startedAt, start)
+
+        const peer = rename(among(3, settled), 20, later)
+        exchange(peer, restarted)
+        assert.strictEqual(Swim.self(restarted.swim).startedAt, later + 5001)
+
+        exchange(rename(among(3, settled), 22, later + 9000), restarted)
+        assert.strictEqual(restarted.status(22), "alive")
+        assert.strictEqual(Swim.self(restarted.swim).startedAt, later + 5001)
+      }
+    )
+
+    it("the first member stays ahead of those that joined through its joiner", () => {
+      const first = new Machine({}, 5)
+      const joiner = rename(new Machine(settled), 20, later)
+      joiner.command({ _tag: "Join", seeds: [address(0)] })
+      connect(joiner, first, opened(joiner))
+      const second = rename(new Machine(settled), 21, later + 1)
+      second.receive(3, alive(3, 0, { startedAt: later + 2 }))
+      exchange(second, first)
+      assert.strictEqual(first.status(21), "alive")
       assert.strictEqual(Swim.self(first.swim).startedAt, start)
     })
 

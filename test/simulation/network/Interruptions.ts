@@ -140,13 +140,14 @@ const anHourBehind = Layer.effect(
   })
 )
 
-/** The oldest member restarts with a slow clock, and its peers find it. Its own seed is down, or it has none. */
+/** The oldest member restarts with a slow clock, and its peers find it. Its own seed is down, or it has none. On every
+ * third seed, a newcomer joins it first. */
 export const slowClock: Condition = Effect.fnUntraced(function*(run, check) {
   let hasRestarted = false
   const ownSeeds = run.seed % 2 === 0 ? [] : ["10.9.9.9:7000"]
   const cluster = yield* makeCluster(run, ({ ip, name }) => {
     const member = Releases.member(run.releaseOf(name), ip, { name, join: name === "x" ? ownSeeds : [addressOf(1)] })
-    return hasRestarted ? Layer.provide(member, anHourBehind) : member
+    return hasRestarted && name === "x" ? Layer.provide(member, anHourBehind) : member
   })
   const start = (name: string) => Effect.tap(cluster.start(name), TestClock.adjust("1 second"))
   const first = yield* start("x")
@@ -161,10 +162,14 @@ export const slowClock: Condition = Effect.fnUntraced(function*(run, check) {
   yield* first.kill
   yield* TestClock.adjust(Prng.below(Prng.make(run.seed), 15_000))
   hasRestarted = true
-  const restarted = yield* start("x")
-  yield* TestClock.adjust("10 seconds")
+  const restarted = yield* cluster.start("x")
+  const hasNewcomer = run.seed % 3 === 0
+  if (hasNewcomer) yield* cluster.start("c")
+  yield* TestClock.adjust("11 seconds")
+
+  const expected = hasNewcomer ? ["a,b,c,x", "a,b,x,c"] : ["a,b,x"]
   for (const member of [restarted, ...others]) {
     const after = yield* member.run(order)
-    check("ranks", after === "a,b,x", `${member.name} has the order ${after} after the restart`)
+    check("ranks", expected.includes(after), `${member.name} has the order ${after} after the restart`)
   }
 })

@@ -62,11 +62,18 @@ const bugs: Readonly<Record<string, Bug>> = {
     original: "|| isFound || isFoundAlone",
     replacement: ""
   },
+  "joiner-settles-rank": {
+    only: "slow-clock",
+    violates: "ranks",
+    file: "swim/Join.ts",
+    original: "|| isFoundLate",
+    replacement: ""
+  },
   "lone-seed-keeps-rank": {
     only: "slow-clock",
     violates: "ranks",
     file: "swim/LocalMember.ts",
-    original: "newestStart(core) > Core.wallTime(core)",
+    original: "newestStart(core, except, before) > Core.wallTime(core)",
     replacement: "false"
   },
   "verdict-believed": {

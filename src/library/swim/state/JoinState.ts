@@ -11,6 +11,8 @@ export interface JoinState {
   isAlone: boolean
   /** Whether it has taken its rank behind the members in a peer's table, which it does only once. */
   isRanked: boolean
+  /** The earliest start time of those that joined through this member. Set only if its first peer was a joiner. */
+  oldestJoiner: number | undefined
   /** Whether a peer has sent us its position in every broadcast lane. */
   isSynced: boolean
   /** Whether this member's own address was given as a seed, or is among a seed's addresses. */
@@ -46,6 +48,7 @@ export const make = (): JoinState => ({
   hasJoined: false,
   isAlone: false,
   isRanked: false,
+  oldestJoiner: undefined,
   isSynced: false,
   isSeed: false,
   timer: 0
