@@ -42,6 +42,19 @@ describe("Leader by gossip", () => {
     }
   })
 
+  it("keeps the leader with the highest fence after a partition, even that of the smaller side", () => {
+    const cluster = three()
+    cluster.partition(["a", "b"], ["c"])
+    cluster.runFor(20)
+    cluster.net.heal()
+    cluster.runFor(45)
+    const healedAt = cluster.world.now
+    cluster.runFor(5)
+
+    const latest = cluster.steps.filter(({ at }) => at > healedAt).map(({ fence, name }) => `${name} ${fence}`)
+    assert.deepStrictEqual([...new Set(latest)], [`c ${Math.max(...fences(cluster))}`])
+  })
+
   it("moves the work within two seconds when the leader closes its layers", () => {
     const cluster = three()
     const at = cluster.world.now
