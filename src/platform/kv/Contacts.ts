@@ -5,7 +5,8 @@
  * Invariants: K4 (a holder serves reads only while it has a lease, or is cut off, and consistent reads only with a
  * lease). */
 import * as Bounded from "../../os/Bounded.ts"
-import type * as Layout from "./Layout.ts"
+import * as Layout from "./Layout.ts"
+import * as Majority from "./Majority.ts"
 
 export type Response =
   | { readonly _tag: "Answered"; readonly promised: number; readonly offset: number; readonly isVerified: boolean }
@@ -13,7 +14,14 @@ export type Response =
   | { readonly _tag: "Gone" }
   | { readonly _tag: "Silent" }
 
+/** A term, and this node's copy in it. */
+export interface Tenure {
+  readonly layout: Layout.Layout
+  readonly own: string | undefined
+}
+
 interface Contact {
+  readonly node: string
   readonly response: Response
   readonly askedAt: number
   /** When the last ping that got an answer was sent. */
@@ -24,7 +32,7 @@ interface Contact {
 }
 
 export const leaseMs = 3000
-/** How long a holder that was replaced still counts as unreachable. */
+/** How long a holder that was replaced still counts as unreachable, unless it answers a ping. */
 const silenceMs = 30_000
 const maxSkewMs = 2000
 const maxContacts = 64
@@ -62,13 +70,17 @@ export class Contacts {
     }
   }
 
-  record(copy: string, response: Response, { askedAt, now }: { readonly askedAt: number; readonly now: number }): void {
+  record(
+    { copy, node }: Layout.Seat,
+    response: Response,
+    { askedAt, now }: { readonly askedAt: number; readonly now: number }
+  ): void {
     const before = this.#contacts.get(copy) ?? { askedAt, answeredAt: -Infinity, promised: 0, hasExited: false }
     if (askedAt < before.askedAt) return
     const hasExited = before.hasExited || (response._tag === "Gone" && now < before.answeredAt + leaseMs)
     const contact = response._tag === "Answered"
-      ? { response, askedAt, answeredAt: askedAt, promised: response.promised, hasExited: false }
-      : { ...before, response, askedAt, hasExited }
+      ? { node, response, askedAt, answeredAt: askedAt, promised: response.promised, hasExited: false }
+      : { ...before, node, response, askedAt, hasExited }
     Bounded.set(this.#contacts, copy, contact, maxContacts)
   }
 
@@ -76,10 +88,10 @@ export class Contacts {
     return [...this.#contacts].filter(([, { hasExited }]) => hasExited).map(([copy]) => copy)
   }
 
-  silent(now: number): ReadonlyArray<string> {
+  silent(now: number): ReadonlyArray<Layout.Seat> {
     return [...this.#contacts].filter(([, { answeredAt, askedAt, response }]) =>
       response._tag === "Silent" && askedAt > answeredAt + leaseMs && now < askedAt + silenceMs
-    ).map(([copy]) => copy)
+    ).map(([copy, { node }]) => ({ copy, node }))
   }
 
   isAnswering({ copy }: Layout.Seat): boolean {
@@ -92,34 +104,48 @@ export class Contacts {
   }
 
   /** Whether no later term can have started, unless the holders that exited have restarted out of reach. */
-  hasLease(others: ReadonlyArray<Layout.Seat>, term: number, now: number): boolean {
-    return this.#hasMajority(others, term, now, ({ hasExited }) => hasExited)
+  hasLease(tenure: Tenure, now: number): boolean {
+    return this.#count(tenure, now, ({ hasExited }) => hasExited).hasMajority
+  }
+
+  /** Whether the holders that still respond could start a term that has leases without the others. */
+  mayRegainLease(tenure: Tenure, now: number): boolean {
+    // A response counts even if its holder has promised a later term.
+    const { hasMajority, mayContinue } = this.#count(tenure, now, ({ hasExited }) => hasExited, Infinity)
+    // Without a tiebreaker, the other half of a pair keeps its vote in the next term.
+    return tenure.layout.tiebreaker === undefined ? hasMajority : mayContinue
   }
 
   /** Until when no later term can have started, unless another response arrives. It looks at most `leaseMs` ahead.
    *
    * A holder that exited counts again once it falls silent, because it may have restarted behind a partition. It then waits
    * for `leaseMs` after its start, which covers the last refusal. */
-  leaseEnd(others: ReadonlyArray<Layout.Seat>, term: number, now: number): number {
+  leaseEnd(tenure: Tenure, now: number): number {
     const isGone = ({ hasExited, response }: Contact): boolean => hasExited && response._tag === "Gone"
-    const expiries = others.flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
+    const expiries = Layout.voters(tenure.layout).flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
       .flatMap(({ answeredAt, askedAt }) => [answeredAt + leaseMs, askedAt + leaseMs])
-    const ends = [now, ...expiries].filter((at) => at >= now && !this.#hasMajority(others, term, at, isGone))
+    const ends = [now, ...expiries].filter((at) => at >= now && !this.#count(tenure, at, isGone).hasMajority)
     return Math.min(now + leaseMs, ...ends)
   }
 
-  #hasMajority(
-    others: ReadonlyArray<Layout.Seat>,
-    term: number,
+  #count(
+    { layout, own }: Tenure,
     now: number,
-    isGone: (contact: Contact) => boolean
-  ): boolean {
-    const counted = others.map(({ copy }) => this.#contacts.get(copy))
-      .filter((contact) => contact === undefined || !isGone(contact) || now >= contact.askedAt + leaseMs)
-    const leases = counted.filter((contact) =>
-      contact && contact.promised <= term && now < contact.answeredAt + leaseMs
-    )
-    return 2 * (leases.length + 1) > counted.length + 1
+    isGone: (contact: Contact) => boolean,
+    maxPromised = layout.term
+  ): Majority.Count {
+    return Majority.count(layout, ({ copy }) => {
+      if (copy === own) return "present"
+
+      const contact = this.#contacts.get(copy)
+      if (contact === undefined) return "missing"
+
+      const isLeased = contact.promised <= maxPromised && now < contact.answeredAt + leaseMs
+      const hasExited = isGone(contact) && now < contact.askedAt + leaseMs
+      // Where an exit is not trusted, the holder's last lease still binds it, even after a restart.
+      if (hasExited && (Majority.trustsExits(layout) || !isLeased)) return "exited"
+      return isLeased ? "present" : "missing"
+    })
   }
 
   /** Whether gossip agrees that the holders which could know of a later term cannot be asked. */

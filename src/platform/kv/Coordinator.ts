@@ -13,6 +13,7 @@ import { KvError, type Report, type Review, stale, type Status } from "./KvSchem
 import * as KvStatus from "./KvStatus.ts"
 import * as Latencies from "./Latencies.ts"
 import * as Layout from "./Layout.ts"
+import * as Majority from "./Majority.ts"
 import * as Planner from "./Planner.ts"
 import * as Quorum from "./Quorum.ts"
 import * as StoreView from "./StoreView.ts"
@@ -221,9 +222,10 @@ const change = Effect.fnUntraced(
     const { latest, peers } = survey
 
     // A silent holder may still be serving reads, so the new term must outwait its lease.
+    const trustsExits = latest !== undefined && Majority.trustsExits(latest)
     const unfenced = (latest?.active ?? []).filter((seat) => {
       const response = responses.get(seat.node)
-      const hasExited = response?._tag === "Failure" && response.failure.reason === "exited"
+      const hasExited = trustsExits && response?._tag === "Failure" && response.failure.reason === "exited"
       return !hasExited && !Layout.includes(peers, seat.copy) && !Quorum.isLost(survey, seat)
     }).map(({ copy }) => copy)
     const layout = yield* TermChange.run(store, plan, { unfenced, offset: clockOf(store, plan, peers) })

@@ -3,13 +3,15 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Background from "../../library/actor/Background.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as CopyState from "./CopyState.ts"
 import type { Reader } from "./database/Copy.ts"
 import * as DiskPace from "./DiskPace.ts"
-import { deadlineMs, type Timing } from "./engine/Engine.ts"
+import { deadlineMs, type Timing, unavailable } from "./engine/Engine.ts"
 import type { Handlers, Payload } from "./KvRpc.ts"
 import { KvError, type Report, stale } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
+import * as Layout from "./Layout.ts"
 import { type Parts, Primary } from "./Primary.ts"
 import * as StoreView from "./StoreView.ts"
 import * as Transfer from "./Transfer.ts"
@@ -94,7 +96,7 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
   const began = store.now()
   const silent = watch.contacts.silent(began)
   // A partition may just have healed.
-  if (local.layout?.active.some(({ copy }) => silent.includes(copy))) yield* watch.pingAll
+  if (local.layout?.active.some(({ copy }) => Layout.includes(silent, copy))) yield* watch.pingAll
 
   const health = yield* examine(holder, began)
   const { bytes = 0, conflicts = 0, fileBytes } = local.lastInspection ?? {}
@@ -116,7 +118,7 @@ const report = Effect.fnUntraced(function*(holder: Holder): Effect.fn.Return<Rep
     latencies: primary?.latencies.list(),
     fills: primary && [...primary.progress].map(([node, progress]) => ({ node, progress })),
     exited: watch.contacts.exited(),
-    silent: watch.contacts.silent(store.now()),
+    silent: watch.contacts.silent(store.now()).map(({ copy }) => copy),
     wallTime: store.wallTime(),
     storeTime: local.layout && watch.now()
   }
@@ -183,10 +185,29 @@ const toHolder = <A>(holder: Holder, hops: number, request: StoreView.Request<A>
     }))
 }
 
+/** Explains why a consistent read cannot succeed, however often it is retried. */
+const findReadObstacle = ({ store: { known, self, view }, watch }: Holder): string | undefined => {
+  if (watch.isInMinority) {
+    return `${self} cannot reach enough holders to confirm that its copy is current; see \`shoal kv status\``
+  }
+
+  const isOld = ({ node }: Layout.Seat): boolean =>
+    view.members.some(({ id, meta }) =>
+      id === node && meta !== undefined && !FeatureLevel.supports(meta, FeatureLevel.v8)
+    )
+  return known?.active.every(isOld) === true
+    ? `a consistent read needs a holder with Shoal ${FeatureLevel.v8.since} or later; finish the upgrade`
+    : undefined
+}
+
 /** A holder that is cut off or merging serves other reads without a lease. */
 const readConsistently = (holder: Holder, payload: Payload<"KvReadConsistently">) => {
   const { local, store, watch } = holder
   const { hops, pass, reads } = payload
+  // A node that has passed the read on may reach a better holder, so it gets an error that it retries.
+  const obstacle = hops > 0 ? findReadObstacle(holder) : undefined
+  if (obstacle !== undefined) return Effect.succeed(reads.map(() => unavailable(obstacle)))
+
   const term = readTerm(holder, hops)
   if (term === undefined) return toHolder(holder, hops, (peer) => peer.KvReadConsistently({ ...payload, hops: 0 }))
   if (watch.lease !== undefined) return local.disk.read({ term, pass, reads, now: watch.now() })

@@ -187,7 +187,13 @@ const chooseHolders = (survey: Survey, current: ReadonlyArray<Reached>): Holders
 
   const isNeeded = (peer: Peer, index: number): boolean => !isReleased(peer) && (index === 0 || isUseful(peer))
   const departing = isCovered ? [] : current.filter(isNeeded)
-  const active = usable.filter((peer) => staying.includes(peer) || Layout.includes(departing, peer.copy))
+  const kept = usable.filter((peer) => staying.includes(peer) || Layout.includes(departing, peer.copy))
+
+  // The store's first write may come from a task that finishes while every node is stopping.
+  const founders = survey.latest === undefined && current.length === 0
+    ? usable.filter((peer) => peer.room > Footprint.neededBytes(undefined, peer)).slice(0, Layout.copies)
+    : []
+  const active = kept.length > 0 ? kept : founders
   return { staying, awaited, isCovered, optionalFillMs, active, diverged, mergeable: diverged.filter(isConnected) }
 }
 

@@ -15,6 +15,7 @@
 import * as CopyState from "./CopyState.ts"
 import type { Report } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
+import * as Majority from "./Majority.ts"
 
 /** A node that responded and can use its disk. If it has no copy yet, `copy` is the ID that it would get. */
 export interface Peer extends Report, Layout.Seat {
@@ -81,22 +82,20 @@ export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
   const survivors = activeIn(survey).filter(({ state }) => state.isOpenSinceTerm)
   const isReached = ({ copy }: Layout.Seat): boolean => Layout.includes(survey.peers, copy)
   const hasExited = (seat: Layout.Seat): boolean => survivors.some(({ exited }) => exited.includes(seat.copy))
+  const voteOf = (seat: Layout.Seat): Majority.Vote => {
+    if (isReached(seat)) return "present"
+    if (isForgotten(survey, seat)) return "excused"
+    return hasExited(seat) ? "exited" : "missing"
+  }
 
   return layouts(survey).flatMap((layout) => {
-    const { tiebreaker } = layout
-    const isMissing = (seat: Layout.Seat): boolean =>
-      !isReached(seat) && !isForgotten(survey, seat) && !(tiebreaker === undefined && hasExited(seat))
-    const reached = Layout.voters(layout).filter(isReached).length
-    const missing = Layout.voters(layout).filter(isMissing)
+    const { mayContinue, missing } = Majority.count(layout, voteOf)
+    const isMissing = ({ copy }: Layout.Seat): boolean => Layout.includes(missing, copy)
 
-    const hasMajority = reached > missing.length
-    // Either of two holders may continue alone, or one failure would stop a pair. If both do, their copies diverge.
-    const winsTies = tiebreaker === undefined || Layout.includes(survey.peers, tiebreaker)
-    const isHalfOfPair = reached === 1 && missing.length === 1 && winsTies
     // A holder that has restarted cannot tell whether the others saw it exit, and went on alone.
     const isInformed = survivors.length > 0 ||
       layout.active.filter(isReached).length > layout.active.filter(isMissing).length
-    if ((hasMajority || isHalfOfPair) && isInformed) return []
+    if (mayContinue && isInformed) return []
 
     // A lost copy may have voted before it vanished, so it counts against the majority. But it will never return.
     return missing.filter((seat) => !isLost(survey, seat))

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as KvLink from "../functions/protocol/KvLink.ts"
-import { Contacts, leaseMs, type Response } from "./Contacts.ts"
+import { Contacts, leaseMs, type Response, type Tenure } from "./Contacts.ts"
 import * as Layout from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as StoreView from "./StoreView.ts"
@@ -38,9 +38,12 @@ export class Watch {
     return seats.filter(({ copy }) => copy !== this.#local.state?.copy)
   }
 
+  #tenure(layout: Layout.Layout): Tenure {
+    return { layout, own: this.#local.state?.copy }
+  }
+
   #hasLease(layout: Layout.Layout): boolean {
-    return !this.#local.isFenced &&
-      this.contacts.hasLease(this.#others(Layout.voters(layout)), layout.term, this.#store.now())
+    return !this.#local.isFenced && this.contacts.hasLease(this.#tenure(layout), this.#store.now())
   }
 
   /** The term of a copy that went on without the holders, and that they are now merging. */
@@ -80,11 +83,28 @@ export class Watch {
     if (layout === undefined || this.#store.known?.diverged.length !== 0 || this.#local.isFenced) return undefined
 
     const now = this.#store.now()
-    const until = this.contacts.leaseEnd(this.#others(Layout.voters(layout)), layout.term, now)
+    const until = this.contacts.leaseEnd(this.#tenure(layout), now)
     return until > now ? { term: layout.id, until, offset: this.contacts.offset ?? 0 } : undefined
   }
 
-  #ping({ copy, node }: Layout.Seat): Effect.Effect<void> {
+  /** Whether this copy is cut off on a side where not even a new term would give it a lease. */
+  get isInMinority(): boolean {
+    const layout = this.readable
+    return layout !== undefined && layout === this.#local.layout &&
+      !this.contacts.mayRegainLease(this.#tenure(layout), this.#store.now())
+  }
+
+  /** The holders that were replaced for their silence, and that gossip says are running. The master passes them over
+   * until they answer a ping. */
+  #returning(layout: Layout.Layout): ReadonlyArray<Layout.Seat> {
+    const { now, view } = this.#store
+    return this.contacts.silent(now()).filter(({ copy, node }) =>
+      !Layout.includes(Layout.holders(layout), copy) && StoreView.isAlive(view, node)
+    )
+  }
+
+  #ping(seat: Layout.Seat): Effect.Effect<void> {
+    const { copy, node } = seat
     const store = this.#store
     const askedAt = store.now()
     const ping = { copy: this.#local.state?.copy ?? "", knows: store.known?.id }
@@ -98,7 +118,7 @@ export class Watch {
             : { _tag: "Gone" }
         }
       }),
-      Effect.map((response) => this.contacts.record(copy, response, { askedAt, now: store.now() }))
+      Effect.map((response) => this.contacts.record(seat, response, { askedAt, now: store.now() }))
     )
   }
 
@@ -109,7 +129,8 @@ export class Watch {
     this.#roundAt = store.now()
     if (layout === undefined) return
     const others = this.#others(Layout.holders(layout))
-    yield* Effect.forEach(others, (seat) => this.#ping(seat), { concurrency: "unbounded", discard: true })
+    const seats = [...others, ...this.#returning(layout)]
+    yield* Effect.forEach(seats, (seat) => this.#ping(seat), { concurrency: "unbounded", discard: true })
     this.contacts.adjustClock(others, store.wallTime() - store.now())
     yield* this.renewed.release
   })

@@ -20,6 +20,8 @@ const admin = (machine: number, path: string, body?: object, method?: "DELETE" |
 const increment = (machine: number, key: string, options?: object) =>
   cluster.call(machine, { _tag: "Increment", namespace, key, by: 1, ...options })
 
+const readConsistently = { _tag: "Get", namespace, key: "first", isConsistent: true } as const
+
 const failure = (reason: string, text: string) => ({ _tag: "Failure", reason, message: expect.stringContaining(text) })
 
 const count = (machine: number, rows: string) =>
@@ -35,6 +37,57 @@ describe("the key-value store", () => {
     expect(admin(2, "kv/conflicts")).toEqual({ conflicts: [], next: null })
     cluster.stop([1])
     expect([...cluster.machines.values()].map(({ storage }) => storage.kv.exists())).toEqual([false, false, false])
+  })
+
+  it("is created by a write on a node that is stopping", () => {
+    cluster = new KvCluster()
+    cluster.growTo(1)
+    cluster.machine(1).embed(Kv.use((kv) => kv.handOver("stopped")))
+    expect(cluster.put(1, "key", "last words")._tag).toBe("Written")
+
+    cluster.stop([1])
+    cluster.start([1])
+    expect(cluster.get(1, "key")).toBe("last words")
+  })
+
+  it.each([2, 3])("fails a consistent read at once on one of %i holders that knows that it is cut off", (size) => {
+    start(size)
+    cluster.split([1])
+    cluster.world.runFor(8000)
+    const began = cluster.world.now
+    expect(cluster.call(1, readConsistently)).toEqual(failure("unavailable", "n1 cannot reach enough holders"))
+    expect(cluster.world.now - began).toBeLessThan(100)
+    expect(cluster.get(1, "first")).toBe("1")
+  })
+
+  it("lets a consistent read wait for the tiebreaker to continue alone", () => {
+    start(2)
+    admin(1, "kv/tiebreaker", { enabled: true }, "PUT")
+    cluster.split([1])
+    cluster.world.runFor(3100)
+    const tags: Array<string> = []
+    for (const machine of [1, 2]) cluster.post(machine, readConsistently, ({ _tag }) => tags.push(_tag))
+    cluster.until("answer both reads", () => tags.length === 2)
+    expect(tags.sort()).toEqual(["Failure", "Found"])
+  })
+
+  it("fails a consistent read at once if every holder is too old for it", () => {
+    start(4)
+    const spare = cluster.running.find((machine) => !cluster.withCopy.includes(machine)) ?? 0
+    const downgradePeers = Effect.map(Kv.use((kv) => kv.engines), ({ store }) => {
+      const members = store.view.members.map((member) =>
+        member.id === store.self ? member : { ...member, meta: member.meta && { ...member.meta, level: 7 } }
+      )
+      store.view = { ...store.view, members }
+    })
+    expect(cluster.get(spare, "first")).toBe("1")
+    cluster.machine(spare).embed(downgradePeers)
+    cluster.world.runFor(1)
+
+    const began = cluster.world.now
+    expect(cluster.call(spare, readConsistently)).toEqual(failure("unavailable", "needs a holder with Shoal 0.10.0"))
+    expect(cluster.world.now - began).toBeLessThan(100)
+    expect(cluster.get(spare, "first")).toBe("1")
   })
 
   it("is not created by a minority", () => {

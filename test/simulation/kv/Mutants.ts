@@ -64,16 +64,16 @@ export const all: ReadonlyArray<Mutant> = [
   // Terms
   mutant("no-majority", "minority", 3, "minority", [
     "Quorum",
-    "(hasMajority || isHalfOfPair) && isInformed",
+    "mayContinue && isInformed",
     "isInformed"
   ]),
   mutant("restarted-holders-trusted", "stale-return", 3, "fresh", [
     "Quorum",
-    "(hasMajority || isHalfOfPair) && isInformed",
-    "hasMajority || isHalfOfPair"
+    "mayContinue && isInformed",
+    "mayContinue"
   ]),
   mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
-  mutant("tie-unbroken", "tie", 2, "tie", ["Quorum", " && winsTies", ""]),
+  mutant("tie-unbroken", "tie", 2, "tie", ["Majority", " && winsTies", ""]),
   mutant("absent-holder-votes", "tie", 3, "tie", ["Layout", "layout.tiebreaker === undefined ?", "true ?"]),
   mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
   mutant("no-fencing", "deposed-primary", 3, "atomic", unchecked, [
@@ -142,6 +142,7 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("no-backoff", "sick-disk", 3, "pause", ["DiskPace", "this.isResting = true", ""]),
   mutant("probe-ignored", "sick-disk", 3, "pause", ["DiskPace", " && tookMs < probeMs", ""]),
   mutant("spare-keeps-seat", "spare-node", 4, "recovery", ["Planner", "costOf(other) >= costOf(peer)", "true"]),
+  mutant("silence-outlives-return", "silent-holder", 4, "recovery", ["Watch", ", ...this.#returning(layout)", ""]),
   mutant("needs-twice-the-room", "uneven-disks", 3, "converges", ["Footprint", "Math.min(atMost, measured)", "atMost"]),
   // Calls
   mutant("update-unconfirmed", "minority", 3, "strict", [
@@ -154,8 +155,18 @@ export const all: ReadonlyArray<Mutant> = [
     "fingerprintOf(current) !== fingerprintOf(before)",
     "false"
   ]),
-  mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
+  mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"], [
+    "Holder",
+    "watch.isInMinority",
+    "false"
+  ]),
   mutant("exit-trusted-forever", "hidden-restart", 3, "strict", ["Contacts", ` && response._tag === "Gone"\n`, "\n"]),
+  mutant("lease-trusts-exit", "feigned-exit", 3, "strict", [
+    "Contacts",
+    "Majority.count(layout,",
+    "Majority.count({ ...layout, tiebreaker: undefined },"
+  ]),
+  mutant("exited-lease-not-awaited", "feigned-exit", 3, "strict", ["Coordinator", "trustsExits && ", ""]),
   mutant("refusal-taken-for-exit", "refused", 3, "fresh", ["Coordinator", ", confirmsExit: true", ""], [
     "StoreView",
     "PeerClient.hasExited(error)",

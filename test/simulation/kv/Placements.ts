@@ -38,6 +38,25 @@ export const placements = {
       expect(hasReturned, `[recovery] a spare kept the seat, and copied ${rowsFilled(cluster, spares) - before} rows`)
     }
   },
+  /** The same, but the holder's machine is silent for long enough to lose its lease. */
+  "silent-holder": {
+    minSize: 4,
+    copies: lessOne,
+    run: ({ cluster, holders }) => {
+      const victim = cluster.pick(holders)
+      const spares = othersThan(cluster, ...holders)
+      grow(cluster, victim)
+      using _ = slowDown(cluster, spares, { rowMs: 10 })
+      cluster.split([victim])
+      cluster.world.runFor(4500)
+      cluster.until("seat a spare [converges]", () => spares.some((each) => cluster.withCopy.includes(each)))
+      cluster.heal()
+      if (onceSlow.has(cluster.machine(victim))) return
+
+      const isSeated = () => cluster.review(victim)?.layout?.active.some(({ node }) => node === `n${victim}`) === true
+      cluster.until("give a silent holder its seat back [recovery]", isSeated, 10_000)
+    }
+  },
   /** A file is lost, and the only disks that are left have little more room than the store needs. */
   "uneven-disks": {
     minSize: 3,

@@ -201,6 +201,25 @@ export const steps = {
       wait(6000)
     }
   },
+  /** A firewall also blocks gossip, so each side believes that the other has exited. */
+  "feigned-exit": {
+    minSize: 2,
+    run: (scene) => {
+      const { cluster, holders, load, wait } = scene
+      using _ = breakTies(scene)
+      const victim = cluster.pick(holders)
+      const others = othersThan(cluster, victim)
+      cluster.split([victim])
+      for (const from of others.flatMap(addressesOf)) for (const to of addressesOf(victim)) cluster.net.reject(from, to)
+      for (let left = 20; left > 0; left--) {
+        load.burst()
+        load.probe(victim)
+        load.probe(cluster.pick(others))
+        cluster.world.runFor(250)
+      }
+      wait(6000)
+    }
+  },
   "power-failure": {
     run: ({ cluster, wait }) => {
       const all = cluster.shuffle(cluster.running)
