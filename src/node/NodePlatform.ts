@@ -1,4 +1,5 @@
 /** Gives a host app the store and the job queue of its node, through the services that a function uses. */
+import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -9,6 +10,7 @@ import { Host, Platform } from "../platform/functions/effect/Platform.ts"
 import * as Enqueue from "../platform/functions/Enqueue.ts"
 import * as Binding from "../platform/functions/kv/Binding.ts"
 import type { Run } from "../platform/functions/kv/Client.ts"
+import * as Commits from "../platform/functions/kv/Commits.ts"
 import * as Operations from "../platform/functions/kv/Operations.ts"
 import * as Manifest from "../platform/functions/Manifest.ts"
 import * as KvLink from "../platform/functions/protocol/KvLink.ts"
@@ -52,12 +54,20 @@ export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.ef
   const store = yield* Kv
   const server = yield* DefaultServer
   const runPromise = Effect.runPromiseWith(yield* Effect.context())
+  const clock = yield* Clock.Clock
+  const now = (): number => clock.currentTimeMillisUnsafe()
   let isOpen = true
   yield* Effect.addFinalizer(() => Effect.sync(() => isOpen = false))
 
   const runIn = (lookup: Lookup): Run => async (head, value) => {
     if (!isOpen) return Operations.failure("unavailable", "the node has stopped")
-    const operation = head._tag === "Put" ? { ...head, value } : { ...head, maxBytes: KvLink.maxValueBytes }
+    const operation = Commits.assemble(
+      head._tag === "Get" ? { ...head, maxBytes: KvLink.maxValueBytes } : head,
+      value,
+      now
+    )
+    if (operation._tag === "Failure") return operation
+
     const result = await runPromise(lookup.pipe(
       Effect.flatMap((namespace) => store.run({ ...operation, namespace })),
       Effect.catch(Effect.succeed)

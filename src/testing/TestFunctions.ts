@@ -15,13 +15,22 @@ import * as SystemError from "../os/SystemError.ts"
 import { DefaultServer } from "../platform/functions/DefaultServer.ts"
 import { Host, Platform } from "../platform/functions/effect/Platform.ts"
 import type { Enqueue } from "../platform/functions/Handler.ts"
-import type { Binding } from "../platform/functions/kv/Namespace.ts"
+import type { Transactional } from "../platform/functions/kv/Namespace.ts"
 import * as ClockLink from "./functions/ClockLink.ts"
 import { MemoryNode } from "./functions/MemoryNode.ts"
-import type { JobRecord, LogLine, Options, Source, StoreFault } from "./functions/Records.ts"
+import type { FailedStep, JobRecord, LogLine, Options, Source, StepFault, StoreFault } from "./functions/Records.ts"
 import { isTestClock } from "./TestTime.ts"
 
-export type { Definition, JobRecord, LogLine, Options, Source, StoreFault } from "./functions/Records.ts"
+export type {
+  Definition,
+  FailedStep,
+  JobRecord,
+  LogLine,
+  Options,
+  Source,
+  StepFault,
+  StoreFault
+} from "./functions/Records.ts"
 
 /** A function's settings are invalid, or its code failed to load or start. Nothing is left running. */
 export class StartError extends Schema.TaggedError<StartError>()("StartError", {
@@ -38,7 +47,7 @@ export interface Harness {
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
   /** Opens a binding, or a namespace such as `shop/ORDERS`. */
-  readonly kv: (name: string) => Binding
+  readonly kv: (name: string) => Transactional
   /** Returns the virtual time, in milliseconds since the Unix epoch. */
   readonly now: () => number
   /** Runs everything that is due within a duration, such as `"3 days"` or a number of milliseconds. Rejects if jobs
@@ -54,6 +63,9 @@ export interface Harness {
   readonly redeliver: (id: string) => Promise<void>
   /** Makes the functions' key-value operations fail. */
   readonly failStore: (fault?: StoreFault) => void
+  /** Makes the functions' Nth write, commit or `enqueue` from now on fail as `unavailable`, and by default all later ones. */
+  readonly failStep: (step: number, fault?: StepFault) => FailedStep
+  /** Ends `failStore` and `failStep`. */
   readonly restoreStore: () => void
   /** Replaces a function's instance, and optionally its code. Its running calls fail, and its data and jobs stay. */
   readonly restart: (name: string, handler?: object) => Promise<void>
@@ -71,6 +83,7 @@ export class TestFunctions extends Context.Service<TestFunctions, {
   readonly logs: (filter?: Partial<LogLine>) => Effect.Effect<Array<LogLine>>
   readonly redeliver: (id: string) => Effect.Effect<void>
   readonly failStore: (fault?: StoreFault) => Effect.Effect<void>
+  readonly failStep: (step: number, fault?: StepFault) => Effect.Effect<FailedStep>
   readonly restoreStore: Effect.Effect<void>
   readonly restart: (name: string, handler?: object) => Effect.Effect<void, StartError>
 }>()("shoal/testing/TestFunctions") {}
@@ -103,7 +116,11 @@ const toHarness = (node: MemoryNode): Harness => {
       await timeline.advance(0)
     },
     failStore: (fault = {}) => void (store.fault = fault),
-    restoreStore: () => store.fault = undefined,
+    failStep: (step, fault = {}) => store.steps.fail(step, fault),
+    restoreStore: () => {
+      store.fault = undefined
+      store.steps.restore()
+    },
     restart: (name, handler) => node.restart(name, handler),
     close: () => node.close(),
     [Symbol.asyncDispose]: () => node.close()
@@ -117,6 +134,7 @@ const toService = (harness: Harness): TestFunctions["Service"] => ({
   logs: (filter) => Effect.sync(() => harness.logs(filter)),
   redeliver: (id) => Effect.promise(() => harness.redeliver(id)),
   failStore: (fault) => Effect.sync(() => harness.failStore(fault)),
+  failStep: (step, fault) => Effect.sync(() => harness.failStep(step, fault)),
   restoreStore: Effect.sync(harness.restoreStore),
   restart: (name, handler) => Effect.tryPromise({ try: () => harness.restart(name, handler), catch: toStartError })
 })

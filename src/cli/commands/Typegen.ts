@@ -46,7 +46,9 @@ const fieldsOf = Effect.fnUntraced(function*(directory: string, settings: Functi
   ]
   const fields: EnvTypes.Fields = new Map([
     ...variables.map((name) => [name, settings.jsonEnv?.includes(name) ? "unknown" : "string"] as const),
-    ...Object.keys(FunctionJson.bindingsOf(settings.kv)).map((name) => [name, "Kv.Binding"] as const)
+    ...Object.keys(FunctionJson.bindingsOf(settings.kv)).map((name) =>
+      [name, settings.transactions === true ? "Kv.Transactional" : "Kv.Binding"] as const
+    )
   ])
   return fields
 })

@@ -11,6 +11,7 @@ import type { Handlers } from "../api/AdminRouter.ts"
 import type * as KvSchemas from "../api/KvSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import { parseExactly } from "../functions/kv/ExactJson.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as KvLink from "../functions/protocol/KvLink.ts"
@@ -104,6 +105,7 @@ export const forget = Effect.fnUntraced(function*(kv: Store, membership: Members
 
 const setTiebreaker = Effect.fnUntraced(function*(kv: Store, isEnabled: boolean) {
   if (isEnabled) yield* FeatureCheck.ensure(FeatureLevel.v7, "the tiebreaker")
+  else yield* TransactionDeploy.ensureUnused
   const name = Manifest.FunctionName.make(Tiebreaker.recordName)
   yield* (yield* Catalog).update(Tiebreaker.kind, name, () => Result.succeed(isEnabled))
 

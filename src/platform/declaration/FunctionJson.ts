@@ -134,7 +134,13 @@ export const Direct = Schema.Struct(
       "keepPrefix",
       false
     ),
-    keepDomainPrefix: field(Schema.Boolean, "Like `keepPrefix`, but only on a domain.", undefined, false)
+    keepDomainPrefix: field(Schema.Boolean, "Like `keepPrefix`, but only on a domain.", undefined, false),
+    transactions: field(
+      Schema.Boolean,
+      "Enables [transactions](transactions.md), and turns on the store's tiebreaker.",
+      undefined,
+      false
+    )
   } satisfies { readonly [Name in keyof Options]?: Schema.Top }
 )
 

@@ -19,6 +19,7 @@ import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import type * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
+import { Kv } from "../kv/Kv.ts"
 import * as Lazy from "../lazy/Lazy.ts"
 import { Placer } from "../placement/Placer.ts"
 import { RolloutController } from "../rollout/RolloutController.ts"
@@ -33,6 +34,7 @@ import * as KvDeploy from "./KvDeploy.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskDeploy from "./TaskDeploy.ts"
+import * as TransactionDeploy from "./TransactionDeploy.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 
@@ -46,6 +48,7 @@ export type Dependencies =
   | Catalog
   | ClusterManager
   | Digest.Digest
+  | Kv
   | Placer
   | RolloutController
   | Secrets
@@ -195,6 +198,9 @@ const stage = Effect.fnUntraced(function*(
   const goesLive = deployment.alias === Manifest.live
   const staged = yield* (yield* Catalog).stage({ ...deployment, bundle })
   yield* Effect.forEach(staged.changes ?? [], ProgressStream.step)
+  const notes = yield* TransactionDeploy.enable(staged.manifest)
+  // A project's plan has said so already.
+  if (request.owner === undefined) warnings.push(...notes)
 
   const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {
     // The group may have gained a member during the startup check.
@@ -228,9 +234,9 @@ const stage = Effect.fnUntraced(function*(
     if (starter === undefined) return undefined
     const { self } = yield* (yield* ClusterManager).view
     const spread = placer.spread(starter, { node: request.node, goesLive })
-    const { node = self, tookMs, warnings: notes = [] } = yield* spread(staged.manifest, { domains: domains.all })
+    const { node = self, tookMs, warnings: remarks = [] } = yield* spread(staged.manifest, { domains: domains.all })
     if (goesLive || beginRollout) yield* TaskDeploy.checkProcesses(placer, staged.manifest)
-    warnings.push(...notes)
+    warnings.push(...remarks)
     return { node, tookMs }
   })
 
@@ -272,6 +278,7 @@ const pickDependencies = Context.pick(
   Catalog,
   ClusterManager,
   Digest.Digest,
+  Kv,
   Placer,
   RolloutController,
   Secrets,

@@ -7,12 +7,14 @@ import type { Deployment } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
+import * as TransactionDeploy from "./TransactionDeploy.ts"
 
 /** Fails unless the token was granted every namespace of the version, and every node can provide them. */
 export const authorize = Effect.fnUntraced(function*(grant: Grant | undefined, version: KvNames.Version) {
   if (version.options?.kv === undefined) return
   yield* Permissions.require(grant, "namespaces", KvNames.namespacesOf(version))
   yield* FeatureCheck.ensure(FeatureLevel.v6, `using "kv"`)
+  yield* TransactionDeploy.authorize(grant, version)
 })
 
 /** Rejects bindings that could not reach the function's `env`. */

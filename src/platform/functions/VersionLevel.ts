@@ -32,7 +32,8 @@ const optionLevels: Readonly<Record<keyof Options, FeatureLevel>> = {
   groupChecks: v7,
   placement: v7,
   project: v7,
-  keepDomainPrefix: v8
+  keepDomainPrefix: v8,
+  transactions: v9
 }
 
 /** Every release knows the limits that have no level. */

@@ -149,7 +149,9 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
 
   const makeReads = (rpc: "KvRead" | "KvReadConsistently") => {
     const options: QueueOptions<KvLink.Read> = {
-      sizeOf: (read) => Paths.maxInlineBytes / 4 + (read._tag === "List" ? 1024 * read.limit : 0),
+      sizeOf: (read) =>
+        Paths.maxInlineBytes / 4 +
+        (read._tag === "List" ? 1024 * read.limit + (read.withValues ? KvLink.pageValueBytes : 0) : 0),
       run: (reads, since) => send("read", (_, pass) => (peer) => peer[rpc]({ hops: 1, pass, reads }), since)
     }
     // Listings are costly, so they do not queue ahead of single keys.
@@ -195,14 +197,19 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
   }
 }
 
-/** Refuses the operations that an older primary would misread. */
+const requirementOf = (operation: KvLink.Operation): readonly [string, FeatureLevel.FeatureLevel] | undefined => {
+  if (operation._tag === "Commit") return ["a transaction", FeatureLevel.v9]
+  const renews = operation._tag === "Touch" || (operation._tag === "Put" && operation.keepsLifetime === true)
+  return renews ? ["renewing or keeping a lifetime", FeatureLevel.v7] : undefined
+}
+
+/** Refuses the operations that an older primary would misread. It could not even decode the rest of their submission. */
 export const checkLevel = (store: Pick<StoreView, "view">, client: Client): Client => (operation, done, caller) => {
-  const isNew = operation._tag === "Touch" || (operation._tag === "Put" && operation.keepsLifetime === true)
-  if (!isNew || FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0) {
+  const needed = requirementOf(operation)
+  if (needed === undefined || FeatureLevel.lagging(store.view.members, needed[1]).length === 0) {
     return client(operation, done, caller)
   }
 
-  const message =
-    `renewing or keeping a lifetime needs Shoal ${FeatureLevel.v7.since} on every node; finish the upgrade`
-  done(KvLink.failure("unavailable", message))
+  const [feature, { since }] = needed
+  done(KvLink.failure("unavailable", `${feature} needs Shoal ${since} on every node; finish the upgrade`))
 }

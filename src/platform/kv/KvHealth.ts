@@ -111,7 +111,8 @@ export const watch = (engines: Engines, client: Client): Watch => {
   return {
     post: (operation, done, caller) =>
       client(operation, (result) => {
-        if (result._tag === "Failure" && !["condition-failed", "not-a-counter", "too-large"].includes(result.reason)) {
+        const isExpected = result._tag !== "Failure" || result.isClaimed === true
+        if (!isExpected && !["condition-failed", "not-a-counter", "too-large"].includes(result.reason)) {
           store.fork(count(operation, result))
         }
         done(result)

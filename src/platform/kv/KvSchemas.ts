@@ -110,11 +110,13 @@ export const Read = Schema.Union([
     namespace: Schema.String,
     prefix: Schema.String,
     after: Schema.optional(Schema.String),
-    limit: Schema.Finite
+    limit: Schema.Finite,
+    isReversed: Schema.optional(Schema.Boolean),
+    withValues: Schema.optional(Schema.Boolean)
   })
 ])
 
-export const Write = Schema.Union([
+const Single = Schema.Union([
   Schema.TaggedStruct("Put", {
     ...write,
     ...lifetime,
@@ -126,6 +128,18 @@ export const Write = Schema.Union([
   Schema.TaggedStruct("Increment", { ...write, ...lifetime, by: Schema.Finite }),
   Schema.TaggedStruct("Touch", { ...write, ...lifetime })
 ])
+export type Single = typeof Single.Type
+
+/** Since feature level 9. */
+const Commit = Schema.TaggedStruct("Commit", {
+  namespace: Schema.String,
+  checks: Schema.Array(Schema.Struct({ key: Schema.String, version: Schema.NullOr(Schema.String) })),
+  writes: Schema.Array(Single),
+  claim: Schema.optional(Schema.Struct({ id: Schema.String, ms: Schema.Finite }))
+})
+export type Commit = typeof Commit.Type
+
+export const Write = Schema.Union([...Single.members, Commit])
 export type Write = typeof Write.Type
 
 export const Result = Schema.Union([
@@ -134,13 +148,16 @@ export const Result = Schema.Union([
   /** For a `Put`: the primary lacks the blob, which must be sent again. */
   Schema.TaggedStruct("Missing", {}),
   Schema.TaggedStruct("Page", {
-    keys: Schema.Array(Schema.Struct({ key: Schema.String, ...attributes })),
+    keys: Schema.Array(Schema.Struct({ key: Schema.String, ...attributes, text: Schema.optional(Schema.String) })),
+    isExtended: Schema.optional(Schema.Boolean),
     next: Schema.optional(Schema.String)
   }),
   Schema.TaggedStruct("Failure", {
     reason: Schema.Literals(["condition-failed", "not-a-counter", "full", "overloaded", "unavailable", "too-large"]),
     message: Schema.String,
-    isOwnLimit: Schema.optional(Schema.Boolean)
+    isOwnLimit: Schema.optional(Schema.Boolean),
+    check: Schema.optional(Schema.Finite),
+    isClaimed: Schema.optional(Schema.Boolean)
   })
 ])
 export type Result = typeof Result.Type

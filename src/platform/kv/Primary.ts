@@ -26,7 +26,7 @@ import {
   type Write
 } from "./KvSchemas.ts"
 import { Latencies } from "./Latencies.ts"
-import type { Layout, Seat } from "./Layout.ts"
+import { holders, type Layout, type Seat } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
 import { type StoreView, tick } from "./StoreView.ts"
@@ -50,7 +50,15 @@ const maxTracked = 4096
 const maxSweepRestMs = 30_000
 
 /** Includes the row's other fields and its receipt. */
-export const sizeOf = (write: Write): number => 4096 + (write._tag === "Put" ? write.value.length : 0)
+export const sizeOf = (write: Write): number => {
+  if (write._tag !== "Commit") return 4096 + (write._tag === "Put" ? write.value.length : 0)
+
+  const contents = write.writes.map((each) =>
+    each._tag === "Put" ? each.value.length + (each.metadata?.length ?? 0) : 0
+  )
+  const keys = [...write.checks, ...write.writes].map(({ key }) => 256 + 3 * key.length)
+  return [...contents, ...keys].reduce((sum, size) => sum + size, 4096)
+}
 
 export class Primary {
   readonly layout: Layout
@@ -112,8 +120,10 @@ export class Primary {
       const { fullNode, layout: { id: term }, parts: { local, maxBytes, now, store } } = this
       const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
       const sweeps = submissions.length === 0
+      const mayDiverge = this.layout.tiebreaker === undefined && holders(this.layout).length > 1
+      const conditions = { term, now: now(), maxBytes, fullNode, blobs, mayDiverge }
 
-      const drafted = yield* local.disk.draft({ term, now: now(), maxBytes, fullNode, blobs, submissions, sweeps })
+      const drafted = yield* local.disk.draft({ ...conditions, submissions, sweeps })
       const { batch } = drafted
       // Any other empty batch is sent: it proves that the term has not ended, or finds that a full disk has room again.
       if (sweeps && batch.removed.length === 0 && fullNode === undefined) return drafted

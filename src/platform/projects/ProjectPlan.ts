@@ -12,6 +12,7 @@ import * as Changes from "../catalog/Changes.ts"
 import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
+import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import type * as Grant from "../functions/protocol/Grant.ts"
 import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
@@ -195,6 +196,7 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
         `previews gave it. To start clean, run \`shoal remove --preview ${owner.preview}\` and deploy again`
       ]
       : [],
+    ...yield* TransactionDeploy.warnings(updates.map(({ manifest }) => manifest)),
     ...warnOfMoves(before, after),
     ...prunes ? [] : yield* ProjectGuard.warnOfUnpruned(before, wanted),
     ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),

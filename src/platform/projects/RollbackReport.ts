@@ -4,6 +4,7 @@ import { abridge } from "../../os/text/Phrase.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Changes from "../catalog/Changes.ts"
+import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
 import * as ProjectGuard from "./ProjectGuard.ts"
@@ -80,6 +81,7 @@ export const warningsOf = Effect.fnUntraced(function*(record: Record, plan: Plan
 
   return [
     ...warnOfVariables(plan),
+    ...yield* TransactionDeploy.warnings(Description.versionsIn(after).filter(({ name }) => switched.has(name))),
     ...(yield* ProjectGuard.ofRollback(record, before, after)).slice(0, maxNames).map(({ message }) => message),
     ...about(moved, "served by another function after the rollback"),
     ...about(yield* findHotfixes(record, plan), "the rollback also undoes a change outside the project's deploys"),

@@ -177,7 +177,7 @@ export class Instance implements Globals.Ambient {
     const namespaces = [...KvNames.byBinding(this.version)]
     Bindings.provide(
       env,
-      Object.fromEntries(namespaces.map(([key, to]) => [key, this.#host.store.open(to, "function")]))
+      Object.fromEntries(namespaces.map(([key, to]) => [key, this.#host.store.open(to, this.version)]))
     )
     Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
 

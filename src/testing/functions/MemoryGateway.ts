@@ -4,6 +4,7 @@ import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
 import * as JobHeaders from "../../platform/functions/protocol/JobHeaders.ts"
 import * as Target from "../../platform/functions/protocol/Target.ts"
 import * as CallDepth from "../../runtime/executor/guest/CallDepth.ts"
+import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
 import { maxDepth } from "../../runtime/gateway/dispatch/DispatchState.ts"
 import * as Hop from "../../runtime/gateway/forward/Hop.ts"
@@ -20,6 +21,7 @@ import * as Globals from "./Globals.ts"
 import type { Instance } from "./Instance.ts"
 import type { MemoryCall } from "./MemoryCall.ts"
 import { type Entry, MemoryQueue } from "./MemoryQueue.ts"
+import type { Steps } from "./Steps.ts"
 import type { Timeline } from "./Timeline.ts"
 import type { Version } from "./Versions.ts"
 
@@ -93,13 +95,19 @@ export class MemoryGateway {
   readonly queue: MemoryQueue
   readonly #instances: ReadonlyMap<string, Instance>
   readonly #timeline: Timeline
+  readonly #steps: Steps
   readonly #routes = new RouteTable()
   readonly #sites = new Map<string, Promise<MemorySite>>()
   readonly #isDeployed: boolean
   #calls = 0
   #jobs = 0
 
-  constructor(timeline: Timeline, instances: ReadonlyMap<string, Instance>, versions: ReadonlyArray<Version>) {
+  constructor(
+    timeline: Timeline,
+    instances: ReadonlyMap<string, Instance>,
+    { steps, versions }: { readonly steps: Steps; readonly versions: ReadonlyArray<Version> }
+  ) {
+    this.#steps = steps
     this.queue = new MemoryQueue(timeline, (entry) => this.#deliver(entry))
     this.#timeline = timeline
     this.#instances = instances
@@ -197,7 +205,13 @@ export class MemoryGateway {
     const limit = JobRules.bodyLimitOf(version)
     if (body.length > limit) return refuse("body-too-large", JobRules.tooLarge(limit))
 
+    // The test's own jobs are not steps.
+    const fault = LogCapture.currentCall.getStore() === undefined ? undefined : this.#steps.take()
+    const fail = () =>
+      refuse("unavailable", { message: "the test has made this step fail", begun: true, idempotent: key !== undefined })
     const key = header("idempotency-key")
+    if (fault !== undefined && fault.applied !== true) return fail()
+
     const id = key === undefined ? `job-${++this.#jobs}` : JobRules.idOf(version, key)
     const request = {
       ref,
@@ -208,6 +222,7 @@ export class MemoryGateway {
     }
     const state = this.queue.inspect(id, header(JobHeaders.requeue) !== undefined)
     this.queue.offer(version, id, request, JobRules.parseDelay(header("x-shoal-delay") ?? "0"))
+    if (fault !== undefined) return fail()
     return Response.json(JobRules.describeReceipt(id, { duplicate: state && { state } }), {
       status: 202,
       headers: { "x-call-id": id }

@@ -5,6 +5,7 @@ import type { Platform } from "../../platform/functions/effect/Platform.ts"
 import * as Enqueue from "../../platform/functions/Enqueue.ts"
 import * as Binding from "../../platform/functions/kv/Binding.ts"
 import { KvError } from "../../platform/functions/kv/KvError.ts"
+import type { Transactional } from "../../platform/functions/kv/Namespace.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import * as RealmGlobals from "./bundle/RealmGlobals.ts"
 import * as Globals from "./Globals.ts"
@@ -33,7 +34,7 @@ export class MemoryNode {
   readonly #options: Options
   readonly #host: Host
   readonly #instances = new Map<string, Instance>()
-  readonly #open = Binding.share((namespace) => this.store.open(namespace, "test"))
+  readonly #open = Binding.share((namespace) => this.store.open(namespace))
   readonly #network: Network
   readonly #restores: Array<Globals.Restore> = []
   #schedules: ReadonlyArray<() => void> = []
@@ -45,7 +46,7 @@ export class MemoryNode {
     this.#options = options
     this.timeline = timeline
     this.store = new MemoryStore(timeline)
-    this.gateway = new MemoryGateway(timeline, this.#instances, versions)
+    this.gateway = new MemoryGateway(timeline, this.#instances, { versions, steps: this.store.steps })
     this.#network = new Network(this.gateway, timeline, options)
     this.fetch = this.#network.connect((promise) => timeline.waitFor(promise)).fetch
 
@@ -101,11 +102,11 @@ export class MemoryNode {
   }
 
   /** Without a name, a binding belongs to whichever function declares it. */
-  platformOf(name?: string): Platform["Service"] {
+  platformOf(name?: string): Omit<Platform["Service"], "kv"> & { readonly kv: (name: string) => Transactional } {
     const versions = (name === undefined ? [...this.#instances.values()] : [this.find(name)]).map(({ version }) =>
       version
     )
-    const kv: Platform["Service"]["kv"] = (wanted) => {
+    const kv = (wanted: string): Transactional => {
       const declared = versions.flatMap((version) => [...KvNames.byBinding(version)])
       const matches = new Set(declared.flatMap((pair) => pair.includes(wanted) ? [pair[1]] : []))
       const [namespace] = matches

@@ -1,8 +1,10 @@
 /** The key-value store on a table in memory. `Draft` and `Listing` decide each result, as they do on a node. */
 import * as Binding from "../../platform/functions/kv/Binding.ts"
+import * as Commits from "../../platform/functions/kv/Commits.ts"
 import type * as Namespace from "../../platform/functions/kv/Namespace.ts"
 import * as Operations from "../../platform/functions/kv/Operations.ts"
 import * as KvLink from "../../platform/functions/protocol/KvLink.ts"
+import type * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import { Draft } from "../../platform/kv/database/Draft.ts"
 import * as Listing from "../../platform/kv/database/Listing.ts"
 import * as Rows from "../../platform/kv/database/Rows.ts"
@@ -12,6 +14,7 @@ import * as Gate from "../../platform/kv/engine/Gate.ts"
 import type { Row, Totals } from "../../platform/kv/KvSchemas.ts"
 import * as Paths from "../../platform/kv/Paths.ts"
 import type { StoreFault } from "./Records.ts"
+import { Steps } from "./Steps.ts"
 import type { Timeline } from "./Timeline.ts"
 
 /** Rows leave it as they are found to have expired. */
@@ -43,7 +46,9 @@ class MemoryTable {
     this.#rows.set(row.path, row)
   }
 
-  list(prefix: string, after: string, limit: number): Array<Row> {
+  list(prefix: string, after: string, limit: number, isReversed = false): Array<Row> {
+    if (isReversed) return this.#listReversed(prefix, after, limit)
+
     const rows: Array<Row> = []
     for (let at = Math.max(this.#find(prefix), this.#find(`${after}\0`)); rows.length < limit;) {
       const path = this.#index[at]?.toString()
@@ -56,8 +61,20 @@ class MemoryTable {
     return rows
   }
 
+  #listReversed(prefix: string, before: string, limit: number): Array<Row> {
+    const rows: Array<Row> = []
+    const beyond = this.#find(Buffer.concat([Buffer.from(prefix), Uint8Array.of(0xff)]))
+    for (let at = (before === "" ? beyond : Math.min(beyond, this.#find(before))) - 1; rows.length < limit; at--) {
+      const path = this.#index[at]?.toString()
+      if (path?.startsWith(prefix) !== true) break
+      const row = this.get(path)
+      if (row !== undefined) rows.push(row)
+    }
+    return rows
+  }
+
   /** Returns the position of the first path that is not smaller. */
-  #find(path: string): number {
+  #find(path: string | Buffer): number {
     const bytes = Buffer.from(path)
     let low = 0
     for (let high = this.#index.length; low < high;) {
@@ -73,9 +90,17 @@ const conditions = { term: "test", maxBytes: KvLink.defaultStoreBytes, fullNode:
 /** A loop of operations must not starve the event loop, or the test could not even time out. */
 const operationsPerTurn = 1000
 
+/** A write that only confirms a read changes nothing. */
+const changesData = (operation: KvLink.Operation): boolean => {
+  if (operation._tag === "Commit") return operation.writes.length > 0
+  if (operation._tag === "Touch") return operation.ifVersion !== Operations.noVersion
+  return !Operations.isRead(operation)
+}
+
 export class MemoryStore {
   fault: StoreFault | undefined
   isClosed = false
+  readonly steps = new Steps()
   readonly #timeline: Timeline
   readonly #table: MemoryTable
   #sequence = 0
@@ -86,33 +111,37 @@ export class MemoryStore {
     this.#table = new MemoryTable(timeline.now)
   }
 
-  open(namespace: string, user: "function" | "test"): Namespace.Binding {
+  /** `user` is the function that has the binding, or undefined for the test itself. */
+  open(namespace: string, user?: KvNames.Version): Namespace.Transactional {
     return Binding.make(namespace, async (head, value) => {
       if (++this.#operations % operationsPerTurn === 0) await new Promise<void>(this.#timeline.soon)
-      if (user === "test") return this.#apply(head, value)
+      const operation = Commits.assemble(head, value, this.#timeline.now)
+      if (operation._tag === "Failure") return operation
+      if (user === undefined) return this.#apply(operation)
       // A real instance would have exited.
       if (this.isClosed) return new Promise(() => {})
+      if (operation._tag === "Commit" && user.options?.transactions !== true) return Commits.unrequested
 
-      const fault = this.#takeFault(head)
-      if (fault === undefined) return this.#apply(head, value)
-      if (fault.applied === true) this.#apply(head, value)
+      const fault = (changesData(operation) ? this.steps.take() : undefined) ?? this.#takeFault(operation)
+      if (fault === undefined) return this.#apply(operation)
+      if (fault.applied === true) this.#apply(operation)
       return KvLink.failure(fault.code ?? "unavailable", "the test has made the store fail")
     }, this.#timeline.now)
   }
 
-  #takeFault(head: Operations.Head): StoreFault | undefined {
+  #takeFault(head: KvLink.Operation): StoreFault | undefined {
     const { fault } = this
     if (fault === undefined) return undefined
     const { applied, code, cutOff, only = applied || code === "full" ? "writes" : undefined, times = Infinity } = fault
     if (times < 1 || only === (Operations.isRead(head) ? "writes" : "reads")) return undefined
 
     const isLocal = (head._tag === "Get" || head._tag === "List") && head.isConsistent !== true
-    const needsNoRoom = head._tag === "Touch" && head.ifVersion === Operations.noVersion
+    const needsNoRoom = !Operations.isRead(head) && !changesData(head)
     if ((cutOff === true && isLocal) || (code === "full" && needsNoRoom)) return undefined
     return this.fault = { ...fault, times: times - 1 }
   }
 
-  #apply(head: Operations.Head, value: Uint8Array): Operations.Result {
+  #apply(head: KvLink.Operation): Operations.Result {
     const table = this.#table
     const now = this.#timeline.now()
     if (head._tag === "List") return Listing.make(table, { now, step: KvLink.maxPageSize })(head)
@@ -122,13 +151,12 @@ export class MemoryStore {
     }
 
     const draft = new Draft(table, this.#sequence, Gate.initial, { ...conditions, now })
-    const writes = [head._tag === "Put" ? { ...head, value } : head]
     const results = draft.submit({
       session: "test",
       pass: Gate.initial.pass,
       number: this.#sequence,
       attempt: 1,
-      writes
+      writes: [head]
     })
     const { rows, sequence } = draft.finish([])
     for (const row of rows) table.put(row)

@@ -77,3 +77,17 @@ export interface StoreFault {
   /** Fails only writes and `consistent` reads, like a node that is cut off from the others. */
   readonly cutOff?: boolean | undefined
 }
+
+/** How a step fails. A step is a function's write, commit or `enqueue`. */
+export interface StepFault {
+  /** Whether the step takes effect although it fails. */
+  readonly applied?: boolean | undefined
+  /** Lets the later steps succeed. By default, they fail until `restoreStore`, as if the instance had crashed. */
+  readonly once?: boolean | undefined
+}
+
+/** The result of `failStep`. */
+export interface FailedStep {
+  /** Whether the functions have taken that many steps. */
+  readonly isReached: boolean
+}

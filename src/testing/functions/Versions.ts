@@ -88,7 +88,7 @@ const schedulesOf = ({ schedule = [], timezone }: FunctionJson.Decoded): Readonl
 }
 
 const describe = (name: string, settings: FunctionJson.Decoded, options: Options): Omit<Version, "isLazy" | "load"> => {
-  const { connections, env, graceMs, jobs, keepPrefix, kv, limits, singleInstance, startupMs } = settings
+  const { connections, env, graceMs, jobs, keepPrefix, kv, limits, singleInstance, startupMs, transactions } = settings
   return {
     name: Schema.decodeSync(Manifest.FunctionName)(name),
     env: { ...env, ...options.env },
@@ -96,6 +96,7 @@ const describe = (name: string, settings: FunctionJson.Decoded, options: Options
     limits: limitsOf(limits),
     options: {
       kv: FunctionJson.bindingsOf(kv),
+      ...transactions === true && { transactions },
       schedules: schedulesOf(settings),
       connections: {
         ...connections?.idleMs && { idleMs: connections.idleMs },

@@ -12,7 +12,7 @@ import * as Microtasks from "./Microtasks.ts"
 
 const kinds = { Get: "get", Put: "put", Delete: "delete", Increment: "increment" } as const
 
-type Operation = Exclude<KvLink.Operation, KvLink.List | KvLink.Touch>
+type Operation = Exclude<KvLink.Operation, KvLink.List | KvLink.Touch | KvLink.Commit>
 
 type Ending = Pick<Call, "endedAt" | "isCutOff" | "side">
 
@@ -190,6 +190,7 @@ export class Workload {
     const post = (machine: number, end: (result: Outcome) => void): boolean => {
       const run: Run = (head, value) =>
         new Promise((resolve) => {
+          if (head._tag === "Commit") throw new Error("an update makes no commit")
           const operation = head._tag === "Put" ? { ...head, value } : { ...head, maxBytes: undefined }
           cluster.post(machine, operation, (result) => world.after(0.001, () => Microtasks.run(() => resolve(result))))
         })

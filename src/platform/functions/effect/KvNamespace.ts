@@ -1,4 +1,6 @@
 /** Typed values and counters in the key-value store. For Effect's `KeyValueStore`, see `KvStore`. */
+import * as Array from "effect/Array"
+import * as Context from "effect/Context"
 import * as DateTime from "effect/DateTime"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -7,8 +9,9 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { type Code, isRetryable, KvError } from "../kv/KvError.ts"
-import type { Binding, PutOptions } from "../kv/Namespace.ts"
+import type { PutOptions } from "../kv/Namespace.ts"
 import { Platform } from "./Platform.ts"
+import * as Transactions from "./Transactions.ts"
 
 /** An operation failed. `code` is that of the `KvError`, or `schema` if a value does not match the schema. After
  * `unavailable`, a write may have taken effect. Otherwise, nothing changed. */
@@ -65,11 +68,23 @@ export interface Entry<A> {
   readonly expiresAt: DateTime.Utc | undefined
 }
 
+/** Selects a part of a listing. */
+export interface Range {
+  /** Starts after this key, which need not exist. */
+  readonly after?: string | undefined
+  /** Lists from the last key to the first. */
+  readonly reverse?: boolean | undefined
+  /** The most keys to list. Default: all. */
+  readonly limit?: number | undefined
+}
+
 /** Keys whose values have the type `A`. */
 export interface KvNamespace<A> {
   readonly get: (key: string) => Operation<Option.Option<A>>
   readonly getEntry: (key: string) => Operation<Option.Option<Entry<A>>>
-  /** Replaces the value and the lifetime, and returns the new version. */
+  /** Reads several keys, in their order. Outside a transaction, each is read separately. */
+  readonly getAll: (keys: ReadonlyArray<string>) => Operation<ReadonlyArray<Option.Option<A>>>
+  /** Replaces the value and the lifetime, and returns the new version, which is empty in a transaction. */
   readonly set: (key: string, value: A, options?: Conditions & Lifetime) => Operation<string>
   /** Atomically replaces the value, and returns the new one. The lifetime stays unless `options` has one. `change` runs
    * again if another instance has written the key, so it must be pure. */
@@ -84,7 +99,12 @@ export interface KvNamespace<A> {
   readonly touch: (key: string, timeToLive: Duration.Input, options?: Conditions) => Operation<Option.Option<string>>
   readonly remove: (key: string, options?: Conditions) => Operation<void>
   /** Lists the keys that start with `prefix`, in UTF-8 order. */
-  readonly keys: (prefix?: string) => Stream.Stream<string, NamespaceError, Platform>
+  readonly keys: (prefix?: string, range?: Range) => Stream.Stream<string, NamespaceError, Platform>
+  /** Like `keys`, with each key's value. */
+  readonly entries: (
+    prefix?: string,
+    range?: Range
+  ) => Stream.Stream<readonly [key: string, value: A], NamespaceError, Platform>
 }
 
 /** Keys whose values are integers. */
@@ -113,11 +133,39 @@ const toRenewal = (options?: Conditions & Lifetime): PutOptions => toOptions(opt
 const makeError = (binding: string, code: Code | "schema", problem: string): NamespaceError =>
   new NamespaceError({ code, retryable: code !== "schema" && isRetryable(code), message: `${binding}: ${problem}` })
 
-const makeAttempt = (binding: string) => <A>(run: (kv: Binding, signal: AbortSignal) => Promise<A>): Operation<A> =>
-  Platform.use(({ kv }) => Effect.promise((signal) => run(kv(binding), signal))).pipe(Effect.catchDefect((cause) => {
+const toOperation = <A>(binding: string, run: (signal: AbortSignal) => Promise<A>): Effect.Effect<A, NamespaceError> =>
+  Effect.catchDefect(Effect.promise(run), (cause) => {
     if (cause instanceof KvError) return Effect.fail(makeError(binding, cause.code, cause.message))
     return Schema.is(NamespaceError)(cause) ? Effect.fail(cause) : Effect.die(cause)
-  }))
+  })
+
+const makeAttempt =
+  (binding: string) => <A>(run: (kv: Transactions.Operations, signal: AbortSignal) => Promise<A>): Operation<A> =>
+    Platform.use(({ kv }) =>
+      Transactions.Current.use((current) =>
+        toOperation(binding, async (signal) => run(Transactions.select(kv(binding), binding, current), signal))
+      )
+    )
+
+const maxBulkKeys = 100
+const maxPageKeys = 1000
+
+/** Runs an effect as a transaction, which the operations on that binding join. Any failure rolls it back. After a
+ * conflict, the effect runs again, so it must have no other effects. The function needs `"transactions": true`.
+ *
+ * `getEntry`, `touch`, listings, conditions and writes to other bindings fail as `invalid` inside it.
+ *
+ * @example
+ * const Balances = KvNamespace.counters("DATA")
+ * const transfer = KvNamespace.transaction("DATA", Effect.all([Balances.increment("ada", -5), Balances.increment("bob", 5)])) */
+export const transaction = <A, E, R>(
+  binding: string,
+  effect: Effect.Effect<A, E, R>
+): Effect.Effect<A, E | NamespaceError, Platform | R> =>
+  Effect.flatMap(Effect.context<Platform | R>(), (context) => {
+    const kv = Context.get(context, Platform).kv(binding)
+    return Effect.flatten(toOperation(binding, (signal) => Transactions.run(effect, { kv, binding, context, signal })))
+  })
 
 /** Declares the values in a binding. They are stored as JSON, and the schema must be synchronous.
  *
@@ -138,12 +186,12 @@ export const make = <A>(
   const decode = (text: string): A => orThrow("a stored value")(Schema.decodeResult(codec)(text))
   const encode = (value: A): string => orThrow("a new value")(Schema.encodeResult(codec)(value))
 
+  const toOption = (text: string | null | undefined): Option.Option<A> => Option.map(Option.fromNullishOr(text), decode)
+
   const getEntry: KvNamespace<A>["getEntry"] = (key) =>
     attempt(async (kv) => {
-      const { expiration, value, version } = await kv.getWithMetadata(
-        prefix + key,
-        consistent ? { consistent } : undefined
-      )
+      const { expiration, value, version } = await kv.read(prefix + key, consistent)
+      if (version === undefined) return Transactions.refuse("a key has no version in a transaction: use get")
       if (value === null || version === null) return Option.none()
       const expiresAt = expiration === undefined || expiration === never
         ? undefined
@@ -163,10 +211,30 @@ export const make = <A>(
       return Option.getOrThrow(last)
     })
 
+  const list = (start: string, { after, limit = Infinity, reverse }: Range, values?: "text") => {
+    // An older node warns about options that it does not know, unless they are undefined.
+    const options = { prefix: prefix + start, consistent, after: after && prefix + after, reverse, values }
+    const readPage = ({ cursor, left }: { readonly cursor: string; readonly left: number }) =>
+      attempt(async (kv) => {
+        const page = await kv.list({ ...options, cursor, limit: left < maxPageKeys ? left : undefined })
+        const rest = left - page.keys.length
+        const next = page.cursor === undefined || rest <= 0
+          ? Option.none()
+          : Option.some({ cursor: page.cursor, left: rest })
+        return [page.keys.map(({ name, value }) => [name.slice(prefix.length), value] as const), next] as const
+      })
+    return limit <= 0 ? Stream.empty : Stream.paginate({ cursor: "", left: limit }, readPage)
+  }
+
   return {
     getEntry,
     modify,
-    get: (key) => Effect.map(getEntry(key), Option.map(({ value }) => value)),
+    get: (key) => attempt(async (kv) => toOption((await kv.read(prefix + key, consistent)).value)),
+    getAll: (keys) =>
+      attempt(async (kv) => {
+        const chunks = Array.chunksOf(keys.map((key) => prefix + key), maxBulkKeys)
+        return (await Promise.all(chunks.map((chunk) => kv.readAll(chunk, consistent)))).flat().map(toOption)
+      }),
     set: (key, value, options) => attempt(async (kv) => kv.set(prefix + key, encode(value), toOptions(options))),
     update: (key, change, options) =>
       modify(key, (old) => {
@@ -176,13 +244,12 @@ export const make = <A>(
     touch: (key, timeToLive, options) =>
       Effect.map(attempt((kv) => kv.touch(prefix + key, toRenewal({ ...options, timeToLive }))), Option.fromNullOr),
     remove: (key, options) => attempt((kv) => kv.delete(prefix + key, options)),
-    keys: (start = "") =>
-      Stream.paginate("", (after) =>
-        Effect.map(
-          attempt((kv) => kv.list({ prefix: prefix + start, cursor: after, consistent })),
-          ({ cursor, keys }) =>
-            [keys.map(({ name }) => name.slice(prefix.length)), Option.fromUndefinedOr(cursor)] as const
-        ))
+    keys: (start = "", range = {}) => Stream.map(list(start, range), ([key]) => key),
+    entries: (start = "", range = {}) =>
+      Stream.mapEffect(
+        list(start, range, "text"),
+        ([key, text]) => attempt(async () => [key, decode(String(text))] as const)
+      )
   }
 }
 

@@ -34,7 +34,15 @@ const update: Options<Namespace.UpdateOptions> = { ...lifetime, keepTtl: (value)
 const put: Options<Namespace.PutOptions> = { ...update, ...conditions, metadata: always }
 const touch: Options<Namespace.TouchOptions> = { ...lifetime, ...conditions }
 const increment: Options<Namespace.IncrementOptions> = { ...lifetime, idempotencyKey: always }
-const list: Options<Namespace.ListOptions> = { prefix: always, limit: always, cursor: always, consistent: always }
+const list: Options<Namespace.ListOptions> = {
+  prefix: always,
+  limit: always,
+  cursor: always,
+  consistent: always,
+  after: (value) => value === null || typeof value === "string",
+  reverse: (value) => typeof value === "boolean",
+  values: (value) => value === "text" || value === "json"
+}
 const read: Options<Namespace.Format<never>> = { type: always, cacheTtl: always, consistent: always }
 
 const signatures: Readonly<Record<Name, Signature>> = {

@@ -6,11 +6,12 @@ import type { Run } from "./Client.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
+import * as Transaction from "./Transaction.ts"
 import { Updater } from "./Updater.ts"
+import { collect, type Decode, decoderOf, isStream, parseJson, toBytes, toJson, toKey, toText } from "./Values.ts"
 import { noValue } from "./Wire.ts"
 
 type Format = Namespace.Format<keyof Namespace.Values> | undefined
-type Decode = (bytes: Uint8Array) => unknown
 type Present = (found: KvLink.Found, decode: Decode) => unknown
 
 type Send = (fields: Operations.Fields, value?: Uint8Array) => Promise<Operations.Result>
@@ -22,6 +23,8 @@ interface Content extends Pick<KvLink.Put, "expiresAt" | "keepsLifetime" | "meta
 }
 type Updates = Updater<Content | undefined>
 
+const { reject } = Operations
+
 const maxBulkKeys = 100
 
 /** Leads from a method to the binding that it was made for. A bundle and its node each have a copy of this module.
@@ -29,7 +32,7 @@ const maxBulkKeys = 100
  * It is on the methods, because programs list a binding's keys, and wrap it in proxies that expect only methods. */
 const original = Symbol.for("shoal.kv.original")
 
-const mark = (binding: Namespace.Binding): Namespace.Binding => {
+const mark = (binding: Namespace.Transactional): Namespace.Transactional => {
   // A direct reference would be a cycle for a program that walks the binding.
   const value = (): Namespace.Binding => binding
   for (const method of Object.values(binding)) Object.defineProperty(method, original, { value })
@@ -41,7 +44,7 @@ const originalOf = (method: unknown): Namespace.Binding | undefined =>
   typeof method === "function" ? Object.getOwnPropertyDescriptor(method, original)?.value() : undefined
 
 /** Every caller gets its own object, and can change it without affecting another's. */
-const copy = (binding: Namespace.Binding): Namespace.Binding => ({ ...binding })
+const copy = <A extends Namespace.Binding>(binding: A): A => ({ ...binding })
 
 /** Returns one object for all the copies of a binding, unless the caller has replaced any of the methods in `used`. */
 export const identify = (
@@ -52,68 +55,6 @@ export const identify = (
   return shared !== undefined && used.every((name) => kv[name] === shared[name]) ? shared : kv
 }
 
-/** Unlike `TextDecoder`, this keeps a byte order mark. */
-const toText = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
-
-const decoders: Readonly<Record<keyof Namespace.Values, Decode>> = {
-  text: toText,
-  json: (bytes) => {
-    try {
-      return JSON.parse(toText(bytes))
-    } catch {
-      // The original error quotes the value, and would end up in the log.
-      throw new SyntaxError("the stored value is not valid JSON")
-    }
-  },
-  arrayBuffer: (bytes) => bytes.length === 0 ? new ArrayBuffer(0) : bytes.buffer,
-  stream: (bytes) =>
-    new ReadableStream({
-      type: "bytes",
-      start: (controller) => {
-        if (bytes.length > 0) controller.enqueue(bytes as Uint8Array<ArrayBuffer>)
-        controller.close()
-      }
-    })
-}
-
-/** Copies the bytes, because the caller may change them before they are sent. */
-const toBytes = (value: unknown): Uint8Array => {
-  if (typeof value === "string") return Buffer.from(value)
-  if (typeof value === "number" || typeof value === "boolean") return Buffer.from(String(value))
-  const view = value instanceof ArrayBuffer ? new Uint8Array(value) : value
-  if (!ArrayBuffer.isView(view)) {
-    return Operations.invalid("the value must be a string, an ArrayBuffer, an ArrayBufferView or a ReadableStream")
-  }
-  Operations.checkSize("the value", view.byteLength, KvLink.maxValueBytes)
-  return Buffer.from(new Uint8Array(view.buffer, view.byteOffset, view.byteLength))
-}
-
-const isStream = (value: unknown): value is AsyncIterable<unknown> =>
-  typeof value === "object" && value !== null && Symbol.asyncIterator in value
-
-/** Reads a stream in the instance, so that a slow one holds none of the node's resources. */
-const collect = async (stream: AsyncIterable<unknown>): Promise<Uint8Array> => {
-  const chunks: Array<Uint8Array> = []
-  let size = 0
-  for await (const chunk of stream) {
-    const bytes = toBytes(chunk)
-    Operations.checkSize("the value", size += bytes.length, KvLink.maxValueBytes)
-    chunks.push(bytes)
-  }
-  return Buffer.concat(chunks)
-}
-
-const toJson = (metadata: unknown): string | undefined => {
-  try {
-    return metadata === null ? undefined : JSON.stringify(metadata)
-  } catch {
-    return Operations.invalid("the metadata cannot be converted to JSON")
-  }
-}
-
-/** Workers KV converts any key to text. Only numbers are converted here, so that `undefined` is never a key. */
-const toKey = (key: unknown): unknown => typeof key === "number" ? String(key) : key
-
 const toValue: Present = ({ value }, decode) => decode(value)
 
 const toEntry: Present = ({ expiresAt, metadata, value, version }, decode) => ({
@@ -122,12 +63,6 @@ const toEntry: Present = ({ expiresAt, metadata, value, version }, decode) => ({
   version,
   ...expiresAt !== undefined && { expiration: Operations.toSeconds(expiresAt) }
 })
-
-const reject = (result: Operations.Result): never => {
-  throw result._tag === "Failure"
-    ? new KvError(result.reason, result.message)
-    : new KvError("unavailable", `the node sent an unexpected ${result._tag} response`)
-}
 
 const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
 
@@ -140,16 +75,15 @@ const readContent = async (send: Send, key: string): Promise<readonly [Content |
 const fingerprintOf = (content: Content | undefined): string | undefined =>
   content && Operations.fingerprint(content.value, content.metadata)
 
-/** Checks that a read was not stale, without giving the key a new version.
+/** Reads a key so that the result cannot be stale, without giving the key a new version. A consistent read would not do,
+ * because it fails in some states in which writes succeed, such as beside older holders.
  *
  * The primary rejects a write only after all holders have accepted its batch, even an empty one. This node then knows the
  * current holders, so its next read has every write that was acknowledged before. */
-const confirm = async (send: Send, key: string, before: Content | undefined): Promise<void> => {
+const readConfirmed = async (send: Send, key: string): ReturnType<typeof readContent> => {
   const result = await send({ _tag: "Touch", key, ifVersion: Operations.noVersion, ttlMs: 1 })
   if (result._tag !== "Failure" || result.reason !== "condition-failed") reject(result)
-
-  const [current] = await readContent(send, key)
-  if (fingerprintOf(current) !== fingerprintOf(before)) throw new KvError("condition-failed", "the key has changed")
+  return readContent(send, key)
 }
 
 /** A write depends only on the content that was read, so a concurrent renewal neither fails it nor is undone by it. */
@@ -157,9 +91,11 @@ const makeUpdater = (send: Send, now: () => number): Updates =>
   new Updater<Content | undefined>({
     now,
     read: (key) => readContent(send, key),
+    confirmation: {
+      read: (key) => readConfirmed(send, key),
+      isSame: (one, other) => fingerprintOf(one) === fingerprintOf(other)
+    },
     write: async (key, content, ifVersion, before) => {
-      if (content === before) return confirm(send, key, before)
-
       const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent: fingerprintOf(before) }
       const { version } = written(await send(fields, content?.value))
       if (content?.stored) content.stored.version = version
@@ -218,8 +154,26 @@ const touch = async (
   return touch(send, updater, { ...fields, idempotencyKey: undefined })
 }
 
+const list = async (send: Send, options: Namespace.ListOptions): Promise<Namespace.Page> => {
+  const fields = Operations.list(options)
+  const result = await send(fields)
+  Operations.checkPage(fields, result)
+  if (result._tag !== "Page") return reject(result)
+  if (fields["withValues"] !== true) return Operations.toPage(result)
+
+  // A page has at most one value that is stored in parts. It is read separately, and may be gone by then.
+  const complete = async (entry: KvLink.Page["keys"][number]) => {
+    if (entry.text !== undefined) return [entry]
+    const [content] = await readContent(send, entry.key)
+    return content === undefined ? [] : [{ ...entry, text: toText(content.value) }]
+  }
+  const page = Operations.toPage({ ...result, keys: (await Promise.all(result.keys.map(complete))).flat() })
+  if (options.values === "json") { for (const key of page.keys) key.value = parseJson(String(key.value)) }
+  return page
+}
+
 /** `now` returns the store's time, in Unix milliseconds. */
-export const make = (binding: string, run: Run, now = (): number => Date.now()): Namespace.Binding => {
+export const make = (binding: string, run: Run, now = (): number => Date.now()): Namespace.Transactional => {
   const send: Send = (fields, value = noValue) => run(Operations.parse(fields, binding, value.length), value)
   const updater = makeUpdater(send, now)
 
@@ -243,7 +197,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
   const read = async (key: unknown, format: Format, present: Present): Promise<unknown> => {
     const options = typeof format === "object" ? format : { type: format }
     const type = options?.type ?? "text"
-    if (!Object.hasOwn(decoders, type)) Operations.invalid(`the type must be "text", "json", "arrayBuffer" or "stream"`)
+    const decode = decoderOf(type)
     if (Array.isArray(key)) {
       if (type !== "text" && type !== "json") Operations.invalid(`the type of a bulk read must be "text" or "json"`)
       if (key.length === 0 || key.length > maxBulkKeys) Operations.invalid(`a bulk read takes 1 to ${maxBulkKeys} keys`)
@@ -253,7 +207,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     }
     const result = await send({ _tag: "Get", key: toKey(key), isConsistent: Boolean(options?.consistent) })
     if (result._tag === "Missing") return null
-    return result._tag === "Found" ? present(result, decoders[type]) : reject(result)
+    return result._tag === "Found" ? present(result, decode) : reject(result)
   }
 
   const methods: Arguments.Methods = {
@@ -275,19 +229,17 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
       const result = await send({ ...toWrite("Increment", key, options), by })
       return written(result).count ?? reject(result)
     },
-    list: async (options?: Namespace.ListOptions): Promise<Namespace.Page> => {
-      const result = await send(Operations.list(options ?? {}))
-      return result._tag === "Page" ? Operations.toPage(result) : reject(result)
-    }
+    list: (options?: Namespace.ListOptions): Promise<Namespace.Page> => list(send, options ?? {})
   }
-  return copy(mark(Arguments.check(methods)))
+  const transaction = Object.defineProperty(Transaction.make({ send, now }), "name", { value: "transaction" })
+  return copy(mark({ ...Arguments.check(methods), transaction }))
 }
 
 const maxShared = 256
 
 /** Returns a copy of the same binding for each use of a name, so that their updates wait for each other. */
-export const share = (create: (name: string) => Namespace.Binding): (name: string) => Namespace.Binding => {
-  const known = new Map<string, Namespace.Binding>()
+export const share = <A extends Namespace.Binding>(create: (name: string) => A): (name: string) => A => {
+  const known = new Map<string, A>()
   return (name) => {
     const binding = known.get(name) ?? create(name)
     if (known.size < maxShared) known.set(name, binding)
@@ -296,12 +248,12 @@ export const share = (create: (name: string) => Namespace.Binding): (name: strin
 }
 
 /** Copies one of the running function's bindings. */
-export const findOwn = (name: string): Namespace.Binding | undefined => {
+export const findOwn = (name: string): Namespace.Transactional | undefined => {
   const bindings = Reflect.get(process, RouterLink.bindings)?.("pristine") ?? {}
   return Object.hasOwn(bindings, name) ? copy(bindings[name]) : undefined
 }
 
-export const unbound = (name: string): Namespace.Binding => {
+export const unbound = (name: string): Namespace.Transactional => {
   const message = `there is no binding ${name}: add it to "kv" in function.json, and run the code on Shoal`
   return make(name, () => Promise.reject(new KvError("unbound", message)))
 }

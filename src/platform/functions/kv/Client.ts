@@ -52,7 +52,7 @@ class Lane implements Source {
       return done(Operations.failure("overloaded", message))
     }
 
-    const key = operation._tag === "Get" || operation._tag === "List" ? undefined : operation.key
+    const key = operation._tag !== "Get" && "key" in operation ? operation.key : undefined
     const units = Operations.unitsOf(operation)
     const head = this.#prefix + JSON.stringify(operation).slice(1)
     const settle: Pending["settle"] = (result) => this.#settle(units, done, result)

@@ -1,10 +1,10 @@
 /** The client of the key-value store, for code that has no `env` argument. It has the interface of Workers KV, plus
- * conditional writes and counters. */
+ * conditional writes, counters and transactions. */
 import * as KvNames from "../protocol/KvNames.ts"
 import * as RouterLink from "../protocol/RouterLink.ts"
 import { findOwn, make, share, unbound } from "./Binding.ts"
 import { Client, type Run } from "./Client.ts"
-import type { Binding } from "./Namespace.ts"
+import type { Transactional } from "./Namespace.ts"
 
 export { type Code, KvError } from "./KvError.ts"
 export type {
@@ -21,6 +21,8 @@ export type {
   PutOptions,
   ReadOptions,
   TouchOptions,
+  Transaction,
+  Transactional,
   UpdateOptions,
   Value,
   Values,
@@ -28,10 +30,10 @@ export type {
 } from "./Namespace.ts"
 
 const clients = new WeakMap<object, Client>()
-const bindings = new WeakMap<Run, (name: string) => Binding>()
+const bindings = new WeakMap<Run, (name: string) => Transactional>()
 
 /** A module outlives a test, so each operation looks for the function that `TestFunctions` is running. */
-const openOutside = (name: string): Binding => {
+const openOutside = (name: string): Transactional => {
   const missing = unbound(name)
   const forward = (method: string) => (...values: ReadonlyArray<unknown>): unknown =>
     Reflect.get(findOwn(name) ?? missing, method)(...values)
@@ -44,7 +46,10 @@ const openOutside = (name: string): Binding => {
  *
  * @example
  * const visits = await Kv.open("STATS").increment("visits") */
-export const open = (binding: string, env: Readonly<Record<string, string | undefined>> = process.env): Binding => {
+export const open = (
+  binding: string,
+  env: Readonly<Record<string, string | undefined>> = process.env
+): Transactional => {
   const url = URL.parse(env[KvNames.urlVariable] ?? "")
   const token = env[KvNames.tokenVariable]
   if (url === null || token === undefined) return env === process.env ? openOutside(binding) : unbound(binding)

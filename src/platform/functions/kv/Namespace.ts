@@ -78,7 +78,14 @@ export interface ListOptions extends ReadOptions {
   readonly prefix?: string | null | undefined
   /** Default and maximum: 1,000. */
   readonly limit?: number | undefined
+  /** Continues a listing. Pass the same `prefix` and `reverse` again. */
   readonly cursor?: string | null | undefined
+  /** Starts after this whole key, which need not exist. */
+  readonly after?: string | null | undefined
+  /** Lists from the last key to the first. */
+  readonly reverse?: boolean | undefined
+  /** Adds each key's `value`. A page then ends with the value that exceeds 256 KiB in total. */
+  readonly values?: "text" | "json" | undefined
 }
 
 /** A key in a listing. */
@@ -87,6 +94,8 @@ export interface Key<Metadata = unknown> {
   /** In seconds since the Unix epoch. */
   expiration?: number
   metadata?: Metadata
+  /** Only with the option `values`. */
+  value?: unknown
 }
 
 /** A page of a listing. It may have few keys, or none, and still not be the last. */
@@ -136,4 +145,38 @@ export interface Binding extends Namespace {
    * `change` must be synchronous, and runs again if another instance has written the key. To abort, throw. An update
    * needs the store to accept writes, even if it changes nothing. */
   update<A extends string | null>(key: string, change: (text: string | null) => A, options?: UpdateOptions): Promise<A>
+}
+
+/** The operations of a transaction. Reads see its own writes, which are buffered until its function returns. */
+export interface Transaction {
+  /** A missing key is null. */
+  get<Type extends Exclude<keyof Values, "json"> = "text">(key: string, as?: Format<Type>): Promise<Values[Type] | null>
+  get<A = unknown>(key: string, as: Format<"json">): Promise<A | null>
+  /** Like `get`, with the key's metadata. */
+  getWithMetadata<M = unknown>(key: string, as?: Format<"text">): Promise<Pick<Entry<string, M>, "metadata" | "value">>
+  getWithMetadata<A = unknown, M = unknown>(
+    key: string,
+    as: Format<"json">
+  ): Promise<Pick<Entry<A, M>, "metadata" | "value">>
+  /** Replaces a key's value, metadata and lifetime. The value can have up to 64 KiB. */
+  put(key: string, value: Exclude<Value, ReadableStream>, options?: UpdateOptions & Pick<PutOptions, "metadata">): void
+  delete(key: string): void
+  /** Adds a safe integer, 1 by default. It does not read the key, so it causes no conflict. */
+  increment(key: string, by?: number, options?: Lifetime): void
+}
+
+/** A binding with transactions. Every real binding is one, but only a function with `"transactions": true` can use them. */
+export interface Transactional extends Binding {
+  /** Runs a function as if nothing else used the namespace meanwhile, and applies all of its writes or none. If it
+   * throws, nothing is written. After a conflict, it runs again, up to 100 times, so it must have no other effects.
+   *
+   * It can have 1,000 reads, 1,000 writes and 1 MiB of keys and new values. After `unavailable`, it may have applied.
+   *
+   * @example
+   * await kv.transaction(async (tx) => {
+   *   if (await tx.get("seat/7") !== null) throw new Error("taken")
+   *   tx.put("seat/7", "ada")
+   *   tx.increment("sold")
+   * }) */
+  transaction<A>(run: (tx: Transaction) => A | Promise<A>): Promise<A>
 }

@@ -4,12 +4,13 @@ import { type Code, KvError } from "./KvError.ts"
 import type { Lifetime, ListOptions, Page } from "./Namespace.ts"
 
 /** An operation without its value. Until the gateway has authorized it, `namespace` is the name of a binding. */
-export type Head = Exclude<KvLink.Operation, KvLink.Put> | Omit<KvLink.Put, "value">
+export type Head =
+  | Exclude<KvLink.Operation, KvLink.Put | KvLink.Commit>
+  | Omit<KvLink.Put, "value">
+  | Pick<KvLink.Commit, "_tag" | "namespace">
 
-export interface Failure {
-  readonly _tag: "Failure"
+export interface Failure extends Omit<KvLink.Failure, "reason"> {
   readonly reason: Code
-  readonly message: string
 }
 
 export type Result = Exclude<KvLink.Result, KvLink.Failure> | KvLink.Oversized | Failure
@@ -21,6 +22,8 @@ export const smallBytes = 64 * 1024
 /** Rejects a time in milliseconds that was passed as seconds. */
 const maxMs = 1e14
 const maxVersionBytes = 256
+/** Leaves room for Base64 and JSON around the largest commit. */
+export const maxCommitBytes = 4 * 1024 * 1024
 /** No key has this version, because a real one contains a dot. */
 export const noVersion = "none"
 
@@ -33,6 +36,21 @@ export const failure = (reason: Code, message: string): Failure => ({ _tag: "Fai
 export const toFailure = (error: unknown): Failure => {
   if (!(error instanceof KvError)) throw error
   return failure(error.code, error.message)
+}
+
+export const reject = (result: Result): never => {
+  throw result._tag === "Failure"
+    ? new KvError(result.reason, result.message)
+    : new KvError("unavailable", `the node sent an unexpected ${result._tag} response`)
+}
+
+/** Adds to a counter's text. */
+export const addTo = (text: string, by: number): number | KvLink.Failure => {
+  if (!/^-?\d{1,16}$/.test(text)) return KvLink.failure("not-a-counter", "the key's value is not a decimal integer")
+  const count = Number(text) + by
+  return Number.isSafeInteger(Number(text)) && Number.isSafeInteger(count)
+    ? count
+    : KvLink.failure("not-a-counter", `a counter must stay within ±${Number.MAX_SAFE_INTEGER}`)
 }
 
 export const unbound = (declared: Iterable<unknown>): KvError => {
@@ -74,6 +92,11 @@ export const checkJson = (value: string | undefined): string | undefined => {
 /** Copies the known fields of an operation whose value has `size` bytes. */
 export const parse = (fields: Fields, namespace: string, size: number): Head => {
   const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
+  if (_tag === "Commit") {
+    checkSize("the transaction's JSON", size, maxCommitBytes)
+    return { _tag, namespace }
+  }
+
   checkSize("the value", size, _tag === "Put" ? KvLink.maxValueBytes : 0)
   // The usual read leaves the field out of its JSON.
   const isConsistent = fields["isConsistent"] === true || undefined
@@ -82,6 +105,8 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
       _tag,
       namespace,
       isConsistent,
+      isReversed: fields["isReversed"] === true || undefined,
+      withValues: fields["withValues"] === true || undefined,
       prefix: text("the prefix", prefix, KvLink.maxKeyBytes),
       after: optionalText("the cursor", after, 2 * KvLink.maxKeyBytes),
       limit: integer(limit, 1, KvLink.maxPageSize, `limit must be an integer from 1 to ${KvLink.maxPageSize}`)
@@ -138,23 +163,32 @@ export const lifetime = ({ expiration, expirationTtl }: Lifetime, now: () => num
 
 const toCursor = (after: string): string => Buffer.from(after).toString("base64url")
 
-export const list = ({ consistent, cursor, limit, prefix }: ListOptions): Fields => {
+export const list = ({ after: start, consistent, cursor, limit, prefix, reverse, values }: ListOptions): Fields => {
   const after = cursor ? Buffer.from(text("the cursor", cursor, Infinity), "base64url").toString() : undefined
   if (after !== undefined && toCursor(after) !== cursor) invalid("the cursor must come from the previous page")
   return {
     _tag: "List",
     isConsistent: Boolean(consistent),
     prefix: prefix ?? "",
-    after,
+    after: after ?? (typeof start === "string" && start !== "" ? start : undefined),
+    isReversed: reverse === true,
+    withValues: values === "text" || values === "json",
     limit: limit === 0 ? KvLink.maxPageSize : Number(limit ?? KvLink.maxPageSize)
   }
 }
 
 export const toSeconds = (ms: number): number => Math.floor(ms / 1000)
 
+/** Throws if an older node has ignored an option, so that its page is never taken for the right one. */
+export const checkPage = ({ isReversed, withValues }: Fields, result: Result): void => {
+  if (result._tag !== "Page" || result.isExtended === true || (isReversed !== true && withValues !== true)) return
+  throw new KvError("unavailable", "reverse and values need Shoal 0.11.0 on every node; finish the upgrade")
+}
+
 export const toPage = (page: KvLink.Page, parseJson: (text: string) => unknown = JSON.parse): Page => {
-  const keys = page.keys.map(({ expiresAt, key, metadata }) => ({
+  const keys = page.keys.map(({ expiresAt, key, metadata, text: value }) => ({
     name: key,
+    ...value !== undefined && { value },
     ...expiresAt !== undefined && { expiration: toSeconds(expiresAt) },
     ...metadata !== undefined && { metadata: parseJson(metadata) }
   }))
@@ -168,7 +202,10 @@ export const isRead = ({ _tag }: Head): boolean => _tag === "Get" || _tag === "L
 const keysPerUnit = smallBytes / (KvLink.maxKeyBytes + KvLink.maxMetadataBytes)
 
 /** How many operations in flight this one counts as. */
-export const unitsOf = (head: Head): number => head._tag === "List" ? Math.ceil(head.limit / keysPerUnit) : 1
+export const unitsOf = (head: Head): number => {
+  if (head._tag !== "List") return 1
+  return Math.ceil(head.limit / keysPerUnit) + (head.withValues === true ? 1 + KvLink.pageValueBytes / smallBytes : 0)
+}
 
 /** The most memory that an operation's value can need. */
 export const bytesOf = (head: Head, size: number): number => head._tag === "Get" ? head.maxBytes ?? 0 : size

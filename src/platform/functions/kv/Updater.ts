@@ -8,7 +8,12 @@ import { KvError } from "./KvError.ts"
 
 export interface Store<State> {
   readonly read: (key: string) => Promise<readonly [state: State, version: string | null]>
-  /** Also gets a state that has not changed. The read may have been stale, so the primary must still confirm it. */
+  /** Checks a batch that changes nothing, whose read may have been stale. Without it, `write` gets such a batch too. */
+  readonly confirmation?: {
+    /** Sees every write that was acknowledged before it began. */
+    readonly read: Store<State>["read"]
+    readonly isSame: (one: State, other: State) => boolean
+  }
   readonly write: (key: string, state: State, ifVersion: string | null, before: State) => Promise<unknown>
   /** In milliseconds. */
   readonly now: () => number
@@ -26,6 +31,16 @@ interface Waiting<State> {
 const maxWaiting = 100_000
 const maxConflicts = 100
 const maxPauseMs = 1000
+
+const applyAll = <State>(batch: ReadonlyArray<Waiting<State>>, [stored, version]: readonly [State, string | null]) => {
+  let state = stored
+  const outcomes = batch.map(({ apply }) => {
+    const [next, settle] = apply(state)
+    state = next
+    return settle
+  })
+  return { stored, version, state, outcomes }
+}
 
 export class Updater<State> {
   readonly #store: Store<State>
@@ -75,19 +90,26 @@ export class Updater<State> {
     this.#queues.delete(key)
   }
 
+  /** Returns the functions that settle the batch's updates. */
+  async #run(key: string, batch: ReadonlyArray<Waiting<State>>): Promise<ReadonlyArray<() => void>> {
+    const { confirmation, read, write } = this.#store
+    let draft = applyAll(batch, await read(key))
+    if (confirmation !== undefined && draft.state === draft.stored) {
+      // The second read is current, however busy the key is. If it differs, its result needs no further check.
+      const confirmed = await confirmation.read(key)
+      if (confirmation.isSame(confirmed[0], draft.stored)) return draft.outcomes
+      draft = applyAll(batch, confirmed)
+      if (draft.state === draft.stored) return draft.outcomes
+    }
+
+    await write(key, draft.state, draft.version, draft.stored)
+    return draft.outcomes
+  }
+
   /** Settles a batch, or returns the updates to try again. */
   async #attempt(key: string, batch: ReadonlyArray<Waiting<State>>): Promise<ReadonlyArray<Waiting<State>>> {
     try {
-      const [stored, version] = await this.#store.read(key)
-      let state = stored
-      const outcomes = batch.map(({ apply }) => {
-        const [next, settle] = apply(state)
-        state = next
-        return settle
-      })
-
-      await this.#store.write(key, state, version, stored)
-      for (const settle of outcomes) settle()
+      for (const settle of await this.#run(key, batch)) settle()
       return []
     } catch (error) {
       const isConflict = error instanceof KvError && error.code === "condition-failed"

@@ -77,6 +77,8 @@ export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   /** Maps each key-value binding to a shared namespace, or to `true` for a private one. Added in 0.8.0. */
   kv: Schema.optionalKey(KvBindings),
+  /** Lets the bindings run transactions, which need the store's tiebreaker. Added in 0.11.0. */
+  transactions: Schema.optionalKey(Schema.Literal(true)),
   /** The variables and secret references that `shoal env` set. Each deploy carries them over. */
   keptEnv: Schema.optionalKey(
     Schema.Array(Schema.String.check(Schema.isMaxLength(128))).check(Schema.isMaxLength(128))

@@ -6,6 +6,9 @@ export const maxMetadataBytes = 1024
 export const maxValueBytes = 25 * 1024 * 1024
 export const maxPageSize = 1000
 export const maxIdempotencyKeyBytes = 256
+/** A page with values ends with the one that exceeds this size. */
+export const pageValueBytes = 256 * 1024
+export const maxClaimMs = 1000
 export const defaultStoreBytes = 1024 ** 3
 
 interface Target {
@@ -51,9 +54,12 @@ export interface List extends Consistency {
   readonly _tag: "List"
   readonly namespace: string
   readonly prefix: string
-  /** The `next` field of the previous page. */
+  /** Starts after this key, such as the `next` field of the previous page. */
   readonly after?: string | undefined
   readonly limit: number
+  /** An older node ignores these two, and its page then lacks `isExtended`. */
+  readonly isReversed?: boolean | undefined
+  readonly withValues?: boolean | undefined
 }
 
 export interface Put extends Target, Lifetime, Repeatable, Conditional {
@@ -81,8 +87,33 @@ export interface Increment extends Target, Lifetime, Repeatable {
   readonly by: number
 }
 
+/** The version that a key must have, or null if it must not exist. */
+export interface Check {
+  readonly key: string
+  readonly version: string | null
+}
+
+/** A write in a commit. It has the commit's namespace, a value of up to 64 KiB, and no condition or idempotency key. */
+export type Change = Put | Delete | Increment
+
+/** If a check fails, other commits cannot write the checked keys for `ms`, or until the next commit with this `id`. */
+export interface Claim {
+  readonly id: string
+  readonly ms: number
+}
+
+/** Applies all of `writes` if every check holds, and otherwise none. They get the same version. Without writes, the
+ * version is empty. Since feature level 9. */
+export interface Commit {
+  readonly _tag: "Commit"
+  readonly namespace: string
+  readonly checks: ReadonlyArray<Check>
+  readonly writes: ReadonlyArray<Change>
+  readonly claim?: Claim | undefined
+}
+
 export type Read = Get | List
-export type Write = Put | Delete | Increment | Touch
+export type Write = Put | Delete | Increment | Touch | Commit
 export type Operation = Read | Write
 
 export interface Attributes {
@@ -106,7 +137,10 @@ export interface Oversized {
 /** A page may have fewer keys than the limit, or none, and still not be the last. */
 export interface Page {
   readonly _tag: "Page"
-  readonly keys: ReadonlyArray<Attributes & { readonly key: string }>
+  /** With `withValues`, each key has `text`, unless its value is stored in parts. */
+  readonly keys: ReadonlyArray<Attributes & { readonly key: string; readonly text?: string | undefined }>
+  /** Confirms that `isReversed` or `withValues` was applied. */
+  readonly isExtended?: boolean | undefined
   /** Absent on the last page. */
   readonly next?: string | undefined
 }
@@ -126,6 +160,10 @@ export interface Failure {
   readonly message: string
   /** With `full`: only this namespace is, because it has a limit. */
   readonly isOwnLimit?: boolean | undefined
+  /** With `condition-failed`: the index of a commit's first failed check. */
+  readonly check?: number | undefined
+  /** With `overloaded`: another transaction has claimed one of the commit's keys. */
+  readonly isClaimed?: boolean | undefined
 }
 
 export type Result = Found | { readonly _tag: "Missing" } | Page | Written | Failure

@@ -6,7 +6,7 @@ export type Bindings = Readonly<Record<string, string | true>>
 
 export interface Version {
   readonly name: string
-  readonly options?: { readonly kv?: Bindings } | undefined
+  readonly options?: { readonly kv?: Bindings; readonly transactions?: true } | undefined
 }
 
 export const urlVariable = "SHOAL_KV_URL"

@@ -1,11 +1,12 @@
 /** Builds the next batch from the callers' writes, for either engine. It only reads the table. */
 import { hash } from "node:crypto"
 import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
-import { fingerprint } from "../../functions/kv/Operations.ts"
+import { addTo, fingerprint } from "../../functions/kv/Operations.ts"
 import { failure } from "../../functions/protocol/KvLink.ts"
 import * as Gate from "../engine/Gate.ts"
-import type { Batch, Result, Row, Submission, Write } from "../KvSchemas.ts"
+import type { Batch, Commit, Result, Row, Single, Submission, Write } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
+import * as Claims from "./Claims.ts"
 import * as Rows from "./Rows.ts"
 import { adjust, type Table } from "./Table.ts"
 import { Tally } from "./Tally.ts"
@@ -20,6 +21,8 @@ export interface Conditions {
   readonly blobs: ReadonlyArray<string>
   /** Whether the sequence numbers after the previous one are reserved, so that they need not follow the clock. */
   readonly isReserved?: boolean
+  /** Whether another side may write too. The merge works key by key, so it could tear a commit apart. */
+  readonly mayDiverge?: boolean
 }
 
 /** Lets a retry return the results of its first attempt. It is replicated with the writes. */
@@ -45,7 +48,17 @@ const receiptBytes = 256
 const textOf = ({ value }: Row): string => Buffer.from(value.buffer, value.byteOffset, value.length).toString()
 const encoder = new TextEncoder()
 
+const noTiebreaker = failure(
+  "unavailable",
+  `transactions need the tiebreaker: deploy a function with "transactions": true, or run \`shoal kv tiebreaker on\``
+)
+const claimed = {
+  ...failure("overloaded", "another transaction has reserved a key for a moment; try again"),
+  isClaimed: true
+}
+
 const receiptOf = (write: Write): string | undefined => {
+  if (write._tag === "Commit") return undefined
   const { idempotencyKey, key, namespace } = write
   if (idempotencyKey === undefined) return undefined
   const kind = write._tag === "Increment" ? write.by : write._tag
@@ -58,14 +71,23 @@ const expiryOf = (receipt: Row | undefined, now: number): number => {
   return Math.abs(renewed - current) < renewalMs ? current : renewed
 }
 
-const meetsCondition = ({ ifVersion, orContent }: Write, live: Row | undefined): boolean => {
+const meetsCondition = ({ ifVersion, orContent }: Single, live: Row | undefined): boolean => {
   if (ifVersion === undefined || ifVersion === (live === undefined ? null : Rows.versionOf(live))) return true
   return orContent !== undefined && live?.blob === null && orContent === fingerprint(live.value, live.metadata)
 }
 
+const targetsOf = (write: Write): ReadonlyArray<string> =>
+  (write._tag === "Commit" ? write.writes : [write]).map(({ key }) => Paths.of(write.namespace, key))
+
+const checkedBy = (write: Write): ReadonlyArray<string> =>
+  write._tag === "Commit"
+    ? [Claims.pathOf(write.namespace), ...write.checks.map(({ key }) => Paths.of(write.namespace, key))]
+    : []
+
 /** The rows that a submission may read. */
 export const pathsOf = ({ session, writes }: Submission): ReadonlyArray<string> => [
-  ...writes.map(({ key, namespace }) => Paths.of(namespace, key)),
+  ...writes.flatMap(targetsOf),
+  ...writes.flatMap(checkedBy),
   ...new Set(writes.map(({ namespace }) => Paths.of(Paths.limits, namespace))),
   ...[session, ...writes.flatMap((write) => receiptOf(write) ?? [])].map((id) => Paths.of(Paths.receipts, id))
 ]
@@ -97,6 +119,7 @@ export class Draft {
   /** Returns undefined if the gate refuses the submission, and no earlier attempt has applied it. */
   submit({ number, pass, session, writes }: Submission): ReadonlyArray<Result> | undefined {
     const apply = (write: Write): ReadonlyArray<Result> => {
+      if (write._tag === "Commit") return [this.#commit(write)]
       const id = receiptOf(write)
       if (id === undefined) return [this.#write(write)]
       const owner = this.#limitOf(write.namespace) === undefined ? undefined : write.namespace
@@ -152,10 +175,12 @@ export class Draft {
     if (stored !== undefined && receipt?.number === number) {
       // A holder that is still copying may lack these rows, and they are about to be acknowledged.
       this.#rows.set(path, stored)
-      writes.forEach(({ key, namespace }, i) => {
-        const row = this.#get(Paths.of(namespace, key))
+      writes.forEach((write, i) => {
         const result = receipt.results[i]
-        if (row && result?._tag === "Written" && result.version === Rows.versionOf(row)) this.#rows.set(row.path, row)
+        for (const target of targetsOf(write)) {
+          const row = this.#get(target)
+          if (row && result?._tag === "Written" && result.version === Rows.versionOf(row)) this.#rows.set(target, row)
+        }
       })
       return receipt.results
     }
@@ -170,7 +195,67 @@ export class Draft {
     return results
   }
 
-  #write(write: Write): Result {
+  #commit(commit: Commit): Result {
+    const { mayDiverge, now } = this.#conditions
+    if (mayDiverge === true) return noTiebreaker
+
+    const { checks, claim, namespace } = commit
+    const path = Claims.pathOf(namespace)
+    const held = Claims.read(this.#get(path), now)
+    if (held !== undefined && Claims.blocks(held, commit)) return claimed
+
+    const check = checks.findIndex(({ key, version }) => version !== this.#versionOf(Paths.of(namespace, key)))
+    // A claim covers one attempt. If that fails too, other writes than commits are the cause.
+    if (held !== undefined && held.id === claim?.id) this.#rows.set(path, this.#stamp(path, undefined))
+    else if (check >= 0 && held === undefined && claim !== undefined) {
+      this.#rows.set(path, this.#stamp(path, Claims.make(commit, claim, now)))
+    }
+    if (check >= 0) return { ...failure("condition-failed", "a key has changed since it was read"), check }
+    return this.#writeAll(commit)
+  }
+
+  /** Returns null for a key that is missing or has expired. */
+  #versionOf(path: string): string | null {
+    const row = this.#get(path)
+    return row !== undefined && Rows.isLive(row, this.#conditions.now) ? Rows.versionOf(row) : null
+  }
+
+  /** The rows share one sequence number, so the commit's receipt needs only one result. */
+  #writeAll(commit: Commit): Result {
+    const undo = this.#checkpoint(commit)
+    const sequence = this.#sequence
+    let version = ""
+    for (const write of commit.writes) {
+      this.#sequence = sequence
+      const result = this.#write({ ...write, namespace: commit.namespace })
+      if (result._tag !== "Written") {
+        undo()
+        return result
+      }
+      version = result.version
+    }
+    return { _tag: "Written", version }
+  }
+
+  /** Returns a function that undoes a commit's writes, including their share of the limits. */
+  #checkpoint(commit: Commit): () => void {
+    const { namespace } = commit
+    const rows = targetsOf(commit).map((path) => [path, this.#rows.get(path)] as const)
+    const bytes = this.#bytes
+    const count = this.#writes
+    const growth = this.#growth.bytesIn(namespace)
+    return () => {
+      for (const [path, row] of rows) {
+        if (row === undefined) this.#rows.delete(path)
+        else this.#rows.set(path, row)
+      }
+      this.#bytes = bytes
+      this.#writes = count
+      this.#growth.add({ namespace, keys: 0, bytes: growth - this.#growth.bytesIn(namespace) })
+    }
+  }
+
+  #write(write: Single): Result {
     const { now } = this.#conditions
     const path = Paths.of(write.namespace, write.key)
     const old = this.#get(path)
@@ -194,12 +279,8 @@ export class Draft {
       return this.#replace(write, old, this.#stamp(path, { value: live.value, metadata: live.metadata, expiresAt }))
     }
 
-    const text = live === undefined ? "0" : textOf(live)
-    if (!/^-?\d{1,16}$/.test(text)) return failure("not-a-counter", "the key's value is not a decimal integer")
-    const count = Number(text) + write.by
-    if (!Number.isSafeInteger(Number(text)) || !Number.isSafeInteger(count)) {
-      return failure("not-a-counter", `a counter must stay within ±${Number.MAX_SAFE_INTEGER}`)
-    }
+    const count = addTo(live === undefined ? "0" : textOf(live), write.by)
+    if (typeof count !== "number") return count
     const value = encoder.encode(String(count))
     const row = this.#stamp(path, { value, metadata: live?.metadata, expiresAt: live ? live.expiresAt : expiresAt })
     const result = this.#replace(write, old, row)
@@ -207,13 +288,13 @@ export class Draft {
   }
 
   /** A write that frees space is always allowed, and so is the deletion of a key, whatever its receipt takes. */
-  #exceeds(limit: number, { _tag, idempotencyKey, namespace }: Write, growth: number): boolean {
+  #exceeds(limit: number, { _tag, idempotencyKey, namespace }: Single, growth: number): boolean {
     if (_tag === "Delete" && growth < 0) return false
     const needed = growth + (idempotencyKey === undefined ? 0 : receiptBytes + namespace.length)
     return needed > 0 && this.#table.usage.bytesIn(namespace) + this.#growth.bytesIn(namespace) + needed > limit
   }
 
-  #replace(write: Write, old: Row | undefined, row: Row): Result {
+  #replace(write: Single, old: Row | undefined, row: Row): Result {
     const { blobs, fullNode, maxBytes } = this.#conditions
     const growth = Rows.bytesOf(row) - Rows.bytesOf(old)
     const { namespace } = write

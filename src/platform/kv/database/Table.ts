@@ -39,6 +39,8 @@ const neighbors = { path: selectAround("path"), live: selectAround("path", where
 const beyond = "CAST(x'ff' AS TEXT)"
 const range = `path >= max(:prefix, :after) AND path < :prefix || ${beyond} AND path != :after`
 
+const rangeBelow = `path >= :prefix AND path < min(:prefix || ${beyond}, coalesce(nullif(:after, ''), ${beyond}))`
+
 export interface Identified {
   readonly path: string
   readonly id: string
@@ -295,12 +297,17 @@ export class Table {
 
   /** Lists the rows under a prefix. Without the index, it includes tombstones, because a row that a query skips is not
    * verified. */
-  list(prefix: string, after: string, limit: number): ReadonlyArray<Rows.Header> {
+  list(prefix: string, after: string, limit: number, isReversed = false): ReadonlyArray<Rows.Header> {
     const where = this.hasLiveIndex ? whereLive : "WHERE"
-    const sql = `SELECT ${header} FROM rows ${where} ${range} ORDER BY path LIMIT :limit`
-    const rows = this.#headers(sql, { prefix, after, limit })
-    verifyOrder(rows, "path")
-    for (const path of [after || prefix, rows.at(-1)?.path ?? prefix]) {
+    const selection = isReversed ? `${rangeBelow} ORDER BY path DESC` : `${range} ORDER BY path`
+    const rows = this.#headers(`SELECT ${header} FROM rows ${where} ${selection} LIMIT :limit`, {
+      prefix,
+      after,
+      limit
+    })
+    verifyOrder(isReversed ? rows.toReversed() : rows, "path")
+    const start = isReversed ? rows[0]?.path ?? prefix : after || prefix
+    for (const path of [start, rows.at(-1)?.path ?? prefix]) {
       this.#verifyGap(path, this.hasLiveIndex ? "live" : "path")
     }
     return rows

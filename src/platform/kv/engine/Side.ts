@@ -89,7 +89,7 @@ export class Side {
     return Stream.filter(Engine.scan(this.#route, namespace), isData)
   }
 
-  write(writes: ReadonlyArray<KvLink.Write>): Task<void> {
+  write(writes: ReadonlyArray<Exclude<KvLink.Write, KvLink.Commit>>): Task<void> {
     return Effect.forEach(writes, (write) => run(this.#client, write), { concurrency: "unbounded", discard: true })
   }
 

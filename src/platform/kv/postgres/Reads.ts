@@ -1,6 +1,7 @@
 /** Reads keys, listings and snapshots from PostgreSQL. */
 import * as Effect from "effect/Effect"
-import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as Listing from "../database/Listing.ts"
 import * as Rows from "../database/Rows.ts"
 import { closed } from "../engine/Engine.ts"
 import * as Gate from "../engine/Gate.ts"
@@ -35,19 +36,31 @@ export const admit = (query: Query, pass: string, paths: ReadonlyArray<string> =
       Gate.admits(gate, pass, "read") ? Effect.succeed({ gate, rows, now: Gate.clock(gate, now) }) : Effect.fail(closed)
   )
 
-const list = (query: Query, { after, limit, namespace, prefix }: KvLink.List, now: number): Outcome<Result> => {
+/** Values are loaded only for the rows that fit in the page. The first row that does not shows that there are more. */
+const selectListing = ({ isReversed, withValues }: KvLink.List): string => {
+  const order = isReversed === true ? "ORDER BY path DESC" : "ORDER BY path"
+  const start = isReversed === true ? "(path < $3 OR $3 = '')" : "path > $3"
+  const rows = `FROM shoal_kv WHERE path >= $1 AND path < $2 AND ${start} AND (expires_at IS NULL OR expires_at > $4)
+    ${order} LIMIT $5`
+  if (withValues !== true) return `SELECT ${Tables.header} ${rows}`
+
+  const fits = `sum(size) OVER (${order}) - size <= ${KvLink.pageValueBytes}`
+  return `SELECT ${Tables.header}, CASE WHEN ${fits} THEN value ELSE '' END AS value FROM (SELECT * ${rows}) AS a ${order}`
+}
+
+const list = (query: Query, listing: KvLink.List, now: number): Outcome<Result> => {
+  const { after, limit, namespace, prefix } = listing
   const range = {
     now,
     prefix: Paths.of(namespace, prefix),
     after: after === undefined ? "" : Paths.of(namespace, after)
   }
-  return Effect.map(
-    query<Tables.Stored>(`SELECT ${Tables.header} ${inRange}`, ...valuesOf(range), limit + 1),
-    (found) => {
-      const keys = found.slice(0, limit).map(Tables.toRow).map(Rows.toKey)
-      return { _tag: "Page", keys, next: found.length > limit ? keys.at(-1)?.key : undefined }
-    }
-  )
+  return Effect.map(query<Tables.Stored>(selectListing(listing), ...valuesOf(range), limit + 1), (found) => {
+    const rows = Listing.fit(listing, found.map(Tables.toRow))
+    const values = new Map(rows.map(({ path, value }) => [path, value]))
+    const next = found.length > rows.length ? rows.at(-1)?.path : undefined
+    return Listing.toPage(listing, rows, { next, valueOf: (path) => values.get(path) })
+  })
 }
 
 export const read = (query: Query, { pass, reads }: Payload<"KvRead">): Outcome<ReadonlyArray<Result>> =>

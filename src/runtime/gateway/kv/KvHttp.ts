@@ -45,15 +45,15 @@ const toReply = (result: Operations.Result): Reply => {
     case "Page":
       return json(200, { ...Operations.toPage(result, parseExactly), cacheStatus: undefined })
     case "Written": {
-      const headers = { etag: `"${result.version}"` }
+      const headers = result.version === "" ? {} : { etag: `"${result.version}"` }
       return result.count === undefined ? [204, headers, noValue] : json(200, result.count, headers)
     }
     case "Oversized":
       return toReply(KvLink.failure("unavailable", "the value does not fit in the node's memory budget"))
     case "Failure": {
-      const { message, reason: code } = result
+      const { check, message, reason: code } = result
       const retryable = isRetryable(code)
-      return json(statuses[code], { code, message, retryable }, retryable ? { "retry-after": "1" } : {})
+      return json(statuses[code], { code, message, retryable, check }, retryable ? { "retry-after": "1" } : {})
     }
   }
 }
@@ -93,20 +93,28 @@ const readValue = (response: Http.ServerResponse, session: KvSession, size: numb
     if (request.headers.expect !== undefined) response.writeContinue()
   })
 
+/** The room for a body without a length. Only a put and a commit have one. */
+const maxChunked = (method: string | undefined, url = ""): number => {
+  if (method === "PUT") return KvLink.maxValueBytes
+  return method === "POST" && /^\/[^/?]*(?:\?|$)/.test(url) ? Operations.maxCommitBytes : 0
+}
+
 export const serve = async (response: Http.ServerResponse, session: KvSession, clock: Clock.Clock): Promise<void> => {
-  const { headers, method, socket } = response.req
+  const { headers, method, socket, url } = response.req
   const { promise: closed, resolve: onClose } = Promise.withResolvers<void>()
   // A pipelined response has no socket yet, and would not notice its loss.
   for (const each of [socket, response]) each.once("close", onClose)
-  const isChunked = method === "PUT" && headers["transfer-encoding"] !== undefined
-  const size = isChunked ? KvLink.maxValueBytes : Number(headers["content-length"] ?? 0)
+  const size = headers["transfer-encoding"] === undefined
+    ? Number(headers["content-length"] ?? 0)
+    : maxChunked(method, url)
   let release: Release | undefined
   const run = async (head: Operations.Head): Promise<Operations.Result> => {
     release?.()
     await Promise.race([closed, new Promise<void>((admitted) => release = session.admit(head, size, admitted))])
     if (socket.destroyed) throw new KvError("unavailable", "the connection was closed")
-    const value = head._tag === "Put" ? await readValue(response, session, size) : noValue
+    const value = head._tag === "Put" || head._tag === "Commit" ? await readValue(response, session, size) : noValue
     const result = await new Promise<Operations.Result>((done) => void closed.then(session.run(head, value, done)))
+    Operations.checkPage({ ...head }, result)
     return result._tag === "Oversized" && head._tag === "Get" ? run(Operations.enlarge(head, result)) : result
   }
   session.share.requests++

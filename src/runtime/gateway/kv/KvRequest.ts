@@ -7,7 +7,8 @@ type Request = Pick<Http.IncomingMessage, "headers" | "method" | "url">
 
 const lifetimes = ["expirationTtl", "expiration"]
 const routes: ReadonlyMap<string, readonly [tag: string, ...parameters: ReadonlyArray<string>]> = new Map([
-  ["GET /BINDING", ["List", "prefix", "limit", "cursor", "consistent"]],
+  ["GET /BINDING", ["List", "prefix", "limit", "cursor", "consistent", "after", "reverse", "values"]],
+  ["POST /BINDING", ["Commit"]],
   ["GET /BINDING/KEY", ["Get", "consistent"]],
   ["PUT /BINDING/KEY", ["Put", ...lifetimes, "keepTtl"]],
   ["PATCH /BINDING/KEY", ["Touch", ...lifetimes]],
@@ -59,10 +60,19 @@ export const parse = (request: Request): Fields => {
     return text === "true" || (text !== "false" && invalid(`${name} must be true or false`))
   }
 
+  if (_tag === "Commit") {
+    const unsupported = ["idempotency-key", "if-match", "if-none-match", "x-metadata"].find((name) =>
+      name in request.headers
+    )
+    return unsupported === undefined ? { _tag, namespace } : invalid(`a transaction takes no ${unsupported} header`)
+  }
+
   const consistent = toggle("consistent")
   if (key === undefined) {
     const options = { consistent, prefix: query.get("prefix"), cursor: query.get("cursor"), limit: number("limit") }
-    return { ...list(options), namespace }
+    if ((query.get("values") ?? "text") !== "text") invalid("values must be text")
+    const order = { after: query.get("after"), reverse: toggle("reverse") }
+    return { ...list({ ...options, ...order, values: query.has("values") ? "text" : undefined }), namespace }
   }
   if (_tag === "Get") return { _tag, namespace, key: decode(key), isConsistent: consistent }
   if (_tag === "Increment" && !query.has("increment")) invalid("POST needs ?increment=N; to store a value, use PUT")

@@ -86,7 +86,15 @@ export class KvServer {
     const namespaces = KvNames.byBinding(version)
     const share = this.#shares.get(version.name) ?? new Share(version.name)
     const { clock } = this.#options
-    const session = new KvSession({ clock, router: this.#router, share, namespaces, largeBytes: this.#largeBytes })
+    const hasTransactions = version.options?.transactions === true
+    const session = new KvSession({
+      clock,
+      router: this.#router,
+      share,
+      namespaces,
+      hasTransactions,
+      largeBytes: this.#largeBytes
+    })
     share.sessions++
     this.#shares.set(version.name, share)
     this.#sessions.set(digestOf(token), session)

@@ -3,6 +3,8 @@
  * Invariants: M5 (an operation holds its share from before its value is read until its response has been written). */
 import type * as Net from "node:net"
 import type * as Clock from "../../../os/Clock.ts"
+import * as Commits from "../../../platform/functions/kv/Commits.ts"
+import { KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
 import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
 import type { KvRouter } from "./KvRouter.ts"
@@ -49,6 +51,7 @@ export interface Options {
   readonly largeBytes: Quota
   /** By binding. */
   readonly namespaces: ReadonlyMap<unknown, string>
+  readonly hasTransactions: boolean
 }
 
 export class KvSession {
@@ -63,7 +66,9 @@ export class KvSession {
 
   /** Validates an operation, and replaces its binding with the namespace. Throws `KvError`. */
   authorize(fields: Operations.Fields, size: number): Operations.Head {
-    const { namespaces } = this.#options
+    const { hasTransactions, namespaces } = this.#options
+    if (fields["_tag"] === "Commit" && !hasTransactions) throw new KvError("invalid", Commits.unrequested.message)
+
     const namespace = namespaces.get(fields["namespace"])
     if (namespace !== undefined) return Operations.parse(fields, namespace, size)
     throw Operations.unbound(namespaces.keys())
@@ -90,7 +95,8 @@ export class KvSession {
 
   /** See `KvRouter.run`. */
   run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): (() => void) | undefined {
-    return this.#options.router.run(head._tag === "Put" ? Object.assign(head, { value }) : head, done)
+    const operation = Commits.assemble(head, value, Date.now)
+    return operation._tag === "Failure" ? void done(operation) : this.#options.router.run(operation, done)
   }
 
   limitTransfer(onTimeout: () => void): Clock.Cancel {

@@ -19,7 +19,7 @@ beforeEach(() => {
 const run: Run = async (head) => {
   if (head._tag === "Get") return { _tag: "Found", value: new Uint8Array(), version: "1" }
   if (head._tag === "List") return { _tag: "Page", keys: [] }
-  writes.push(head.key)
+  if (head._tag !== "Commit") writes.push(head.key)
   return { _tag: "Written", version: "2", count: 1 }
 }
 
@@ -72,7 +72,9 @@ describe("a program that inspects or wraps a binding", () => {
   it("finds only methods, with their names and parameters", () => {
     const kv = make()
     const shapes = Reflect.ownKeys(kv).map((key) => `${Reflect.get(kv, key).name}/${Reflect.get(kv, key).length}`)
-    expect(shapes.join(" ")).toBe("get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1")
+    expect(shapes.join(" ")).toBe(
+      "get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1 transaction/1"
+    )
   })
 
   it("can walk it without meeting a cycle", () => {

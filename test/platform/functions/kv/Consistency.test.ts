@@ -13,7 +13,7 @@ const consistent = true
 
 const open = async () => {
   const store = new MemoryStore({ now: () => 1e12 } as Timeline)
-  const kv = store.open("DATA", "function")
+  const kv = store.open("DATA", { name: "shop" })
   return { store, kv, version: await kv.set("a", "1", { expirationTtl: 60, metadata: "m" }) }
 }
 

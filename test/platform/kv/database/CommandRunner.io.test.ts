@@ -10,13 +10,13 @@ import * as CommandRunner from "../../../../src/platform/kv/database/CommandRunn
 import { defaultLimits } from "../../../../src/platform/kv/database/Copy.ts"
 import * as SqliteFile from "../../../../src/platform/kv/database/SqliteFile.ts"
 import { Table } from "../../../../src/platform/kv/database/Table.ts"
-import type { Write } from "../../../../src/platform/kv/KvSchemas.ts"
+import type { Single, Write } from "../../../../src/platform/kv/KvSchemas.ts"
 import { mulberry32 } from "../../../../src/testing/World.ts"
 
 const namespace = "test"
 const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`)
 const valueOf = (key: string) => new TextEncoder().encode(key.repeat(20))
-const put = (key: string): Write => ({ _tag: "Put", namespace, key, value: valueOf(key) })
+const put = (key: string): Single => ({ _tag: "Put", namespace, key, value: valueOf(key) })
 
 /** A copy that is the only holder. */
 const open = (limits = defaultLimits) => {

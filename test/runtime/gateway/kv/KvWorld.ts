@@ -19,6 +19,7 @@ const makeStore = () => {
       const listed = keys.map((key) => ({ key, metadata: rows.get(key)?.metadata }))
       return { _tag: "Page", keys: listed, next: keys[limit - 1] }
     }
+    if (operation._tag === "Commit") return { _tag: "Written", version: `v.${serial++}` }
     const row = rows.get(operation.key)
     if (operation._tag === "Get") {
       const size = row?.value.length ?? 0
@@ -60,8 +61,8 @@ export const make = async () => {
       else end(apply(operation))
     }
   })
-  const instance = async (name: string, bindings: KvNames.Bindings = { KV: true }) => {
-    const pass = await access.issue({ name, options: { kv: bindings } })
+  const instance = async (name: string, bindings: KvNames.Bindings = { KV: true }, transactions?: true) => {
+    const pass = await access.issue({ name, options: { kv: bindings, ...transactions && { transactions } } })
     const url = new URL(pass.env["SHOAL_KV_URL"] ?? "")
     const http = (method: string, path: string, body: RequestInit["body"] = null, headers: object = {}) =>
       fetch(url.origin + path, {

@@ -1,0 +1,88 @@
+/** Runs a function against a binding, and commits its writes if nothing that it has read has changed.
+ *
+ * Its reads may be stale, or come from different moments. The primary therefore confirms every outcome, even a result
+ * without writes or an error.
+ *
+ * Invariants: M5 (the attempts, and the wait for another transaction's claim, are bounded). */
+import * as KvLink from "../protocol/KvLink.ts"
+import { Attempt } from "./Attempt.ts"
+import * as Commits from "./Commits.ts"
+import { KvError } from "./KvError.ts"
+import type * as Namespace from "./Namespace.ts"
+import * as Operations from "./Operations.ts"
+import { Turns } from "./Turns.ts"
+
+export interface Store {
+  readonly send: (fields: Operations.Fields, value?: Uint8Array) => Promise<Operations.Result>
+  /** In Unix milliseconds. */
+  readonly now: () => number
+}
+
+type Body<A> = (tx: Namespace.Transaction) => A | Promise<A>
+
+const maxConflicts = 100
+/** After this many conflicts, a transaction asks the store to hold its keys. A claim costs a synced write. */
+const claimAfter = 2
+const claimSlackMs = 50
+const claimPollMs = 10
+const maxClaimPolls = 1500
+
+/** Returns the index of the check that failed, if one did. Waits while another transaction has claimed a key. */
+const commit = async ({ send }: Store, content: Parameters<typeof Commits.encode>[0]): Promise<number | undefined> => {
+  if (content.checks.length + content.writes.length === 0) return undefined
+
+  const bytes = Commits.encode(content)
+  for (let polls = 0;; polls++) {
+    const result = await send({ _tag: "Commit" }, bytes)
+    if (result._tag === "Written") return undefined
+    if (result._tag === "Failure" && result.check !== undefined) return result.check
+    if (result._tag !== "Failure" || result.isClaimed !== true || polls === maxClaimPolls) Operations.reject(result)
+    await new Promise((resolve) => setTimeout(resolve, claimPollMs))
+  }
+}
+
+const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => {
+  let turn: Promise<() => void> | undefined
+  let id: string | undefined
+  let beganAt = 0
+  const joinLine = async (key: string): Promise<void> => {
+    turn ??= turns.take(key).finally(() => beganAt = store.now())
+    await turn
+  }
+  const read = async (key: string): Promise<Operations.Result> => {
+    if (turn !== undefined || turns.isContended(key)) await joinLine(key)
+    return store.send({ _tag: "Get", key })
+  }
+
+  try {
+    for (let conflicts = 0; conflicts < maxConflicts; conflicts++) {
+      beganAt = store.now()
+      const attempt = new Attempt({ read, now: store.now })
+      const [outcome] = await Promise.allSettled([(async () => body(attempt.tx))()])
+      attempt.close()
+      const { failure } = attempt
+      if (failure?.isOfStore === true) throw failure.error
+
+      // The next attempt reads as long as this one did, and its commit travels as far as a read.
+      const ms = Math.min(KvLink.maxClaimMs, claimSlackMs + 4 * Math.max(0, store.now() - beganAt))
+      if (conflicts >= claimAfter) id ??= crypto.randomUUID()
+      const checks = [...attempt.checks]
+      const writes = outcome.status === "fulfilled" && failure === undefined ? attempt.writes : []
+      const failed = await commit(store, { checks, writes, claim: id === undefined ? undefined : { id, ms } })
+      if (failed !== undefined) await joinLine(checks[failed]?.key ?? "")
+      else if (outcome.status === "rejected") throw outcome.reason
+      else if (failure !== undefined) throw failure.error
+      else return outcome.value
+    }
+    throw new KvError("condition-failed", `the transaction's keys changed under it ${maxConflicts} times`)
+  } finally {
+    // A failure to join the line has been thrown already.
+    void turn?.then((end) => end(), () => {})
+  }
+}
+
+export const make = (store: Store): Namespace.Transactional["transaction"] => {
+  const turns = new Turns()
+  return async (body) =>
+    typeof body === "function" ? run(store, turns, body) : Operations.invalid("a transaction must be a function")
+}
