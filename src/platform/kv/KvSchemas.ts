@@ -135,7 +135,7 @@ const Commit = Schema.TaggedStruct("Commit", {
   namespace: Schema.String,
   checks: Schema.Array(Schema.Struct({ key: Schema.String, version: Schema.NullOr(Schema.String) })),
   writes: Schema.Array(Single),
-  claim: Schema.optional(Schema.Struct({ id: Schema.String, ms: Schema.Finite }))
+  claim: Schema.optional(Schema.Struct({ id: Schema.String, ms: Schema.Finite, ageMs: Schema.Finite }))
 })
 export type Commit = typeof Commit.Type
 

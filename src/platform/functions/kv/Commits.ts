@@ -121,9 +121,12 @@ const decodeChange = (value: unknown, namespace: string, now: number): KvLink.Ch
 }
 
 const decodeClaim = (value: unknown): KvLink.Claim => {
-  const { id, ms } = toFields(value, "a claim", ["id", "ms"])
+  const { ageMs = 0, id, ms } = toFields(value, "a claim", ["id", "ms", "ageMs"])
+  if (typeof ageMs !== "number" || !Number.isFinite(ageMs) || ageMs < 0) {
+    return Operations.invalid(`a claim's "ageMs" must be a number of at least 0`)
+  }
   return typeof id === "string" && id.length <= 64 && typeof ms === "number" && ms > 0 && ms <= KvLink.maxClaimMs
-    ? { id, ms }
+    ? { id, ms, ageMs }
     : Operations.invalid(`a claim needs an "id" of up to 64 characters, and up to ${KvLink.maxClaimMs} "ms"`)
 }
 

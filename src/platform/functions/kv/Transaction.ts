@@ -27,13 +27,17 @@ const claimSlackMs = 50
 const claimPollMs = 10
 const maxClaimPolls = 1500
 
-/** Returns the index of the check that failed, if one did. Waits while another transaction has claimed a key. */
-const commit = async ({ send }: Store, content: Parameters<typeof Commits.encode>[0]): Promise<number | undefined> => {
+/** Returns the index of the check that failed, if one did. Waits while another transaction has claimed a key, and then
+ * asks for a claim too, or those that have one would always go first. */
+const commit = async (
+  send: Store["send"],
+  content: Omit<Parameters<typeof Commits.encode>[0], "claim">,
+  claimOf: (wasBlocked: boolean) => KvLink.Claim | undefined
+): Promise<number | undefined> => {
   if (content.checks.length + content.writes.length === 0) return undefined
 
-  const bytes = Commits.encode(content)
   for (let polls = 0;; polls++) {
-    const result = await send({ _tag: "Commit" }, bytes)
+    const result = await send({ _tag: "Commit" }, Commits.encode({ ...content, claim: claimOf(polls > 0) }))
     if (result._tag === "Written") return undefined
     if (result._tag === "Failure" && result.check !== undefined) return result.check
     if (result._tag !== "Failure" || result.isClaimed !== true || polls === maxClaimPolls) Operations.reject(result)
@@ -42,9 +46,15 @@ const commit = async ({ send }: Store, content: Parameters<typeof Commits.encode
 }
 
 const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => {
+  const startedAt = store.now()
   let turn: Promise<() => void> | undefined
   let id: string | undefined
   let beganAt = 0
+  let commitMs = 0
+  const send: Store["send"] = (fields, value) => {
+    const sentAt = store.now()
+    return store.send(fields, value).finally(() => commitMs = store.now() - sentAt)
+  }
   const joinLine = async (key: string): Promise<void> => {
     turn ??= turns.take(key).finally(() => beganAt = store.now())
     await turn
@@ -63,12 +73,16 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
       const { failure } = attempt
       if (failure?.isOfStore === true) throw failure.error
 
-      // The next attempt reads as long as this one did, and its commit travels as far as a read.
-      const ms = Math.min(KvLink.maxClaimMs, claimSlackMs + 4 * Math.max(0, store.now() - beganAt))
-      if (conflicts >= claimAfter) id ??= crypto.randomUUID()
+      const readMs = store.now() - beganAt
+      const claimOf = (wasBlocked: boolean): KvLink.Claim | undefined => {
+        if (wasBlocked || conflicts >= claimAfter) id ??= crypto.randomUUID()
+        // The next attempt takes about as long as the last. A holder reads its own copy, however far away the primary is.
+        const ms = Math.min(KvLink.maxClaimMs, claimSlackMs + 2 * Math.max(0, readMs + commitMs))
+        return id === undefined ? undefined : { id, ms, ageMs: Math.max(0, store.now() - startedAt) }
+      }
       const checks = [...attempt.checks]
       const writes = outcome.status === "fulfilled" && failure === undefined ? attempt.writes : []
-      const failed = await commit(store, { checks, writes, claim: id === undefined ? undefined : { id, ms } })
+      const failed = await commit(send, { checks, writes }, claimOf)
       if (failed !== undefined) await joinLine(checks[failed]?.key ?? "")
       else if (outcome.status === "rejected") throw outcome.reason
       else if (failure !== undefined) throw failure.error

@@ -100,6 +100,8 @@ export type Change = Put | Delete | Increment
 export interface Claim {
   readonly id: string
   readonly ms: number
+  /** How long the transaction has been running. An older one overrides the claim of a younger one. */
+  readonly ageMs: number
 }
 
 /** Applies all of `writes` if every check holds, and otherwise none. They get the same version. Without writes, the

@@ -10,6 +10,8 @@ import * as Rows from "./Rows.ts"
 
 export interface Claim {
   readonly id: string
+  /** When its transaction began, in the store's time. */
+  readonly since: number
   /** The checksums of the keys. A collision only delays a commit. */
   readonly keys: ReadonlyArray<number>
 }
@@ -19,10 +21,18 @@ export const pathOf = (namespace: string): string => Paths.of(Paths.receipts, `c
 export const read = (row: Row | undefined, now: number): Claim | undefined =>
   row !== undefined && Rows.isLive(row, now) ? JSON.parse(new TextDecoder().decode(row.value)) as Claim : undefined
 
-export const make = ({ checks }: Commit, { id, ms }: NonNullable<Commit["claim"]>, now: number): Rows.Content => {
-  const claim: Claim = { id, keys: checks.map(({ key }) => crc32(key)) }
+export const make = (
+  { checks }: Commit,
+  { ageMs, id, ms }: NonNullable<Commit["claim"]>,
+  now: number
+): Rows.Content => {
+  const claim: Claim = { id, since: now - ageMs, keys: checks.map(({ key }) => crc32(key)) }
   return { value: new TextEncoder().encode(JSON.stringify(claim)), expiresAt: now + Math.ceil(ms) }
 }
+
+/** The oldest transaction goes first. If claims went to whichever asked first, some would lose that race indefinitely. */
+export const yields = ({ id, since }: Claim, { claim }: Commit, now: number): boolean =>
+  claim !== undefined && claim.id !== id && now - claim.ageMs < since
 
 export const blocks = ({ id, keys }: Claim, { claim, writes }: Commit): boolean => {
   const claimed = new Set(keys)

@@ -201,7 +201,8 @@ export class Draft {
 
     const { checks, claim, namespace } = commit
     const path = Claims.pathOf(namespace)
-    const held = Claims.read(this.#get(path), now)
+    const found = Claims.read(this.#get(path), now)
+    const held = found !== undefined && Claims.yields(found, commit, now) ? undefined : found
     if (held !== undefined && Claims.blocks(held, commit)) return claimed
 
     const check = checks.findIndex(({ key, version }) => version !== this.#versionOf(Paths.of(namespace, key)))
