@@ -9,4 +9,15 @@ describe("the key-value store", () => {
     const { minSize = 1 }: Step = steps[name as keyof typeof steps]
     expect(await Histories.run({ seed: 1, size: Math.max(3, minSize), only: [name] })).toEqual([])
   })
+
+  it.each(["crash", "deposed-primary", "feigned-exit", "chaos", "power-failure"])(
+    "keeps transactions strictly serializable through the step %s",
+    async (name) => {
+      expect(await Histories.run({ seed: 1, size: 3, only: [name], transactions: true, tiebreaker: true })).toEqual([])
+    }
+  )
+
+  it.each(["partitions", "tie"])("refuses commits while it has no tiebreaker, through the step %s", async (name) => {
+    expect(await Histories.run({ seed: 1, size: 2, only: [name], transactions: true })).toEqual([])
+  })
 })

@@ -12,7 +12,18 @@ export interface Options {
   readonly seed: number
   readonly size?: number | undefined
   readonly only?: ReadonlyArray<string> | undefined
+  /** Adds commits to the workload. */
+  readonly transactions?: boolean | undefined
+  /** Turns the tiebreaker on for the whole history. */
+  readonly tiebreaker?: boolean | undefined
   readonly verbose?: boolean | undefined
+}
+
+interface Round {
+  /** Starts the keys that the step writes. */
+  readonly prefix: string
+  readonly settled: Map<string, string>
+  readonly transactions: boolean
 }
 
 const sizes = [3, 1, 2, 3, 4, 3, 5, 2, 3, 4, 3, 7, 3, 2, 3, 5, 3, 4, 3, 12]
@@ -27,10 +38,10 @@ const readConflicts = (cluster: KvCluster) => {
   return discarded
 }
 
-function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<string, string>): Generator<string> {
+function* play(cluster: KvCluster, step: Step, { prefix, settled, transactions }: Round): Generator<string> {
   const size = cluster.running.length
   const holders = cluster.settle()
-  const load = new Workload(cluster, prefix)
+  const load = new Workload(cluster, prefix, transactions)
   const wait = (maxMs: number) => {
     cluster.world.runFor(maxMs * cluster.world.random() * cluster.pick([0, 0.05, 1, 1]))
     load.burst()
@@ -41,13 +52,14 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
   cluster.heal()
   cluster.settle()
   load.stop()
+  load.ledger?.resolve()
   const [final = new Map<string, string>(), ...others] = cluster.settle().map((machine) => cluster.contents(machine))
   for (const other of others) {
     const key = [...final.keys(), ...other.keys()].find((each) => final.get(each) !== other.get(each))
     if (key !== undefined) yield `[converges] ${key} is ${final.get(key)} and ${other.get(key)}`
   }
   for (const [key, value] of settled) if (final.get(key) !== value) yield `[durable] ${key} is ${final.get(key)}`
-  const mayDiverge = step.mayDiverge?.(size) === true
+  const mayDiverge = cluster.hasTiebreaker ? step.overridesTiebreaker === true : step.mayDiverge?.(size) === true
   // No history covers a key that was taken from an incomplete copy, so only its tombstone shows that it was deleted.
   const hasLostTombstones = mayDiverge && cluster.deletedAt.length > limitsOf(cluster.world).tombstones
   for (const [key, value] of final) {
@@ -62,14 +74,15 @@ function* play(cluster: KvCluster, step: Step, prefix: string, settled: Map<stri
     mayDiverge,
     discarded: readConflicts(cluster)
   })
+  yield* load.ledger?.check(final, mayDiverge) ?? []
   if (!mayDiverge) yield* load.wrongLifetimes
-  if (step.isSeamless?.(size)) yield* load.failures.map((failure) => `[available] ${failure}`)
+  if (step.isSeamless?.(size, cluster.hasTiebreaker)) yield* load.failures.map((failure) => `[available] ${failure}`)
   if (load.fewestCopies < (step.copies?.(size) ?? 0)) yield `[copies] a write was on ${load.fewestCopies} disks`
   yield* cluster.log.filter((line) => /task failed|operation failed/.test(line)).map((line) => `[defect] ${line}`)
 }
 
 const simulate = (
-  { only, seed, size = sizes[seed % sizes.length] ?? 3, verbose }: Options
+  { only, seed, size = sizes[seed % sizes.length] ?? 3, tiebreaker, transactions = false, verbose }: Options
 ): ReadonlyArray<string> => {
   const cluster = new KvCluster(seed)
   const choices = Object.entries<Step>(steps)
@@ -80,10 +93,11 @@ const simulate = (
   try {
     cluster.growTo(size)
     for (const [key, value] of settled) cluster.put(cluster.pick(cluster.running), key, value)
+    if (tiebreaker) cluster.setTiebreaker(true)
     while (played.length < stepsPerHistory && violations.length === 0 && choices.length > 0) {
       const [name, step] = cluster.pick(choices)
       cluster.log.push(`${(cluster.world.now / 1000).toFixed(3)} step ${name}`)
-      violations.push(...play(cluster, step, `step${played.push(name)}`, settled))
+      violations.push(...play(cluster, step, { prefix: `step${played.push(name)}`, settled, transactions }))
     }
   } catch (cause) {
     violations.push(String(cause).split("\n", 1).join())

@@ -27,6 +27,7 @@ export class KvCluster extends Fleet {
   readonly deletedAt: Array<number> = []
   /** The keys that a recovery has taken from an incomplete copy. */
   readonly recovered = new Set<string>()
+  hasTiebreaker = false
 
   below(count: number): number {
     return Math.floor(this.world.random() * count)
@@ -61,7 +62,9 @@ export class KvCluster extends Fleet {
     const fiber = node.embed(
       isBound ? send({ ...operation, maxBytes: Operations.smallBytes }) : Kv.use((kv) => kv.run(operation))
     )
-    if (operation._tag === "Delete") fiber?.addObserver(() => this.deletedAt.push(this.world.now))
+    for (const { _tag } of operation._tag === "Commit" ? operation.writes : [operation]) {
+      if (_tag === "Delete") fiber?.addObserver(() => this.deletedAt.push(this.world.now))
+    }
     return fiber
   }
 
@@ -113,6 +116,14 @@ export class KvCluster extends Fleet {
     const fiber = this.machine(machine).embed(Kv.use((kv) => kv.review(review)))
     const exit = fiber && this.world.join(fiber)
     return exit !== undefined && Exit.isSuccess(exit) ? exit.value : undefined
+  }
+
+  setTiebreaker(enabled: boolean): void {
+    this.heal()
+    const machine = this.pick(this.settle())
+    const isSet = () => this.request(machine, "/system/kv/tiebreaker", { enabled }, "PUT").status === 200
+    this.until("set the tiebreaker [available]", isSet)
+    this.hasTiebreaker = enabled
   }
 
   /** Runs `shoal kv recover`, which does nothing while the store is available. */

@@ -24,6 +24,9 @@ const mutant = (
   }))
 })
 
+const withCommits = (tiebreaker: boolean, ...all: Array<Mutant>): ReadonlyArray<Mutant> =>
+  all.map((each) => ({ ...each, features: { transactions: true, tiebreaker } }))
+
 /** The batch's checksum would stop some bugs before a caller could see them. */
 const unchecked: Edit = ["database/Copy", "isComplete && checksum !== undefined", "false"]
 
@@ -201,5 +204,39 @@ export const all: ReadonlyArray<Mutant> = [
     "Watch",
     "this.#store.now() + (this.contacts.offset ?? 0)",
     "this.#store.wallTime()"
-  ])
+  ]),
+  // Commits
+  ...withCommits(
+    true,
+    mutant("first-check-only", "crash", 3, "serializable", [
+      "database/Draft",
+      "checks.findIndex(",
+      "checks.slice(0, 1).findIndex("
+    ]),
+    mutant("missing-key-unchecked", "crash", 3, "serializable", [
+      "database/Draft",
+      "=> version !== this",
+      "=> version !== null && version !== this"
+    ]),
+    mutant("read-only-unchecked", "minority", 3, "serializable", [
+      "database/Draft",
+      "if (check >= 0) return",
+      "if (check >= 0 && commit.writes.length > 0) return"
+    ]),
+    mutant("half-a-commit", "crash", 3, "whole", [
+      "database/Draft",
+      "write of commit.writes)",
+      "write of commit.writes.slice(0, 2))"
+    ]),
+    mutant("failed-commit-kept", "crash", 3, "whole", ["database/Draft", "undo()\n", "\n"]),
+    mutant("commit-without-receipt", "crash", 3, "serializable", [
+      "database/Draft",
+      "receipt?.number === number",
+      "receipt?.number === number && !writes.some(({ _tag }) => _tag === \"Commit\")"
+    ])
+  ),
+  ...withCommits(
+    false,
+    mutant("commit-without-tiebreaker", "partitions", 2, "refused", ["database/Draft", "mayDiverge === true", "false"])
+  )
 ]

@@ -17,8 +17,10 @@ export interface Step {
   readonly minSize?: number
   /** Whether the manual allows two sides to write. */
   readonly mayDiverge?: (size: number) => boolean
+  /** Whether it allows that even with a tiebreaker, because the operator gives up a copy. */
+  readonly overridesTiebreaker?: boolean
   /** Whether no call may fail. */
-  readonly isSeamless?: (size: number) => boolean
+  readonly isSeamless?: (size: number, hasTiebreaker: boolean) => boolean
   /** The disks that must have each acknowledged write. */
   readonly copies?: (size: number) => number
   readonly run: (scene: Scene) => void
@@ -26,6 +28,8 @@ export interface Step {
 
 export const always = () => true
 export const withPeers = (size: number) => size > 1
+/** A pair stops writing while its tiebreaker is down. */
+export const withSurvivors = (size: number, hasTiebreaker: boolean) => size > (hasTiebreaker ? 2 : 1)
 export const lessOne = (size: number) => Math.min(3, size - 1)
 
 export const expect = (isTrue: boolean, violation: string): void => {

@@ -1,4 +1,5 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
+import { leaseMs } from "../../../src/platform/kv/Contacts.ts"
 import { addressesOf } from "../lifecycle/SimMachine.ts"
 import { selectState } from "./KvCluster.ts"
 import { placements } from "./Placements.ts"
@@ -12,6 +13,7 @@ import {
   type Scene,
   type Step,
   withPeers,
+  withSurvivors,
   write
 } from "./Step.ts"
 import { strains } from "./Strains.ts"
@@ -45,24 +47,22 @@ const causeChaos = ({ cluster, wait }: Scene): void => {
 }
 
 const breakTies = ({ cluster }: Scene): Disposable => {
-  const set = (enabled: boolean): void => {
-    cluster.heal()
-    const machine = cluster.pick(cluster.settle())
-    const isSet = () => cluster.request(machine, "/system/kv/tiebreaker", { enabled }, "PUT").status === 200
-    cluster.until("set the tiebreaker [available]", isSet)
-  }
-  set(true)
-  return { [Symbol.dispose]: () => set(false) }
+  if (cluster.hasTiebreaker) return { [Symbol.dispose]: () => {} }
+
+  cluster.setTiebreaker(true)
+  return { [Symbol.dispose]: () => cluster.setTiebreaker(false) }
 }
 
 export const steps = {
   crash: {
-    isSeamless: withPeers,
+    isSeamless: withSurvivors,
     copies: lessOne,
     run: ({ cluster, holders, load, wait }) => {
       const victim = cluster.pick(holders)
       cluster.crash([victim])
-      if (holders.length > 2 && cluster.below(2) === 0) expectWrite(cluster, cluster.pick(cluster.running), 2000)
+      // With a tiebreaker, the next term waits for the victim's lease.
+      const withinMs = cluster.hasTiebreaker ? 2000 + leaseMs : 2000
+      if (holders.length > 2 && cluster.below(2) === 0) expectWrite(cluster, cluster.pick(cluster.running), withinMs)
       wait(5000)
       cluster.start([victim])
       load.probe(victim)
@@ -105,8 +105,10 @@ export const steps = {
       cluster.crash([first])
       wait(2000)
       cluster.crash([second])
-      deleteSome(scene, last)
-      if (cluster.running.length === 1) {
+      // With a tiebreaker, it may have to wait for them anyway.
+      if (cluster.hasTiebreaker) wait(8000)
+      else deleteSome(scene, last)
+      if (cluster.running.length === 1 && !cluster.hasTiebreaker) {
         cluster.crash([last])
         cluster.start([last])
         expect(write(cluster, last)._tag === "Failure", "[minority] a restarted holder wrote alone")
@@ -122,7 +124,8 @@ export const steps = {
       if (cluster.running.length > 3) return
       const [survivor = 0, ...others] = cluster.shuffle(holders)
       cluster.crash(others)
-      cluster.settle()
+      if (cluster.hasTiebreaker) cluster.world.runFor(5000)
+      else cluster.settle()
       cluster.split([survivor])
       cluster.start(others)
       cluster.world.runFor(5000)
@@ -139,7 +142,8 @@ export const steps = {
       const order = cluster.shuffle(holders)
       for (const victim of order) {
         cluster.crash([victim])
-        if (cluster.running.length > 0) cluster.settle()
+        if (cluster.running.length > (cluster.hasTiebreaker ? 1 : 0)) cluster.settle()
+        else if (cluster.running.length > 0) cluster.world.runFor(5000)
         cluster.world.runFor(1500)
       }
       for (const machine of order) {
@@ -359,6 +363,7 @@ export const steps = {
   "two-sides": {
     minSize: 2,
     mayDiverge: always,
+    overridesTiebreaker: true,
     run: (scene) => {
       const { cluster, holders, wait } = scene
       const [alone = 0, other = 0] = cluster.shuffle(holders)

@@ -1,9 +1,10 @@
 /** The steps in which the store is large, busy or on a slow disk. A costly row stands in for many rows. */
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
-import { encode, type KvCluster } from "./KvCluster.ts"
+import type { CopyState } from "../../../src/platform/kv/CopyState.ts"
+import { encode, type KvCluster, selectState } from "./KvCluster.ts"
 import { healthy, limitsOf } from "./MemoryFile.ts"
-import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step } from "./Step.ts"
+import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step, withSurvivors } from "./Step.ts"
 
 /** Outside the checked namespace. */
 const namespace = "bulk"
@@ -51,6 +52,15 @@ const countRows = (cluster: KvCluster, ...commands: ReadonlyArray<string>): (mac
     commands.reduce((sum, command) => sum + (cluster.machine(machine).storage.kv.rowsByCommand.get(command) ?? 0), 0)
   const before = new Map(cluster.running.map((machine) => [machine, total(machine)]))
   return (machine) => total(machine) - (before.get(machine) ?? 0)
+}
+
+/** Of two holders that have lost contact, only the tiebreaker writes. */
+const writerOf = (cluster: KvCluster, preferred: number, other: number): number => {
+  if (!cluster.hasTiebreaker || cluster.running.length > 2) return preferred
+
+  const state = cluster.machine(other).storage.kv.database?.prepare(selectState).get()?.["json"]
+  const { copy, layout }: CopyState = JSON.parse(String(state))
+  return layout?.tiebreaker === copy ? other : preferred
 }
 
 /** The master avoids these machines for an hour. */
@@ -124,6 +134,7 @@ export const strains = {
   "lone-damage": {
     minSize: 2,
     mayDiverge: always,
+    overridesTiebreaker: true,
     run: ({ cluster, load }) => {
       const all = cluster.shuffle(cluster.running)
       const [last = 0, ...others] = all
@@ -147,6 +158,7 @@ export const strains = {
   "damaged-source": {
     minSize: 2,
     mayDiverge: always,
+    overridesTiebreaker: true,
     run: ({ cluster, load }) => {
       const [last = 0, ...others] = cluster.shuffle(cluster.running)
       if (others.length > 2) return
@@ -170,7 +182,7 @@ export const strains = {
   /** A damaged holder returns to others that are verified. */
   "damaged-return": {
     minSize: 2,
-    isSeamless: always,
+    isSeamless: withSurvivors,
     run: ({ cluster, holders }) => {
       const victim = cluster.pick(holders)
       grow(cluster, victim)
@@ -195,7 +207,7 @@ export const strains = {
       const compared = countRows(cluster, "compare", "verify")
       const filled = countRows(cluster, "fill")
       cluster.split([away])
-      deleteSome(scene, other)
+      deleteSome(scene, writerOf(cluster, other, away))
       wait(5000)
       cluster.heal()
       cluster.settle()
@@ -216,7 +228,7 @@ export const strains = {
       const { cluster, holders, wait } = scene
       const [away = 0, other = 0] = cluster.shuffle(holders)
       cluster.split([away])
-      deleteSome(scene, other)
+      deleteSome(scene, writerOf(cluster, other, away))
       cluster.world.runFor(8000)
       wait(3000)
 
@@ -229,7 +241,7 @@ export const strains = {
     minSize: 2,
     mayDiverge: (size) => size === 2,
     run: ({ cluster, holders }) => {
-      if (holders.length !== 2) return
+      if (holders.length !== 2 || cluster.hasTiebreaker) return
       grow(cluster, cluster.pick(holders))
       cluster.split(holders.slice(1))
       cluster.world.runFor(15_000)

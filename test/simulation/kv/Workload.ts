@@ -7,6 +7,7 @@ import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import * as Paths from "../../../src/platform/kv/Paths.ts"
 import type { Call } from "./Checker.ts"
 import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
+import { isRefusal, Ledger } from "./Ledger.ts"
 import * as Lifetimes from "./Lifetimes.ts"
 import * as Microtasks from "./Microtasks.ts"
 
@@ -23,6 +24,7 @@ export class Workload {
   readonly wrongLifetimes: Array<string> = []
   /** The fewest disks that had a new key when its write was acknowledged. */
   fewestCopies = Infinity
+  readonly ledger: Ledger | undefined
   readonly #cluster: KvCluster
   readonly #prefix: string
   #count = 0
@@ -30,9 +32,10 @@ export class Workload {
   #burstUntil = 0
   #cancel = () => {}
 
-  constructor(cluster: KvCluster, prefix: string) {
+  constructor(cluster: KvCluster, prefix: string, hasTransactions: boolean) {
     this.#cluster = cluster
     this.#prefix = prefix
+    this.ledger = hasTransactions ? this.#makeLedger() : undefined
     this.#next()
   }
 
@@ -64,6 +67,17 @@ export class Workload {
     this.#send({ _tag: "Increment", ...this.#target("counter"), by: 1 }, undefined, machine)
   }
 
+  #makeLedger(): Ledger {
+    const cluster = this.#cluster
+    return new Ledger(cluster, this.#prefix, {
+      run: (operation, done) => this.#start((machine, end) => cluster.post(machine, operation, end), done),
+      track: (put) => {
+        this.history.push({ kind: "put", ...put })
+        if (put.endedAt < Infinity) this.#countCopies(put.key)
+      }
+    })
+  }
+
   #target(name: string) {
     return { namespace, key: `${this.#prefix} ${name}` }
   }
@@ -71,6 +85,7 @@ export class Workload {
   #next(): void {
     const { world } = this.#cluster
     this.#act()
+    this.ledger?.act()
     this.#cancel = world.after(world.random() * (world.now < this.#burstUntil ? 4 : 400), () => this.#next())
   }
 
@@ -137,7 +152,7 @@ export class Workload {
       const startedAt = cluster.world.now
       return post(machine, (result) => {
         if (hasEnded || this.#pending < 0) return
-        if (result._tag === "Failure" && result.reason === "unavailable") {
+        if (result._tag === "Failure" && result.reason === "unavailable" && !isRefusal(result)) {
           return void this.failures.push(`a call through n${machine} at ${startedAt}: ${result.message}`)
         }
 

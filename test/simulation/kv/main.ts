@@ -1,6 +1,7 @@
 /** Checks histories of the key-value store over many seeds.
  *
- * Usage: npm run sim -- kv [--seeds 1000] [--from 1] [--size NODES] [--only STEP,...] [--verbose] */
+ * Usage: npm run sim -- kv [--seeds 1000] [--from 1] [--size NODES] [--only STEP,...] [--transactions] [--tiebreaker]
+ *   [--verbose] */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import * as Histories from "./Histories.ts"
@@ -11,6 +12,8 @@ const { values } = parseArgs({
     from: { type: "string", default: "1" },
     size: { type: "string" },
     only: { type: "string" },
+    transactions: { type: "boolean" },
+    tiebreaker: { type: "boolean" },
     verbose: { type: "boolean" }
   }
 })
@@ -18,7 +21,7 @@ const { values } = parseArgs({
 // Many calls fail, and their stack traces are costly.
 if (!values.verbose) Error.stackTraceLimit = 0
 
-const options = { size: Number(values.size) || undefined, only: values.only?.split(","), verbose: values.verbose }
+const options = { ...values, size: Number(values.size) || undefined, only: values.only?.split(",") }
 let failed = 0
 for (let count = 1; count <= Number(values.seeds); count++) {
   const violations = await Histories.run({ ...options, seed: Number(values.from) + count - 1 })

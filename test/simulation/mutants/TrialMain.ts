@@ -25,7 +25,7 @@ if (mutant !== undefined) {
 // Many calls fail, and their stack traces are costly.
 Error.stackTraceLimit = 0
 
-const simulate = async ({ only, seed, simulation, size }: Run): Promise<ReadonlyArray<string>> => {
+const simulate = async ({ features, only, seed, simulation, size }: Run): Promise<ReadonlyArray<string>> => {
   if (simulation === "lifecycle") {
     const Sweep = await import("../lifecycle/Sweep.ts")
     const SimDriver = await import("../lifecycle/SimDriver.ts")
@@ -36,7 +36,7 @@ const simulate = async ({ only, seed, simulation, size }: Run): Promise<Readonly
   }
   if (simulation === "network") return (await import("../network/Conditions.ts")).run(only as never, { seed })
   const options = { seed, size, only: [only] as Array<never> }
-  if (simulation === "kv") return (await import("../kv/Histories.ts")).run(options)
+  if (simulation === "kv") return (await import("../kv/Histories.ts")).run({ ...options, ...features })
   if (simulation === "maps") return Effect.runPromise((await import("../replicated/history/Schedules.ts")).run(options))
   const Contract =
     await (simulation === "election" ? import("../election/Contract.ts") : import("../replicated/Contract.ts"))

@@ -9,7 +9,7 @@ import * as Installed from "../../tools/Installed.ts"
 import * as Lifecycle from "../lifecycle/Mutants.ts"
 import * as Mutant from "./Mutant.ts"
 
-export interface Run extends Pick<Mutant.Mutant, "only" | "simulation" | "size"> {
+export interface Run extends Pick<Mutant.Mutant, "features" | "only" | "simulation" | "size"> {
   readonly seed: number
 }
 

@@ -47,11 +47,15 @@ const selected = Mutants.all.filter((mutant) =>
 
 const lanes = Math.min(Os.availableParallelism(), 4)
 
-const runOf = ({ only, simulation, size }: Mutant.Mutant, seed: number): Trials.Run => ({
+const flagsOf = (features: Mutant.Mutant["features"]): string =>
+  Object.entries(features ?? {}).map(([name, isOn]) => isOn ? ` --${name}` : "").join("")
+
+const runOf = ({ features, only, simulation, size }: Mutant.Mutant, seed: number): Trials.Run => ({
   simulation,
   only,
   seed,
-  size
+  size,
+  features
 })
 
 /** Returns the first of the seeds that detects the mutant. */
@@ -92,8 +96,8 @@ const checkSimulated = async (mutant: Mutant.Mutant): Promise<void> => {
 
 /** Runs the seeds on the unchanged source. Mutants that share a seed share its run. */
 const checkControls = async (mutants: ReadonlyArray<readonly [Mutant.Mutant, Trials.Run]>): Promise<void> => {
-  const keyOf = ({ only, seed, simulation, size }: Trials.Run): string =>
-    `${simulation} --only ${only}${size ? ` --size ${size}` : ""}, seed ${seed}`
+  const keyOf = ({ features, only, seed, simulation, size }: Trials.Run): string =>
+    `${simulation} --only ${only}${size ? ` --size ${size}` : ""}${flagsOf(features)}, seed ${seed}`
   const runs = [...new Map(mutants.map(([, run]) => [keyOf(run), run])).values()]
   const shares = Map.groupBy(runs, (_, index) => index % lanes).values()
   for (const outcome of (await Promise.all(shares.map((share) => Trials.simulate({ runs: share })))).flat()) {

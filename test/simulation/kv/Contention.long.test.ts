@@ -1,0 +1,100 @@
+/** Runs real bindings against simulated nodes, with 32 callers that keep moving money between the same two keys. */
+import { afterEach, describe, expect, it, vi } from "@effect/vitest"
+import * as Binding from "../../../src/platform/functions/kv/Binding.ts"
+import type { Run } from "../../../src/platform/functions/kv/Client.ts"
+import * as Commits from "../../../src/platform/functions/kv/Commits.ts"
+import { KvCluster, namespace } from "./KvCluster.ts"
+import * as Microtasks from "./Microtasks.ts"
+
+interface Scenario {
+  /** Each instance's distance from its node, one way. The callers are divided evenly among the instances. */
+  readonly distancesMs: ReadonlyArray<number>
+  /** The latency between the nodes, one way. */
+  readonly latencyMs?: number
+}
+
+const callers = 32
+const durationMs = 10_000
+
+/** Gives the bindings the simulator's timers. */
+const useVirtualTimers = ({ world }: KvCluster): void => {
+  vi.stubGlobal("setTimeout", (job: () => void, ms: number) => world.after(ms, () => Microtasks.run(job)))
+  vi.stubGlobal("clearTimeout", (cancel: () => void) => cancel())
+}
+
+const makeBinding = (cluster: KvCluster, machine: number, distanceMs: number) => {
+  const { world } = cluster
+  const travel = (job: () => void) => world.after(distanceMs + 0.05, () => Microtasks.run(job))
+  const run: Run = (head, value) =>
+    new Promise((resolve) => {
+      const operation = Commits.assemble(head, value, () => world.now)
+      if (operation._tag === "Failure") return resolve(operation)
+      travel(() => cluster.post(machine, operation, (result) => travel(() => resolve(result))))
+    })
+  return Binding.make(namespace, run, () => world.now)
+}
+
+const simulate = (seed: number, { distancesMs, latencyMs }: Scenario) => {
+  const cluster = new KvCluster(seed)
+  const { world } = cluster
+  cluster.growTo(4)
+  cluster.put(1, "a", "0")
+  cluster.setTiebreaker(true)
+  const holders = cluster.settle()
+  if (latencyMs !== undefined) cluster.net.conditions.latency = [latencyMs, latencyMs + 1]
+  useVirtualTimers(cluster)
+
+  // The first instance is beside the primary, and the fourth is on a node without a copy.
+  const machines = [...new Set([...holders, ...cluster.running])]
+  const bindings = distancesMs.map((ms, index) => makeBinding(cluster, machines[index % machines.length] ?? 0, ms))
+  const endAt = world.now + durationMs
+  const errors: Array<unknown> = []
+  const counts: Array<number> = []
+  let longestMs = 0
+
+  const call = async (binding: ReturnType<typeof makeBinding>): Promise<void> => {
+    let count = 0
+    while (world.now < endAt && errors.length === 0) {
+      const began = world.now
+      const transfer = binding.transaction(async (tx) => {
+        const [a, b] = [await tx.get("a"), await tx.get("b")]
+        await tx.put("a", String(Number(a) - 1))
+        await tx.put("b", String(Number(b) + 1))
+      })
+      await transfer.then(() => count++, (error) => errors.push(error))
+      longestMs = Math.max(longestMs, world.now - began)
+    }
+    counts.push(count)
+  }
+  for (const binding of bindings) {
+    for (let left = callers / bindings.length; left > 0; left--) Microtasks.run(() => void call(binding))
+  }
+  cluster.until("finish the transactions", () => counts.length === callers)
+
+  const balances = ["a", "b"].map((key) => Number(cluster.get(1, key)))
+  cluster.close()
+  vi.unstubAllGlobals()
+  return { errors, counts, longestMs, balances }
+}
+
+afterEach(() => vi.unstubAllGlobals())
+
+describe("32 transactions on two keys", () => {
+  it.each<[string, Scenario]>([
+    ["in one instance", { distancesMs: [0] }],
+    ["on four nodes", { distancesMs: [0, 0, 0, 0] }],
+    ["in an instance each", { distancesMs: Array(callers).fill(0) }],
+    ["on four nodes, of which one is 20 ms away", { distancesMs: [0, 0, 0, 20] }],
+    ["in an instance each, of which one is 20 ms away", { distancesMs: [...Array(callers - 1).fill(0), 20] }],
+    ["on four nodes that are all 20 ms apart", { distancesMs: [0, 0, 0, 0], latencyMs: 20 }]
+  ])("neither fail nor starve %s", async (_, scenario) => {
+    const { balances, counts, errors, longestMs } = await Microtasks.enter(() => simulate(1, scenario))
+    const total = counts.reduce((sum, count) => sum + count)
+    // If the callers took strict turns, every transaction would last this long.
+    const roundMs = durationMs * callers / total
+
+    expect(errors).toEqual([])
+    expect(balances).toEqual([-total, total])
+    expect(longestMs).toBeLessThan(Math.min(3 * roundMs, durationMs))
+  })
+})
