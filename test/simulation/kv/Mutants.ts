@@ -150,13 +150,13 @@ export const all: ReadonlyArray<Mutant> = [
   // Calls
   mutant("update-unconfirmed", "minority", 3, "strict", [
     "../functions/kv/Updater",
-    "await this.#store.write",
-    "if (state !== stored) await this.#store.write"
+    "await confirmation.read(key)",
+    "await read(key)"
   ]),
   mutant("update-not-read-again", "minority", 3, "strict", [
-    "../functions/kv/Binding",
-    "fingerprintOf(current) !== fingerprintOf(before)",
-    "false"
+    "../functions/kv/Updater",
+    "confirmation.isSame(confirmed[0], draft.stored)",
+    "true"
   ]),
   mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"], [
     "Holder",
