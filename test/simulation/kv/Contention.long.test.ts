@@ -58,8 +58,8 @@ const simulate = (seed: number, { distancesMs, latencyMs }: Scenario) => {
       const began = world.now
       const transfer = binding.transaction(async (tx) => {
         const [a, b] = [await tx.get("a"), await tx.get("b")]
-        await tx.put("a", String(Number(a) - 1))
-        await tx.put("b", String(Number(b) + 1))
+        tx.put("a", String(Number(a) - 1))
+        tx.put("b", String(Number(b) + 1))
       })
       await transfer.then(() => count++, (error) => errors.push(error))
       longestMs = Math.max(longestMs, world.now - began)

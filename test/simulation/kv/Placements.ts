@@ -46,6 +46,8 @@ export const placements = {
       const victim = cluster.pick(holders)
       const spares = othersThan(cluster, ...holders)
       grow(cluster, victim)
+      // Otherwise, one large value that only the spare receives would put it ahead.
+      addBallast(cluster, victim, 3)
       using _ = slowDown(cluster, spares, { rowMs: 10 })
       cluster.split([victim])
       cluster.world.runFor(4500)
