@@ -89,6 +89,7 @@ export const recover = Effect.fn("Kv.recover")(function*(flags: Inspect.Flags & 
       retryable: true
     })
   }
+  for (const warning of found.warnings ?? []) yield* Console.error(`warning: ${Table.clean(warning)}`)
   yield* Inspect.report(flags, found, describe(found))
 })
 

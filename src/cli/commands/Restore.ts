@@ -174,7 +174,7 @@ export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
   const job = { server, flags, sources, targets, passphrase }
   const plan = RestoreSteps.noResults()
   yield* Progress.unless(json, () => `comparing: ${plan.functions.length} functions`, RestoreSteps.preview(job, plan))
-  const omitted = yield* RestoreKeys.preview(job, plan)
+  const keyWarnings = yield* RestoreKeys.preview(job, plan)
   yield* Effect.catchIf(
     RestoreGuard.check(job, plan, doubt),
     () => dryRun,
@@ -184,7 +184,7 @@ export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
   if (!json) yield* printError(renderPlan(job, plan))
   const saved = sources.flatMap(RestoreSteps.savedVolumes)
   const gaps = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
-  for (const gap of [...gaps, ...omitted, ...problemsOf(saved), ...dryRun ? warningsOf(saved) : []]) {
+  for (const gap of [...gaps, ...keyWarnings, ...problemsOf(saved), ...dryRun ? warningsOf(saved) : []]) {
     yield* printError(`shoal: ${gap}\n`)
   }
   const done = dryRun ? plan : RestoreSteps.noResults()

@@ -41,14 +41,28 @@ export const parseTargets = Effect.fnUntraced(function*(given: ReadonlyArray<str
   return targets
 })
 
-/** Names the namespaces that the restored functions bind, and that the backup has or may lack. */
-const boundIn = ({ functions, inventory }: Source): ReadonlyArray<string> => {
-  const saved = new Set(inventory.namespaces.map(({ name }) => name))
-  return [...functions].flatMap((name) => {
+const liveVersions = ({ inventory }: Source, names: Iterable<string>): ReadonlyArray<Manifest.Manifest> =>
+  [...names].flatMap((name) => {
     const snapshot = inventory.functions.get(name)?.saved.function
-    const live = snapshot?.versions.find(({ version }) => version === Snapshot.target(snapshot, Manifest.live))
-    return live === undefined ? [] : KvNames.namespacesOf(live)
-  }).filter((name) => saved.has(name) || saved.has(allNamespaces))
+    return snapshot?.versions.find(({ version }) => version === Snapshot.target(snapshot, Manifest.live)) ?? []
+  })
+
+/** Names the namespaces that the restored functions bind, and that the backup has or may lack. */
+const boundIn = (source: Source): ReadonlyArray<string> => {
+  const saved = new Set(source.inventory.namespaces.map(({ name }) => name))
+  return liveVersions(source, source.functions).flatMap(KvNames.namespacesOf)
+    .filter((name) => saved.has(name) || saved.has(allNamespaces))
+}
+
+const warnOfTears = (sources: ReadonlyArray<Source>, planned: ReadonlyArray<Row>): ReadonlyArray<string> => {
+  const versions = sources.flatMap((source) => liveVersions(source, source.inventory.functions.keys()))
+  const used = new Set(versions.filter(({ options }) => options?.transactions === true).flatMap(KvNames.namespacesOf))
+  const targets = planned.filter(({ name, outcome }) => used.has(name) && outcome !== "skipped for the conflict")
+    .map(({ target }) => target)
+  return targets.length === 0 ? [] : [
+    `warning: ${BackupFile.list(targets)} will be restored key by key, beside any existing keys. Transactions stay ` +
+    "atomic only if you restore into an empty namespace, and keep traffic away until the end"
+  ]
 }
 
 /** Extends a plan that already has its functions, and returns warnings about it. */
@@ -65,9 +79,10 @@ export const preview = Effect.fnUntraced(function*({ flags, server, sources, tar
   const namespace = saved[0]?.name
   if (namespace !== undefined) yield* KvUpload.make(server, { namespace, overwrite: false }, KvUpload.noCounts()).flush
   const omitted = [...new Set(sources.flatMap(boundIn))].filter((name) => !sources.some((_) => _.namespaces.has(name)))
-  return omitted.length === 0 || flags.skipKv === true
+  const gaps = omitted.length === 0 || flags.skipKv === true
     ? []
     : [`this restore leaves out the keys of ${BackupFile.list(omitted)}, which its functions use; see --namespace`]
+  return [...gaps, ...warnOfTears(sources, plan.namespaces)]
 })
 
 /** Returns a function that yields the entries that each part of a copy completes. It stops at a malformed frame. */

@@ -153,7 +153,7 @@ export const make = Effect.fnUntraced(function*(
   const context = yield* Effect.context<Services>()
   const forget = (name: MemberId) =>
     Effect.provideContext(
-      Effect.all([KvRoutes.forget(kv, membership, name), Machines.remove(name), Dismissals.add(name)]),
+      Effect.tap(KvRoutes.forget(kv, membership, name), Effect.all([Machines.remove(name), Dismissals.add(name)])),
       context
     )
   const dismissSelf = Effect.provideContext(Effect.flatMap(view, ({ self }) => Dismissals.add(self)), context)

@@ -24,12 +24,14 @@ import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as KvDeploy from "../deploy/KvDeploy.ts"
 import * as StartupError from "../deploy/StartupError.ts"
+import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import * as UpdateRequest from "../deploy/UpdateRequest.ts"
 import * as VolumeDeploy from "../deploy/VolumeDeploy.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as StartupCheck from "../functions/StartupCheck.ts"
 import { Listeners } from "../health/doctor/ProbeRpc.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
+import type { Kv } from "../kv/Kv.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as ProjectPages from "../projects/ProjectPages.ts"
 import * as Rollback from "../rollout/Rollback.ts"
@@ -46,6 +48,7 @@ export type Services =
   | Volumes.Loader
   | Digest
   | JobStore
+  | Kv
   | Listeners
 
 export interface Options {
@@ -210,7 +213,8 @@ export const make = (options: Options): Handlers<Services> => {
       const check = (target: Manifest.Manifest) =>
         VolumeDeploy.checkRollback(placer, target).pipe(
           Effect.andThen(KvDeploy.authorize(grant, target)),
-          Effect.andThen(GroupDeploy.checkStored(grant, target))
+          Effect.andThen(GroupDeploy.checkStored(grant, target)),
+          Effect.andThen(TransactionDeploy.enable(target))
         )
       const { former, manifest, unconfirmed } = yield* Effect.catchTag(
         Rollback.rollback({ name, version: payload.version, starter, rollouts, check }),

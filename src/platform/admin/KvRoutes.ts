@@ -92,15 +92,32 @@ const toConflict = (id: string, { metadata = "null", value }: KvLink.Found): KvS
   }
 }
 
-/** Also gives up the member's copy. After a restart, the store may still wait for a node that gossip has never seen. */
+/** Also gives up the member's copy. After a restart, the store may still wait for a node that gossip has never seen.
+ * Returns warnings. */
 export const forget = Effect.fnUntraced(function*(kv: Store, membership: Membership["Service"], name: MemberId) {
   const result = yield* Effect.result(membership.forget(name))
-  if (Result.isFailure(result)) {
-    const isHolder = result.failure.status === undefined &&
-      (yield* review(kv)).holders.some(({ node }) => node === name)
-    if (!isHolder) return yield* result.failure
+  const isHolder = Effect.map(review(kv), ({ holders }) => holders.some(({ node }) => node === name))
+  if (Result.isFailure(result) && (result.failure.status !== undefined || !(yield* isHolder))) {
+    return yield* result.failure
   }
+
+  const warnings = yield* TransactionDeploy.warnOfTears(
+    `if ${name} still runs behind a network failure, because both sides can then write: make sure that it has stopped`
+  )
+  const isAtRisk = warnings.length > 0 && (yield* isHolder)
   yield* review(kv, { forget: name })
+  return isAtRisk ? warnings : []
+})
+
+const recover = Effect.fnUntraced(function*(kv: Store) {
+  const status = yield* review(kv)
+  if (status.obstacle === null) return status
+
+  const recovered = yield* review(kv, { recovers: true })
+  const warnings = yield* TransactionDeploy.warnOfTears(
+    "after this recovery, which can keep an incomplete copy: check the data, and do not start the missing nodes again"
+  )
+  return warnings.length === 0 ? recovered : { ...recovered, warnings }
 })
 
 const setTiebreaker = Effect.fnUntraced(function*(kv: Store, isEnabled: boolean) {
@@ -144,8 +161,7 @@ export const make = (kv: Store): Handlers<Catalog | ClusterManager | Kv | Sealin
     )
   }),
   "kv.setTiebreaker": ({ payload }) => setTiebreaker(kv, payload.enabled),
-  "kv.recover": () =>
-    Effect.filterOrElse(review(kv), ({ obstacle }) => obstacle === null, () => review(kv, { recovers: true })),
+  "kv.recover": () => recover(kv),
   "kv.conflicts": Effect.fnUntraced(function*({ query }) {
     const { keys, next } = yield* listConflicts(kv, query.get("after") ?? undefined)
     const conflicts: Array<KvSchemas.Conflict> = []

@@ -63,6 +63,8 @@ export const Status = Schema.Struct({
   tiebreaker: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** The largest of the namespaces that the token may see, while the store is available. */
   largest: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, bytes: Schema.Finite }))),
+  /** After a recovery that can break the atomicity of transactions. Added in 0.11.0. */
+  warnings: Schema.optionalKey(Schema.Array(Schema.String)),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
   conflicts: Schema.Finite

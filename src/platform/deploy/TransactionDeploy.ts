@@ -70,6 +70,13 @@ export const enable = Effect.fnUntraced(function*(version: KvNames.Version) {
   })
 })
 
+/** Warns that `action` may have left a part of a commit, if any function has transactions. */
+export const warnOfTears = (action: string): Effect.Effect<ReadonlyArray<string>, never, Catalog> =>
+  Effect.map(
+    users,
+    (names) => names.length === 0 ? [] : [`the transactions of ${abridge(names, 10)} may not be atomic ${action}`]
+  )
+
 export const ensureUnused = Effect.gen(function*() {
   yield* (yield* Catalog).refresh
   const names = yield* users

@@ -106,8 +106,13 @@ export const make = Effect.gen(function*() {
           return `Shoal ${version} would ignore the key-value store's tiebreaker; run \`shoal kv tiebreaker off\` first`
         }
 
-        const findUser = (option: "kv" | "workerd") =>
+        const findUser = (option: "kv" | "transactions" | "workerd") =>
           records.find(({ versions }) => versions.some(({ manifest }) => manifest.options?.[option] !== undefined))
+        const transactional = findUser("transactions")
+        if (transactional !== undefined && FeatureLevel.predates(version, FeatureLevel.v9)) {
+          return `Shoal ${version} would run ${transactional.name} without transactions; remove the function, or erase those versions first`
+        }
+
         const worker = findUser("workerd")
         const user = worker ?? findUser("kv")
         const lost = worker === undefined ? "its key-value bindings" : "support for workerd"

@@ -12,6 +12,7 @@ import * as Snapshot from "../../../src/platform/catalog/Snapshot.ts"
 import type { Options } from "../../../src/platform/functions/options/Options.ts"
 import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import * as VersionsInUse from "../../../src/platform/health/doctor/VersionsInUse.ts"
+import { Kv } from "../../../src/platform/kv/Kv.ts"
 import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
 import { type Asked, type Overrides, started } from "../admin/AdminWorld.ts"
 
@@ -47,7 +48,7 @@ const setUp = (overrides: Overrides = {}) => {
           onSuccess: (body) => ({ body }),
           onFailure: (error) => ({ body: { message: AdminError.from(error).detail } })
         }),
-        Effect.provide(NodeCrypto.layerDigest),
+        Effect.provide([NodeCrypto.layerDigest, Layer.mock(Kv)({} as never)]),
         Effect.provideService(Catalog, cluster.catalog("b")),
         Effect.provideService(ClusterManager, cluster.manager("b"))
       )

@@ -160,7 +160,7 @@ example("uploads only the key-value client of Shoal", {
 })
 
 it("passes the tests of the examples and of the project template", async () => {
-  for (const name of ["donations", "sessions"]) {
+  for (const name of ["donations", "sessions", "tickets"]) {
     Fs.cpSync(Path.join(root, "examples", name), Path.join(project.folder, "tested", name), { recursive: true })
   }
   site.write(
@@ -170,7 +170,7 @@ it("passes the tests of the examples and of the project template", async () => {
   const script = `cd tested/sessions; echo '{"type":"module"}' >package.json
     npm install --prefer-offline --no-audit --ignore-scripts express@5.3.0 express-session@1.18.2
     cd ..; shoal init shop --template project; shoal types shop --check; node --test --test-reporter=tap`
-  expect(await project.run("sh", ["-ec", script])).toContain("# pass 16")
+  expect(await project.run("sh", ["-ec", script])).toContain("# pass 21")
 })
 
 it("follows the quick start", async () => {

@@ -1,5 +1,6 @@
 import type { Handler } from "shoal"
 import { Kv } from "shoal/kv"
+import { cases } from "./transactions.ts"
 
 const opened = Kv.open("DATA")
 
@@ -104,6 +105,8 @@ const fetchHandler: Handler.Fetch<Env> = async (request, env, context) => {
     }
     case "/recorded":
       return Response.json(await opened.get(await request.text(), "json"))
+    case "/transactions":
+      return Response.json(await cases[await request.text()]?.(Kv.open("BANK")).then(() => "passed", String))
     case "/gone":
       return new Response(null, { status: 410 })
     case "/loop":

@@ -71,6 +71,16 @@ it("runs an unchanged update again if the key has changed since the read", async
   expect(updated).toBe("2")
 })
 
+it("runs a throwing update at most twice, on a key that never stops changing", async () => {
+  const { kv } = await open()
+  let runs = 0
+  const refused = kv.update("a", () => {
+    void kv.increment("a")
+    throw new RangeError(`run ${++runs}`)
+  })
+  await expect(refused).rejects.toThrow("run 2")
+})
+
 it("does not run it again after a renewal", async () => {
   const { kv } = await open()
   let runs = 0

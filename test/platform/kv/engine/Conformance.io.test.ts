@@ -2,8 +2,12 @@
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Binding from "../../../../src/platform/functions/kv/Binding.ts"
+import * as Commits from "../../../../src/platform/functions/kv/Commits.ts"
 import { fingerprint } from "../../../../src/platform/functions/kv/Operations.ts"
+import { maxValueBytes } from "../../../../src/platform/functions/protocol/KvLink.ts"
 import * as Paths from "../../../../src/platform/kv/Paths.ts"
+import { cases } from "../../../conformance/platform/plain/transactions.ts"
 import { LocalPostgres } from "../../jobs/store/LocalPostgres.ts"
 import * as KvNode from "./KvNode.ts"
 
@@ -47,6 +51,32 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect(await list("a", 2, "a\0b")).toEqual({ _tag: "Page", keys: [{ key: "a_" }] })
     expect((await scan()).map(({ key }) => key)).toEqual(keys)
     expect([await usage("keys"), await usage("keys-2")]).toMatchObject([{ keys: 15 }, { keys: 1 }])
+  })
+
+  it.each(Object.entries(cases))("%s", (_, run) =>
+    run(Binding.make("bank", async (head, value) => {
+      const operation = Commits.assemble(
+        head._tag === "Get" ? { ...head, maxBytes: maxValueBytes } : head,
+        value,
+        Date.now
+      )
+      return operation._tag === "Failure" ? operation : node.call(operation)
+    })))
+
+  it("applies no part of a commit that exceeds its namespace's limit", async () => {
+    const value = new Uint8Array(600)
+    const commit = (...keys: ReadonlyArray<string>) =>
+      node.call({
+        _tag: "Commit",
+        namespace: "tight",
+        checks: [],
+        writes: keys.map((key) => ({ _tag: "Put", namespace: "tight", key, value }))
+      })
+    await node.in(Paths.limits).put("tight", "", { metadata: "1000" })
+    expect(await commit("a", "b")).toMatchObject({ reason: "full" })
+    expect(await usage("tight")).toBeUndefined()
+    expect(await commit("b")).toMatchObject({ _tag: "Written" })
+    await node.in(Paths.limits).remove("tight")
   })
 
   it("reads consistently", async () => {
