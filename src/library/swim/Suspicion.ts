@@ -72,8 +72,7 @@ export const onVerdict = (core: Core.Core, row: number): void => {
   if (self === undefined || self.verdictSeq !== undefined || self.due) return
 
   self.verdictSeq = Core.nextSeq(core)
-  // The peer has waited out the timeout, so only its last step remains: asking the suspect.
-  self.start = Math.min(self.start, core.now + core.params.probeInterval - self.min)
+  // The peer's wait does not count toward ours. If the peer was cut off, the suspect never heard the accusation.
   self.deadline = self.start + timeout(self)
   core.suspicions.undialed.push(self)
   schedule(core, self)

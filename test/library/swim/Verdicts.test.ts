@@ -31,7 +31,7 @@ describe("A peer's verdict", () => {
   it.each([accuse("Dead", 1, 0), accuse("Dead", 1, 3), entry])("is a suspicion that can be refuted: %j", (verdict) => {
     const machine = healthy()
     machine.receive(2, verdict)
-    machine.advance(400)
+    machine.advance(3400)
     assert.strictEqual(machine.status(1), "suspect")
     assert.deepStrictEqual(machine.sentOf("Dead"), [])
     assert.isTrue(machine.sentOf("Suspect").some(({ to }) => to.host === address(1).host))
@@ -44,15 +44,26 @@ describe("A peer's verdict", () => {
   it("is not believed sooner because others confirm or repeat it", () => {
     const machine = healthy()
     for (const from of [2, 3, 4]) machine.receive(from, accuse("Suspect", 1, 0, from), accuse("Dead", 1, 0, from))
-    machine.advance(400)
+    machine.advance(2000)
     machine.receive(5, accuse("Dead", 1, 0, 5))
     assert.strictEqual(machine.status(1), "suspect")
   })
 
-  it("takes effect one probe timeout later, even if this member had no suspicion", () => {
+  it.each([700, 1500, 3000])("does not fail a member that is paused for %i ms when it arrives", (pause) => {
+    const machine = healthy()
+    machine.answers = false
+    machine.receive(2, accuse("Dead", 1, 0))
+    machine.advance(pause)
+    machine.receive(1, alive(1, 1))
+    assert.strictEqual(machine.status(1), "alive")
+    assert.deepStrictEqual(machine.eventsOf("Failed"), [])
+    assert.deepStrictEqual(machine.sentOf("Dead"), [])
+  })
+
+  it("takes effect within the shortest suspicion timeout", () => {
     const machine = healthy()
     machine.receive(2, accuse("Dead", 1, 0))
-    machine.advance(500)
+    machine.advance(4000)
     assert.strictEqual(machine.status(1), "dead")
   })
 
