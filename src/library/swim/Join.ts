@@ -239,11 +239,12 @@ const recordJoiner = ({ joining, table }: Core.Core, { joiner, peer }: Stream): 
   joining.oldestJoiner = Math.min(joining.oldestJoiner ?? Infinity, Members.identity(table, row).startedAt)
 }
 
-/** Whether our slow clock ranks us ahead of a member that was running before our first joiner. Every member of a cluster
- * that we started ranks behind one of our joiners, so this one belongs to another. */
+/** Whether the cluster predates us, and our slow clock ranks us ahead of a member that started before all of our joiners.
+ * Start times alone cannot show that: in a new cluster too, a member that joins through a joiner may rank ahead of it. */
 const hasEarlierCluster = (core: Core.Core): boolean => {
   const { oldestJoiner } = core.joining
-  return oldestJoiner !== undefined && LocalMember.isClockBehind(core, openJoiners(core), oldestJoiner)
+  if (!core.standing.isLatecomer || oldestJoiner === undefined) return false
+  return LocalMember.isClockBehind(core, openJoiners(core), oldestJoiner)
 }
 
 const openJoiners = ({ streams }: Core.Core): ReadonlySet<Member.MemberId | undefined> =>
@@ -252,12 +253,15 @@ const openJoiners = ({ streams }: Core.Core): ReadonlySet<Member.MemberId | unde
 /** Announces this member as the youngest that it knows. */
 const takeRank = (core: Core.Core, stream: Stream): void => {
   // Those that are joining through us rank themselves behind us, or the first member of a cluster would lose its place.
+  // So do those that join through them, which are all the others unless the cluster predates us.
   // A seed's table outweighs that, because the seed may have been running for long.
   const isSeedTable = stream.purpose === "join"
-  LocalMember.rankLast(core, isSeedTable ? undefined : openJoiners(core))
+  const joiners = isSeedTable ? undefined : openJoiners(core)
+  const mayBeFirst = joiners !== undefined && joiners.size > 0 && !core.standing.isLatecomer
+  if (!mayBeFirst) LocalMember.rankLast(core, joiners)
 
   // A joiner brings no table, so a seed's table that is still on its way gets its turn.
-  core.joining.isRanked = stream.joiner === undefined
+  core.joining.isRanked = !mayBeFirst && stream.joiner === undefined
   LocalMember.setAnnounced(core, true)
   LocalMember.announce(core, isSeedTable && Newcomers.areIntroduced(core))
 }

@@ -65,6 +65,10 @@ export const rankLast = (core: Core.Core, except?: Names): void => {
   if (newest >= core.self.startedAt) update(core, { startedAt: newest + 1 })
 }
 
+export const markLatecomer = (core: Core.Core): void => {
+  core.standing.isLatecomer = true
+}
+
 /** Whether a peer has started at a time that our clock has not reached yet. Only start times below `before` count. */
 export const isClockBehind = (core: Core.Core, except?: Names, before?: number): boolean =>
   newestStart(core, except, before) > Core.wallTime(core)
@@ -140,6 +144,8 @@ const replyAlive = (core: Core.Core, from: Sender): void => {
 
 /** Handles a claim about another process with our name. */
 const onSameName = (core: Core.Core, other: Member.Member, from: Sender): void => {
+  markLatecomer(core)
+
   // Peers keep the entry of the process that started later. If the clock was set back, that is our predecessor.
   const isOlder = Member.compareRun(other, core.self) < 0
   const hidesUs = !isOlder && core.status !== "left"

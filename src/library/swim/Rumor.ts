@@ -51,6 +51,7 @@ export const claim = (
   if (isForged(core, about.incarnation)) return Core.reject(core, "incarnation-too-high", source.from)
   if (about.id === core.self.id) {
     if (about.bootId === core.self.bootId) LocalMember.onAccused(core, about.incarnation, status, source.from)
+    else LocalMember.markLatecomer(core)
     return
   }
 

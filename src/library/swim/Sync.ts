@@ -10,6 +10,7 @@ import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Identities from "./Identities.ts"
 import * as Items from "./Items.ts"
+import * as LocalMember from "./LocalMember.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
@@ -379,6 +380,13 @@ const isStranger = (core: Core.Core, { id, startedAt, status }: Message.State): 
   JoinState.isSettled(core.joining) && id !== core.self.id && Member.isActive(status) &&
   Core.wallTime(core) - startedAt > newcomerFor
 
+/** Each member that passes an entry on can round its age up by 100 ms, so this allows for ten of them. */
+const ageError = 1000
+
+/** Whether a member was alive before this process started. Unlike start times, ages do not depend on wall clocks. */
+const predatesUs = (core: Core.Core, { age, status }: Message.State): boolean =>
+  status === "alive" && age > core.now - core.createdAt + ageError
+
 const compareClocks = (core: Core.Core, startedAt: number): void => {
   const own = Core.wallTime(core)
   if (WallClock.learn(core.wall, core.now, startedAt)) {
@@ -392,6 +400,7 @@ const onState = (core: Core.Core, stream: Stream, message: Message.State): void 
   // The peer keeps tombstones for longer than we do.
   if (!Member.isActive(message.status) && message.age >= core.params.tombstoneRetention) return
   if (isStranger(core, message) && Members.find(core.table, message.id) < 0) stream.strangers++
+  if (predatesUs(core, message)) LocalMember.markLatecomer(core)
 
   const outputsBefore = core.out.length
   const source: Rumor.Source = { spread: !stream.quiet, since: core.now - message.age, accuser: message.from }

@@ -165,6 +165,46 @@ describe("Sync", () => {
       assert.strictEqual(Swim.self(first.swim).startedAt, start)
     })
 
+    /** A member without seeds that has been running for longer than any peer in these tests. */
+    const founder = (): Machine => {
+      const machine = new Machine({}, 5)
+      machine.advance(200_000)
+      return machine
+    }
+
+    const admit = (seed: Machine, startedAt: number): void => {
+      const joiner = rename(new Machine(settled), 21, startedAt)
+      joiner.command({ _tag: "Join", seeds: [address(0)] })
+      connect(joiner, seed, opened(joiner))
+    }
+
+    it("the first member stays ahead of a member that joined through its joiner and ranks ahead of that", () => {
+      const first = founder()
+      admit(first, later + 5000)
+      exchange(rename(among(3, settled), 20, later), first)
+      assert.strictEqual(first.status(20), "alive")
+      assert.strictEqual(Swim.self(first.swim).startedAt, start)
+    })
+
+    it("the first member stays ahead of a member that it hears of before its first joiner has finished", () => {
+      const first = founder()
+      first.receive(3, alive(3, 0, { startedAt: later + 1 }))
+      admit(first, later)
+      assert.strictEqual(first.status(21), "alive")
+      assert.strictEqual(Swim.self(first.swim).startedAt, start)
+    })
+
+    it.each([
+      alive(0, 0, { bootId: 5, startedAt: start - 1 }),
+      { ...accuse("Suspect", 0, 0), bootId: 5 }
+    ])("a member that has taken in a joiner ranks last after a report of its previous process: $_tag", (report) => {
+      const restarted = founder()
+      admit(restarted, later + 5000)
+      restarted.receive(20, report)
+      exchange(rename(among(3, settled), 20, later), restarted)
+      assert.strictEqual(Swim.self(restarted.swim).startedAt, later + 5001)
+    })
+
     it("a member that has taken in a joiner still ranks behind its seed", () => {
       const restarted = new Machine({}, 5)
       restarted.command({ _tag: "Join", seeds: [address(50)] })

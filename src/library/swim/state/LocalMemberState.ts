@@ -5,6 +5,9 @@ export interface LocalMemberState {
   isAnnounced: boolean
   /** The highest incarnation at which peers declared this member dead, or -1. Invariant: below its incarnation. */
   declaredDead: number
+  /** Whether the cluster is known to predate this process, whatever the clocks say: a peer has reported another process
+   * with our name, or a member that has been alive for longer than we have been running. */
+  isLatecomer: boolean
   /** Another process that has our name, outranks us and is reportedly alive. `since` is when we first heard of it. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   /** Whether the rival has won the name. If so, we must not announce ourselves. Invariant: only with a rival. */
@@ -14,6 +17,7 @@ export interface LocalMemberState {
 export const make = (): LocalMemberState => ({
   isAnnounced: true,
   declaredDead: -1,
+  isLatecomer: false,
   rival: undefined,
   hasLostName: false
 })
