@@ -12,7 +12,7 @@ beforeEach(async () => {
 afterEach(() => functions.close())
 
 const post = (path, body) => functions.fetch(`tickets/${path}`, { method: "POST", body: JSON.stringify(body) })
-const statuses = async (responses) => (await Promise.all(responses)).map(({ status }) => status).sort()
+const statuses = async (responses) => (await Promise.all(responses)).map(({ status }) => status).sort((a, b) => a - b)
 
 await test("one of two users gets an address", async () => {
   const users = [{ id: "1", email: "ada@example.com" }, { id: "2", email: "Ada@example.com" }]

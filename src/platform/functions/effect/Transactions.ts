@@ -3,7 +3,14 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { KvError } from "../kv/KvError.ts"
-import type { Binding, IncrementOptions, Transaction, Transactional, UpdateOptions } from "../kv/Namespace.ts"
+import type {
+  Binding,
+  IncrementOptions,
+  PutOptions,
+  Transaction,
+  Transactional,
+  UpdateOptions
+} from "../kv/Namespace.ts"
 
 /** The transaction that the fiber runs in. */
 export const Current = Context.Reference<{ readonly binding: string; readonly tx: Transaction } | undefined>(
@@ -12,7 +19,8 @@ export const Current = Context.Reference<{ readonly binding: string; readonly tx
 )
 
 /** The operations that `KvNamespace` uses. */
-export interface Operations extends Pick<Binding, "delete" | "increment" | "list" | "set" | "touch" | "update"> {
+export interface Operations extends Pick<Binding, "delete" | "increment" | "list" | "touch" | "update"> {
+  readonly set: (key: string, text: string, options?: PutOptions) => Promise<string>
   readonly read: (key: string, consistent: boolean | undefined) => Promise<Read>
   readonly readAll: (
     keys: ReadonlyArray<string>,
@@ -48,9 +56,12 @@ const alone = (kv: Binding): Operations => ({
 const joined = (tx: Transaction): Operations => ({
   read: async (key) => ({ value: await tx.get(key) }),
   readAll: (keys) => Promise.all(keys.map((key) => tx.get(key))),
-  delete: async (key, options) => Reflect.apply(tx.delete, tx, [key, options]),
-  set: async (key, value, options) => {
-    tx.put(key, String(value), options)
+  delete: async (key, options) =>
+    (options?.ifVersion !== undefined || options?.idempotencyKey !== undefined)
+      ? refuse("in a transaction, remove takes no options")
+      : tx.delete(key),
+  set: async (key, text, options) => {
+    tx.put(key, text, options)
     // The version is chosen by the commit.
     return ""
   },

@@ -96,7 +96,9 @@ export class KvSession {
   /** See `KvRouter.run`. */
   run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): (() => void) | undefined {
     const operation = Commits.assemble(head, value, Date.now)
-    return operation._tag === "Failure" ? void done(operation) : this.#options.router.run(operation, done)
+    if (operation._tag !== "Failure") return this.#options.router.run(operation, done)
+    done(operation)
+    return undefined
   }
 
   limitTransfer(onTimeout: () => void): Clock.Cancel {

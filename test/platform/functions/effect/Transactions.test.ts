@@ -50,7 +50,7 @@ describe("KvNamespace.transaction", () => {
     ["a write to another binding", Other.set("a", 1)]
   ])("rejects %s", ([_, operation]) =>
     Effect.gen(function*() {
-      const error = yield* Effect.flip(transaction(Effect.andThen(Seats.set("a", 1), operation)))
+      const error = yield* Effect.flip(transaction(Effect.all([Seats.set("a", 1), operation])))
       expect([error.code, yield* Seats.get("a"), yield* Other.get("a")])
         .toEqual(["invalid", Option.none(), Option.none()])
     }).pipe(Effect.provide(platform)))
