@@ -104,7 +104,8 @@ export const forget = Effect.fnUntraced(function*(kv: Store, membership: Members
   const warnings = yield* TransactionDeploy.warnOfTears(
     `if ${name} still runs behind a network failure, because both sides can then write: make sure that it has stopped`
   )
-  const isAtRisk = warnings.length > 0 && (yield* isHolder)
+  // If the holders are unknown, the warning may apply. The next review reports the failure.
+  const isAtRisk = warnings.length > 0 && (yield* Effect.orElseSucceed(isHolder, () => true))
   yield* review(kv, { forget: name })
   return isAtRisk ? warnings : []
 })

@@ -131,6 +131,10 @@ const warnOfMoves = (before: Description.Description, after: Description.Descrip
   ]
 }
 
+const warnOfPromotion = ({ preview }: ProjectRecord.ProjectRecord["owner"]): string =>
+  `${preview} was a plain preview, and keeps the data and the variables of \`shoal env\` that any token for ` +
+  `previews gave it. To start clean, run \`shoal remove --preview ${preview}\` and deploy again`
+
 export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, request: Request) {
   const { owner } = record
   if (record.isEnvironment && request.isEnvironment !== true) {
@@ -190,12 +194,7 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const undeclared = [...head.domains].filter(([domain, name]) => !declared.has(domain) && names.includes(name))
   const isPromoted = request.isEnvironment === true && !record.isEnvironment && !record.isRemoved
   const warnings = [
-    ...isPromoted
-      ? [
-        `${owner.preview} was a plain preview, and keeps the data and the variables of \`shoal env\` that any token for ` +
-        `previews gave it. To start clean, run \`shoal remove --preview ${owner.preview}\` and deploy again`
-      ]
-      : [],
+    ...isPromoted ? [warnOfPromotion(owner)] : [],
     ...yield* TransactionDeploy.warnings(updates.map(({ manifest }) => manifest)),
     ...warnOfMoves(before, after),
     ...prunes ? [] : yield* ProjectGuard.warnOfUnpruned(before, wanted),

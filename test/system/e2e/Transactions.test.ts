@@ -62,3 +62,10 @@ it("turns the tiebreaker on again for a rollback and for a restore", async () =>
   expect(await stderrOf("restore", backup)).toContain("bank/BANK will be restored key by key")
   await expect.poll(() => call()).toBe("counted")
 })
+
+it("warns that a forgotten holder must have stopped", async () => {
+  site.cluster.node("n1").kill("SIGKILL")
+  await expect.poll(() => stderrOf("forget", "n1"), { interval: 1000 })
+    .toContain("the transactions of bank may not be atomic if n1 still runs")
+  await expect.poll(() => call()).toBe("counted")
+})

@@ -142,7 +142,7 @@ const toOperation = <A>(binding: string, run: (signal: AbortSignal) => Promise<A
 const makeAttempt =
   (binding: string) => <A>(run: (kv: Transactions.Operations, signal: AbortSignal) => Promise<A>): Operation<A> =>
     Platform.use(({ kv }) =>
-      Transactions.Current.use((current) =>
+      Transactions.CurrentTransaction.use((current) =>
         toOperation(binding, async (signal) => run(Transactions.select(kv(binding), binding, current), signal))
       )
     )

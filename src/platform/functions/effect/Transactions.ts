@@ -13,8 +13,8 @@ import type {
 } from "../kv/Namespace.ts"
 
 /** The transaction that the fiber runs in. */
-export const Current = Context.Reference<{ readonly binding: string; readonly tx: Transaction } | undefined>(
-  "shoal/functions/Transaction",
+export const CurrentTransaction = Context.Reference<{ readonly binding: string; readonly tx: Transaction } | undefined>(
+  "shoal/functions/CurrentTransaction",
   { defaultValue: () => undefined }
 )
 
@@ -88,7 +88,7 @@ const readOnly = (kv: Binding, owner: string): Operations => {
 }
 
 /** Returns a binding's operations, as they apply in a fiber's transaction, if it has one. */
-export const select = (kv: Binding, binding: string, current: typeof Current.Service): Operations => {
+export const select = (kv: Binding, binding: string, current: typeof CurrentTransaction.Service): Operations => {
   if (current === undefined) return alone(kv)
   return current.binding === binding ? joined(current.tx) : readOnly(kv, current.binding)
 }
@@ -114,11 +114,11 @@ export const run = async <A, E, R>(
     readonly signal: AbortSignal
   }
 ): Promise<Exit.Exit<A, E>> => {
-  if (Context.get(context, Current) !== undefined) refuse("transactions cannot be nested")
+  if (Context.get(context, CurrentTransaction) !== undefined) refuse("transactions cannot be nested")
   if (!isTransactional(kv)) return refuse("transactions need Shoal 0.11.0 on every node")
 
   const attempt = async (tx: Transaction): Promise<Exit.Exit<A, E>> => {
-    const runExit = Effect.runPromiseExitWith(Context.add(context, Current, { binding, tx }))
+    const runExit = Effect.runPromiseExitWith(Context.add(context, CurrentTransaction, { binding, tx }))
     const exit: Exit.Exit<A, E> = signal.aborted ? Exit.interrupt() : await runExit(effect, { signal })
     if (Exit.isFailure(exit)) throw new Rollback(exit)
     return exit

@@ -1,4 +1,4 @@
-/** Lets a transaction that keeps losing reserve its keys for one more attempt. PURE.
+/** Lets a transaction that keeps losing reserve its keys for one more attempt.
  *
  * An attempt from a distant node takes longer than one from beside the primary, so on a busy key it would never win. A
  * claim turns away the other commits that write its keys, until its owner has tried again or it has expired. It affects
