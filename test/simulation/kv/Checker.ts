@@ -55,6 +55,14 @@ const canRead = (read: Call, writes: ReadonlyArray<Call>): boolean => {
     started.some((write) => write.value === read.value && write.endedAt >= latestStart)
 }
 
+/** A holder that is cut off may keep a batch that the others have discarded, although a retry then failed its condition. */
+const sawDiscardedBatch = (read: Call, calls: ReadonlyArray<Call>): boolean =>
+  read.isStrict !== true &&
+  calls.some((put) =>
+    put.kind === "put" && put.value === read.value && put.rejection === "condition-failed" &&
+    put.startedAt <= read.endedAt && !isConnected(read, put)
+  )
+
 function* checkAtomicity(calls: ReadonlyArray<Call>, writes: ReadonlyArray<Call>): Generator<string> {
   const done = writes.filter(isAcknowledged)
   for (const write of done) {
@@ -101,7 +109,7 @@ export function* check(
     if (isCounter && Number(kept[0]) > writes.length) yield `[once] ${key} is ${kept[0]} after ${writes.length} calls`
     yield* checkAtomicity(calls, writes)
     for (const read of calls) {
-      if (read.kind === "get" && isAcknowledged(read) && !canRead(read, writes)) {
+      if (read.kind === "get" && isAcknowledged(read) && !canRead(read, writes) && !sawDiscardedBatch(read, calls)) {
         yield `[${read.isStrict ? "strict" : "fresh"}] ${show(read)} after ${
           before(read, writes).slice(-2).map(show).join(", ")
         }`
