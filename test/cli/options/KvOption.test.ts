@@ -21,6 +21,6 @@ it.effect.each(["", "1A", "A,B", "A=", "A=shop/A", "__proto__", "SHOAL_KV_URL"])
 it("shares a namespace with an environment only if that names it", () => {
   const kv = { A: "logins", B: true } as const
   const select = (name: string) => Environments.select({ kv }, new Map([["a", {}], ["b", { kv }]]), name)
-  expect(select("a")).toMatchObject({ fields: { kv: ["A", "B"] }, notices: [expect.any(String)] })
+  expect(select("a")).toMatchObject({ fields: { kv: { A: true, B: true } }, notices: [expect.any(String)] })
   expect(select("b")).toMatchObject({ fields: { kv }, notices: [] })
 })
