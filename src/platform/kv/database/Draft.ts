@@ -1,4 +1,6 @@
-/** Builds the next batch from the callers' writes, for either engine. It only reads the table. */
+/** Builds the next batch from the callers' writes, for either engine. It only reads the table.
+ *
+ * Invariants: K6 (a commit applies all of its writes or none). */
 import { hash } from "node:crypto"
 import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
 import { addTo, fingerprint } from "../../functions/kv/Operations.ts"
