@@ -19,6 +19,7 @@ await test("an order takes one seat and gets its receipt, wherever its handler s
       await functions.advance("10 minutes")
 
       const sold = await functions.kv("SHOP").get("order/7") === null ? 0 : 1
+      assert.equal(sold, step === 1 && !applied ? 0 : 1)
       assert.equal(await functions.kv("SHOP").get("seats"), String(10 - sold))
       assert.equal(receipts.size, sold)
       await functions.close()

@@ -88,7 +88,10 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
       else if (failure !== undefined) throw failure.error
       else return outcome.value
     }
-    throw new KvError("condition-failed", `the transaction's keys changed under it ${maxConflicts} times`)
+    throw new KvError(
+      "condition-failed",
+      `the transaction's keys changed under it ${maxConflicts} times: write a busy key only in transactions, which take turns`
+    )
   } finally {
     // A failure to join the line has been thrown already.
     void turn?.then((end) => end(), () => {})
@@ -97,6 +100,12 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
 
 export const make = (store: Store): Namespace.Transactional["transaction"] => {
   const turns = new Turns()
-  return async (body) =>
-    typeof body === "function" ? run(store, turns, body) : Operations.invalid("a transaction must be a function")
+  return async (body, ...rest: ReadonlyArray<unknown>) => {
+    if (typeof body !== "function") Operations.invalid("a transaction must be a function")
+    // An ignored idempotency key would let a retry apply twice.
+    if (rest.some((value) => value !== undefined)) {
+      Operations.invalid("a transaction takes no options. To retry it safely, have it read and write a key for its ID")
+    }
+    return run(store, turns, body)
+  }
 }

@@ -40,6 +40,12 @@ export const cases: Readonly<Record<string, (kv: Kv.Transactional) => Promise<vo
     assert.deepEqual(names(await kv.list({ prefix: "thrown/" })), [])
   },
 
+  "a transaction rejects an idempotency key instead of ignoring it": async (kv) => {
+    const values = [(tx: Kv.Transaction) => tx.increment("options/n"), { idempotencyKey: "x" }]
+    await assert.rejects(Reflect.apply(Reflect.get(kv, "transaction"), kv, values), { code: "invalid" })
+    assert.equal(await kv.get("options/n"), null)
+  },
+
   "a write that the store rejects undoes the rest of its commit": async (kv) => {
     await kv.put("undo/text", "tea")
     const failing = kv.transaction((tx) => {
