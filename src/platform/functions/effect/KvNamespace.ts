@@ -153,18 +153,21 @@ const maxPageKeys = 1000
 /** Runs an effect as a transaction, which the operations on that binding join. Any failure rolls it back. After a
  * conflict, the effect runs again, so it must have no other effects. The function needs `"transactions": true`.
  *
- * `getEntry`, `touch`, listings, conditions and writes to other bindings fail as `invalid` inside it.
+ * `getEntry`, `touch`, listings, conditions, `KvStore` and writes to other bindings fail as `invalid` inside it.
  *
  * @example
  * const Balances = KvNamespace.counters("DATA")
  * const transfer = KvNamespace.transaction("DATA", Effect.all([Balances.increment("ada", -5), Balances.increment("bob", 5)])) */
 export const transaction = <A, E, R>(
   binding: string,
-  effect: Effect.Effect<A, E, R>
+  effect: Effect.Effect<A, E, R>,
+  ...rest: ReadonlyArray<never>
 ): Effect.Effect<A, E | NamespaceError, Platform | R> =>
   Effect.flatMap(Effect.context<Platform | R>(), (context) => {
     const kv = Context.get(context, Platform).kv(binding)
-    return Effect.flatten(toOperation(binding, (signal) => Transactions.run(effect, { kv, binding, context, signal })))
+    return Effect.flatten(
+      toOperation(binding, (signal) => Transactions.run(effect, { kv, binding, context, signal, rest }))
+    )
   })
 
 /** Declares the values in a binding. They are stored as JSON, and the schema must be synchronous.
@@ -190,8 +193,7 @@ export const make = <A>(
 
   const getEntry: KvNamespace<A>["getEntry"] = (key) =>
     attempt(async (kv) => {
-      const { expiration, value, version } = await kv.read(prefix + key, consistent)
-      if (version === undefined) return Transactions.refuse("a key has no version in a transaction: use get")
+      const { expiration, value, version } = await kv.readEntry(prefix + key, consistent)
       if (value === null || version === null) return Option.none()
       const expiresAt = expiration === undefined || expiration === never
         ? undefined
@@ -229,7 +231,7 @@ export const make = <A>(
   return {
     getEntry,
     modify,
-    get: (key) => attempt(async (kv) => toOption((await kv.read(prefix + key, consistent)).value)),
+    get: (key) => attempt(async (kv) => toOption(await kv.read(prefix + key, consistent))),
     getAll: (keys) =>
       attempt(async (kv) => {
         const chunks = Array.chunksOf(keys.map((key) => prefix + key), maxBulkKeys)

@@ -5,6 +5,7 @@ import * as Exit from "effect/Exit"
 import { KvError } from "../kv/KvError.ts"
 import type {
   Binding,
+  Entry,
   IncrementOptions,
   PutOptions,
   Transaction,
@@ -12,31 +13,28 @@ import type {
   UpdateOptions
 } from "../kv/Namespace.ts"
 
+/** One run of a transaction's effect. */
+interface Run {
+  readonly binding: string
+  readonly operations: Operations
+  /** Throws `KvError`, and fails the transaction even if the effect catches it. */
+  readonly refuse: (problem: string) => never
+}
+
 /** The transaction that the fiber runs in. */
-export const CurrentTransaction = Context.Reference<{ readonly binding: string; readonly tx: Transaction } | undefined>(
-  "shoal/functions/CurrentTransaction",
-  { defaultValue: () => undefined }
-)
+export const CurrentTransaction = Context.Reference<Run | undefined>("shoal/functions/CurrentTransaction", {
+  defaultValue: () => undefined
+})
 
 /** The operations that `KvNamespace` uses. */
 export interface Operations extends Pick<Binding, "delete" | "increment" | "list" | "touch" | "update"> {
   readonly set: (key: string, text: string, options?: PutOptions) => Promise<string>
-  readonly read: (key: string, consistent: boolean | undefined) => Promise<Read>
+  readonly read: (key: string, consistent: boolean | undefined) => Promise<string | null>
+  readonly readEntry: (key: string, consistent: boolean | undefined) => Promise<Entry<string, unknown>>
   readonly readAll: (
     keys: ReadonlyArray<string>,
     consistent: boolean | undefined
   ) => Promise<ReadonlyArray<string | null | undefined>>
-}
-
-/** Inside a transaction, a read has no version. */
-interface Read {
-  readonly value: string | null
-  readonly version?: string | null
-  readonly expiration?: number
-}
-
-export const refuse = (problem: string): never => {
-  throw new KvError("invalid", problem)
 }
 
 const alone = (kv: Binding): Operations => ({
@@ -46,51 +44,72 @@ const alone = (kv: Binding): Operations => ({
   set: (...values) => kv.set(...values),
   touch: (...values) => kv.touch(...values),
   update: (...values) => kv.update(...values),
-  read: (key, consistent) => kv.getWithMetadata(key, consistent ? { consistent } : undefined),
+  read: async (key, consistent) => (await kv.getWithMetadata(key, consistent ? { consistent } : undefined)).value,
+  readEntry: (key, consistent) => kv.getWithMetadata(key, consistent ? { consistent } : undefined),
   readAll: async (keys, consistent) => {
     const found = await kv.get(keys, { type: "text", consistent })
     return keys.map((key) => found.get(key))
   }
 })
 
-const joined = (tx: Transaction): Operations => ({
-  read: async (key) => ({ value: await tx.get(key) }),
-  readAll: (keys) => Promise.all(keys.map((key) => tx.get(key))),
-  delete: async (key, options) =>
-    (options?.ifVersion !== undefined || options?.idempotencyKey !== undefined)
-      ? refuse("in a transaction, remove takes no options")
-      : tx.delete(key),
-  set: async (key, text, options) => {
-    tx.put(key, text, options)
-    // The version is chosen by the commit.
-    return ""
-  },
-  increment: async (key: string, by?: number, options?: IncrementOptions) => {
-    tx.increment(key, by, options)
-    return Number(await tx.get(key))
-  },
-  update: async <A extends string | null>(key: string, change: (text: string | null) => A, options?: UpdateOptions) => {
-    const { metadata, value } = await tx.getWithMetadata(key)
-    const text = change(value)
-    const renews = (options?.expirationTtl ?? options?.expiration) !== undefined && options?.keepTtl !== true
-    if (text === null) tx.delete(key)
-    else if (text !== value || renews) tx.put(key, text, { ...options, metadata, keepTtl: !renews })
-    return text
-  },
-  touch: async () => refuse("a transaction cannot renew a key: use update with a timeToLive"),
-  list: async () => refuse("a transaction cannot list keys: keep the set in a key, or guard it with a counter")
-})
+/** Runs each key's operations one at a time, because concurrent fibers would overwrite each other's updates. */
+const makeSerial = () => {
+  const last = new Map<string, Promise<unknown>>()
+  return <A>(key: string, operation: () => A | Promise<A>): Promise<A> => {
+    // The previous operation's caller gets its error.
+    const result = (last.get(key) ?? Promise.resolve()).then(operation, operation)
+    last.set(key, result)
+    return result
+  }
+}
+
+const joined = (tx: Transaction, refuse: Run["refuse"]): Operations => {
+  const serially = makeSerial()
+  const read = (key: string) => serially(key, () => tx.get(key))
+  return {
+    read,
+    readAll: (keys) => Promise.all(keys.map(read)),
+    delete: (key, options) =>
+      serially(key, () =>
+        options?.ifVersion === undefined && options?.idempotencyKey === undefined
+          ? tx.delete(key)
+          : refuse("in a transaction, remove takes no options")),
+    set: (key, text, options) =>
+      serially(key, () => {
+        tx.put(key, text, options)
+        // The version is chosen by the commit.
+        return ""
+      }),
+    increment: (key: string, by?: number, options?: IncrementOptions) =>
+      serially(key, async () => {
+        tx.increment(key, by, options)
+        return Number(await tx.get(key))
+      }),
+    update: <A extends string | null>(key: string, change: (text: string | null) => A, options?: UpdateOptions) =>
+      serially(key, async () => {
+        const { metadata, value } = await tx.getWithMetadata(key)
+        const text = change(value)
+        const renews = (options?.expirationTtl ?? options?.expiration) !== undefined && options?.keepTtl !== true
+        if (text === null) tx.delete(key)
+        else if (text !== value || renews) tx.put(key, text, { ...options, metadata, keepTtl: !renews })
+        return text
+      }),
+    readEntry: async () => refuse("a key has no version in a transaction: use get"),
+    touch: async () => refuse("a transaction cannot renew a key: use update with a timeToLive"),
+    list: async () => refuse("a transaction cannot list keys: keep the set in a key, or guard it with a counter")
+  }
+}
 
 /** Another binding's write would happen on every attempt, and would not be rolled back. */
-const readOnly = (kv: Binding, owner: string): Operations => {
-  const write = async () => refuse(`a transaction on ${owner} cannot write to another binding`)
+const readOnly = (kv: Binding, { binding, refuse }: Run): Operations => {
+  const write = async () => refuse(`a transaction on ${binding} cannot write to another binding`)
   return { ...alone(kv), delete: write, increment: write, set: write, touch: write, update: write }
 }
 
 /** Returns a binding's operations, as they apply in a fiber's transaction, if it has one. */
-export const select = (kv: Binding, binding: string, current: typeof CurrentTransaction.Service): Operations => {
+export const select = (kv: Binding, binding: string, current: Run | undefined): Operations => {
   if (current === undefined) return alone(kv)
-  return current.binding === binding ? joined(current.tx) : readOnly(kv, current.binding)
+  return current.binding === binding ? current.operations : readOnly(kv, current)
 }
 
 /** Rolls a transaction back, and carries the effect's failure past it. */
@@ -107,23 +126,33 @@ const isTransactional = (kv: Binding): kv is Transactional => "transaction" in k
 /** Resolves to the effect's confirmed exit. Rejects with `KvError`. */
 export const run = async <A, E, R>(
   effect: Effect.Effect<A, E, R>,
-  { binding, context, kv, signal }: {
+  { binding, context, kv, rest, signal }: {
     readonly kv: Binding
     readonly binding: string
     readonly context: Context.Context<R>
     readonly signal: AbortSignal
+    readonly rest: ReadonlyArray<unknown>
   }
 ): Promise<Exit.Exit<A, E>> => {
-  if (Context.get(context, CurrentTransaction) !== undefined) refuse("transactions cannot be nested")
-  if (!isTransactional(kv)) return refuse("transactions need Shoal 0.11.0 on every node")
+  Context.get(context, CurrentTransaction)?.refuse("transactions cannot be nested")
+  if (!isTransactional(kv)) throw new KvError("invalid", "transactions need Shoal 0.11.0 on every node")
 
   const attempt = async (tx: Transaction): Promise<Exit.Exit<A, E>> => {
-    const runExit = Effect.runPromiseExitWith(Context.add(context, CurrentTransaction, { binding, tx }))
+    const refusals: Array<KvError> = []
+    const refuse = (problem: string): never => {
+      refusals[0] ??= new KvError("invalid", problem)
+      throw refusals[0]
+    }
+    const current: Run = { binding, operations: joined(tx, refuse), refuse }
+    const runExit = Effect.runPromiseExitWith(Context.add(context, CurrentTransaction, current))
     const exit: Exit.Exit<A, E> = signal.aborted ? Exit.interrupt() : await runExit(effect, { signal })
     if (Exit.isFailure(exit)) throw new Rollback(exit)
+    if (refusals[0] !== undefined) throw refusals[0]
     return exit
   }
-  return kv.transaction(attempt).catch((error: unknown) => {
+  // The binding rejects any further arguments.
+  const pending: Promise<Exit.Exit<A, E>> = Reflect.apply(Reflect.get(kv, "transaction"), kv, [attempt, ...rest])
+  return pending.catch((error: unknown) => {
     if (error instanceof Rollback) return (error as Rollback<A, E>).exit
     throw error
   })

@@ -8,7 +8,8 @@ import * as Values from "./Values.ts"
 import { noValue } from "./Wire.ts"
 
 type Content = Pick<KvLink.Found, "metadata" | "value"> | undefined
-type Format = Namespace.Format<keyof Namespace.Values> | undefined
+type Rest = ReadonlyArray<unknown>
+type Options = Namespace.PutOptions & { readonly type?: keyof Namespace.Values }
 
 export interface Store {
   readonly read: (key: string) => Promise<Operations.Result>
@@ -26,12 +27,16 @@ const apply = (content: Content, change: KvLink.Change): Content => {
   return { ...content, value: Buffer.from(String(count)) }
 }
 
-const checkOptions = (method: string, options: object | null | undefined, known: ReadonlyArray<string>): void => {
-  const isKnown = ([name, value]: [string, unknown]): boolean => value === undefined || known.includes(name)
-  if (typeof (options ?? {}) === "object" && Object.entries(options ?? {}).every(isKnown)) return
-  Operations.invalid(
-    `in a transaction, ${method}() takes ${known.length === 0 ? "no options" : `only { ${known.join(", ")} }`}`
-  )
+/** Returns a method's options, which are its last argument. Anything that the method would ignore is an error. */
+const toOptions = (method: string, [options, ...rest]: Rest, known: ReadonlyArray<string>): Options => {
+  const fields = options ?? {}
+  const isKnown = ([name, value]: [string, unknown]): boolean =>
+    value === undefined || (known.includes(name) && (name !== "keepTtl" || typeof value === "boolean"))
+  const isPlain = Object.prototype.toString.call(fields) === "[object Object]"
+  if (isPlain && Object.entries(fields).every(isKnown) && rest.every((value) => value === undefined)) return fields
+
+  const allowed = known.length === 0 ? "no options" : `only the options { ${known.join(", ")} }`
+  return Operations.invalid(`in a transaction, ${method}() takes ${allowed}`)
 }
 
 const lifetimes = ["expirationTtl", "expiration"]
@@ -42,6 +47,7 @@ export class Attempt {
   /** The first operation that failed. The attempt cannot commit without it, even if its function goes on. */
   failure: { readonly error: unknown; readonly isOfStore: boolean } | undefined
   #isOpen = true
+  #pendingReads = 0
   readonly #store: Store
   readonly #budget = new Commits.Budget()
   readonly #reads = new Map<string, Promise<Content>>()
@@ -51,32 +57,39 @@ export class Attempt {
     this.#store = store
   }
 
-  readonly tx: Namespace.Transaction = {
-    get: async (key: unknown, format?: Format) => (await this.#get(key, format)).value,
-    getWithMetadata: (key: unknown, format?: Format) => this.#get(key, format),
-    put: (key, value, options) =>
+  readonly tx = {
+    get: async (key: unknown, ...rest: Rest) => (await this.#get(key, rest)).value,
+    getWithMetadata: (key: unknown, ...rest: Rest) => this.#get(key, rest),
+    put: (key: unknown, value: unknown, ...rest: Rest) =>
       this.#write(() => {
-        checkOptions("put", options, [...lifetimes, "keepTtl", "metadata"])
-        const fields = { keepsLifetime: options?.keepTtl, metadata: Values.toJson(options?.metadata) }
+        const options = toOptions("put", rest, [...lifetimes, "keepTtl", "metadata"])
+        if (Values.isStream(value)) Operations.invalid("in a transaction, a value cannot be a stream")
+
+        const fields = { keepsLifetime: options.keepTtl, metadata: Values.toJson(options.metadata) }
         return [
-          { _tag: "Put", key, ...fields, ...Operations.lifetime(options ?? {}, this.#store.now) },
+          { _tag: "Put", key, ...fields, ...Operations.lifetime(options, this.#store.now) },
           Values.toBytes(value)
         ]
       }),
-    delete: (key, options?: object) =>
+    delete: (key: unknown, ...rest: Rest) =>
       this.#write(() => {
-        checkOptions("delete", options, [])
+        toOptions("delete", rest, [])
         return [{ _tag: "Delete", key }, noValue]
       }),
-    increment: (key, by = 1, options) =>
+    increment: (key: unknown, by: unknown = 1, ...rest: Rest) =>
       this.#write(() => {
-        checkOptions("increment", options, lifetimes)
-        return [{ _tag: "Increment", key, by, ...Operations.lifetime(options ?? {}, this.#store.now) }, noValue]
+        const lifetime = Operations.lifetime(toOptions("increment", rest, lifetimes), this.#store.now)
+        return [{ _tag: "Increment", key, by, ...lifetime }, noValue]
       })
   } as Namespace.Transaction
 
+  /** Ends the attempt. It fails if a read is unfinished, because the writes that follow that read would be lost. */
   close(): void {
     this.#isOpen = false
+    if (this.#pendingReads === 0) return
+
+    const error = new KvError("invalid", "the transaction returned before a read had finished: await every read")
+    this.failure ??= { error, isOfStore: false }
   }
 
   #run<A>(operation: () => A): A {
@@ -102,16 +115,21 @@ export class Attempt {
     })
   }
 
-  async #get(given: unknown, format: Format): Promise<{ readonly value: unknown; readonly metadata: unknown }> {
+  async #get(
+    given: unknown,
+    [format, ...rest]: Rest
+  ): Promise<{ readonly value: unknown; readonly metadata: unknown }> {
     const { changes, decode, stored } = this.#run(() => {
-      const decode = Values.decoderOf(typeof format === "object" ? format?.type : format)
+      const options = typeof format === "string" ? { type: format } : format
+      const decode = Values.decoderOf(toOptions("get", [options, ...rest], ["type", "cacheTtl", "consistent"]).type)
       const { key } = Commits.toChange({ _tag: "Delete", key: Values.toKey(given) }, "", noValue)
       const changes = this.#changes.get(key) ?? []
       const isReplaced = changes[0] !== undefined && changes[0]._tag !== "Increment"
       return { changes, decode, stored: isReplaced ? undefined : this.#readOnce(key) }
     })
 
-    const content = changes.reduce(apply, await stored)
+    this.#pendingReads++
+    const content = changes.reduce(apply, await Promise.resolve(stored).finally(() => this.#pendingReads--))
     if (content === undefined) return { value: null, metadata: null }
     // The caller may change the bytes, and read the key again.
     return { value: decode(new Uint8Array(content.value)), metadata: JSON.parse(content.metadata ?? "null") }

@@ -4,6 +4,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as KeyValueStore from "effect/persistence/KeyValueStore"
 import { Platform } from "../effect/Platform.ts"
+import { CurrentTransaction } from "../effect/Transactions.ts"
 import { tokenVariable } from "../protocol/KvNames.ts"
 import * as Binding from "./Binding.ts"
 import * as Kv from "./Kv.ts"
@@ -12,10 +13,12 @@ import { Updater } from "./Updater.ts"
 type Attempt<A> = Effect.Effect<A, KeyValueStore.KeyValueStoreError>
 
 const attempt = <A>(method: string, run: (signal: AbortSignal) => Promise<A>): Attempt<A> =>
-  Effect.tryPromise({
-    try: run,
-    catch: (cause) => new KeyValueStore.KeyValueStoreError({ method, message: String(cause), cause })
-  })
+  CurrentTransaction.use((current) =>
+    Effect.tryPromise({
+      try: async (signal) => current?.refuse("a KvStore cannot join a transaction: use KvNamespace") ?? run(signal),
+      catch: (cause) => new KeyValueStore.KeyValueStoreError({ method, message: String(cause), cause })
+    })
+  )
 
 const updaters = new WeakMap<Kv.Namespace, Updater<Buffer | null>>()
 

@@ -46,6 +46,28 @@ export const cases: Readonly<Record<string, (kv: Kv.Transactional) => Promise<vo
     assert.equal(await kv.get("options/n"), null)
   },
 
+  "a transaction fails rather than ignore an argument, or the writes after an unfinished read": async (kv) => {
+    const call = (method: keyof Kv.Transaction, ...values: ReadonlyArray<unknown>) => (tx: Kv.Transaction): unknown =>
+      Reflect.apply(Reflect.get(tx, method), tx, ["strict/b", ...values])
+    const mistakes = [
+      call("put", "", { keepTtl: 1 }),
+      call("put", "", null, "NX"),
+      call("put", "", new Date()),
+      call("increment", 1, {}, { idempotencyKey: "x" }),
+      call("delete", undefined, "strict/c"),
+      call("get", { typ: "json" }),
+      (tx: Kv.Transaction) => void tx.get("strict/b")
+    ]
+    for (const mistake of mistakes) {
+      const failing = kv.transaction((tx) => {
+        tx.put("strict/a", "")
+        return mistake(tx)
+      })
+      await assert.rejects(failing, { code: "invalid" })
+    }
+    assert.deepEqual(names(await kv.list({ prefix: "strict/" })), [])
+  },
+
   "a write that the store rejects undoes the rest of its commit": async (kv) => {
     await kv.put("undo/text", "tea")
     const failing = kv.transaction((tx) => {

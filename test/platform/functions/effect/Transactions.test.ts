@@ -1,6 +1,8 @@
 import { describe, expect, it } from "@effect/vitest"
 import { Deferred, Effect, Fiber, Option, Schema, Stream } from "effect"
+import { KeyValueStore } from "effect/persistence/KeyValueStore"
 import * as KvNamespace from "../../../../src/platform/functions/effect/KvNamespace.ts"
+import * as KvStore from "../../../../src/platform/functions/kv/KvStore.ts"
 import * as TestFunctions from "../../../../src/testing/TestFunctions.ts"
 
 const Seats = KvNamespace.counters("SHOP", { prefix: "seats/" })
@@ -30,6 +32,21 @@ describe("KvNamespace.transaction", () => {
       expect((yield* Orders.getAll(ids)).filter(Option.isSome)).toHaveLength(3)
     }).pipe(Effect.provide(platform)))
 
+  it.effect("loses none of its concurrent operations on one key", () =>
+    Effect.gen(function*() {
+      yield* Seats.set("a", 100)
+      const subtract = (n: number) => Seats.update("a", (old) => Option.getOrThrow(old) - n)
+      yield* transaction(Effect.all([subtract(10), Seats.increment("a", -5), subtract(20)], { concurrency: 3 }))
+      expect(yield* Seats.get("a")).toEqual(Option.some(65))
+    }).pipe(Effect.provide(platform)))
+
+  it.effect("rejects options", () =>
+    Effect.gen(function*() {
+      const options = { idempotencyKey: "x" } as never
+      const error = yield* Effect.flip(KvNamespace.transaction("SHOP", Seats.increment("a"), options))
+      expect([error.code, yield* Seats.get("a")]).toEqual(["invalid", Option.none()])
+    }).pipe(Effect.provide(platform)))
+
   it.effect("writes nothing after a defect or an interruption", () =>
     Effect.gen(function*() {
       yield* Effect.exit(transaction(Effect.andThen(Seats.set("a", 1), Effect.die("bug"))))
@@ -47,10 +64,14 @@ describe("KvNamespace.transaction", () => {
     ["a listing", Stream.runCollect(Seats.keys())],
     ["a condition", Seats.remove("a", { ifVersion: null })],
     ["a nested transaction", transaction(Effect.void)],
-    ["a write to another binding", Other.set("a", 1)]
-  ])("rejects %s", ([_, operation]) =>
+    ["a write to another binding", Other.set("a", 1)],
+    [
+      "a KvStore",
+      Effect.ignore(KeyValueStore.use((store) => store.set("seats/a", "1"))).pipe(Effect.provide(KvStore.layer("SHOP")))
+    ]
+  ])("rejects %s, even if the error is caught", ([_, operation]) =>
     Effect.gen(function*() {
-      const error = yield* Effect.flip(transaction(Effect.all([Seats.set("a", 1), operation])))
+      const error = yield* Effect.flip(transaction(Effect.all([Seats.set("a", 1), Effect.ignore(operation)])))
       expect([error.code, yield* Seats.get("a"), yield* Other.get("a")])
         .toEqual(["invalid", Option.none(), Option.none()])
     }).pipe(Effect.provide(platform)))
