@@ -368,13 +368,18 @@ export const steps = {
       const { cluster, holders, wait } = scene
       const [alone = 0, other = 0] = cluster.shuffle(holders)
       cluster.split([alone])
-      cluster.until("continue alone [available]", () => {
-        const status = cluster.review(alone)
-        const missing = status?.holders.filter(({ state }) => state === "missing")
-        for (const { node: name } of missing ?? []) cluster.request(alone, "/system/forget", { name })
-        return missing?.length === 0
-      })
-      deleteSome(scene, cluster.pick([alone, other]))
+      const continueOn = (machine: number) =>
+        cluster.until("continue alone [available]", () => {
+          const status = cluster.review(machine)
+          const missing = status?.holders.filter(({ state }) => state === "missing")
+          for (const { node: name } of missing ?? []) cluster.request(machine, "/system/forget", { name })
+          return missing?.length === 0
+        })
+      continueOn(alone)
+      const writer = cluster.pick([alone, other])
+      // Half of a pair must not write without the tiebreaker, until it has given up the other half too.
+      if (writer === other && cluster.hasTiebreaker && holders.length === 2) continueOn(other)
+      deleteSome(scene, writer)
       wait(3000)
       cluster.heal()
       wait(5000)
