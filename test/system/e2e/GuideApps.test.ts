@@ -33,6 +33,10 @@ const covered = new Set([
   // `Templates.extended.test.ts` has the toolchains for these.
   guide("python-and-go", "functions_framework"),
   guide("python-and-go", "package main"),
+  // These are files of `examples/tickets`, whose own tests run below.
+  ...["register", "placeOrder", "latestOrders", "sendReceipt"].map((name) =>
+    guide("transactions", `export const ${name}`)
+  ),
   // This server embeds a member, and `install/main.ts` runs it.
   blockOf("docs/library/express.md", "// server.js")
 ])

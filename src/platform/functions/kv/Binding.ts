@@ -23,8 +23,6 @@ interface Content extends Pick<KvLink.Put, "expiresAt" | "keepsLifetime" | "meta
 }
 type Updates = Updater<Content | undefined>
 
-const { reject } = Operations
-
 const maxBulkKeys = 100
 
 /** Leads from a method to the binding that it was made for. A bundle and its node each have a copy of this module.
@@ -64,12 +62,15 @@ const toEntry: Present = ({ expiresAt, metadata, value, version }, decode) => ({
   ...expiresAt !== undefined && { expiration: Operations.toSeconds(expiresAt) }
 })
 
-const written = (result: Operations.Result): KvLink.Written => result._tag === "Written" ? result : reject(result)
+const written = (result: Operations.Result): KvLink.Written =>
+  result._tag === "Written" ? result : Operations.reject(result)
 
 const readContent = async (send: Send, key: string): Promise<readonly [Content | undefined, string | null]> => {
   const result = await send({ _tag: "Get", key })
   if (result._tag === "Missing") return [undefined, null]
-  return result._tag === "Found" ? [{ ...result, keepsLifetime: true, stored: {} }, result.version] : reject(result)
+  return result._tag === "Found"
+    ? [{ ...result, keepsLifetime: true, stored: {} }, result.version]
+    : Operations.reject(result)
 }
 
 const fingerprintOf = (content: Content | undefined): string | undefined =>
@@ -82,7 +83,7 @@ const fingerprintOf = (content: Content | undefined): string | undefined =>
  * current holders, so its next read has every write that was acknowledged before. */
 const readConfirmed = async (send: Send, key: string): ReturnType<typeof readContent> => {
   const result = await send({ _tag: "Touch", key, ifVersion: Operations.noVersion, ttlMs: 1 })
-  if (result._tag !== "Failure" || result.reason !== "condition-failed") reject(result)
+  if (result._tag !== "Failure" || result.reason !== "condition-failed") Operations.reject(result)
   return readContent(send, key)
 }
 
@@ -144,7 +145,7 @@ const touch = async (
   }
 
   const found = await send({ _tag: "Get", key })
-  if (found._tag !== "Found") return found._tag === "Missing" ? null : reject(found)
+  if (found._tag !== "Found") return found._tag === "Missing" ? null : Operations.reject(found)
   const put = { ...fields, _tag: "Put", metadata: found.metadata, ifVersion: ifVersion ?? found.version }
   const result = await send(put, found.value)
   if (result._tag !== "Failure" || result.reason !== "condition-failed" || ifVersion !== undefined) {
@@ -158,7 +159,7 @@ const list = async (send: Send, options: Namespace.ListOptions): Promise<Namespa
   const fields = Operations.list(options)
   const result = await send(fields)
   Operations.checkPage(fields, result)
-  if (result._tag !== "Page") return reject(result)
+  if (result._tag !== "Page") return Operations.reject(result)
   if (fields["withValues"] !== true) return Operations.toPage(result)
 
   // A page has at most one value that is stored in parts. It is read separately, and may be gone by then.
@@ -207,7 +208,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     }
     const result = await send({ _tag: "Get", key: toKey(key), isConsistent: Boolean(options?.consistent) })
     if (result._tag === "Missing") return null
-    return result._tag === "Found" ? present(result, decode) : reject(result)
+    return result._tag === "Found" ? present(result, decode) : Operations.reject(result)
   }
 
   const methods: Arguments.Methods = {
@@ -227,7 +228,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     },
     increment: async (key: unknown, by: unknown = 1, options?: Namespace.IncrementOptions): Promise<number> => {
       const result = await send({ ...toWrite("Increment", key, options), by })
-      return written(result).count ?? reject(result)
+      return written(result).count ?? Operations.reject(result)
     },
     list: (options?: Namespace.ListOptions): Promise<Namespace.Page> => list(send, options ?? {})
   }

@@ -170,13 +170,6 @@ export interface Transactional extends Binding {
   /** Runs a function as if nothing else used the namespace meanwhile, and applies all of its writes or none. If it
    * throws, nothing is written. After a conflict, it runs again, up to 100 times, so it must have no other effects.
    *
-   * It can have 1,000 reads, 1,000 writes and 1 MiB of keys and new values. After `unavailable`, it may have applied.
-   *
-   * @example
-   * await kv.transaction(async (tx) => {
-   *   if (await tx.get("seat/7") !== null) throw new Error("taken")
-   *   tx.put("seat/7", "ada")
-   *   tx.increment("sold")
-   * }) */
+   * It can have 1,000 reads, 1,000 writes and 1 MiB of keys and new values. After `unavailable`, it may have applied. */
   transaction<A>(run: (tx: Transaction) => A | Promise<A>): Promise<A>
 }
