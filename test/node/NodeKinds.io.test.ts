@@ -22,6 +22,8 @@ const declarationsIn = (text: string) =>
     .map((fields) =>
       new Map(fields.map((field) => [childrenOf(field, "key")[0]?.["name"], childrenOf(field, "value")[0]]))
     )
+    // A kind that is given another's name only reads that kind's values with another schema.
+    .filter((fields) => fields.get("name")?.["name"] !== "name")
     .map((fields) => ({
       name: nameOf(text, fields.get("name")),
       rules: [...fields.keys()].filter((key) => key !== "name" && key !== "schema")
