@@ -118,7 +118,7 @@ interface RemoveFlags extends Inspect.Flags {
   readonly yes: boolean
 }
 
-/** A script may have a terminal that nobody watches, so an unanswered question does not stop it. */
+/** The prompt times out, so that it cannot block a script in an unattended terminal. */
 const answerTimeout = "60 seconds"
 
 /** In a terminal, asks before a project or an environment is removed. A pull request's preview is disposable. */

@@ -13,7 +13,7 @@ export const list = (workspace: string): ReadonlyArray<string> =>
     .filter((entry) => entry.isFile() ? Documents.isFile(entry.name) : entry.name === Documents.directory)
     .map(({ name }) => Path.join(workspace, name))
 
-/** A path that ends at a parent directory, as in `"../.."`, or that goes on from there with a variable. */
+/** Matches a path to a parent directory, such as `"../.."`, optionally followed by a variable. */
 const parentPath = /(?<![\w.)\]])\.\.[\\/]*\.?(?![\w.\\/@-])/
 const parentCall =
   /\bdirname\(\s*(?:__dirname|import\.meta\.dirname|process\.cwd|[\w.]{0,20}dirname\()|\.parent\.parent\b|\.parents\[/

@@ -35,7 +35,7 @@ const headersFor = (body: unknown, given: Headers): Headers => {
   return headers
 }
 
-/** `Headers` would turn a null into text, which is the same key for every job. */
+/** `Headers` converts null to the string "null", which would give every job the same key. */
 const hasMissingKey = (headers: object = {}): boolean =>
   Object.entries(headers).some(([name, value]) => name.toLowerCase() === "idempotency-key" && (value ?? null) === null)
 

@@ -73,7 +73,7 @@ const isImmediate = (delay: unknown): boolean => [undefined, null, false, "", "0
 const toText = (key: unknown): string | undefined => {
   if (key === undefined || key === null || key === false) return undefined
 
-  // These would be the same text for every job.
+  // These values convert to a constant string, so all jobs would share one key.
   const text = `${key as string}`
   const isConstant = key === true || Number.isNaN(key) || (typeof key !== "string" && text.startsWith("[object "))
   if (isConstant || typeof key === "function") return invalid("the idempotency key must be a string or a number")

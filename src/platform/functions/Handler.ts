@@ -2,7 +2,7 @@
 
 import type * as Duration from "effect/Duration"
 
-/** What has become of a job. A `dead` one has failed for good. */
+/** The state of a job. A `dead` job has failed and will not be retried. */
 export type JobState = "waiting" | "running" | "succeeded" | "dead" | "cancelled"
 
 /** The options of `context.enqueue`. */

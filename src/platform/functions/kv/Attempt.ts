@@ -44,7 +44,7 @@ const lifetimes = ["expirationTtl", "expiration"]
 export class Attempt {
   readonly checks: Array<KvLink.Check> = []
   readonly writes: Array<KvLink.Change> = []
-  /** The first operation that failed. The attempt cannot commit without it, even if its function goes on. */
+  /** The first failed operation. It prevents the commit, even if the function catches the error. */
   failure: { readonly error: unknown; readonly isOfStore: boolean } | undefined
   #isOpen = true
   #pendingReads = 0

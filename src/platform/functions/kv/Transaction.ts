@@ -102,6 +102,10 @@ export const make = (store: Store): Namespace.Transactional["transaction"] => {
   const turns = new Turns()
   return async (body, ...rest: ReadonlyArray<unknown>) => {
     if (typeof body !== "function") Operations.invalid("a transaction must be a function")
+    // Calling a generator does not run its body, so the transaction would succeed without its writes.
+    if (Object.prototype.toString.call(body).endsWith("GeneratorFunction]")) {
+      Operations.invalid("a transaction cannot be a generator: use an async function, or KvNamespace.transaction")
+    }
     // An ignored idempotency key would let a retry apply twice.
     if (rest.some((value) => value !== undefined)) {
       Operations.invalid("a transaction takes no options. To retry it safely, have it read and write a key for its ID")

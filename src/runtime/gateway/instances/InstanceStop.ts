@@ -18,7 +18,7 @@ export interface Options extends Clock.Clock {
 
 export type Instances = ReadonlyMap<Executor.Instance, Link.Version>
 
-/** What a stop waits for.
+/** The work that must finish before an instance stops.
  * - `calls`: `waitUntil` tasks and calls, including those whose client has gone.
  * - `tasks`: only the tasks. A stopping node has closed the remaining calls itself, and an app may never notice that.
  * - `nothing`: the instance is idle, or has had its time. */

@@ -68,6 +68,13 @@ export const cases: Readonly<Record<string, (kv: Kv.Transactional) => Promise<vo
     assert.deepEqual(names(await kv.list({ prefix: "strict/" })), [])
   },
 
+  "a transaction rejects a generator, which it would never run": async (kv) => {
+    const failing = kv.transaction(function*(tx) {
+      yield tx.put("generator/a", "")
+    })
+    await assert.rejects(failing, { code: "invalid", message: /generator/ })
+  },
+
   "a write that the store rejects undoes the rest of its commit": async (kv) => {
     await kv.put("undo/text", "tea")
     const failing = kv.transaction((tx) => {
