@@ -29,5 +29,5 @@ it("the ticket desk keeps counting when its master stops", async ({ onTestFinish
   await once(first.child, "close")
   await waitUntil("its successor issues tickets", () => second.tickets().length > 1)
   const all = [...first.tickets(), ...second.tickets()]
-  assert.deepStrictEqual(all, all.map((_, index) => index + 1))
+  assert.deepStrictEqual(all, all.map((_, index) => index + 1), first.output() + second.output())
 })

@@ -22,6 +22,7 @@ import { copy, maxMeta, type Member, type MemberId, type Run, StatusSchema } fro
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import * as RollCall from "../swim/RollCall.ts"
+import { isAdmitting } from "../swim/state/SyncState.ts"
 import * as Swim from "../swim/Swim.ts"
 import { isValid } from "../wire/Codec.ts"
 import * as Saved from "../wire/Saved.ts"
@@ -156,6 +157,9 @@ export interface Service extends Added<Merging> {
   /** Whether this member has met peers, but has yet to try all addresses of a seed's host name.
    * @internal */
   readonly isExploring?: () => boolean
+  /** Whether a joining member has been sent the member list, and may not be in it yet.
+   * @internal */
+  readonly isAdmitting?: () => boolean
   /** Sets the leader that this member follows in the election `key`. If that leader or one of the `replicas` that
    * this member needs fails along with most members, it checks all its peers at once. Pass undefined when the election ends.
    * @internal */
@@ -274,6 +278,7 @@ const make = Effect.fnUntraced(function*(
     roundTrips: shell.counters.roundTrips,
     isStranded: () => Swim.isStranded(swim),
     isExploring: () => isExploring(swim, (host) => !Discovery.isIp(host)),
+    isAdmitting: () => isAdmitting(swim.streams),
     follow: (key, leader, replicas) => RollCall.follow(swim, key, leader, replicas),
     check: (peer) => RollCall.check(swim, peer),
     answers: yield* ExitChecks.make(shell),

@@ -69,6 +69,19 @@ describe("Handover.layerState", () => {
       assert.strictEqual(yield* member("b").run(get), "copied")
     }).pipe(quiet))
 
+  it.effect("goes to a member that is still joining when the only other one stops", () =>
+    Effect.gen(function*() {
+      const cluster = yield* TestCluster.make({ layer: layerOf(), network: { latency: [20, 20] } })
+      const a = (yield* startAll(cluster, "a"))("a")
+      yield* a.run(set("kept"))
+      const b = yield* cluster.start("b")
+      for (let ms = 0; ms < 1000 && (yield* b.run(role)) !== "replica"; ms++) yield* TestClock.adjust(1)
+      assert.deepStrictEqual((yield* cluster.views).a, { a: "alive" })
+
+      yield* a.stop
+      assert.strictEqual(yield* b.run(get), "kept")
+    }).pipe(quiet))
+
   it.effect("keeps the state on the master if the successor rejects it", () => {
     const warnings: Array<unknown> = []
     const logger = Logger.make(({ fiber, logLevel }) => {

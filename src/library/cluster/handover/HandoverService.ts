@@ -85,6 +85,12 @@ const candidatesOf = (actor: Actor, { active, nodes }: Topology, holdsState: boo
   return candidates.sort((a, b) => loaded(b) - loaded(a) || isNew(b) - isNew(a))
 }
 
+/** Asks the membership, because a newcomer may already act as a replica before it reaches this member's topology. */
+const knowsOthers = ({ membership }: Actor): Effect.Effect<boolean> =>
+  Effect.suspend(() =>
+    membership.isAdmitting?.() === true ? Effect.succeed(true) : Effect.map(membership.members, (all) => all.length > 1)
+  )
+
 /** Tries each successor once. A master that holds an application's state, which would be lost with it, keeps trying until
  * it is interrupted. */
 const retire = (actor: Actor): Effect.Effect<void> =>
@@ -114,7 +120,7 @@ const retire = (actor: Actor): Effect.Effect<void> =>
         refusals.set(bootId, reason)
         yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), { to: id, reason })
       }
-      const mayAppear = topology.nodes.size > 1 && (yield* monotonicTime) < began + appearanceTime
+      const mayAppear = (yield* knowsOthers(actor)) && (yield* monotonicTime) < began + appearanceTime
       if (role === "master" && !(holdsState && (open.length > 0 || mayAppear))) return
       yield* Effect.sleep(retryInterval)
     }

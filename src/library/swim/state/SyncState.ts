@@ -43,3 +43,6 @@ export interface Stream {
 export const make = (): SyncState => ({ lastId: 0, open: new Map() })
 
 export const isToSeed = ({ purpose }: Stream): boolean => purpose === "join" || purpose === "seed"
+
+/** Whether a peer is joining through us. It takes itself for a member one message before we do. */
+export const isAdmitting = ({ open }: SyncState): boolean => open.values().some(({ joiner }) => joiner !== undefined)
