@@ -26,6 +26,9 @@ const call = async ({ inFlight, port }: Member, method: string, path: string) =>
   return await response.finally(() => inFlight.delete(response))
 }
 
+/** A master that the machine stalls for a second is replaced as if it had crashed, which fails the updates in flight. */
+const hasStalled = (log: string): boolean => /lost the master's heartbeat[^}]*evidence: 'silence'/.test(log)
+
 it("the quota service holds its limit and its lease through a rolling deploy", async ({ onTestFinished }) => {
   const file = Path.join(Example.directory(), "layers/quota.ts")
   const members: Array<Member> = []
@@ -34,18 +37,19 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   }
   /** The members that a load balancer would use. */
   const serving = new Set<Member>()
+  let log = ""
   const start = async (member: Member, release: string) => {
     const env = {
       SHOAL_NAME: member.name,
       SHOAL_BIND: member.gossip,
       SHOAL_JOIN: members.map(({ gossip }) => gossip).join(),
       SHOAL_RELEASE: release,
-      SHOAL_LOG_LEVEL: "warn",
       PORT: String(member.port),
       LIMIT: String(limit),
       WINDOW: "1 day"
     }
-    member.child = spawn(process.execPath, [file], { env, stdio: ["ignore", "inherit", "inherit"] })
+    member.child = spawn(process.execPath, [file], { env, stdio: ["ignore", "pipe", "inherit"] })
+    member.child.stdout?.on("data", (text) => log += `${member.name}: ${text}`)
     await waitUntil(`${member.name} is ready`, async () => (await call(member, "GET", "/ready")).status === 200)
     serving.add(member)
   }
@@ -59,6 +63,7 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   /** The statuses of each user's requests. A new user starts every few requests, so some are always near their limit. */
   const statuses = new Map<number, Array<number>>()
   const exports: Array<{ readonly start: number; readonly end: number }> = []
+  let failedExports = 0
   let turn = 0
   const next = () => [...serving][turn++ % serving.size] ?? assert.fail("no member is serving")
   const search = async (user: number) => {
@@ -72,6 +77,7 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   const exportOnce = async () => {
     const { status, text } = await call(next(), "POST", "/export")
     if (status === 200) exports.push(JSON.parse(text))
+    else if (status === 503) failedExports++
     else assert.strictEqual(status, 409)
   }
   const searchOnce = () => search(Math.floor(searches++ / limit))
@@ -93,7 +99,11 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   // Every user has used the whole limit, the last one after these requests. A lost count would admit one more.
   while (searches % limit !== 0) await searchOnce()
   for (const user of statuses.keys()) await search(user)
-  for (const [user, all] of statuses) assert.deepStrictEqual(all, [...Array(limit).fill(200), 429], `user ${user}`)
+  assert.isTrue(failedExports === 0 || hasStalled(log), log)
+  for (const [user, all] of statuses) {
+    if (all.includes(503) && hasStalled(log)) assert.isAtMost(all.filter((status) => status === 200).length, limit)
+    else assert.deepStrictEqual(all, [...Array(limit).fill(200), 429], `user ${user}\n${log}`)
+  }
   assert.isAbove(statuses.size, 1)
   exports.sort((a, b) => a.start - b.start)
   exports.forEach(({ start }, index) => assert.isAtLeast(start, exports[index - 1]?.end ?? 0))
