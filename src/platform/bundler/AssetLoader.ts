@@ -45,6 +45,11 @@ const parseJson = (file: string, text: string): unknown => {
 
 const moduleOf = async (file: string, kind: Kind): Promise<string> => {
   const bytes = await Fs.readFile(file).catch((cause: unknown) => {
+    const [, path = "", query] = /^(.*)(\?[^/\\]*)$/s.exec(file) ?? []
+    if (query !== undefined) {
+      const remedy = `remove it, and choose the content with { type: "text" } or { type: "bytes" } if necessary`
+      throw fileError(path, `is imported with ${query}, which is not supported: ${remedy}`)
+    }
     throw fileError(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
   })
   if (kind === "text") return `export default ${JSON.stringify(decode(file, bytes))}`

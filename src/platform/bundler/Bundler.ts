@@ -12,7 +12,7 @@ import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import { Compiler } from "./Compiler.ts"
 import * as Declarations from "./Declarations.ts"
-import { BundleError, fileError, format, type Problem, toBundleError } from "./Diagnostic.ts"
+import { BundleError, fileError, format, isUnresolved, type Problem, toBundleError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
@@ -45,14 +45,21 @@ const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["sty
 }
 
 /** Whether a file that failed to bundle is still a valid script. This can happen if it uses sloppy mode syntax. */
-const isValidScript = ({ file, line, message }: Problem): boolean => {
+const isValidScript = (problem: Problem): boolean => {
   try {
-    compileFunction(FileTree.read(file).toString())
-    return line > 0 && !message.startsWith("Could not resolve")
+    compileFunction(FileTree.read(problem.file).toString())
+    return problem.line > 0 && !isUnresolved(problem)
   } catch {
     return false
   }
 }
+
+/** The process runtime can run code that does not bundle, so the error is kept until that has been tried. */
+const tryBundle = (entry: string, options: Options): Promise<Packer.Attempt & { readonly cause?: unknown }> =>
+  WorkerBundle.make(entry, options).then((bundle) => ({ bundle }), (cause: unknown) => {
+    const problems = toBundleError(entry, cause).problems.filter((problem) => !isValidScript(problem))
+    return problems.length === 0 ? { cause } : { cause, failure: new BundleError({ problems }) }
+  })
 
 const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   const setting = (options.tasks && hasTasks) ?? (options.volumes && "it has a volume") ??
@@ -60,14 +67,12 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
     (options.generated && options.routing?.independent === true ? "its routes load independently" : undefined) ??
     (options.inspectPort === undefined ? undefined : "it is being debugged")
   const isRequested = options.runtime === "process" || (options.runtime === undefined && setting !== undefined)
-  const bundle = await WorkerBundle.make(entry, options).catch((cause: unknown) => {
-    const isProcess = isRequested ||
-      (options.runtime === undefined && toBundleError(entry, cause).problems.every(isValidScript))
-    return isProcess ? undefined : Promise.reject(cause)
-  })
+  const attempt = await tryBundle(entry, options)
+  const { bundle, cause, failure } = attempt
+  if (bundle === undefined && !isRequested && (options.runtime ?? failure) !== undefined) throw cause
   if (isRequested || bundle === undefined) {
     const reason = options.runtime === undefined ? setting ?? "it cannot be bundled" : requested
-    return { ...await Packer.packModule(entry, bundle, options), reason, style: bundle && styleOf(entry, bundle) }
+    return { ...await Packer.packModule(entry, attempt, options), reason, style: bundle && styleOf(entry, bundle) }
   }
   const { code, inputs, warnings } = bundle
   const needs = Needs.of(entry, bundle, options)
@@ -75,7 +80,7 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   const [first] = needs
   if (first !== undefined && options.runtime === undefined) {
     const worksInWorker = needs.every(({ worker }) => worker !== "none")
-    const packed = await Packer.packModule(entry, bundle, options)
+    const packed = await Packer.packModule(entry, attempt, options)
     const hasUnbundled = bundle.unbundled.some(({ isOptional }) => !isOptional)
     return { ...packed, ...common, reason: first.reason, worksInWorker, hasUnbundled }
   }
@@ -146,11 +151,9 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
     if (server !== undefined) return Packer.packServer(server, path, options)
     if (!isServer(entry)) return packFunction(entry, options)
     // TypeScript may import packages that were written for a bundler, and bundling finds those.
-    const bundle = Compiler.isNeededFor(entry)
-      ? await WorkerBundle.make(entry, options).catch(() => undefined)
-      : undefined
+    const { bundle, failure } = Compiler.isNeededFor(entry) ? await tryBundle(entry, options) : {}
     const packed = await Packer.packApp(
-      { cwd, bundle, isProject: true, modules: [entry], start: { ...launcher, entry } },
+      { cwd, bundle, failure, isProject: true, modules: [entry], start: { ...launcher, entry } },
       options
     )
     return { ...packed, ...declared }

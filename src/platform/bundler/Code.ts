@@ -1,9 +1,9 @@
 /** Reads facts from a project's modules without running them. */
 import * as Path from "node:path"
-import { makeResolver } from "./Compiler.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import { Resolver } from "./Resolver.ts"
 import * as Syntax from "./Syntax.ts"
 
 /** Stands for a value that is only known once the code runs. */
@@ -100,11 +100,11 @@ export interface Source {
 export const reachedFrom = (files: ReadonlyArray<string>): ReadonlyArray<Source> => {
   const queue = new Set(files)
   const sources: Array<Source> = []
-  const resolver = makeResolver("import")
-  /** An alias in tsconfig.json or a workspace's package also leads to the project's own code. */
+  const resolver = new Resolver("import")
+  /** An alias or a workspace's package also leads to the project's own code. */
   const resolve = (file: string, specifier: string): string | undefined => {
     if (specifier.startsWith(".")) return Entry.resolveSource(Path.resolve(Path.dirname(file), specifier))
-    const { path } = resolver.resolveFileSync(file, specifier)
+    const path = resolver.resolve(file, specifier)
     return path === undefined || Packages.isInstalled(path) ? undefined : Entry.resolveSource(path)
   }
   for (const file of queue.values().take(maxModules)) {
@@ -117,7 +117,7 @@ export const reachedFrom = (files: ReadonlyArray<string>): ReadonlyArray<Source>
       const target = resolve(file, specifier)
       if (target !== undefined) queue.add(target)
       else if (!specifier.startsWith(".")) packages.push(specifier)
-      else data.push(resolver.resolveFileSync(file, specifier).path ?? Path.resolve(Path.dirname(file), specifier))
+      else data.push(resolver.resolve(file, specifier) ?? Path.resolve(Path.dirname(file), specifier))
     }
     sources.push({ file, text, packages, data })
   }

@@ -13,6 +13,7 @@ import * as Debugger from "./Debugger.ts"
 import * as Decorators from "./Decorators.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import { Resolver } from "./Resolver.ts"
 import * as Syntax from "./Syntax.ts"
 
 export interface Compiled {
@@ -21,20 +22,6 @@ export interface Compiled {
 }
 
 const needsTransform = (file: string): boolean => /\.(?:[mc]?ts|[jt]sx)$/.test(file) && !/\.d\.[mc]?ts$/.test(file)
-
-export const makeResolver = (condition: string): ResolverFactory =>
-  new ResolverFactory({
-    tsconfig: "auto",
-    conditionNames: ["node", condition, "default"],
-    mainFields: ["main", "module"],
-    extensions: [".tsx", ".ts", ".jsx", ".js", ".json"],
-    extensionAlias: {
-      ".js": [".js", ".ts", ".tsx"],
-      ".jsx": [".jsx", ".tsx"],
-      ".mjs": [".mjs", ".mts"],
-      ".cjs": [".cjs", ".cts"]
-    }
-  })
 
 /** Resolves as Node.js does, which prefers JavaScript and needs exact paths in an `import`. */
 const makeNativeResolver = (condition: string): ResolverFactory =>
@@ -174,7 +161,7 @@ export class Compiler {
   readonly modules = new Map<string, Compiled>()
   /** The redirected imports, by importing module and then by specifier. */
   readonly resolutions = new Map<string, Map<string, string>>()
-  readonly #resolvers = { import: makeResolver("import"), require: makeResolver("require") }
+  readonly #resolvers = { import: new Resolver("import"), require: new Resolver("require") }
   readonly #native = { import: makeNativeResolver("import"), require: makeNativeResolver("require") }
   /** The directory for helper modules. */
   readonly #folder: string
@@ -208,9 +195,31 @@ export class Compiler {
     return target
   }
 
+  /** Whether Node.js is certain to fail when it loads these compiled modules. Only static imports are certain. */
+  cannotLoad(modules: ReadonlyArray<string>): boolean {
+    const queue = new Set(modules)
+    for (const file of queue) {
+      const compiled = this.modules.get(file)
+      // Node.js strips types itself, but knows no JSX.
+      if (compiled === undefined && (/\.[jt]sx$/.test(file) || AssetLoader.isAsset(file))) return true
+      const program = Syntax.parse(compiled?.code ?? FileTree.read(file).toString(), compiled ? "module.js" : file)
+      if (program === undefined) return true
+
+      for (const { node, source: { value } } of Syntax.imports(program)) {
+        const isType = (node["importKind"] ?? node["exportKind"]) === "type"
+        if (!node.type.endsWith("Declaration") || isType || isBuiltin(value) || /^\w+:/.test(value)) continue
+        const target = this.resolutions.get(file)?.get(value) ??
+          this.#native.import.sync(Path.dirname(file), value).path?.replace(/[?#][^/]*$/, "")
+        if (target === undefined) return true
+        if (!Packages.isInstalled(target) && !/\.(?:json|wasm|node)$/.test(target)) queue.add(target)
+      }
+    }
+    return false
+  }
+
   /** Resolves a specifier as the bundler would. */
   #resolve(specifier: string, importer: string, isRequire: boolean): string | undefined {
-    return this.#resolvers[isRequire ? "require" : "import"].resolveFileSync(importer, specifier).path
+    return this.#resolvers[isRequire ? "require" : "import"].resolve(importer, specifier)
   }
 
   #redirect(importer: string, specifier: string, target: string): void {

@@ -17,6 +17,8 @@ export type Problem = typeof Problem.Type
 export const format = ({ column, file, line, message }: Problem): string =>
   line === 0 ? `${file} ${message}` : `${file}:${line}:${column} ${message}`
 
+export const isUnresolved = ({ message }: Problem): boolean => message.startsWith("Could not resolve")
+
 /** The source could not be bundled. Nothing has changed. Retry after fixing the source. */
 export class BundleError extends Schema.TaggedError<BundleError>()("BundleError", {
   problems: Schema.Array(Problem),

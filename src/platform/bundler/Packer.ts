@@ -7,8 +7,9 @@ import * as Publication from "../functions/Publication.ts"
 import * as Scripts from "../functions/Scripts.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Generated, Options } from "./Bundled.ts"
+import type { Compiler } from "./Compiler.ts"
 import { Dependencies } from "./Dependencies.ts"
-import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
+import { type BundleError, displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
@@ -208,15 +209,35 @@ const addGenerated = (tree: FileTree.FileTree, cwd: string, { code, copies = new
   return { options, notices: [] }
 }
 
-type App = Pick<ProjectFiles.Options, "bundle" | "cwd" | "isHandler" | "isProject" | "modules"> & {
+export interface Attempt {
+  readonly bundle?: WorkerBundle.WorkerBundle | undefined
+  /** Why there is no bundle, unless the code is merely a script. */
+  readonly failure?: BundleError | undefined
+}
+
+/** Reports the bundler's error if Node.js would fail too, with a less useful one. It is only a warning if the function
+ * may still start: its routes are independent, or a task, a volume or a loader may supply what is missing. */
+const checkLoading = (
+  compiler: Compiler,
+  { failure, modules, start }: App,
+  options: Options
+): ReadonlyArray<string> => {
+  if (failure === undefined || !compiler.cannotLoad(modules)) return []
+  const mayStart = options.routing?.independent === true ||
+    (start.script ?? options.tasks ?? options.volumes ?? options.runtime) !== undefined
+  if (!mayStart) throw failure
+  return [`the code may fail to load: ${failure.message.replaceAll("\n", "; ")}`]
+}
+
+type App = Attempt & Pick<ProjectFiles.Options, "cwd" | "isHandler" | "isProject" | "modules"> & {
   readonly start: Launcher
   /** A framework's build to include. */
   readonly server?: Frameworks.Server
 }
 
 /** Selects and packs the files of an app for the process runtime. */
-export const packApp = async ({ server, start, ...app }: App, options: Options) => {
-  const { bundle, cwd } = app
+export const packApp = async (app: App, options: Options) => {
+  const { bundle, cwd, server, start } = app
   const tree = makeTree(options, server?.project ?? cwd)
   const listed = tree.sources
   const main = server === undefined ? {} : addBuild(tree, server)
@@ -240,6 +261,7 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     aliases: options.generated?.aliases
   })
   const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
+  const loading = checkLoading(compiler, app, options)
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
   const port = server !== undefined ? { readsPort: true } : modules.length === 0 ? {} : { readsPort }
   const launcher = {
@@ -275,7 +297,7 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
     command: commandOf(start, cwd),
     needsScripts: start.script !== undefined && start.entry === undefined,
-    notices: [...described.notices, ...selection.notices, ...served.notices],
+    notices: [...loading, ...described.notices, ...selection.notices, ...served.notices],
     inputs: [...described.inputs, ...bundle?.inputs ?? []],
     warnings: bundle?.warnings ?? []
   }
@@ -388,14 +410,10 @@ export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.Worker
 }
 
 /** Packs a module for the process runtime. A server belongs to its project, but a handler file stands alone. */
-export const packModule = (
-  entry: string,
-  bundle: WorkerBundle.WorkerBundle | undefined,
-  options: Options
-) => {
+export const packModule = (entry: string, { bundle, failure }: Attempt, options: Options) => {
   const cwd = options.directory ?? Packages.projectOf(Path.dirname(entry))
   if (options.generated !== undefined) {
-    const app = { cwd, bundle, modules: options.generated.modules, start: { entry, imports: true as const } }
+    const app = { cwd, bundle, failure, modules: options.generated.modules, start: { entry, imports: true as const } }
     return packApp({ ...app, isProject: options.directory !== undefined, isHandler: true }, options)
   }
   const isHandler = bundle !== undefined && Needs.exportsHandler(entry, bundle)
@@ -404,5 +422,5 @@ export const packModule = (
   // A handler that only needs a process for its files behaves as it would in a worker.
   const isImported = isHandler && options.runtime === undefined && !Needs.startsServer(bundle)
   const start = { entry, ...isImported ? { imports: true as const } : {} }
-  return packApp({ cwd, isProject, isHandler, bundle, modules: [entry], start }, options)
+  return packApp({ cwd, isProject, isHandler, bundle, failure, modules: [entry], start }, options)
 }

@@ -9,9 +9,19 @@ import * as NativeTarget from "../../os/NativeTarget.ts"
 import * as AssetLoader from "./AssetLoader.ts"
 import type { Generated } from "./Bundled.ts"
 import * as Decorators from "./Decorators.ts"
-import { BundleError, type Diagnostic, fileError, fromDiagnostic, maxProblems, type Problem } from "./Diagnostic.ts"
+import {
+  BundleError,
+  type Diagnostic,
+  fileError,
+  fromDiagnostic,
+  isUnresolved,
+  maxProblems,
+  type Problem,
+  toBundleError
+} from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import { Resolver } from "./Resolver.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Syntax from "./Syntax.ts"
 import * as Usage from "./Usage.ts"
@@ -118,6 +128,31 @@ const externals = (entry: string, external: ReadonlyArray<string>, unbundled: Ar
   }
 }
 
+/** Applies an editor's aliases to the imports that Rolldown cannot resolve. */
+const aliases = (resolver: Resolver): Plugin => ({
+  name: "shoal-aliases",
+  resolveId: {
+    filter: { id: /^[^./\\\0]/ },
+    async handler(specifier, importer, { kind }) {
+      const alias = importer === undefined ? undefined : resolver.findAlias(withoutQuery(importer), specifier)
+      if (alias === undefined || Packages.isInstalled(alias.target)) return null
+      const usual = await this.resolve(specifier, importer, { kind, skipSelf: true })
+      if (usual === null) this.addWatchFile(alias.file)
+      return usual ?? this.resolve(alias.target, importer, { kind, skipSelf: true })
+    }
+  }
+})
+
+/** Puts a settings file that cannot be loaded before the imports that it makes fail. */
+const blameSettings = (error: BundleError, resolver: Resolver): BundleError => {
+  const importers = error.problems.filter(isUnresolved).map(({ file }) => Path.resolve(file))
+  const problemsIn = (name: "tsconfig.json" | "jsconfig.json"): ReadonlyArray<Problem> | undefined =>
+    importers.values().map((file) => resolver.findProblem(file, name)).find((each) => each !== undefined)?.problems
+  // Every import fails with a broken tsconfig.json, but a jsconfig.json may be unrelated.
+  const problems = problemsIn("tsconfig.json") ?? [...problemsIn("jsconfig.json") ?? [], ...error.problems]
+  return new BundleError({ problems })
+}
+
 /** Rewrites each module's references to its own location as paths relative to the bundle. */
 const locations = (entry: string): Plugin => ({
   name: "shoal-locations",
@@ -193,6 +228,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
   const { rolldown } = await import("rolldown")
   const unresolved: Array<Diagnostic> = []
   const unbundled: Array<Unbundled> = []
+  const resolver = new Resolver("import")
   const isOnDisk = (file: string): boolean => !file.startsWith("\0") && generated?.code.has(file) !== true
   const build = await rolldown({
     input: entry,
@@ -205,6 +241,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       decorators,
       narrowComments,
       AssetLoader.plugin,
+      aliases(resolver),
       keepsLocations === true && locations(entry)
     ],
     onLog: (_, log) => {
@@ -234,6 +271,9 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       inputs: [...new Set((await build.watchFiles).filter(isOnDisk).map(withoutQuery))],
       warnings: unresolved.map((log) => fromDiagnostic(entry, log))
     }
+  } catch (cause) {
+    const error = toBundleError(entry, cause)
+    throw error.problems.some(isUnresolved) ? blameSettings(error, resolver) : cause
   } finally {
     await build.close()
   }
