@@ -77,10 +77,10 @@ const isFull = (): boolean => {
   return workers.size > 0 && openFiles - open - (booting + 1) * ThreadFiles < Math.max(8, Math.min(256, openFiles / 8))
 }
 
-const spawn = ({ id, isWarm, memoryMb, nice, path }: Control.Spawn): void => {
+const spawn = ({ id, isDev, isWarm, memoryMb, nice, path }: Control.Spawn): void => {
   folder = Path.dirname(path)
   if (isFull()) return send({ _tag: "Full", id, message: `the process is near its open file limit (${openFiles})` })
-  const data: Control.WorkerData = { path, nice, isWarm, sources: code.sources }
+  const data: Control.WorkerData = { path, nice, isDev, isWarm, sources: code.sources }
   const worker = new Worker(code.entry, {
     eval: typeof code.entry === "string",
     env: process.env,

@@ -10,6 +10,7 @@ import { pathToFileURL } from "node:url"
 import { isMainThread } from "node:worker_threads"
 import type * as Control from "./channel/Control.ts"
 import * as ListenInterceptor from "./guest/ListenInterceptor.ts"
+import * as LocalDomains from "./guest/LocalDomains.ts"
 import * as LaunchFile from "./process/LaunchFile.ts"
 import * as ModuleHooks from "./process/ModuleHooks.ts"
 
@@ -67,6 +68,7 @@ const serve = async (data: Control.ScriptData, path: string, run: (entry: string
 
 const join = async (data: Control.ScriptData): Promise<void> => {
   const { claimPath } = data
+  if (data.isDev === true) LocalDomains.install()
   ListenInterceptor.install()
   // The workers of a cluster share the port, so calls must reach them through it.
   const isWorker = process.send !== undefined && (await import("node:cluster")).default.isWorker

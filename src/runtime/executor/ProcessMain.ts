@@ -6,6 +6,7 @@ import process from "node:process"
 import { pathToFileURL } from "node:url"
 import * as Control from "./channel/Control.ts"
 import * as ListenInterceptor from "./guest/ListenInterceptor.ts"
+import * as LocalDomains from "./guest/LocalDomains.ts"
 import * as AppServer from "./process/AppServer.ts"
 import * as LaunchFile from "./process/LaunchFile.ts"
 import * as ModuleHooks from "./process/ModuleHooks.ts"
@@ -37,6 +38,7 @@ const run = async ({ env }: Control.StartHead): Promise<unknown> => {
   return import(pathToFileURL(file).href)
 }
 
+if (data.isDev === true) LocalDomains.install()
 ListenInterceptor.install()
 ListenInterceptor.assign(data.port, { followsVariable: launch.readsPort !== undefined })
 await AppServer.serve({ ...data, launch, entry, run, write })

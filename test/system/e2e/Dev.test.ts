@@ -5,6 +5,7 @@ import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promis
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Example from "../../examples/Example.ts"
+import * as Project from "../../platform/bundler/Project.ts"
 import { bundled } from "../../tools/Command.ts"
 import * as Privileges from "../../tools/Privileges.ts"
 import { stopwatch } from "../../tools/Waiting.ts"
@@ -80,6 +81,40 @@ export default () => {
       )
       assert.match(dev.said(), /at text\.ts:2:7/)
       assert.strictEqual(await answer(), "two")
+    } finally {
+      dev.child.kill("SIGINT")
+      await waitUntil("dev has ended", async () => dev.exited() !== undefined)
+      await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+    }
+  })
+
+  it("lets every kind of Node.js function call a local domain", async () => {
+    const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
+    const call = `(await fetch(\`http://shop.localhost:\${request.url.split("?")[1]}/api/items\`)).text()`
+    const handler = { "index.mjs": `export default async (request) => new Response(await ${call})` }
+    const server = `import { createServer } from "node:http"
+createServer(async (request, response) => response.end(await ${call})).listen(process.env.PORT)`
+    const callers = {
+      worker: handler,
+      grouped: { ...handler, "function.json": `{ "group": "shop" }` },
+      server: { "index.mjs": server },
+      script: { "app.mjs": server, "package.json": `{ "scripts": { "start": "A=1 node app.mjs" } }` }
+    }
+    const functions = {
+      ...callers,
+      api: {
+        "index.mjs": `export default () => new Response("items")`,
+        "function.json": `{ "domains": ["shop.com/api"] }`
+      }
+    }
+    for (const [name, files] of Object.entries(functions)) Project.write(Path.join(folder, name), files)
+    const dev = start(["--nodes", "1", "--port", "0", ...Object.keys(functions).map((name) => Path.join(folder, name))])
+    try {
+      await ready(dev)
+      const [origin = ""] = dev.servers()
+      for (const name of Object.keys(callers)) {
+        assert.strictEqual((await request(`${origin}/function/${name}?${new URL(origin).port}`)).body, "items", name)
+      }
     } finally {
       dev.child.kill("SIGINT")
       await waitUntil("dev has ended", async () => dev.exited() !== undefined)

@@ -63,6 +63,8 @@ export interface Boot {
   readonly nice: number
   /** Whether to spend time and memory on making its first call faster. */
   readonly isWarm: boolean
+  /** Whether `shoal dev` started the node. */
+  readonly isDev?: boolean | undefined
   /** Set if it runs a group. */
   readonly group?: GroupControl.Settings
 }
@@ -234,7 +236,7 @@ export const trackChild = (children: Set<number>, child: { readonly pid: number;
 }
 
 /** The startup data passed to `ProcessMain`. */
-export interface ProcessData extends Pick<AppSpec, "listenMs" | "graceMs"> {
+export interface ProcessData extends Pick<AppSpec, "listenMs" | "graceMs">, Pick<Boot, "isDev"> {
   /** The Unix socket to listen on. */
   readonly path: string
   /** The instance's private copy of the app. */

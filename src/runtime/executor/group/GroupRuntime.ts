@@ -51,7 +51,7 @@ const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
 }
 
 /** Resolves once the process is ready for its first member. */
-export const start = async ({ nice, path }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
+export const start = async ({ path, ...boot }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
   const fence = new Fence()
   const marker = new Marker(path)
   const probe: Probe.Probe = new Probe.Probe(() => server.members.values())
@@ -77,7 +77,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
     onClose: () => setTimeout(() => process.kill(0, "SIGKILL"), HandlerRuntime.orphanMs)
   })
   startWatchdog({ ...settings, activity: probe.activity.buffer, fence: fence.buffer, probe: Probe.key }, probe)
-  HandlerRuntime.install(nice, sendLine)
+  HandlerRuntime.install(boot, sendLine)
   // A module that loaded in a member's scope would belong to that member.
   await Promise.all([
     import("../adapters/Listener.ts"),

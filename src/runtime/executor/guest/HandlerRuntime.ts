@@ -25,6 +25,7 @@ import { InstanceServer } from "./InstanceServer.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LazyResponse from "./LazyResponse.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
+import * as LocalDomains from "./LocalDomains.ts"
 import * as LocalServer from "./LocalServer.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
@@ -88,7 +89,7 @@ const defineModule = (): void => {
 }
 
 /** Adapts the thread's globals to running handlers. */
-export const install = (nice: number, sink: LogCapture.Sink): void => {
+export const install = ({ isDev, nice }: Control.Boot, sink: LogCapture.Sink): void => {
   if (nice > 0) Priority.lower(nice)
   process.execArgv = [] // A child process must not inherit the host's flags.
   FetchClasses.hideInternals()
@@ -99,12 +100,14 @@ export const install = (nice: number, sink: LogCapture.Sink): void => {
   LazyResponse.install()
   CallDepth.install()
   LocalServer.install()
+  if (isDev === true) LocalDomains.install()
   Disposal.install()
   FetchedResponse.install()
 }
 
 /** Resolves once the worker is ready for a function. */
-export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, path, post }: Options): Promise<void> => {
+export const start = async (options: Options): Promise<void> => {
+  const { isWarm, onGraceful, onSource, ownHandles, path, post } = options
   const server = new InstanceServer({
     load: async (head, stream) => {
       Priority.lower(head.nice)
@@ -125,7 +128,7 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
     // This is a fallback. If the node dies, the host normally exits before this timer fires.
     onClose: () => setTimeout(() => process.exit(0), orphanMs)
   })
-  install(nice, (line) => post({ _tag: "Line", line }))
+  install(options, (line) => post({ _tag: "Line", line }))
   Uncaught.install({ failStart: server.failStart, retire: (cause) => post({ _tag: "Retired", cause }) })
   defineModule()
   // A first call would otherwise take twice as long, which adds up when many idle functions are called at once.

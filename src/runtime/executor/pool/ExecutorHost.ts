@@ -9,6 +9,7 @@ import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"
 import type * as Clock from "../../../os/Clock.ts"
+import * as DevMode from "../../../os/DevMode.ts"
 import * as EntryPoint from "../../../os/EntryPoint.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
 import * as Memory from "../../../os/process/Memory.ts"
@@ -185,7 +186,7 @@ export class ExecutorHost implements Host {
       promise.then(() => firstBootMs ??= Math.min(slowestBootMs, this.clock.now() - startedAt), () => {})
     }
     this.#booting.set(id, { path, cancelTimer, resolve, reject, socket: undefined })
-    this.#send({ _tag: "Spawn", id, path, memoryMb, ...boot, app })
+    this.#send({ _tag: "Spawn", id, path, memoryMb, ...boot, app, isDev: DevMode.isOn })
     return promise
   }
 

@@ -4,6 +4,7 @@
  * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import * as Os from "node:os"
 import process from "node:process"
+import * as DevMode from "../../../os/DevMode.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
@@ -70,7 +71,9 @@ export class Hosts {
     if (this.#closed) throw closedError()
     let launcher: Launcher.Launcher | undefined
     try {
-      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot, spec }) ?? bare(this.#folder, memoryMb, boot)
+      const own = { ...boot, isDev: DevMode.isOn }
+      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot: own, spec }) ??
+        bare(this.#folder, memoryMb, own)
       return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, boot)
     } catch (error) {
       await launcher?.close?.()

@@ -152,9 +152,9 @@ export class App {
   }
 
   #processData(root: string): Control.ProcessData {
-    const { graceMs, listenMs, path, sandbox } = this.#options
+    const { graceMs, isDev, listenMs, path, sandbox } = this.#options
     const isSandboxed = sandbox !== undefined
-    return { root, path, port: this.#port, listenMs, graceMs, deadline: Date.now() + listenMs, isSandboxed }
+    return { root, path, port: this.#port, listenMs, graceMs, deadline: Date.now() + listenMs, isSandboxed, isDev }
   }
 
   /** Waits until the node is ready for the app's output. */
