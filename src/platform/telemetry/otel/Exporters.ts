@@ -13,6 +13,7 @@ import * as References from "effect/References"
 import * as Struct from "effect/Struct"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import * as SystemError from "../../../os/SystemError.ts"
+import { pluralize } from "../../../os/text/Phrase.ts"
 import * as CollectorClient from "./CollectorClient.ts"
 import { type Protocol, type Settings, type Signal, timeoutMs, variableFor } from "./OtelSettings.ts"
 import * as Serialization from "./Serialization.ts"
@@ -69,6 +70,20 @@ const redactUrl = (url: string): string => URL.canParse(url) ? `${new URL(url).o
  * batch would drop spans. */
 const withheld = ["OTEL_TRACES_SAMPLER", "OTEL_BSP_MAX_QUEUE_SIZE"]
 
+const collectorOf = ({ variables }: Settings, signal: Signal): string =>
+  redactUrl(variables[variableFor(variables, signal, "ENDPOINT")] ?? "")
+
+/** A collector reports a quota or invalid data in the body of a successful response. */
+const reportRejections = (settings: Settings, signal: Signal, log: Log) => {
+  const report = makeReporter(log)
+  const noun = signal === "TRACES" ? "span" : "data point"
+  return ({ message, rejected }: Serialization.Acknowledgement): void => {
+    if (rejected === 0 && message === "") return
+    const cause = `the collector rejected ${pluralize(rejected, noun)}${message && `: ${message.slice(0, 200)}`}`
+    report({ collector: collectorOf(settings, signal), cause })
+  }
+}
+
 const exporterDependencies = (settings: Settings, signal: Signal, protocol: Protocol, log: Log) =>
   Layer.mergeAll(
     Layer.effect(
@@ -76,7 +91,7 @@ const exporterDependencies = (settings: Settings, signal: Signal, protocol: Prot
       Effect.map(HttpClient.HttpClient, (client) => bounded(client, timeoutMs(settings, signal), makeReporter(log)))
     ).pipe(Layer.provide(CollectorClient.layer(settings, signal, (cause) =>
       log("ignoring an OpenTelemetry setting", { cause })))),
-    Serialization.layer(protocol),
+    Serialization.layer(protocol, reportRejections(settings, signal, log)),
     ConfigProvider.layer(ConfigProvider.fromEnv({ env: Struct.omit(settings.variables, withheld) })),
     // Effect's warning about a failed export has the whole URL, which may contain a secret. `bounded` reports it.
     Layer.succeed(References.MinimumLogLevel, "Error")
@@ -93,7 +108,7 @@ export const traces = (
   log: Log
 ): Layer.Layer<OtlpExporter.Flusher> => {
   const report = makeReporter(log)
-  const collector = redactUrl(settings.variables[variableFor(settings.variables, "TRACES", "ENDPOINT")] ?? "")
+  const collector = collectorOf(settings, "TRACES")
   const onDrop = () => report({ collector, cause: "too many spans are waiting for the collector" })
   const options = { ...resourceOf(settings), onDrop }
   return Layer.provide(OtlpTracer.layerFromConfig(options), exporterDependencies(settings, "TRACES", protocol, log))

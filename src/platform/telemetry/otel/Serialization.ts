@@ -25,11 +25,25 @@ const withUnits = (data: MetricsData): MetricsData => {
   return data
 }
 
-export const layer = (protocol: Protocol): Layer.Layer<OtlpSerialization.OtlpSerialization> =>
+/** What a collector says about a request that it has accepted. */
+export interface Acknowledgement {
+  readonly rejected: number
+  readonly message: string
+}
+
+export const layer = (
+  protocol: Protocol,
+  onAcknowledged: (acknowledgement: Acknowledgement) => void
+): Layer.Layer<OtlpSerialization.OtlpSerialization> =>
   Layer.effect(
     OtlpSerialization.OtlpSerialization,
     Effect.map(OtlpSerialization.OtlpSerialization, (serialization) => ({
       ...serialization,
-      metrics: (data: MetricsData) => serialization.metrics(withUnits(data))
+      metrics: (data: MetricsData) => serialization.metrics(withUnits(data)),
+      partialSuccess: (body: Uint8Array) => {
+        const acknowledgement = serialization.partialSuccess?.(body) ?? { rejected: 0, message: "" }
+        onAcknowledged(acknowledgement)
+        return acknowledgement
+      }
     }))
   ).pipe(Layer.provide(protocol === "http/json" ? OtlpSerialization.layerJson : OtlpSerialization.layerProtobuf))

@@ -20,10 +20,10 @@ import * as TlsServer from "../../../tools/TlsServer.ts"
 const started = Effect.fnUntraced(function*(exporter: typeof Exporters.traces, env: Record<string, string> = {}) {
   const bodies = yield* Queue.unbounded<string>()
   const logs = yield* Queue.unbounded<unknown>()
-  const collector = { responds: true, status: 200 }
+  const collector = { responds: true, status: 200, body: "{}" }
   const origin = yield* TlsServer.make((request, response) =>
     void text(request).then((body) => {
-      if (collector.responds) response.writeHead(collector.status).end("{}")
+      if (collector.responds) response.writeHead(collector.status).end(collector.body)
       Queue.offerUnsafe(bodies, body)
     }), { requestCert: true })
   const { settings } = OtelSettings.read({
@@ -97,6 +97,16 @@ describe("Exporters", () => {
       assert.deepStrictEqual(lines, [])
     }).pipe(Effect.provide(Logger.layer([logger])))
   })
+
+  it.effect("report the spans that a collector rejects in a successful response", () =>
+    Effect.gen(function*() {
+      const { collector, logs, send } = yield* started(Exporters.traces)
+      collector.body = JSON.stringify({ partialSuccess: {} })
+      yield* Fiber.join(yield* send(span))
+      collector.body = JSON.stringify({ partialSuccess: { rejectedSpans: "1", errorMessage: "over the quota" } })
+      yield* Fiber.join(yield* send(span))
+      assert.deepStrictEqual(yield* Queue.takeAll(logs), ["the collector rejected 1 span: over the quota"])
+    }))
 
   it.effect("give metrics the unit that their name states", () =>
     Effect.gen(function*() {
