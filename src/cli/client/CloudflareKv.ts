@@ -32,6 +32,8 @@ export type Outcome =
   /** The key was deleted, or has a name that the API cannot read. Only a new listing tells which. */
   | { readonly _tag: "NotFound"; readonly cause: string }
   | { readonly _tag: "Unreadable"; readonly cause: string }
+  /** The service has failed, which says nothing about the key. */
+  | { readonly _tag: "Unavailable"; readonly cause: string }
 
 interface Reply {
   /** Zero if there was no complete response. */
@@ -159,5 +161,6 @@ export const read = Effect.fnUntraced(function*(source: Source, key: Key): Effec
   // An odd name gets the same status as a revoked token, and a listing tells them apart.
   const listing = yield* get(source, `/keys?limit=${pageKeys}`)
   if (listing.status !== 200) return yield* failure(listing)
+  if (reply.status === 0 || reply.status > 501) return { _tag: "Unavailable", cause: explain(reply) }
   return { _tag: reply.status === 404 ? "NotFound" : "Unreadable", cause: explain(reply) }
 })

@@ -31,6 +31,8 @@ const noticeMs = 3000
 const maxListed = 1000
 /** Bounds the keys that wait for the final listing. Any more count as failures. */
 const maxNotFound = 100_000
+/** After this many keys in a row, Cloudflare is evidently down, and further requests would only use up the quota. */
+const maxUnavailable = 12
 
 type Miss = Extract<CloudflareKv.Outcome, { readonly cause: string }>
 
@@ -106,13 +108,24 @@ const makeCopy = (source: CloudflareKv.Source, server: URL, target: KvUpload.Tar
     if (!target.overwrite && (yield* exists(server, target.namespace, key.key))) return void counts.kept++
 
     const outcome = yield* CloudflareKv.read(source, key)
-    if (outcome._tag === "Unreadable" || outcome._tag === "NotFound") return outcome
+    if ("cause" in outcome) return outcome
     if (outcome._tag === "Expired") return void counts.expired++
 
     const upload = KvUpload.make(server, target, counts)
     yield* upload.add([outcome.entry])
     return yield* Effect.as(upload.flush, undefined)
   }, Effect.catchIf(isRefusal, ({ message }) => Effect.succeed(unreadable(message))))
+
+/** Returns a function that takes each key's result, and fails once Cloudflare has stopped serving values. */
+const makeOutageCheck = () => {
+  let inRow = 0
+  return (miss: Miss | undefined): Effect.Effect<void, CommandError> => {
+    inRow = miss?._tag === "Unavailable" ? inRow + 1 : 0
+    if (miss === undefined || inRow < maxUnavailable) return Effect.void
+    const message = `Cloudflare has failed to send ${inRow} values in a row: ${miss.cause}`
+    return Effect.fail(new CommandError({ message, remedy: "Try again later." }))
+  }
+}
 
 export const pull = Effect.fn("KvPull.pull")(function*(flags: Flags) {
   const { json, namespace, overwrite } = flags
@@ -136,10 +149,12 @@ export const pull = Effect.fn("KvPull.pull")(function*(flags: Flags) {
   })
 
   const notFound = new Map<string, string>()
+  const checkOutage = makeOutageCheck()
   const copyOrWarn = Effect.fnUntraced(function*(key: CloudflareKv.Key) {
     const miss = yield* copy(key)
     if (miss?._tag === "NotFound" && notFound.size < maxNotFound) notFound.set(key.key, miss.cause)
     else if (miss !== undefined) yield* fail(key.key, miss.cause)
+    yield* checkOutage(miss)
   })
   // A live namespace loses keys during the copy. Those that Cloudflare no longer lists are not failures.
   const settleNotFound = Effect.gen(function*() {
@@ -163,8 +178,8 @@ export const pull = Effect.fn("KvPull.pull")(function*(flags: Flags) {
 
   return yield* new CommandError({
     message: `${namespace}: ${describe()}, but could not copy ${pluralize(failed, "key")}`,
-    remedy: "Run the command again, in case they were deleted meanwhile. Read any that remain from a Worker, and " +
-      "store them with `shoal kv import`.",
+    remedy: "Run the command again to retry them. Read any that remain from a Worker, and store them with " +
+      "`shoal kv import`.",
     answer: { namespace, ...counts, failed, failedKeys }
   })
 })

@@ -306,7 +306,12 @@ const continueRound = (core: Core.Core, seed: Seed, round: SeedRound.SeedRound):
   }
 
   const error = SeedRound.failure(round)
-  if (error !== undefined) return onFailure(core, seed, error)
+  if (error !== undefined) {
+    // The seed may be meant to be this member: Debian maps a machine's own name to 127.0.1.1.
+    const { host, port } = core.self.address
+    const isNearMiss = round.peerError === undefined && seed.address.port === port
+    return onFailure(core, seed, isNearMiss ? `${error} on this machine, where this member is at ${host}` : error)
+  }
 
   // The host name may gain other addresses, so keep trying.
   seed.member = core.self.id

@@ -22,7 +22,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Rpc from "effect/rpc/Rpc"
 import * as RpcClient from "effect/rpc/RpcClient"
-import type { RpcClientError } from "effect/rpc/RpcClientError"
+import { RpcClientDefect, RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Schema from "effect/Schema"
@@ -191,12 +191,21 @@ export const client: {
   return made as Effect.Effect<never>
 }
 
+/** Effect reports a response that exceeds its buffer like a malformed one. */
+const explainSize = (error: RpcClientError): RpcClientError => {
+  const { cause } = error
+  if (!(cause instanceof RpcSerialization.MaxBufferSizeExceeded)) return error
+  const message = `the response exceeds the limit of ${cause.maxBufferSize / 2 ** 20} MiB; return it as a stream`
+  return new RpcClientError({ reason: new RpcClientDefect({ message, cause }) })
+}
+
 const groupClient = /* @__PURE__ */ Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   group: RpcGroup.RpcGroup<Rpcs>,
   http: HttpClient.HttpClient
 ) {
   const protocol = yield* Effect.provide(RpcClient.makeProtocolHttp(http), RpcSerialization.layerNdjson)
-  return yield* Effect.provideService(RpcClient.make(group), RpcClient.Protocol, protocol)
+  const send: typeof protocol.send = (...values) => Effect.mapError(protocol.send(...values), explainSize)
+  return yield* Effect.provideService(RpcClient.make(group), RpcClient.Protocol, { ...protocol, send })
 })
 
 const httpClient = /* @__PURE__ */ Effect.fnUntraced(

@@ -150,6 +150,19 @@ describe("Recovery", () => {
     assert.deepStrictEqual(machine.eventsOf("JoinDone"), [])
   })
 
+  it.each([
+    { port: named.port, isLocal: true, hint: ` on this machine, where this member is at ${address(0).host}` },
+    { port: named.port + 1, isLocal: true, hint: "" },
+    { port: named.port, isLocal: false, hint: "" }
+  ])("says if a seed may be meant to be this member: %j", ({ hint, isLocal, port }) => {
+    const machine = new Machine()
+    machine.command({ _tag: "Join", seeds: [{ ...named, port }] })
+    const resolved = [{ address: { host: "127.0.1.1", port }, isLocal }]
+    for (const stream of dials(machine)) machine.step({ _tag: "StreamClosed", now: 0, stream, resolved })
+    for (const stream of dials(machine)) machine.step({ _tag: "StreamClosed", now: 0, stream, error: "refused" })
+    assert.deepInclude(machine.eventsOf("JoinRetry")[0], { error: `refused${hint}` })
+  })
+
   it("tries a host name's unknown addresses after the first response, but only once", () => {
     const machine = among(2)
     machine.answers = true

@@ -99,6 +99,18 @@ describe("Functions", () => {
       }).pipe(Effect.provideService(FetchHttpClient.Fetch, gateway("orders:live", served)))
     }))
 
+  it.effect("names the limit that a response exceeds", () =>
+    Effect.gen(function*() {
+      const Files = RpcGroup.make(Rpc.make("Read", { payload: { mb: Schema.Int }, success: Schema.String }))
+      const live = Files.toLayer({ Read: ({ mb }) => Effect.succeed("x".repeat(mb * 2 ** 20)) })
+      const served = yield* Effect.promise(() => Functions.serve(Files, live))
+      yield* Effect.gen(function*() {
+        const files = yield* Functions.client(Files, "files", { server })
+        assert.include((yield* Effect.flip(files.Read({ mb: 17 }))).message, "exceeds the limit of 16 MiB")
+        assert.lengthOf(yield* files.Read({ mb: 15 }), 15 * 2 ** 20)
+      }).pipe(Effect.provideService(FetchHttpClient.Fetch, gateway("files", served)))
+    }))
+
   it.effect("distinguishes platform errors from contract errors", () =>
     Effect.gen(function*() {
       const served = yield* Effect.promise(() => Functions.serve(OrdersApi, OrdersLive))

@@ -101,6 +101,25 @@ it("copies a namespace through Cloudflare's pages, rate limit and failures", asy
   )
 })
 
+it("stops a copy early if Cloudflare lists the keys, but sends no values", async () => {
+  const result = Array.from({ length: 500 }, (_, at) => ({ name: `key-${at}` }))
+  const asked = new Set<string>()
+  const port = await listen(Http.createServer(({ url = "" }, response) => {
+    if (!url.includes("/values/")) return response.end(JSON.stringify({ success: true, result }))
+    asked.add(url)
+    return response.writeHead(503, { "retry-after": "0" }).end()
+  }))
+  const env = {
+    ...site.env,
+    CLOUDFLARE_API_BASE_URL: `http://127.0.0.1:${port}`,
+    CLOUDFLARE_ACCOUNT_ID: "acct",
+    CLOUDFLARE_API_TOKEN: "t0ken"
+  }
+  const { code, stderr } = await site.attempt(["kv", "pull", "down", "ns"], { env })
+  expect([code, stderr]).toEqual([1, expect.stringContaining("12 values in a row: status 503")])
+  expect(asked.size).toBeLessThan(25)
+})
+
 it("saves and restores a database beside a bucket that is too large", async () => {
   await call("board/upload", "small")
   await site.run("volume", "snapshot", "board")
