@@ -19,7 +19,9 @@ import * as Contexts from "../client/Contexts.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DryRun from "../init/DryRun.ts"
+import * as Notes from "../init/Notes.ts"
 import * as Previous from "../init/Previous.ts"
+import * as ServerCode from "../init/ServerCode.ts"
 import * as Templates from "../init/Templates.ts"
 import * as DeployOption from "../options/DeployOption.ts"
 import * as Progress from "../output/Progress.ts"
@@ -97,18 +99,23 @@ const attempt = <A>(directory: string, run: () => Promise<A>): Effect.Effect<A, 
   })
 
 /** Without a template, the directory has an app already. */
-const create = (directory: string, template: Templates.Template | undefined, kept: Previous.Fields): Outcome => {
+const create = (
+  directory: string,
+  template: Templates.Template | undefined,
+  { kept, notes = [] }: { readonly kept: Previous.Fields; readonly notes?: ReadonlyArray<Notes.Note> }
+): Outcome => {
   const hasApp = template === undefined
   const name = typeof kept["name"] === "string" ? kept["name"] : nameOf(directory)
   const others = Platforms.findOthers(directory)
   const unsupported = Platforms.findUnsupported(directory)
   const warnings = unsupported.map(({ files, message }) => `${files.join(", ")}: ${message}`)
-  const fields = { name, ...template?.fields, ...kept, ...warnings.length > 0 && { warnings } }
+  const repeated = [...warnings, ...notes.map(Notes.lineOf)]
+  const fields = { name, ...template?.fields, ...kept, ...repeated.length > 0 && { warnings: repeated } }
   const contents = {
     ...template?.files,
     "function.json": `${Formatter.formatJson(fields, { space: 2 })}\n`
   }
-  const summary = hasApp ? " for the existing app" : ""
+  const summary = [hasApp ? " for the existing app" : "", ...Notes.sectionsOf(notes, "  ")].join("\n\n")
   const notTranslated = [...others, ...unsupported.flatMap(({ files }) => files)].sort()
   if (notTranslated.length === 0) return { name, contents, summary }
   const nested = `${others.slice(0, 10).join(", ")}. For a project in a subdirectory, run \`shoal init\` there`
@@ -123,7 +130,7 @@ const fromTemplate = (directory: string, template: Templates.Template, kept: Pre
   const files = Object.fromEntries(
     Object.entries(template.files).filter(([file]) => !existsSync(join(directory, file)))
   )
-  if (member === undefined) return { ...create(directory, { ...template, files }, kept), path }
+  if (member === undefined) return { ...create(directory, { ...template, files }, { kept }), path }
 
   const name = nameOf(directory).slice(0, 40).replace(/-$/, "")
   const previews = { environments: ["staging"], kvSize: "16MiB" }
@@ -169,7 +176,7 @@ const translate = Effect.fnUntraced(function*(
         runtime,
         site: flags.site,
         isRequested: flags.from !== undefined,
-        hasServer: plain?.runtime === "process"
+        plain
       })
   )
   const { draft, notes, platform } = translated
@@ -264,11 +271,10 @@ const detect = Effect.fnUntraced(
 
     const isEmpty = !hasApp && !(yield* attempt(directory, () => hasBuild(directory)))
     const source = isEmpty ? yield* attempt(directory, () => Promise.resolve(findSource(directory))) : undefined
-    const outcome = create(
-      directory,
-      isEmpty && source === undefined ? Templates.all.typescript : undefined,
-      flags.kept
-    )
+    const hasCode = plain !== undefined && plain.runtime !== "static"
+    const notes = hasCode ? [] : yield* attempt(directory, () => Promise.resolve(ServerCode.describe(directory)))
+    const starter = isEmpty && source === undefined ? Templates.all.typescript : undefined
+    const outcome = create(directory, starter, { kept: flags.kept, notes: Notes.rank(notes) })
     if (source === undefined) return outcome
 
     const advice = `found ${source}, but not how the app starts. Add a Procfile with a line such as "web: COMMAND", ` +

@@ -40,7 +40,7 @@ export const findHandler = (draft: Draft, source: Setting, declared: Declared): 
     return { owner: { name: declared.name, file }, export: name }
   }
   const wanted = handler === undefined ? "it names no handler" : `the project has no module for ${handler} in ${folder}`
-  return draft.drop(source, `is left out, because ${wanted}. If it is built, build it and run \`shoal init\` again`)
+  return draft.drop(source, `is left out, because ${wanted}. If it is built, build it and run \`shoal init --force\``)
 }
 
 const fieldsOf = (draft: Draft, { export: name, owner }: Handler) => {

@@ -85,8 +85,10 @@ export class Draft {
   readonly modules: Array<string> = []
   /** Whether the project runs as the server in its `Procfile`. */
   isServer = false
-  /** Whether the project runs a framework's build, which leaves no room for routes or a site. */
-  runsBuild = false
+  /** Whether the project's own server keeps running, which leaves no room for routes or a site. */
+  keepsServer = false
+  /** The platform's site, if it is left to that server. */
+  serverFiles: string | undefined
   /** How often the platform attempts a scheduled run. */
   attempts = 1
   /** The region that the platform would provide, even if the project names none. */
@@ -179,8 +181,10 @@ export class Draft {
   }
 
   route(source: Source, route: Routing.Route): void {
-    if (this.runsBuild) {
-      const remedy = "Move it into the app, or deploy it from a directory of its own"
+    if (this.keepsServer) {
+      // The server may load the handler itself.
+      if (route.blocked !== undefined) this.block(`${route.file ?? nameOf(source)} is restricted: ${route.blocked}`)
+      const remedy = "Unless the server loads it, move it into the app, or deploy it from a directory of its own"
       return this.note("broken", route.file ?? source, `does not run beside the app's server. ${remedy}`)
     }
     if (route.schedule !== undefined && !this.checkCron(source, route.schedule)) return
@@ -241,18 +245,20 @@ export class Draft {
 
   /** Sets the directory of public files, unless it is outside the project. */
   publish(source: Source, directory: string): void {
-    if (this.runsBuild) {
+    const path = this.path(directory)
+    const relative = FileTree.relativeTo(this.directory, Path.resolve(path)) || "."
+    if (this.keepsServer) {
+      this.serverFiles = relative
       return this.note(
         "changed",
         source,
         `${directory} is not published, because the app's server serves its own files`
       )
     }
-    const path = this.path(directory)
     if (!FileTree.isInside(this.directory, Path.resolve(path))) {
       return this.note("broken", source, `${directory} is not published, because it is outside the project`)
     }
-    this.fields.static = FileTree.relativeTo(this.directory, Path.resolve(path)) || "."
+    this.fields.static = relative
     if (!FileTree.isDirectory(path)) {
       this.note("todo", source, `${directory} does not exist yet: build it before you deploy`)
     }

@@ -47,20 +47,33 @@ const inWorkerd =
 
 const relativePath = /\bprocess\.cwd\(|\b(?:readFile(?:Sync)?|createReadStream|static|resolve)\(\s*["'`][\w.]+[./]/
 
+/** Returns a test for the positions that only mention a feature: in a `typeof` test, or in the middle of a string, which
+ * may hold a browser's code. */
+const findMentions = (text: string, file: string): (at: number) => boolean => {
+  const ranges: Array<readonly [start: number, end: number]> = []
+  const program = Syntax.parse(text, file)
+  if (program === undefined) return () => false
+  Syntax.walk(program, ({ end, operator, start, type, value }) => {
+    const isString = type === "TemplateElement" || (type === "Literal" && typeof value === "string")
+    // A header's name, a path or a specifier begins its string.
+    if (isString) ranges.push([start + 2, end])
+    else if (operator === "typeof") ranges.push([start, end])
+  })
+  return (at) => ranges.some(([start, end]) => start <= at && at < end)
+}
+
 /** Lists what a module expects from its platform. */
 const inspectModule = (draft: Draft, { file, text }: Code.Source): void => {
   const path = FileTree.relativeTo(draft.directory, file)
+  let isMention: ((at: number) => boolean) | undefined
   for (const [use, outcome, level = "broken"] of features) {
-    for (const found of new Set(text.match(new RegExp(use, `${use.flags}g`)))) {
+    for (const { 0: found, index } of text.matchAll(new RegExp(use, `${use.flags}g`))) {
       const [need] = inWorkerd.exec(found) ?? []
       if (need !== undefined) draft.workerdNeeds.add(need === "DurableObject" ? "Durable Objects" : need)
-      if (need === undefined || draft.fields.workerd === undefined) {
-        draft.note(
-          level,
-          path,
-          outcome.replace("$&", () => found)
-        )
-      }
+      if (need !== undefined && draft.fields.workerd !== undefined) continue
+
+      isMention ??= findMentions(text, file)
+      if (!isMention(index)) draft.note(level, path, outcome.replace("$&", () => found))
     }
   }
   for (const [, name = "", from] of text.matchAll(/^import \* as ([\w$]+) from ["']([^"'\n]+)/gm)) {
@@ -185,10 +198,11 @@ export const inspect = (draft: Draft, reach: Reach): void => {
   )
   if (unset.length > 0) {
     const caveat = computesNames ? ", and maybe more by computed names" : ""
+    const bindings = isWorker ? `, and any KV namespace to "kv"` : ""
     draft.note(
       "todo",
       "the handlers",
-      `they read ${unset.sort().join(", ")}${caveat}. Add any that they need to "env" or "secrets"`
+      `they read ${unset.sort().join(", ")}${caveat}. Add any that they need to "env" or "secrets"${bindings}`
     )
   }
 }

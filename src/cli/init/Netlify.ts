@@ -104,7 +104,7 @@ const addFunctions = (draft: Draft, base: string, config: Setting): void => {
     draft.note(
       "broken",
       file,
-      `the functions directory ${directory} does not exist. Build it and run \`shoal init\` again`
+      `the functions directory ${directory} does not exist. Build it and run \`shoal init --force\``
     )
   }
   const found = new Set<string>()

@@ -1,5 +1,13 @@
-/** Translates the limits that a platform gives a function without being asked. */
+/** Translates the limits that a platform gives a function without being asked, and checks a translation against Shoal's. */
+import * as Result from "effect/Result"
+import { type Codec, decodeUnknownResult } from "effect/Schema"
 import type * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Routing from "../../platform/bundler/Routing.ts"
+import * as Manifest from "../../platform/functions/Manifest.ts"
+import { KvBindings } from "../../platform/functions/options/KvBindings.ts"
+import { Schedules } from "../../platform/functions/options/Schedules.ts"
+import { Secrets } from "../../platform/functions/options/Secrets.ts"
+import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 
 const MiB = 2 ** 20
@@ -30,5 +38,23 @@ export const apply = (draft: Draft, { id, marker }: Platforms.Found): void => {
       "function.json",
       `"limits.timeoutMs" ends a call after 15 minutes, where a Worker has no limit`
     )
+  }
+}
+
+/** Names the lists that a deploy would reject as a whole, although each of their entries is valid. */
+export const check = (draft: Draft): void => {
+  const { fields: { kv = [] }, routes, schedules, variables } = draft
+  const bindings = Array.isArray(kv) ? Object.fromEntries(kv.map((name) => [name, true])) : kv
+  const lists: ReadonlyArray<readonly [string, Codec<unknown, unknown>, unknown]> = [
+    ["variables", Manifest.Environment, variables.env],
+    ["secrets", Secrets, Object.fromEntries(variables.secrets.map((name) => [name, name]))],
+    ["KV bindings", KvBindings, bindings],
+    ["schedules", Schedules, [...schedules, ...Routing.schedulesOf(routes)]]
+  ]
+  for (const [name, schema, value] of lists.filter(([, , each]) => Config.isSet(each))) {
+    const result = decodeUnknownResult(schema)(value)
+    if (Result.isSuccess(result)) continue
+    const remedy = "Remove some, or split the project into several functions"
+    draft.note("broken", "function.json", `no deploy accepts its ${name}: ${result.failure.message}. ${remedy}`)
   }
 }

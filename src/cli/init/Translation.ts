@@ -6,12 +6,11 @@ import * as Path from "node:path"
 import * as Code from "../../platform/bundler/Code.ts"
 import * as ConfigProgram from "../../platform/bundler/ConfigProgram.ts"
 import { fileError } from "../../platform/bundler/Diagnostic.ts"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Frameworks from "../../platform/bundler/Frameworks.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
-import * as Procfile from "../../platform/bundler/Procfile.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
-import * as Config from "./Config.ts"
+import type { Bundled } from "../Session.ts"
+import type * as Config from "./Config.ts"
 import { Draft } from "./Draft.ts"
 import * as Google from "./Google.ts"
 import * as Inspection from "./Inspection.ts"
@@ -20,7 +19,9 @@ import * as Notes from "./Notes.ts"
 import * as OpenFaas from "./OpenFaas.ts"
 import * as Output from "./Output.ts"
 import * as PlatformLimits from "./PlatformLimits.ts"
+import * as RunningServer from "./RunningServer.ts"
 import * as Sam from "./Sam.ts"
+import * as ServerCode from "./ServerCode.ts"
 import * as Serverless from "./Serverless.ts"
 import { Ledger } from "./Setting.ts"
 import * as Vercel from "./Vercel.ts"
@@ -55,13 +56,9 @@ const makeReach = (): Inspection.Reach => {
 }
 
 /** Keeps an app in another language deployable. A site would take the place of its `Procfile`. */
-const keepServer = (draft: Draft): void => {
-  const sources = draft.glob("{{,*/,api/**/}*.{py,go,rb,php,rs},go.mod,pom.xml,Gemfile}")
-  // A site may have scripts of its own, and a `Procfile` that only serves its files.
-  const isServer = (file: string): boolean => file.startsWith("api/") || Frameworks.isServerSource(draft.path(file))
-  if (!sources.some((file) => draft.fields.static === undefined || isServer(file))) return
-  const hasServer = draft.hasFile("Procfile") &&
-    Procfile.parse(Config.readLoosely(draft.path("Procfile"))).commands.has("web")
+const addProcfile = (draft: Draft): void => {
+  if (!RunningServer.hasOtherLanguage(draft)) return
+  const hasServer = RunningServer.hasWebProcess(draft)
   if (draft.routes.length > 0) {
     if (hasServer) {
       draft.note("broken", "Procfile", "its server does not run beside routes. Deploy it from a directory of its own")
@@ -88,7 +85,7 @@ const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Rea
     if (draft.routes.length === 0 && /^[^/]+\.\w+$/.test(marker) && id !== "google" && marker !== "package.json") {
       draft.excluded.push(marker)
     }
-    keepServer(draft)
+    addProcfile(draft)
   }
   PlatformLimits.apply(draft, platform)
   const { length } = draft.notes
@@ -104,6 +101,7 @@ const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Rea
   const reads = ({ file }: { readonly file: string }, name: string): boolean =>
     reach([draft.path(file)]).some(({ text }) => new RegExp(`\\b${name}\\b`).test(text))
   draft.notes.push(...draft.variables.notes(suffix, reads))
+  PlatformLimits.check(draft)
   const blocks = draft.blockers.map((reason) => `"blocked" stops every deploy, because ${reason}`)
   draft.notes.unshift(...blocks.map((message): Notes.Note => ({ level: "broken", source: "function.json", message })))
 }
@@ -112,27 +110,29 @@ interface Choices {
   readonly site?: string | undefined
   /** Whether the user named the platform, and so asked for its handlers. */
   readonly isRequested?: boolean
-  /** Whether a deploy without settings starts a server. */
-  readonly hasServer?: boolean
+  /** What a deploy without settings would send. */
+  readonly plain?: Bundled | undefined
 }
 
 interface Options extends Choices {
   /** The first platform's configuration, if that is a program. */
   readonly evaluated: Config.Table | undefined
   readonly stage: string | undefined
-  readonly runsBuild?: boolean
+  readonly keepsServer?: boolean
   /** Set to translate a Cloudflare project for workerd. Lists the reasons. */
   readonly workerd?: ReadonlyArray<string>
 }
 
 /** Uses the first of the `found` platforms that has handlers, or else the first one. */
-const choose = (directory: string, found: Found, { evaluated, runsBuild = false, site, stage, workerd }: Options) => {
+const choose = (directory: string, found: Found, options: Options) => {
+  const { evaluated, keepsServer = false, plain, site, stage, workerd } = options
   const translate = (platform: Platforms.Found, name = stage, ledger = new Ledger()) => {
     const draft = new Draft(directory, ledger, name)
     draft.site = site
-    draft.runsBuild = runsBuild
+    draft.keepsServer = keepsServer
     const translator = workerd === undefined ? translators[platform.id] : Workerd.translate
     translator(draft, platform.marker, platform === found[0] ? evaluated : undefined)
+    ServerCode.report(draft, plain)
     return { platform, draft }
   }
   const first = translate(found[0])
@@ -151,6 +151,10 @@ const choose = (directory: string, found: Found, { evaluated, runsBuild = false,
       marker,
       `is not applied. To translate it instead, pass --force --from ${id}`
     )
+  }
+  if (keepsServer) {
+    const remedy = `To deploy what ${platform.name} does instead, pass --force --from ${platform.id}`
+    draft.note("changed", "function.json", `\`${plain?.command}\` keeps running. ${remedy}`)
   }
   for (const file of platform.id === "openfaas" ? [] : Platforms.filesOf(draft.directory, platform.id)) {
     if (file !== platform.marker) draft.note("unapplied", file, `is not applied, because ${platform.marker} is`)
@@ -203,23 +207,6 @@ const chooseRuntime = (directory: string, found: Found, options: Options, runtim
 
 type Translated = ReturnType<typeof choose>
 
-/** Whether a translation would take the place of the framework's server that a deploy runs, although the project
- * declares nothing to replace it. */
-const displacesBuild = ({ draft, platform }: Translated, { hasServer, isRequested }: Choices): boolean => {
-  const output = hasServer === true ? Frameworks.findServerOutput(draft.directory) : undefined
-  if (output === undefined || draft.fields.workerd !== undefined) return false
-
-  const site = draft.fields.static === undefined ? undefined : draft.path(draft.fields.static)
-  const publishesBuild = site !== undefined && FileTree.isInside(site, output)
-  if (site !== undefined && !publishesBuild && Frameworks.siteIn(site) !== undefined) return false
-  if (draft.routes.length === 0) return site !== undefined
-  if (isRequested === true) return false
-
-  // These platforms run a framework beside the functions. Elsewhere, a handler for every path is the app's adapter.
-  return platform.id === "vercel" || platform.id === "netlify" ||
-    (publishesBuild && !draft.routes.some(({ path }) => path === "/*"))
-}
-
 export const make = (
   given: string,
   found: Found,
@@ -232,6 +219,7 @@ export const make = (
   return Promise.resolve(evaluation).then((evaluated) => {
     const options: Options = { ...choices, evaluated, stage }
     const translated = chooseRuntime(directory, found, options, runtime)
-    return displacesBuild(translated, choices) ? choose(directory, found, { ...options, runsBuild: true }) : translated
+    const keepsServer = RunningServer.mustKeep(translated.draft, choices)
+    return keepsServer ? choose(directory, found, { ...options, keepsServer }) : translated
   })
 }

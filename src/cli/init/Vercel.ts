@@ -69,7 +69,7 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
 
 /** Whether a deploy may run a server. It does so for an entry file that listens, even without a start script. */
 const hasServer = (draft: Draft): boolean =>
-  draft.runsBuild || draft.routes.length > 0 || draft.hasFile("Procfile") ||
+  draft.keepsServer || draft.routes.length > 0 || draft.hasFile("Procfile") ||
   Entry.startScriptOf(draft.directory) !== undefined ||
   (Entry.findIn(draft.directory) ?? Entry.findNested(draft.directory)) !== undefined
 
@@ -82,7 +82,9 @@ const addBuilds = (draft: Draft, builds: Setting): void => {
       const files = draft.glob(glob).filter((file) => !/(?:^|\/)_/.test(file) && draft.findModule(file) === file)
       const unbuilt = files.length === 0 ? draft.findSource(build, glob) : undefined
       if (unbuilt !== undefined) addFunction(draft, unbuilt, glob)
-      else if (files.length === 0) draft.drop(build, `${glob} matches no module. Build it and run \`shoal init\` again`)
+      else if (files.length === 0) {
+        draft.drop(build, `${glob} matches no module. Build it and run \`shoal init --force\``)
+      }
       for (const file of files) addFunction(draft, file)
       draft.raiseAll({ timeoutMs: build.at("config", "maxDuration"), memoryMb: build.at("config", "memory") })
     } else if (use.endsWith("/static")) {
@@ -138,7 +140,8 @@ const addSite = (draft: Draft, config: Setting): void => {
   }
   const [, preset, isSpa] = presets.find(([name]) => uses(name)) ?? []
   const own = FileTree.isDirectory(draft.path("public")) ? "public" : draft.glob("*.html").length > 0 ? "." : undefined
-  const hasApp = draft.routes.length === 0 && preset === undefined && own === "public" && Entry.findIn(draft.directory)
+  const hasApp = !draft.keepsServer && draft.routes.length === 0 && preset === undefined && own === "public" &&
+    Entry.findIn(draft.directory)
   const directory = config.at("outputDirectory").text() ?? preset ?? (hasApp ? undefined : own)
   if (directory !== undefined) draft.publish(config, directory)
   if (draft.fields.static === ".") {
@@ -161,7 +164,7 @@ export const translate = (draft: Draft, marker: string, evaluated?: Config.Table
   }
   // Next.js runs its own middleware.
   const isOwn = draft.routes.length > 0 || draft.fields.static !== undefined ||
-    (draft.runsBuild && !FileTree.isDirectory(draft.path(".next")))
+    (draft.keepsServer && !FileTree.isDirectory(draft.path(".next")))
   for (const each of isOwn ? draft.glob("{,src/}middleware.{js,mjs,ts}") : []) {
     const { names } = Code.read(draft.path(each))
     if (names.some((name) => /^(?:default|middleware|\*)$/.test(name))) {

@@ -70,7 +70,8 @@ export const excludeFiles = (
   draft: Draft,
   { hasBuild, hasInstaller }: Record<"hasBuild" | "hasInstaller", boolean>
 ): void => {
-  const { static: site } = draft.fields
+  // A build may hold the server itself.
+  const site = draft.fields.static ?? (hasBuild ? undefined : draft.serverFiles)
   const rules = readOwn(draft)
   const isIgnored = toTest(rules)
   const isAppOnVercel = !hasBuild && !hasInstaller && draft.routes.some(({ path }) => path === "/*") &&

@@ -15,6 +15,11 @@ const applied = new Set(
   wasm_modules text_blobs data_blobs kv_namespaces d1_databases r2_buckets durable_objects`.split(/\s+/)
 )
 
+/** Those that it also applies from the `previews` block. */
+const previewed = "vars define kv_namespaces d1_databases r2_buckets durable_objects".split(" ")
+
+const r2Note = "starts empty, and Shoal cannot import objects. Only the Worker's own code can put them there"
+
 const describeNeeds = (needs: ReadonlyArray<string>): string =>
   needs.length === 0 ? "" : `, because it uses ${needs.join(", ")}`
 
@@ -57,6 +62,7 @@ const addBindings = (draft: Draft, { own }: Wrangler.Worker): void => {
         `Shoal has no ${Wrangler.kindOf(key, setting)}, so a deploy needs "without": ${without} under "workerd"`
       )
     } else if (Wrangler.isKv(key) && names.length > 0) draft.note("changed", setting, Wrangler.kvNote)
+    else if (key === "r2_buckets" && names.length > 0) draft.note("todo", setting, r2Note)
   }
   for (const database of own.at("d1_databases").list()) addDatabase(draft, database)
 }
@@ -102,6 +108,7 @@ export const translate = (draft: Draft, file: string): void => {
   Wrangler.addAccess(draft, worker)
   for (const each of new Set([own, root])) {
     for (const key of applied) each.at(key).use()
+    for (const key of previewed) each.at("previews", key).use()
     each.ignore(because.label, "$schema name")
     each.ignore(because.account, Wrangler.accountFields)
     each.ignore(because.local, "dev")

@@ -237,10 +237,6 @@ export const serverOf = (entry: string): Server | undefined => {
 
 export const findServer = (folder: string): Server | undefined => firstIn(folder, serverOutputs, serverIn)
 
-/** Finds the directory of a project's server build. */
-export const findServerOutput = (folder: string): string | undefined =>
-  firstIn(folder, [".next", ...serverOutputs], (output) => isServerOutput(output) ? output : undefined)
-
 /** Finds a site that a build wrote. Any generator's output qualifies if Git ignores it. */
 const builtSiteIn = (folder: string): Site | undefined => {
   const isGenerated = Fs.globSync(generatorConfigs, { cwd: folder }).length > 0

@@ -1,7 +1,9 @@
 /** Predicts how the executor will call a handler whose type is not declared, so that a deploy can print it. */
+import * as Path from "node:path"
 import { transformSync } from "rolldown/utils"
 import * as HandlerSignature from "../functions/HandlerSignature.ts"
 import * as Code from "./Code.ts"
+import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 
 /** A larger module is a build, which is slow to parse again. */
@@ -30,6 +32,18 @@ const typeOf = (entry: string): string | undefined => {
   return HandlerSignature.helpersOf(main) === "none"
     ? "node (req, res)"
     : "node (req, res), with some of Vercel's helpers"
+}
+
+const entryPoint = /^(?:default|\*|handler|fetch|scheduled|[A-Z]+)$/
+
+/** Whether a module only exports helpers, so that a deploy finds neither a handler nor a server in it. */
+export const isHelper = (entry: string): boolean => {
+  if (!Entry.sources.includes(Path.extname(entry))) return false
+  const { names, parametersOf } = Code.read(entry)
+  const mayHandle = (name: string): boolean =>
+    entryPoint.test(name) || /^_?(?:event|req)/.test(parametersOf(name)?.[0] ?? "")
+  return names.length > 0 && !names.some(mayHandle) &&
+    !Code.reachedFrom([entry]).some(({ text }) => /\b(?:listen|serve)\(/.test(text))
 }
 
 export const describe = (entry: string): string => {

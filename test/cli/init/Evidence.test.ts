@@ -120,3 +120,41 @@ it("finds the site among seeded flags", () => {
     expect(WranglerScripts.parse(words).site, `seed ${seed}`).toBe("out")
   }
 })
+
+it.each([
+  ["a test for a feature", `const isWorker = typeof globalThis.WebSocketPair !== "undefined"`, []],
+  ["a browser's code in a string", "const sw = `self.onfetch = async (event) => { return fetch(event.request) }`", []],
+  ["a use after a test", `if (typeof WebSocketPair) new WebSocketPair()`, ["WebSocketPair is not provided"]],
+  ["a path in a string", "const font = `/var/task/${1} a.ttf`", ["/var/task does not exist"]]
+])("warns only about the features in use, given %s", async (_, text, warnings) => {
+  const { settings } = await init({ "vercel.json": {}, "api/a.js": `// é\n${text}\nexport default () => "é"` })
+  expect(settings.warnings ?? []).toEqual(warnings.map((each) => `api/a.js: ${each}`))
+})
+
+const listsOf = (extra: number) => {
+  const times = <A>(count: number, make: (at: number) => A) =>
+    Array.from({ length: count + extra }, (_, at) => make(at))
+  return {
+    variables: { vars: Object.fromEntries(times(64, (at) => [`V${at}`, "1"])) },
+    "KV bindings": { kv_namespaces: times(32, (at) => ({ binding: `K${at}` })) },
+    schedules: { triggers: { crons: times(10, (at) => `${at} * * * *`) } }
+  }
+}
+
+it.each(["variables", "KV bindings", "schedules"] as const)("says if a deploy takes no more %s", async (name) => {
+  expect((await init(worker(listsOf(0)[name]))).printed).not.toMatch(/Will not work|No plan yet/)
+  expect((await init(worker(listsOf(1)[name]))).printed)
+    .toMatch(new RegExp(`Will not work:\\n.*no deploy accepts its ${name}: expected [^]*No plan yet`))
+})
+
+it("suggests a binding for a name that a Worker passes on", async () => {
+  const { printed } = await init({ ...worker(), "a.js": "export default { fetch: (_, env) => load(env.KV) }" })
+  expect(printed).toMatch(/they read KV.*"kv"/)
+})
+
+it("names an empty bucket on workerd, and only the settings for previews that do not apply", async () => {
+  const previews = { vars: { A: "1" }, novelty: 1 }
+  const { printed } = await init(worker({ r2_buckets: [{ binding: "FILES", bucket_name: "a" }], previews }))
+  expect(printed).toContain("r2_buckets: starts empty")
+  expect(printed.match(/previews\S*/g)).toEqual(["previews.novelty"])
+})

@@ -1,0 +1,297 @@
+import { afterAll, expect, it } from "@effect/vitest"
+import * as Projects from "../deploy/Projects.ts"
+import * as Choices from "./Choices.ts"
+
+const projects = Projects.make()
+afterAll(projects.close)
+
+const token = `export const token = "inlined-token"`
+const listens = `import { createServer } from "node:http"\ncreateServer().listen(process.env.PORT)`
+const handler = "export default () => new Response()"
+const lambda = "export const handler = async () => ({ statusCode: 200 })"
+const starting = (start: string, ...tools: ReadonlyArray<string>) => ({
+  "package.json": {
+    type: "module",
+    scripts: start === "" ? {} : { start },
+    devDependencies: Object.fromEntries(tools.map((name) => [name, "*"]))
+  }
+})
+const split = { "dist/server/entry.mjs": token, "dist/client/assets/a.js": "" }
+
+interface Build {
+  readonly files: Projects.Files
+  /** The directory that a platform's configuration may publish. */
+  readonly output: string
+  /** The server code that a deploy does not run. Without it, a deploy runs a server. */
+  readonly unused?: string
+}
+
+const builds: Readonly<Record<string, Build>> = {
+  "Vike": {
+    output: "dist",
+    files: {
+      ...split,
+      ...starting("node server.js", "vite"),
+      "server.js": `import "./dist/server/entry.mjs"\n${listens}`
+    }
+  },
+  "a framework with its own command": {
+    output: "dist",
+    files: {
+      ...split,
+      "package.json": { scripts: { start: "novel start" }, dependencies: { novel: "1", vite: "*" } },
+      "node_modules/novel/package.json": { bin: { novel: "cli.js" } },
+      "node_modules/novel/cli.js": "",
+      "node_modules/.bin/novel": ""
+    }
+  },
+  "a server beside its public files": {
+    output: "dist",
+    files: {
+      ...starting("node dist/index.mjs", "vite"),
+      "dist/index.mjs": `${listens}\n${token}`,
+      "dist/public/a.js": ""
+    }
+  },
+  "a server outside the site": {
+    output: "dist",
+    files: {
+      ...starting("node server/entry.js", "vite"),
+      "server/entry.js": `${listens}\n${token}`,
+      "dist/index.html": ""
+    }
+  },
+  "a Procfile": {
+    output: "public",
+    files: { Procfile: "web: node web.mjs", "web.mjs": `${listens}\n${token}`, "public/index.html": "" }
+  },
+  "Astro": { output: "dist", files: { ...split, ...starting("", "astro") } },
+  "Nitro": {
+    output: ".output",
+    files: { ".output/nitro.json": "{}", ".output/server/index.mjs": token, ".output/public/index.html": "" }
+  },
+  "SvelteKit": {
+    output: "build",
+    files: {
+      ...starting("", "@sveltejs/kit"),
+      "build/index.js": listens,
+      "build/handler.js": "",
+      "build/server/index.js": token,
+      "build/client/_app/a.js": ""
+    }
+  },
+  "Next.js": {
+    output: ".next",
+    files: {
+      ...starting("", "next"),
+      ".next/standalone/server.js": token,
+      ".next/standalone/.next/required-server-files.json": "{}",
+      ".next/static/a.js": ""
+    }
+  },
+  "Vike without a server": { output: "dist", unused: "dist/server", files: { ...split, ...starting("", "vite") } },
+  "SvelteKit for Netlify": {
+    output: "build",
+    unused: ".netlify/functions-internal",
+    files: { ...starting("", "@sveltejs/kit"), "build/index.html": "", ".netlify/functions-internal/render.mjs": token }
+  },
+  "a build for Vercel": {
+    output: "dist",
+    unused: ".vercel/output/functions",
+    files: { ...starting("", "vite"), "dist/index.html": "", ".vercel/output/functions/ssr.func/index.mjs": token }
+  }
+}
+
+type Pick = ReturnType<typeof Choices.make>["pick"]
+const either = (pick: Pick, files: Projects.Files): Projects.Files => pick(["with", "without"]) === "with" ? files : {}
+
+const platforms: Readonly<Record<string, (site: string, pick: Pick) => Projects.Files>> = {
+  "no platform": () => ({}),
+  "Vercel": (site, pick) => ({
+    "vercel.json": {
+      ...either(pick, { outputDirectory: site }),
+      ...either(pick, { redirects: [{ source: "/a", destination: "/b" }] }),
+      ...either(pick, { headers: [{ source: "/a", headers: [{ key: "a", value: "b" }] }] })
+    },
+    ...either(pick, { "api/ping.js": handler })
+  }),
+  "Vercel's builds": (site, pick) => ({
+    "vercel.json": { builds: [{ src: `${site}/**`, use: "@vercel/static" }, { src: "api/*.js", use: "@vercel/node" }] },
+    ...either(pick, { "api/ping.js": handler })
+  }),
+  "Netlify": (site, pick) => ({
+    "netlify.toml": `build.publish = "${site}"\n${pick(["", `[[redirects]]\nfrom = "/a"\nto = "/b"`])}`,
+    ...either(pick, { "netlify/functions/ping.js": handler })
+  }),
+  "Cloudflare Pages": (site, pick) => ({
+    "wrangler.json": { pages_build_output_dir: site },
+    ...either(pick, { "functions/ping.js": "export const onRequest = () => new Response()" })
+  }),
+  "Cloudflare's assets": (site) => ({ "wrangler.json": { assets: { directory: site } } }),
+  "the Serverless Framework": (_, pick) => ({
+    "serverless.json": {
+      service: "shop",
+      provider: { name: "aws" },
+      functions: {
+        ping: {
+          handler: "ping.handler",
+          events: [pick(["a", "b"]) === "a" ? { httpApi: "GET /a" } : { schedule: "rate(1 hour)" }]
+        }
+      }
+    },
+    "ping.js": lambda
+  }),
+  "SAM": () => ({
+    "template.json": {
+      Resources: {
+        Ping: {
+          Type: "AWS::Serverless::Function",
+          Properties: {
+            Handler: "ping.handler",
+            Runtime: "nodejs22.x",
+            Events: { Get: { Type: "HttpApi", Properties: { Path: "/a", Method: "get" } } }
+          }
+        }
+      }
+    },
+    "ping.js": lambda
+  }),
+  "OpenFaaS": () => ({
+    "stack.yml":
+      "provider:\n  name: openfaas\nfunctions:\n  a:\n    lang: node20\n    handler: ./a\n  b:\n    lang: node20\n    handler: ./b",
+    "a/handler.js": "module.exports = async () => {}",
+    "b/handler.js": "module.exports = async () => {}"
+  })
+}
+
+const tryBundle = (directory: string) => projects.bundle(directory).catch(() => undefined)
+/** Set `SHOAL_SEEDS` to run more seeds. */
+const seeds = Array.from({ length: Number(process.env["SHOAL_SEEDS"] ?? 1) }, (_, at) => at + 1)
+const pairs = Object.entries(builds).flatMap((build) =>
+  Object.entries(platforms).map((each) => [...build, ...each] as const)
+)
+
+it.each(pairs.map(([name, build, platform, configure], at) => ({ name, build, platform, configure, at })))(
+  "keeps the server of $name with $platform, or says that it does not run",
+  async ({ at, build: { files, output, unused }, configure }) => {
+    for (const seed of seeds) {
+      const { pick } = Choices.make(seed * pairs.length + at)
+      const all = { ...files, ...configure(pick([output, output, `${output}/client`, "public"]), pick) }
+      const directory = projects.write(all)
+      const before = await tryBundle(directory)
+      const { printed } = await projects.init(directory).catch((error: Error) => ({ printed: error.message }))
+      const after = await tryBundle(directory)
+      const context = `seed ${seed}: ${Object.keys(all).join(" ")}\n${printed}`
+
+      const { directory: site = "", files: published = [] } = after?.plan?.public ?? {}
+      const secrets = Object.entries(all).filter(([, text]) => JSON.stringify(text).includes("inlined-token"))
+      expect(published.filter((file) => secrets.some(([path]) => `${site}/${file}`.endsWith(path))), context).toEqual(
+        []
+      )
+      if (unused !== undefined) {
+        expect(/Will not work:(?:\n .*)+/.exec(printed)?.[0], context).toContain(`${unused}: the build has server code`)
+      } else {
+        expect(before?.command, context).toEqual(expect.any(String))
+        expect([after?.command, published], context).toEqual([before?.command, []])
+      }
+    }
+  }
+)
+
+const vercel = { "vercel.json": {}, "api/ping.js": handler, "public/index.html": "" }
+const local = { ...starting("node server.js"), "server.js": listens }
+
+it.each<[string, Projects.Files, string?]>([
+  ["the user asks for them", { ...vercel, ...local }, "vercel"],
+  ["the server loads them", { ...vercel, ...local, "server.js": `import "./api/ping.js"\n${listens}` }],
+  ["both load one app", {
+    ...vercel,
+    ...local,
+    "app.js": `import express from "express"\nexport default express()`,
+    "node_modules/express/index.js": "module.exports = () => () => {}",
+    "api/ping.js": `export { default } from "../app.js"`,
+    "server.js": `import app from "./app.js"\napp.listen(3000)`
+  }],
+  ["nothing starts the server", { ...vercel, "server.js": listens }],
+  ["Vercel ignores the server", { ...vercel, ...local, ".vercelignore": "server.js" }],
+  ["a Worker answers every path", {
+    ...local,
+    ...split,
+    "wrangler.json": { main: "api/ping.js" },
+    "api/ping.js": handler
+  }]
+])("translates the handlers if %s", async (_, files, from) => {
+  const { settings } = await projects.init(projects.write(files), { from })
+  expect(settings.routes).toMatchObject([{ file: "api/ping.js" }])
+  expect(settings.warnings).toBeUndefined()
+})
+
+it("translates a Lambda handler for every path, because that is the app's adapter", async () => {
+  const functions = { app: { handler: "app.handler", events: [{ httpApi: "ANY /{proxy+}" }] } }
+  const config = { service: "shop", provider: { name: "aws" }, functions }
+  const { settings } = await projects.init(
+    projects.write({ ...local, ...split, "serverless.json": config, "app.js": lambda })
+  )
+  expect([settings.routes.length, settings.warnings]).toEqual([1, undefined])
+})
+
+it("does not warn about a build that a handler loads, but keeps it private", async () => {
+  const files = {
+    ...builds["Vike without a server"]?.files,
+    "api/ssr.js": `import "../dist/server/entry.mjs"\n${handler}`
+  }
+  const { settings } = await projects.init(projects.write({ ...files, "vercel.json": {} }))
+  expect([settings.warnings, settings.private]).toEqual([undefined, ["/dist/server"]])
+})
+
+it("keeps a server that shares only a helper with the handlers, and says how to get those", async () => {
+  const { printed, settings } = await projects.init(projects.write({
+    ...vercel,
+    ...local,
+    "db.js": "",
+    "api/ping.js": `import "../db.js"\n${handler}`,
+    "server.js": `import "./db.js"\n${listens}`
+  }))
+  expect([settings.routes, settings.warnings]).toEqual([undefined, [expect.stringContaining("api/ping.js: does not")]])
+  expect(printed).toContain("--force --from vercel")
+})
+
+it("withholds an unknown framework's server from the site that the user asks for", async () => {
+  const directory = projects.write({ ...builds["Vike"]?.files, "vercel.json": {}, "api/ping.js": handler })
+  const { settings } = await projects.init(directory, { from: "vercel" })
+  expect(settings.warnings).toEqual([expect.stringContaining("dist/server: the build has server code")])
+  expect((await projects.bundle(directory)).plan?.public?.files).toEqual(["client/assets/a.js"])
+})
+
+it("keeps the files that Vercel ignores from a server that stays", async () => {
+  const directory = projects.write({ ...vercel, ...local, ".vercelignore": "*.csv", "public/users.csv": "" })
+  await projects.init(directory)
+  const { assets, command } = await projects.bundle(directory)
+  expect([command, assets?.listing.filter(({ path }) => path.startsWith("public/")).map(({ path }) => path)])
+    .toEqual(["node server.js", ["public/index.html"]])
+})
+
+it("blocks a server that might load a restricted handler", async () => {
+  const events = [{ http: { path: "a", method: "get", private: true } }]
+  const config = {
+    service: "shop",
+    provider: { name: "aws" },
+    functions: { ping: { handler: "ping.handler", events } }
+  }
+  const { settings } = await projects.init(projects.write({ ...local, "serverless.json": config, "ping.js": lambda }))
+  expect(settings.blocked).toContain("ping.js is restricted")
+})
+
+it.each<[string, Projects.Files]>([
+  ["a site's own directories", { "dist/index.html": "", "dist/client/a.js": "", "dist/server/a.js": "" }],
+  ["the functions that Vercel's CLI built", { "dist/index.html": "", ".vercel/output/functions/api/a.func/a.js": "" }],
+  ["what Next.js leaves behind", {
+    "dist/index.html": "",
+    ".next/export-detail.json": "{}",
+    ".next/server/a.js": "",
+    ".next/static/a.js": ""
+  }]
+])("does not take %s for a server", async (_, files) => {
+  const { settings } = await projects.init(projects.write({ ...files, "netlify.toml": `build.publish = "dist"` }))
+  expect([settings.main, settings.warnings, settings.private]).toEqual(["dist", undefined, undefined])
+})
