@@ -21,6 +21,7 @@ export const executor = [
   "src/runtime/executor/ProcessMain.ts",
   "src/runtime/executor/PreloadMain.ts",
   "src/runtime/executor/ScriptMain.ts",
+  "src/runtime/executor/KvClientMain.ts",
   "src/runtime/executor/ScanMain.ts",
   "src/runtime/executor/WatchdogMain.ts"
 ]

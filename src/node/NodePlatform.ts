@@ -1,6 +1,7 @@
 /** Gives a host app the store and the job queue of its node, through the services that a function uses. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Catalog } from "../platform/catalog/Catalog.ts"
@@ -11,7 +12,9 @@ import * as Enqueue from "../platform/functions/Enqueue.ts"
 import * as Binding from "../platform/functions/kv/Binding.ts"
 import type { Run } from "../platform/functions/kv/Client.ts"
 import * as Commits from "../platform/functions/kv/Commits.ts"
+import * as NodeBinding from "../platform/functions/kv/NodeBinding.ts"
 import * as Operations from "../platform/functions/kv/Operations.ts"
+import type * as Watch from "../platform/functions/kv/Watch.ts"
 import * as Manifest from "../platform/functions/Manifest.ts"
 import * as KvLink from "../platform/functions/protocol/KvLink.ts"
 import * as KvNames from "../platform/functions/protocol/KvNames.ts"
@@ -56,11 +59,12 @@ export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.ef
   const runPromise = Effect.runPromiseWith(yield* Effect.context())
   const clock = yield* Clock.Clock
   const now = (): number => clock.currentTimeMillisUnsafe()
-  let isOpen = true
-  yield* Effect.addFinalizer(() => Effect.sync(() => isOpen = false))
+  const fork = Effect.runForkWith(yield* Effect.context())
+  const stopped = yield* Deferred.make<KvLink.Ended>()
+  yield* Effect.addFinalizer(() => Deferred.succeed(stopped, KvLink.ended))
 
   const runIn = (lookup: Lookup): Run => async (head, value) => {
-    if (!isOpen) return Operations.failure("unavailable", "the node has stopped")
+    if (Deferred.isDoneUnsafe(stopped)) return Operations.failure("unavailable", "the node has stopped")
     const operation = Commits.assemble(
       head._tag === "Get" ? { ...head, maxBytes: KvLink.maxValueBytes } : head,
       value,
@@ -76,13 +80,26 @@ export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.ef
     return result._tag === "Found" ? { ...result, value: new Uint8Array(result.value) } : result
   }
 
+  const awaitIn = (lookup: Lookup): Watch.Source["awaitChange"] => (request, done) => {
+    const changed = Effect.flatMap(
+      lookup,
+      (namespace) =>
+        Effect.callback<Watch.Result>((resume) =>
+          Effect.sync(
+            store.awaitChange({ _tag: "Await", namespace, ...request }, (result) => resume(Effect.succeed(result)))
+          )
+        )
+    )
+    const result = Effect.raceFirst(Deferred.await(stopped), Effect.catch(changed, Effect.succeed))
+    const fiber = fork(Effect.map(Effect.andThen(Effect.yieldNow, result), done))
+    return () => fiber.interruptUnsafe()
+  }
+
   // An app may provide `layerAs` for each request, and its updates must still wait for each other.
   const open = Binding.share((id) => {
     const [name, binding]: [string | null, string] = JSON.parse(id)
-    return Binding.make(
-      binding,
-      runIn(name === null ? findNamespace(catalog, binding) : findBinding(catalog, name, binding))
-    )
+    const lookup = name === null ? findNamespace(catalog, binding) : findBinding(catalog, name, binding)
+    return NodeBinding.make(binding, { run: runIn(lookup), awaitChange: awaitIn(lookup) })
   })
   const queue = Enqueue.connect({ ...Enqueue.own, server: () => server })
   const platformOf = (name?: string) =>

@@ -45,6 +45,8 @@ export interface Options<Method> {
   readonly timeoutMs?: number | undefined
   /** Sends the request and its response together with others, because a message costs more than a small job. */
   readonly isBatched?: boolean
+  /** Counts toward no limit, because the caller bounds these requests, which may wait for hours. */
+  readonly isUnlimited?: boolean
   /** Buffers in the input that may be moved instead of copied. The caller must not use them afterward. */
   readonly transfer?: Transfer
   /** Every chunk must be acknowledged, in order, or the handler may stall. */
@@ -73,10 +75,13 @@ type Transfer = Array<ArrayBuffer | Port> | undefined
 type Post = (message: Message, transfer?: Transfer) => void
 type Untyped = Record<"result" | "chunk" | "reason", unknown>
 
+type Kind = keyof typeof limits
+
 interface Pending {
   readonly done: (result: unknown) => void
   readonly onChunk: Options<Untyped>["onChunk"]
   readonly post: Post
+  readonly kind: Kind
   cancelTimer: Clock.Cancel | undefined
 }
 
@@ -90,6 +95,7 @@ export const maxPending = 8192
 /** Batched requests have their own limit, so that a backlog of jobs cannot crowd out lookups and deploys. */
 export const maxBatched = 32_768
 export const maxHeld = 4096
+const limits = { single: maxPending, batched: maxBatched, unlimited: Infinity }
 
 export class Channel<Remote, Local> {
   readonly #post: Post
@@ -99,8 +105,8 @@ export class Channel<Remote, Local> {
   readonly #replies = new Map<number, Responder>()
   readonly #held: Array<Message> = []
   readonly #batch: Array<Message> = []
+  readonly #counts: Record<Kind, number> = { single: 0, batched: 0, unlimited: 0 }
   #lastId = 0
-  #batched = 0
   #isClosed = false
 
   /** `post` must pass each message, in order, to the other end's `receive`. */
@@ -128,7 +134,7 @@ export class Channel<Remote, Local> {
   request<Name extends RequestName<Remote>>(
     method: Name,
     input: Field<Remote[Name], "input">,
-    { isBatched = false, onChunk, timeoutMs, transfer }: Options<Remote[Name]>,
+    { isBatched = false, isUnlimited = false, onChunk, timeoutMs, transfer }: Options<Remote[Name]>,
     done: (result: Field<Remote[Name], "result"> | undefined) => void
   ): Call<Remote[Name]> {
     const id = ++this.#lastId
@@ -137,15 +143,16 @@ export class Channel<Remote, Local> {
       cancel: (reason) => this.#remove(id) && post(["cancel", id, reason]),
       stop: () => void (this.#pending.has(id) && post(["cancel", id, undefined]))
     }
-    const isFull = isBatched ? this.#batched >= maxBatched : this.#pending.size - this.#batched >= maxPending
-    if (this.#isClosed || isFull) done(undefined)
+    const limited = isBatched ? "batched" : "single"
+    const kind = isUnlimited ? "unlimited" : limited
+    if (this.#isClosed || this.#counts[kind] >= limits[kind]) done(undefined)
     else {
-      if (isBatched) this.#batched++
+      this.#counts[kind]++
       // Timers run before I/O, so defer the timeout in case the response has arrived but has not been read yet.
       const cancelTimer = timeoutMs === undefined
         ? undefined
         : this.#clock.setTimer(timeoutMs, () => setImmediate(this.#expire, id))
-      this.#pending.set(id, { done, onChunk, post, cancelTimer } as Pending)
+      this.#pending.set(id, { done, onChunk, post, kind, cancelTimer } as Pending)
       post(["request", method, input, id, isBatched], transfer)
     }
     return call
@@ -203,7 +210,7 @@ export class Channel<Remote, Local> {
   #remove(id: number): Pending | undefined {
     const pending = this.#pending.get(id)
     this.#pending.delete(id)
-    if (pending?.post === this.#postBatched) this.#batched--
+    if (pending !== undefined) this.#counts[pending.kind]--
     pending?.cancelTimer?.()
     return pending
   }

@@ -1,7 +1,7 @@
 /** What the functions in `platform` must do, both under `TestFunctions` and on a node. */
 import { expect, it } from "@effect/vitest"
 import * as Path from "node:path"
-import { cases } from "./platform/plain/transactions.ts"
+import { cases } from "./platform/plain/cases.ts"
 
 export const project = Path.join(import.meta.dirname, "platform")
 
@@ -145,7 +145,7 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     expect([body, headers["content-length"], headers["te"]]).toEqual(["tea", "3", undefined])
   })
 
-  it.each(Object.keys(cases))("%s", async (body) => expect(await json("plain/transactions", { body })).toBe("passed"))
+  it.each(Object.keys(cases))("%s", async (body) => expect(await json("plain/case", { body })).toBe("passed"))
 
   it("runs a schedule", () => eventually(() => json("shop/count/ran")).toBe(1))
 

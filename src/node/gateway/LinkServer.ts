@@ -115,7 +115,7 @@ const makeHandlers = (
     readonly memory: MemoryShortages.Recorder
     readonly discarded: DiscardedData.Recorder
   }
-): Channel.Handlers<Omit<ControlApi, "offerJob" | "cancelJob" | "kv" | "kvPort">> => ({
+): Channel.Handlers<Omit<ControlApi, "offerJob" | "cancelJob" | "kv" | "kvAwait" | "kvPort">> => ({
   locate: (version, { end }) =>
     fork(
       "locate",

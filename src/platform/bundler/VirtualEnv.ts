@@ -5,7 +5,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as NativeTarget from "../../os/NativeTarget.ts"
-import { warningPrefix } from "../functions/Lifecycle.ts"
+import { warningPrefix } from "../functions/protocol/LogLines.ts"
 import { quote } from "../functions/Scripts.ts"
 import * as FileTree from "./FileTree.ts"
 

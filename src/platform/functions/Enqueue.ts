@@ -1,8 +1,8 @@
 /** Implements `context.enqueue` and `context.cancel`, which call the node's gateway. */
 import * as EnqueueOptions from "./EnqueueOptions.ts"
 import type { Cancel, Enqueue, JobState } from "./Handler.ts"
-import { warningPrefix } from "./Lifecycle.ts"
 import * as JobHeaders from "./protocol/JobHeaders.ts"
+import { warningPrefix } from "./protocol/LogLines.ts"
 import * as TransportHeaders from "./protocol/TransportHeaders.ts"
 
 export interface Gateway {

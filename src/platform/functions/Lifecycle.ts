@@ -21,9 +21,6 @@ export const failedStopMs = 6000
 export const stableMs = 3000
 const marginMs = 2000
 
-/** Marks the log lines that a deploy repeats as warnings. */
-export const warningPrefix = "shoal: "
-
 export const startupMs = (options: Options = {}): number =>
   options.startupMs ?? defaults[options.runtime ?? "worker"].startupMs
 

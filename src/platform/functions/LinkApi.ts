@@ -10,7 +10,7 @@ import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
 import type { UnsavedData } from "./UnsavedData.ts"
 
-/** `LinkServer` handles these methods, except that `Jobs` handles those for jobs, and `Kv` handles `kv` and `kvPort`. */
+/** `LinkServer` handles these methods, except that `Jobs` handles those for jobs, and `Kv` those for the store. */
 export interface ControlApi {
   /** Looks up where a version is warm. If it runs nowhere, the lookup also requests its start lease. */
   readonly locate: Request<string, { readonly nodes: ReadonlyArray<Link.NodeRef>; readonly lease: Link.Lease }>
@@ -39,6 +39,8 @@ export interface ControlApi {
   readonly cancelJob: Request<Omit<JobLink.Job, "request">, JobLink.Refusal | JobLink.Cancelled>
   /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
   readonly kv: Request<KvLink.Operation, KvLink.Result | KvLink.Oversized>
+  /** Waits until it has news, or is canceled. */
+  readonly kvAwait: Request<KvLink.Await, KvLink.Changed>
   /** Passes a port to the database thread, which answers each `LeasedRead` on it. The port closes with that thread. */
   readonly kvPort: Notification<Port>
   /** Records that this node has a running instance of a version, and releases the start lease. */

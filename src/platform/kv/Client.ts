@@ -197,19 +197,23 @@ export const make = (store: Pick<StoreView, "fork" | "now">, route: Route, sessi
   }
 }
 
-const requirementOf = (operation: KvLink.Operation): readonly [string, FeatureLevel.FeatureLevel] | undefined => {
+const requirementOf = (
+  operation: KvLink.Operation | KvLink.Await
+): readonly [string, FeatureLevel.FeatureLevel] | undefined => {
   if (operation._tag === "Commit") return ["a transaction", FeatureLevel.v9]
+  if (operation._tag === "Await") return ["a watch", FeatureLevel.v9]
   const renews = operation._tag === "Touch" || (operation._tag === "Put" && operation.keepsLifetime === true)
   return renews ? ["renewing or keeping a lifetime", FeatureLevel.v7] : undefined
 }
 
 /** Refuses the operations that an older primary would misread. It could not even decode the rest of their submission. */
-export const checkLevel = (store: Pick<StoreView, "view">, client: Client): Client => (operation, done, caller) => {
+export const checkLevel = (
+  { view }: Pick<StoreView, "view">,
+  operation: KvLink.Operation | KvLink.Await
+): KvLink.Failure | undefined => {
   const needed = requirementOf(operation)
-  if (needed === undefined || FeatureLevel.lagging(store.view.members, needed[1]).length === 0) {
-    return client(operation, done, caller)
-  }
+  if (needed === undefined || FeatureLevel.lagging(view.members, needed[1]).length === 0) return undefined
 
   const [feature, { since }] = needed
-  done(KvLink.failure("unavailable", `${feature} needs Shoal ${since} on every node; finish the upgrade`))
+  return KvLink.failure("unavailable", `${feature} needs Shoal ${since} on every node; finish the upgrade`)
 }

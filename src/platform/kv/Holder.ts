@@ -7,11 +7,12 @@ import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as CopyState from "./CopyState.ts"
 import type { Reader } from "./database/Copy.ts"
 import * as DiskPace from "./DiskPace.ts"
-import { deadlineMs, type Timing, unavailable } from "./engine/Engine.ts"
+import { type Calls, deadlineMs, type Timing, unavailable } from "./engine/Engine.ts"
 import type { Handlers, Payload } from "./KvRpc.ts"
 import { KvError, type Report, stale } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
 import * as Layout from "./Layout.ts"
+import * as Paths from "./Paths.ts"
 import { type Parts, Primary } from "./Primary.ts"
 import * as StoreView from "./StoreView.ts"
 import * as Transfer from "./Transfer.ts"
@@ -42,6 +43,7 @@ interface Holder extends Options {
 }
 
 const verificationPauseMs = 1000
+const maxChanged = 1000
 
 /** The caller decides when to give up on a request that is passed on. */
 const patient: StoreView.CallOptions = { timeoutMs: deadlineMs }
@@ -151,7 +153,7 @@ const verifyInBackground = Effect.fnUntraced(function*({ local, store }: Holder)
   }
 })
 
-type Routed = "KvRead" | "KvReadConsistently" | "KvDownload" | "KvWrite" | "KvUpload" | "KvUsage" | "KvOpenScan"
+type Routed = keyof Calls<KvError> | "KvUsage" | "KvOpenScan" | "KvWatch"
 
 /** The other holder that this node reads from. */
 const chooseHolder = ({ store, turn }: Holder): string | undefined => {
@@ -216,6 +218,28 @@ const readConsistently = (holder: Holder, payload: Payload<"KvReadConsistently">
   return Effect.fail(stale(message))
 }
 
+/** Subscribes before it reads, so that no write falls between the two. */
+const serveWatch = Effect.fnUntraced(
+  function*({ local, store, watch }: Holder, primary: Primary, payload: Payload<"KvWatch">) {
+    const { pass, reads, term, waitMs } = payload
+    if (primary.hasEnded) return yield* refuse(store)
+    if (watch.lease?.term !== term) {
+      return yield* stale(`${store.self} cannot confirm that its copy is current; see \`shoal kv status\``)
+    }
+
+    const read = reads.map(({ key, namespace }) => Paths.of(namespace, key))
+    const session = primary.subscribers.update({ ...payload, read }, store.now())
+    if (session === undefined) return yield* stale()
+
+    const now = watch.now()
+    const results = waitMs === 0 ? yield* local.disk.read({ term, pass, reads, now }) : []
+    if (waitMs > 0 && session.id === payload.session) {
+      yield* Effect.timeoutOption(Effect.raceFirst(session.hasChanges.await, primary.ended), waitMs)
+    }
+    return { session: session.id, now, results, changed: [...session.changed.values().take(maxChanged)] }
+  }
+)
+
 /** How this node serves a request, and how it passes one on. */
 interface Ways<Server, A> {
   readonly serve: (server: Server) => Effect.Effect<A, KvError>
@@ -279,6 +303,11 @@ const route = (holder: Holder): Pick<Handlers, Routed> => {
       toPrimary(payload, {
         serve: (primary) => primary.submit(payload.submission),
         forward: (peer) => peer.KvWrite({ ...payload, hops: 0 })
+      }),
+    KvWatch: (payload) =>
+      toPrimary(payload, {
+        serve: (primary) => serveWatch(holder, primary, payload),
+        forward: (peer) => peer.KvWatch({ ...payload, hops: 0 })
       }),
     KvUpload: (payload) =>
       toPrimary(payload, {

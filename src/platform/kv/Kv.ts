@@ -22,6 +22,7 @@ import * as Layout from "./Layout.ts"
 
 export class Kv extends Context.Service<Kv, {
   readonly run: (operation: KvLink.Operation) => Effect.Effect<Outcome>
+  readonly awaitChange: KvNode["awaitChange"]
   readonly namespaces: KvNode["namespaces"]
   readonly scan: KvNode["scan"]
   readonly engines: Effect.Effect<KvNode["engines"]>
@@ -61,10 +62,24 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
     )
     const post: KvNode["post"] = (...call) =>
       loaded ? loaded.post(...call) : void fork(Effect.map(node.get, (found) => found.post(...call)))
+    const awaitChange: KvNode["awaitChange"] = (request, done) => {
+      if (loaded) return loaded.awaitChange(request, done)
+
+      let isCanceled = false
+      let cancel: (() => void) | undefined
+      fork(Effect.map(node.get, (found) => cancel = isCanceled ? undefined : found.awaitChange(request, done)))
+      return () => {
+        isCanceled = true
+        cancel?.()
+      }
+    }
     link.handle({
       kv: (operation, reply) => {
         isLinked = true
         post(operation, reply.end, reply)
+      },
+      kvAwait: (request, reply) => {
+        reply.onCancel = awaitChange(request, reply.end)
       },
       kvPort: connect
     })
@@ -80,6 +95,7 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
           post(operation, (result) => resume(Effect.succeed(result)), caller)
           return Effect.sync(() => void (caller.isCanceled = true))
         }),
+      awaitChange,
       exists,
       namespaces: ifExists((found) => found.namespaces, []),
       scan: (namespace) => Stream.unwrap(ifExists((found) => Effect.succeed(found.scan(namespace)), Stream.empty)),

@@ -32,11 +32,13 @@ import { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
 import * as StoreView from "./StoreView.ts"
 import * as Tiebreaker from "./Tiebreaker.ts"
+import { Waiters } from "./Waiters.ts"
 
 export interface KvNode {
   readonly handlers: Handlers
   readonly engines: Engines.Engines
   readonly post: Client.Client
+  readonly awaitChange: Waiters["add"]
   /** Lists the namespaces that have keys, by name. */
   readonly namespaces: Effect.Effect<ReadonlyArray<Usage>, KvLink.Failure>
   /** Reads a namespace as it was at one moment, in key order, while writes continue. It fails if its holder goes away, or
@@ -126,6 +128,21 @@ const renewLease = Effect.fnUntraced(function*(
   }
 })
 
+type Calls = Pick<KvNode, "awaitChange" | "post">
+
+const checkLevels = (store: StoreView.StoreView, { awaitChange, post }: Calls): Calls => ({
+  post: (operation, done, caller) => {
+    const refusal = Client.checkLevel(store, operation)
+    return refusal === undefined ? post(operation, done, caller) : done(refusal)
+  },
+  awaitChange: (request, done) => {
+    const refusal = Client.checkLevel(store, request)
+    if (refusal === undefined) return awaitChange(request, done)
+    done(refusal)
+    return () => {}
+  }
+})
+
 export const make = Effect.fnUntraced(function*(
   options: Options
 ): Effect.fn.Return<KvNode, never, Requirements | Scope.Scope> {
@@ -158,10 +175,12 @@ export const make = Effect.fnUntraced(function*(
   yield* Background.fork("key-value lease", renewLease(engines, holder, options.onLease))
   const watched = KvHealth.watch(engines, Client.make(store, route, store.view.bootId.toString(36)))
   yield* Background.fork("key-value health", watched.run)
+  const waiters = new Waiters(route, store.now)
+  yield* Background.fork("key-value watches", waiters.run)
   return {
     handlers,
     engines,
-    post: Client.checkLevel(store, watched.post),
+    ...checkLevels(store, { post: watched.post, awaitChange: (request, done) => waiters.add(request, done) }),
     namespaces: Effect.map(
       route("read", (engine, pass) => engine.usage(pass)),
       (all) =>

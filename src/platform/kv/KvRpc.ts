@@ -21,13 +21,29 @@ const validatedOnce = <const Fields extends Schema.Struct.Fields>(fields: Fields
   Object.defineProperty(Schema.Struct(fields), "make", { value: (payload: unknown) => payload })
 
 export class KvRpc extends RpcGroup.make(
-  // Any node calls these seven. A node that cannot serve one passes it on, once.
+  // Any node calls these eight. A node that cannot serve one passes it on, once.
   Rpc.make("KvRead", reading),
   /** Needs a lease. Since 0.10.0: an older holder would have ignored a flag in `KvRead`. */
   Rpc.make("KvReadConsistently", reading),
   Rpc.make("KvWrite", {
     payload: validatedOnce({ term, hops: Schema.Finite, submission: S.Submission }),
     success: results,
+    error
+  }),
+  /** Subscribes a session to `reads`, reads them on the primary, and lists its other paths that have changed. Without any
+   * to list, it waits for up to `waitMs`. The response has another `session` if this one is unknown. Since level 9. */
+  Rpc.make("KvWatch", {
+    payload: {
+      term,
+      hops: Schema.Finite,
+      pass,
+      session: Schema.optional(Schema.String),
+      number: Schema.Finite,
+      reads: Schema.Array(S.Get),
+      forgotten: paths,
+      waitMs: Schema.Finite
+    },
+    success: Schema.Struct({ session: Schema.String, now: Schema.Finite, results, changed: paths }),
     error
   }),
   Rpc.make("KvUpload", { payload: { term, hops: Schema.Finite, part: S.Part }, error }),

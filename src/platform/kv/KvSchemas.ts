@@ -104,8 +104,10 @@ export type Item = typeof Item.Type
 export const ScanPage = Schema.Struct({ items: Schema.Array(Item), next: Schema.optional(Schema.String) })
 export type ScanPage = typeof ScanPage.Type
 
+export const Get = Schema.TaggedStruct("Get", target)
+
 export const Read = Schema.Union([
-  Schema.TaggedStruct("Get", target),
+  Get,
   Schema.TaggedStruct("List", {
     namespace: Schema.String,
     prefix: Schema.String,

@@ -30,6 +30,7 @@ import { holders, type Layout, type Seat } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
 import { type StoreView, tick } from "./StoreView.ts"
+import { Subscribers } from "./Subscribers.ts"
 import { Voucher } from "./Voucher.ts"
 
 export interface Parts {
@@ -66,6 +67,7 @@ export class Primary {
   /** How much of each fill is done, from 0 to 1, by node. */
   readonly progress: Map<string, number> = new Map()
   readonly latencies: Latencies = new Latencies()
+  readonly subscribers: Subscribers
   readonly #ended = Deferred.makeUnsafe<never, KvError>()
   readonly #lock = Semaphore.makeUnsafe(1)
   readonly #rooms = new Map<string, number>()
@@ -84,6 +86,7 @@ export class Primary {
   constructor(layout: Layout, parts: Parts) {
     this.layout = layout
     this.parts = parts
+    this.subscribers = new Subscribers(layout.id)
     this.#voucher = new Voucher(layout.active.slice(1), parts.store, parts.local)
     this.#batchDelay = new BatchDelay(parts.store.now)
 
@@ -130,6 +133,7 @@ export class Primary {
 
       yield* this.#replicate(batch)
       yield* this.#timed(store.self, batch, local.disk.applyDraft({ term, sequence: batch.sequence }))
+      this.subscribers.publish(batch)
       return drafted
     }))
   }
@@ -193,10 +197,15 @@ export class Primary {
     if (Deferred.doneUnsafe(this.#ended, Exit.fail(error))) this.parts.store.nudge()
   }
 
+  /** Fails when the term ends. */
+  get ended(): Effect.Effect<never, KvError> {
+    return Deferred.await(this.#ended)
+  }
+
   /** Runs an effect until the term ends. If the effect does not succeed, that ends the term. */
   during<A>(effect: Effect.Effect<A, KvError>): Effect.Effect<A, KvError> {
     return Effect.onError(
-      Effect.raceFirst(Deferred.await(this.#ended), effect),
+      Effect.raceFirst(this.ended, effect),
       (cause) => Effect.sync(() => this.end(Option.getOrUndefined(Cause.findErrorOption(cause))))
     )
   }
@@ -209,7 +218,8 @@ export class Primary {
 
   /** Writes a merge's batch to all holders, in the order of `#write`. */
   commit(batch: Batch): Effect.Effect<void, KvError> {
-    return Effect.andThen(this.#replicate(batch), this.parts.local.disk.apply({ term: this.layout.id, batch }))
+    const applied = Effect.andThen(this.#replicate(batch), this.parts.local.disk.apply({ term: this.layout.id, batch }))
+    return Effect.map(applied, () => this.subscribers.publish(batch))
   }
 
   /** Whether writes wait for a fill, or for the verification. */
@@ -256,6 +266,7 @@ export class Primary {
   /** Removes expired rows and old tombstones. Until it may write, it keeps `isPaused` up to date. */
   readonly sweep: Effect.Effect<never, KvError> = Effect.forever(Effect.gen({ self: this }, function*() {
     const { store } = this.parts
+    this.subscribers.expire(store.now())
     if (!this.#voucher.mayWrite) return yield* Effect.andThen(this.#voucher.find, tick(store))
 
     const began = store.now()

@@ -77,8 +77,12 @@ interface Routed extends FunctionIndex.Chosen {
 }
 
 const readyPollMs = 20
+const startWait = { everyMs: 100, withinMs: 30_000 }
 const adminPrefix = "/system/"
 const unknownSite = { message: "no domain matches this host" }
+
+const isEventSource = ({ request: { headers, method } }: Exchange.Exchange<Exchange.ResponseSink>): boolean =>
+  method === "GET" && headers.accept === "text/event-stream"
 
 export class Router {
   readonly server: HttpServer.Server
@@ -442,6 +446,10 @@ export class Router {
     arrivedAt: number,
     ...error: Parameters<Exchange.Exchange["error"]>
   ): void {
+    if (error[0] === "unavailable" && this.#isStarting() && isEventSource(exchange)) {
+      return void this.#awaitStart(exchange)
+    }
+
     const { callId, request: { headers: { traceparent }, method = "GET" }, url } = exchange
     this.#options.tracing?.rejected({
       reason: error[0],
@@ -453,6 +461,21 @@ export class Router {
       traceparent: typeof traceparent === "string" ? traceparent : undefined
     })
     exchange.error(...error)
+  }
+
+  #isStarting(): boolean {
+    const { canRoute, explainRejection } = this.#options
+    return !canRoute() && explainRejection?.() === undefined
+  }
+
+  /** An `EventSource` gives up for good after an error status, but reconnects if its connection is closed. */
+  async #awaitStart(exchange: Exchange.Exchange<Exchange.ResponseSink>): Promise<void> {
+    const { dispatcher } = this.#options
+    const { response } = exchange
+    await Clock.poll(dispatcher, () => response.destroyed || dispatcher.draining || !this.#isStarting(), startWait)
+
+    if (response.destroyed || this.#isStarting()) response.destroy()
+    else this.#invoke(exchange, exchange.url)
   }
 
   /** Builds the headers passed to the function and identifies the caller. */

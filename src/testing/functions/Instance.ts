@@ -6,6 +6,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Scheduler from "effect/Scheduler"
 import { AsyncResource } from "node:async_hooks"
+import { setMaxListeners } from "node:events"
 import { devNull } from "node:os"
 import * as App from "../../platform/functions/effect/App.ts"
 import * as Files from "../../platform/functions/effect/Files.ts"
@@ -57,10 +58,12 @@ export class Instance implements Globals.Ambient {
   readonly #scope: FunctionScope.Scope = { id: 0, locals: new Map(), resources: { addClient: () => {} } }
   readonly #calls = new Set<MemoryCall>()
   readonly #disposers: Array<() => unknown> = []
+  readonly #drain = new AbortController()
   #handler: Promise<Handler.Handler> | undefined
 
   constructor(host: Host, version: Version) {
     const bindings = [...KvNames.byBinding(version).keys()].join()
+    setMaxListeners(0, this.#drain.signal)
     this.#host = host
     this.version = version
     this.timeline = host.timeline
@@ -113,8 +116,9 @@ export class Instance implements Globals.Ambient {
     return sent
   }
 
-  /** Fails the calls that are running, and then runs the finalizers. */
+  /** Ends the watches, fails the calls that are running, and then runs the finalizers. */
   async stop(): Promise<void> {
+    this.#drain.abort()
     for (const call of this.#calls) call.abort("crashed")
     const graceMs = this.version.options?.graceMs ?? Lifecycle.defaults.worker.graceMs
     try {
@@ -177,7 +181,9 @@ export class Instance implements Globals.Ambient {
     const namespaces = [...KvNames.byBinding(this.version)]
     Bindings.provide(
       env,
-      Object.fromEntries(namespaces.map(([key, to]) => [key, this.#host.store.open(to, this.version)]))
+      Object.fromEntries(
+        namespaces.map(([key, to]) => [key, this.#host.store.open(to, this.version, this.#drain.signal)])
+      )
     )
     Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
 

@@ -4,7 +4,6 @@ import * as Duration from "effect/Duration"
 import type { Platform } from "../../platform/functions/effect/Platform.ts"
 import * as Enqueue from "../../platform/functions/Enqueue.ts"
 import * as Binding from "../../platform/functions/kv/Binding.ts"
-import { KvError } from "../../platform/functions/kv/KvError.ts"
 import type { Transactional } from "../../platform/functions/kv/Namespace.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import * as RealmGlobals from "./bundle/RealmGlobals.ts"
@@ -115,7 +114,7 @@ export class MemoryNode {
       const message = namespace === undefined
         ? `there is no binding ${wanted}: add it to "kv" in the function's settings`
         : `${wanted} may mean ${[...matches].join(" or ")}: use that name, or provide Functions.layerAs`
-      return Binding.make(wanted, () => Promise.reject(new KvError("unbound", message)))
+      return Binding.unbound(wanted, message)
     }
     const queue = Enqueue.connect({ server: () => server, fetch: this.fetch })
     return { name: versions.length === 1 ? versions[0]?.name : undefined, server, kv, ...queue }

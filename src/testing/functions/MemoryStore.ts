@@ -1,8 +1,10 @@
 /** The key-value store on a table in memory. `Draft` and `Listing` decide each result, as they do on a node. */
-import * as Binding from "../../platform/functions/kv/Binding.ts"
+import type { Run } from "../../platform/functions/kv/Client.ts"
 import * as Commits from "../../platform/functions/kv/Commits.ts"
 import type * as Namespace from "../../platform/functions/kv/Namespace.ts"
+import * as NodeBinding from "../../platform/functions/kv/NodeBinding.ts"
 import * as Operations from "../../platform/functions/kv/Operations.ts"
+import type * as Watch from "../../platform/functions/kv/Watch.ts"
 import * as KvLink from "../../platform/functions/protocol/KvLink.ts"
 import type * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import { Draft } from "../../platform/kv/database/Draft.ts"
@@ -13,6 +15,8 @@ import { Tally } from "../../platform/kv/database/Tally.ts"
 import * as Gate from "../../platform/kv/engine/Gate.ts"
 import type { Row, Totals } from "../../platform/kv/KvSchemas.ts"
 import * as Paths from "../../platform/kv/Paths.ts"
+import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
+import { MemoryWaiters } from "./MemoryWaiters.ts"
 import type { StoreFault } from "./Records.ts"
 import { Steps } from "./Steps.ts"
 import type { Timeline } from "./Timeline.ts"
@@ -103,17 +107,19 @@ export class MemoryStore {
   readonly steps = new Steps()
   readonly #timeline: Timeline
   readonly #table: MemoryTable
+  readonly #waiters: MemoryWaiters
   #sequence = 0
   #operations = 0
 
   constructor(timeline: Timeline) {
     this.#timeline = timeline
     this.#table = new MemoryTable(timeline.now)
+    this.#waiters = new MemoryWaiters(timeline, (path) => this.#table.get(path))
   }
 
-  /** `user` is the function that has the binding, or undefined for the test itself. */
-  open(namespace: string, user?: KvNames.Version): Namespace.Transactional {
-    return Binding.make(namespace, async (head, value) => {
+  /** `user` is the function that has the binding, or undefined for the test itself. `drained` ends its watches. */
+  open(namespace: string, user?: KvNames.Version, drained?: AbortSignal): Namespace.Transactional {
+    const run: Run = async (head, value) => {
       if (++this.#operations % operationsPerTurn === 0) await new Promise<void>(this.#timeline.soon)
       const operation = Commits.assemble(head, value, this.#timeline.now)
       if (operation._tag === "Failure") return operation
@@ -126,7 +132,19 @@ export class MemoryStore {
       if (fault === undefined) return this.#apply(operation)
       if (fault.applied === true) this.#apply(operation)
       return KvLink.failure(fault.code ?? "unavailable", "the test has made the store fail")
-    }, this.#timeline.now)
+    }
+    const awaitChange: Watch.Source["awaitChange"] = ({ key, version }, done) => {
+      const findFault = () => user && this.#takeFault({ _tag: "Get", namespace, key, isConsistent: true })
+      return this.#waiters.add({ path: Paths.of(namespace, key), version, done, findFault, drained })
+    }
+    const beginWait = () => this.#timeline.hold("waits")
+    return NodeBinding.make(namespace, {
+      run,
+      awaitChange,
+      beginWait,
+      now: this.#timeline.now,
+      callSignal: Bindings.callSignal
+    })
   }
 
   #takeFault(head: KvLink.Operation): StoreFault | undefined {
@@ -160,6 +178,7 @@ export class MemoryStore {
     })
     const { rows, sequence } = draft.finish([])
     for (const row of rows) table.put(row)
+    for (const { path } of rows) this.#waiters.wake(path)
     this.#sequence = sequence
     return results?.[0] ?? KvLink.failure("unavailable", "the store is closed")
   }

@@ -14,6 +14,7 @@ import * as Restart from "./Restart.ts"
 import * as Size from "./Size.ts"
 import * as Store from "./Store.ts"
 import * as Transfer from "./Transfer.ts"
+import * as Watches from "./Watches.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
 
@@ -53,6 +54,7 @@ const parts = new Map([
   ["restart", () => Restart.run(parse(Restart.defaults))],
   ["overload", () => Overload.run(parse(Overload.defaults))],
   ["transfer", () => Transfer.run(parse(Transfer.defaults))],
+  ["watches", () => Watches.run(parse(Watches.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]
 ])

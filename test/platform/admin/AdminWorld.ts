@@ -123,6 +123,7 @@ export const services = (cluster: CatalogCluster, node: string, overrides: Overr
     Layer.mock(Jobs)({}),
     Layer.mock(Keys)({}),
     Layer.mock(Kv)({
+      awaitChange: () => () => {},
       exists: Effect.succeed(false),
       namespaces: Effect.succeed((overrides.filled ?? []).map((namespace) => ({ namespace, keys: 1, bytes: 1 }))),
       review: () => Effect.undefined

@@ -20,6 +20,7 @@ const entry = (key: string) => ({ key, value: Uint8Array.of(1, 2), metadata: "[1
 const backUp = Effect.fnUntraced(function*(failures: Record<string, number> | undefined) {
   const left = { ...failures }
   const store = Layer.mock(Kv)({
+    awaitChange: () => () => {},
     namespaces: failures === undefined
       ? Effect.fail(down)
       : Effect.succeed(Object.keys(left).map((namespace) => ({ namespace, keys: 2, bytes: 4 }))),

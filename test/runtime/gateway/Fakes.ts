@@ -312,6 +312,7 @@ export class FakeControl {
     const ignore = () => {}
     return {
       kvPort: (port) => port.close(),
+      kvAwait: () => {},
       kv: (_, reply) => reply.end({ _tag: "Missing" }),
       locate: (version, reply) => {
         const nodes = [...routes.get(version) ?? []].map(([id, bootId]) => ({ id, bootId }))

@@ -145,6 +145,8 @@ interface Options {
   readonly count?: number
   readonly tuning?: Tuning
   /** Whether the nodes inherit their HTTP sockets. */
+  /** Leaves the nodes without a view and a catalog, until `push`. */
+  readonly isStarting?: boolean
   readonly isRestart?: boolean
   readonly clients?: Gateway.Options["clients"]
   readonly telemetry?: Gateway.Options["telemetry"]
@@ -165,7 +167,7 @@ const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes>
     nodes.push(await addNode(cluster, settings))
   }
   const push = () => nodes.forEach((node) => node.control.push())
-  push()
+  if (options.isStarting !== true) push()
   const [first, second = first] = nodes
   if (first === undefined || second === undefined) throw new Error("a cluster has a node")
   return {

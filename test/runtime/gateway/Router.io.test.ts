@@ -290,6 +290,17 @@ describe("Router", () => {
     assert.strictEqual(served.headers["connection"], "close")
   })
 
+  it("makes only an EventSource wait while the node is starting", async () => {
+    await using nodes = await Nodes.start({ handler: echo, functions: [], isStarting: true })
+    const { first } = nodes
+    const headers = { host: "app.example" }
+    const waiting = Nodes.call(first, "/", { headers: { ...headers, accept: "text/event-stream" } })
+    assert.strictEqual((await Nodes.call(first, "/", { headers })).status, 503)
+
+    nodes.push()
+    assert.strictEqual((await waiting).status, 404)
+  })
+
   it("becomes ready when functions can start, and stays ready while it can run or forward calls", async () => {
     await using nodes = await Nodes.start({ functions: [], handler: () => {}, count: 2 })
     const { first, second } = nodes

@@ -1,8 +1,8 @@
 /** Runs real bindings against simulated nodes, with 32 callers that keep moving money between the same two keys. */
 import { afterEach, describe, expect, it, vi } from "@effect/vitest"
-import * as Binding from "../../../src/platform/functions/kv/Binding.ts"
 import type { Run } from "../../../src/platform/functions/kv/Client.ts"
 import * as Commits from "../../../src/platform/functions/kv/Commits.ts"
+import * as TestBinding from "../../platform/functions/kv/TestBinding.ts"
 import { KvCluster, namespace } from "./KvCluster.ts"
 import * as Microtasks from "./Microtasks.ts"
 
@@ -31,7 +31,7 @@ const makeBinding = (cluster: KvCluster, machine: number, distanceMs: number) =>
       if (operation._tag === "Failure") return resolve(operation)
       travel(() => cluster.post(machine, operation, (result) => travel(() => resolve(result))))
     })
-  return Binding.make(namespace, run, () => world.now)
+  return TestBinding.make(namespace, run, () => world.now)
 }
 
 const simulate = (seed: number, { distancesMs, latencyMs }: Scenario) => {

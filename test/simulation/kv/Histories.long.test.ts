@@ -17,6 +17,13 @@ describe("the key-value store", () => {
     }
   )
 
+  it.each(["crash", "deposed-primary", "freeze", "chaos"])(
+    "keeps watches current through the step %s",
+    async (name) => {
+      expect(await Histories.run({ seed: 1, size: 4, only: [name], watches: true })).toEqual([])
+    }
+  )
+
   it.each(["partitions", "tie"])("refuses commits while it has no tiebreaker, through the step %s", async (name) => {
     expect(await Histories.run({ seed: 1, size: 2, only: [name], transactions: true })).toEqual([])
   })

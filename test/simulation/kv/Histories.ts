@@ -6,14 +6,12 @@ import { limitsOf } from "./MemoryFile.ts"
 import * as Microtasks from "./Microtasks.ts"
 import type { Step } from "./Step.ts"
 import { steps } from "./Steps.ts"
-import { Workload } from "./Workload.ts"
+import { type Features, Workload } from "./Workload.ts"
 
-export interface Options {
+export interface Options extends Features {
   readonly seed: number
   readonly size?: number | undefined
   readonly only?: ReadonlyArray<string> | undefined
-  /** Adds commits to the workload. */
-  readonly transactions?: boolean | undefined
   /** Turns the tiebreaker on for the whole history. */
   readonly tiebreaker?: boolean | undefined
   readonly verbose?: boolean | undefined
@@ -23,7 +21,7 @@ interface Round {
   /** Starts the keys that the step writes. */
   readonly prefix: string
   readonly settled: Map<string, string>
-  readonly transactions: boolean
+  readonly features: Features
 }
 
 const sizes = [3, 1, 2, 3, 4, 3, 5, 2, 3, 4, 3, 7, 3, 2, 3, 5, 3, 4, 3, 12]
@@ -38,10 +36,10 @@ const readConflicts = (cluster: KvCluster) => {
   return discarded
 }
 
-function* play(cluster: KvCluster, step: Step, { prefix, settled, transactions }: Round): Generator<string> {
+function* play(cluster: KvCluster, step: Step, { features, prefix, settled }: Round): Generator<string> {
   const size = cluster.running.length
   const holders = cluster.settle()
-  const load = new Workload(cluster, prefix, transactions)
+  const load = new Workload(cluster, prefix, features)
   const wait = (maxMs: number) => {
     cluster.world.runFor(maxMs * cluster.world.random() * cluster.pick([0, 0.05, 1, 1]))
     load.burst()
@@ -74,6 +72,7 @@ function* play(cluster: KvCluster, step: Step, { prefix, settled, transactions }
     mayDiverge,
     discarded: readConflicts(cluster)
   })
+  yield* load.watchers?.check(final, mayDiverge) ?? []
   yield* load.ledger?.check(final, mayDiverge) ?? []
   if (!mayDiverge) yield* load.wrongLifetimes
   if (step.isSeamless?.(size, cluster.hasTiebreaker)) yield* load.failures.map((failure) => `[available] ${failure}`)
@@ -82,7 +81,7 @@ function* play(cluster: KvCluster, step: Step, { prefix, settled, transactions }
 }
 
 const simulate = (
-  { only, seed, size = sizes[seed % sizes.length] ?? 3, tiebreaker, transactions = false, verbose }: Options
+  { only, seed, size = sizes[seed % sizes.length] ?? 3, tiebreaker, verbose, ...features }: Options
 ): ReadonlyArray<string> => {
   const cluster = new KvCluster(seed)
   const choices = Object.entries<Step>(steps)
@@ -97,7 +96,7 @@ const simulate = (
     while (played.length < stepsPerHistory && violations.length === 0 && choices.length > 0) {
       const [name, step] = cluster.pick(choices)
       cluster.log.push(`${(cluster.world.now / 1000).toFixed(3)} step ${name}`)
-      violations.push(...play(cluster, step, { prefix: `step${played.push(name)}`, settled, transactions }))
+      violations.push(...play(cluster, step, { prefix: `step${played.push(name)}`, settled, features }))
     }
   } catch (cause) {
     violations.push(String(cause).split("\n", 1).join())

@@ -205,6 +205,32 @@ export const all: ReadonlyArray<Mutant> = [
     "this.#store.now() + (this.contacts.offset ?? 0)",
     "this.#store.wallTime()"
   ]),
+  ...[
+    mutant("watch-not-resubscribed", "crash", 4, "watch-current", [
+      "Waiters",
+      "if (isNew) {",
+      "if (isNew && now < 0) {"
+    ]),
+    mutant("watch-misses-change", "crash", 4, "watch-current", ["Waiters", "    this.#noteChanges(changed)\n", ""], [
+      "Subscribers",
+      "[...forgotten, ...read]",
+      "[...forgotten, ...read, ...read.length > 0 ? session.changed : []]"
+    ]),
+    mutant("watch-before-replication", "minority", 4, "watch-undone", [
+      "Primary",
+      "      yield* this.#replicate(batch)\n",
+      ""
+    ], [
+      "Primary",
+      "publish(batch)\n      return",
+      "publish(batch)\n      yield* this.#replicate(batch)\n      return"
+    ]),
+    mutant("watch-without-lease", "minority", 4, "watch-first", [
+      "Holder",
+      "watch.lease?.term !== term",
+      "watch.lease?.term === \"\""
+    ], ["Holder", "  if (primary.hasEnded) return yield* refuse(store)\n", ""])
+  ].map((each) => ({ ...each, features: { watches: true } })),
   // Commits
   ...withCommits(
     true,

@@ -1,21 +1,28 @@
 /** Calls random nodes in the background, and records the history for the `Checker`. */
-import * as Binding from "../../../src/platform/functions/kv/Binding.ts"
 import type { Run } from "../../../src/platform/functions/kv/Client.ts"
 import type { KvError } from "../../../src/platform/functions/kv/KvError.ts"
 import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import * as Paths from "../../../src/platform/kv/Paths.ts"
+import * as TestBinding from "../../platform/functions/kv/TestBinding.ts"
 import type { Call } from "./Checker.ts"
 import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
 import { isRefusal, Ledger } from "./Ledger.ts"
 import * as Lifetimes from "./Lifetimes.ts"
 import * as Microtasks from "./Microtasks.ts"
+import { Watchers } from "./Watchers.ts"
 
 const kinds = { Get: "get", Put: "put", Delete: "delete", Increment: "increment" } as const
 
 type Operation = Exclude<KvLink.Operation, KvLink.List | KvLink.Touch | KvLink.Commit>
 
 type Ending = Pick<Call, "endedAt" | "isCutOff" | "side">
+
+export interface Features {
+  /** Adds commits to the workload. */
+  readonly transactions?: boolean | undefined
+  readonly watches?: boolean | undefined
+}
 
 export class Workload {
   readonly history: Array<Call> = []
@@ -25,6 +32,7 @@ export class Workload {
   /** The fewest disks that had a new key when its write was acknowledged. */
   fewestCopies = Infinity
   readonly ledger: Ledger | undefined
+  readonly watchers: Watchers | undefined
   readonly #cluster: KvCluster
   readonly #prefix: string
   #count = 0
@@ -32,10 +40,11 @@ export class Workload {
   #burstUntil = 0
   #cancel = () => {}
 
-  constructor(cluster: KvCluster, prefix: string, hasTransactions: boolean) {
+  constructor(cluster: KvCluster, prefix: string, { transactions, watches }: Features) {
     this.#cluster = cluster
     this.#prefix = prefix
-    this.ledger = hasTransactions ? this.#makeLedger() : undefined
+    this.ledger = transactions ? this.#makeLedger() : undefined
+    this.watchers = watches ? new Watchers(cluster, prefix, this.history) : undefined
     this.#next()
   }
 
@@ -86,6 +95,7 @@ export class Workload {
     const { world } = this.#cluster
     this.#act()
     this.ledger?.act()
+    this.watchers?.act()
     this.#cancel = world.after(world.random() * (world.now < this.#burstUntil ? 4 : 400), () => this.#next())
   }
 
@@ -209,7 +219,7 @@ export class Workload {
           const operation = head._tag === "Put" ? { ...head, value } : { ...head, maxBytes: undefined }
           cluster.post(machine, operation, (result) => world.after(0.001, () => Microtasks.run(() => resolve(result))))
         })
-      Binding.make(namespace, run).update(key, change).then(
+      TestBinding.make(namespace, run).update(key, change).then(
         (text) => end(text === null ? { _tag: "Missing" } : { _tag: "Found", value: encode(text), version: "" }),
         ({ code, message }: KvError) => end({ _tag: "Failure", reason: code as KvLink.Failure["reason"], message })
       )

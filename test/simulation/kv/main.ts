@@ -1,7 +1,7 @@
 /** Checks histories of the key-value store over many seeds.
  *
  * Usage: npm run sim -- kv [--seeds 1000] [--from 1] [--size NODES] [--only STEP,...] [--transactions] [--tiebreaker]
- *   [--verbose] */
+ *   [--watches] [--verbose] */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import * as Histories from "./Histories.ts"
@@ -13,6 +13,7 @@ const { values } = parseArgs({
     size: { type: "string" },
     only: { type: "string" },
     transactions: { type: "boolean" },
+    watches: { type: "boolean" },
     tiebreaker: { type: "boolean" },
     verbose: { type: "boolean" }
   }

@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, expect, it, onTestFinished } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import { createHmac } from "node:crypto"
+import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
@@ -37,6 +38,9 @@ const covered = new Set([
   ...["register", "placeOrder", "latestOrders", "sendReceipt"].map((name) =>
     guide("transactions", `export const ${name}`)
   ),
+  // `Watches.test.ts` deploys `examples/chat`.
+  guide("watches", "export const append"),
+  guide("watches", "export default"),
   // This server embeds a member, and `install/main.ts` runs it.
   blockOf("docs/library/express.md", "// server.js")
 ])
@@ -206,6 +210,33 @@ example("stores a session through a binding and through an import", {
   await deploy("shoal deploy imported.js --kv SESSIONS", { runtime: "worker", maxKb: 50 })
   expect(await get("session")).toBe(`{"theme":"dark"}`)
   expect(await get("imported")).toBe("1")
+})
+
+example("follows a feed over a WebSocket", {
+  "function.json": read("examples/chat/function.json"),
+  "feed.js": read("examples/chat/feed.js"),
+  "index.js": guide("watches", "WebSocketServer"),
+  "package.json": JSON.stringify({ type: "module", dependencies: { ws: "8.23.4" } })
+}, async ({ deploy }) => {
+  const app: Expected = { runtime: "process", maxKb: 400 }
+  await deploy("npm install --prefer-offline --no-audit --ignore-scripts; shoal deploy . --name=socket", app)
+  const connect = async (node: string, seen: number) => {
+    const socket = new WebSocket(`${site.cluster.node(node).http}/function/socket?seen=${seen}`)
+    const texts: Array<string> = []
+    socket.onmessage = ({ data }) => texts.push(JSON.parse(data).text)
+    await once(socket, "open")
+    return { socket, texts, closed: once(socket, "close") }
+  }
+  const first = await connect("n1", 0)
+  for (const text of ["one", "two"]) {
+    first.socket.send(text)
+    await expect.poll(() => first.texts.at(-1)).toBe(text)
+  }
+  const second = await connect("n3", 1)
+  await expect.poll(() => second.texts).toEqual(["two"])
+
+  await deploy("shoal deploy . --name=socket --env=VERSION=2", app)
+  for (const { closed } of [first, second]) expect(await closed).toMatchObject([{ code: 1012 }])
 })
 
 example("queries PostgreSQL", { "clock.js": guide("data", "pg.Pool") }, async ({ deploy }) => {

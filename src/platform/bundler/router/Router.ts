@@ -1,6 +1,6 @@
 /** Combines a project's routes into one fetch handler. */
 import * as Cookies from "../../functions/Cookies.ts"
-import { warningPrefix } from "../../functions/Lifecycle.ts"
+import { warningPrefix } from "../../functions/protocol/LogLines.ts"
 import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as ScheduledCall from "../../functions/protocol/ScheduledCall.ts"
 import * as Adapter from "./Adapter.ts"

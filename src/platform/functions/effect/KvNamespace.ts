@@ -98,6 +98,9 @@ export interface KvNamespace<A> {
   /** Replaces the lifetime, and returns the new version. A missing key stays missing. */
   readonly touch: (key: string, timeToLive: Duration.Input, options?: Conditions) => Operation<Option.Option<string>>
   readonly remove: (key: string, options?: Conditions) => Operation<void>
+  /** Emits the value, and then the latest value after each write, removal or expiry. It may skip values, but never goes
+   * back. It ends when the instance begins to drain. */
+  readonly watch: (key: string) => Stream.Stream<Option.Option<A>, NamespaceError, Platform>
   /** Lists the keys that start with `prefix`, in UTF-8 order. */
   readonly keys: (prefix?: string, range?: Range) => Stream.Stream<string, NamespaceError, Platform>
   /** Like `keys`, with each key's value. */
@@ -147,13 +150,28 @@ const makeAttempt =
       )
     )
 
+const watch = <A>(
+  binding: string,
+  key: string,
+  decode: (text: string | null) => A
+): Stream.Stream<A, NamespaceError, Platform> =>
+  Stream.unwrap(Effect.gen(function*() {
+    const signal = yield* Effect.abortSignal
+    const values = yield* makeAttempt(binding)(async (kv) => kv.watch(key, signal)[Symbol.asyncIterator]())
+    const next = toOperation(binding, async (): Promise<readonly [ReadonlyArray<A>, Option.Option<void>]> => {
+      const { done, value } = await values.next()
+      return done === true ? [[], Option.none()] : [[decode(value)], Option.void]
+    })
+    return Stream.paginate<void, A, NamespaceError>(undefined, () => next)
+  }))
+
 const maxBulkKeys = 100
 const maxPageKeys = 1000
 
 /** Runs an effect as a transaction, which the operations on that binding join. Any failure rolls it back. After a
  * conflict, the effect runs again, so it must have no other effects. The function needs `"transactions": true`.
  *
- * `getEntry`, `touch`, listings, conditions, `KvStore` and writes to other bindings fail as `invalid` inside it.
+ * `getEntry`, `touch`, listings, watches, conditions, `KvStore` and writes to other bindings fail as `invalid` inside it.
  *
  * @example
  * const Balances = KvNamespace.counters("DATA")
@@ -246,6 +264,7 @@ export const make = <A>(
     touch: (key, timeToLive, options) =>
       Effect.map(attempt((kv) => kv.touch(prefix + key, toRenewal({ ...options, timeToLive }))), Option.fromNullOr),
     remove: (key, options) => attempt((kv) => kv.delete(prefix + key, options)),
+    watch: (key) => watch(binding, prefix + key, toOption),
     keys: (start = "", range = {}) => Stream.map(list(start, range), ([key]) => key),
     entries: (start = "", range = {}) =>
       Stream.mapEffect(

@@ -28,6 +28,7 @@ export const CurrentTransaction = Context.Reference<Run | undefined>("shoal/func
 
 /** The operations that `KvNamespace` uses. */
 export interface Operations extends Pick<Binding, "delete" | "increment" | "list" | "touch" | "update"> {
+  readonly watch: (key: string, signal: AbortSignal) => AsyncIterable<string | null>
   readonly set: (key: string, text: string, options?: PutOptions) => Promise<string>
   readonly read: (key: string, consistent: boolean | undefined) => Promise<string | null>
   readonly readEntry: (key: string, consistent: boolean | undefined) => Promise<Entry<string, unknown>>
@@ -37,7 +38,13 @@ export interface Operations extends Pick<Binding, "delete" | "increment" | "list
   ) => Promise<ReadonlyArray<string | null | undefined>>
 }
 
+const upgraded = (kv: Binding): Transactional => {
+  if ("transaction" in kv) return kv as Transactional
+  throw new KvError("invalid", "transactions and watches need Shoal 0.11.0 on every node")
+}
+
 const alone = (kv: Binding): Operations => ({
+  watch: (key, signal) => upgraded(kv).watch(key, { signal }),
   delete: (...values) => kv.delete(...values),
   increment: (...values) => kv.increment(...values),
   list: (options) => kv.list(options),
@@ -94,6 +101,7 @@ const joined = (tx: Transaction, refuse: Run["refuse"]): Operations => {
         else if (text !== value || renews) tx.put(key, text, { ...options, metadata, keepTtl: !renews })
         return text
       }),
+    watch: () => refuse("a transaction cannot watch a key"),
     readEntry: async () => refuse("a key has no version in a transaction: use get"),
     touch: async () => refuse("a transaction cannot renew a key: use update with a timeToLive"),
     list: async () => refuse("a transaction cannot list keys: keep the set in a key, or guard it with a counter")
@@ -121,8 +129,6 @@ class Rollback<A, E> {
   }
 }
 
-const isTransactional = (kv: Binding): kv is Transactional => "transaction" in kv
-
 /** Resolves to the effect's confirmed exit. Rejects with `KvError`. */
 export const run = async <A, E, R>(
   effect: Effect.Effect<A, E, R>,
@@ -135,7 +141,7 @@ export const run = async <A, E, R>(
   }
 ): Promise<Exit.Exit<A, E>> => {
   Context.get(context, CurrentTransaction)?.refuse("transactions cannot be nested")
-  if (!isTransactional(kv)) throw new KvError("invalid", "transactions need Shoal 0.11.0 on every node")
+  const transaction = Reflect.get(upgraded(kv), "transaction")
 
   const attempt = async (tx: Transaction): Promise<Exit.Exit<A, E>> => {
     const refusals: Array<KvError> = []
@@ -151,7 +157,7 @@ export const run = async <A, E, R>(
     return exit
   }
   // The binding rejects any further arguments.
-  const pending: Promise<Exit.Exit<A, E>> = Reflect.apply(Reflect.get(kv, "transaction"), kv, [attempt, ...rest])
+  const pending: Promise<Exit.Exit<A, E>> = Reflect.apply(transaction, kv, [attempt, ...rest])
   return pending.catch((error: unknown) => {
     if (error instanceof Rollback) return (error as Rollback<A, E>).exit
     throw error

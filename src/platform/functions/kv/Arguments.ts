@@ -1,7 +1,7 @@
 /** Reports the arguments that a binding's methods do not understand.
  *
  * Invariants: M5 (a binding's warnings are bounded). A warning names methods and options, but no key or value. */
-import { warningPrefix } from "../Lifecycle.ts"
+import { warningPrefix } from "../protocol/LogLines.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as SetOptions from "./SetOptions.ts"

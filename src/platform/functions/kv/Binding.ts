@@ -6,7 +6,6 @@ import type { Run } from "./Client.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
-import * as Transaction from "./Transaction.ts"
 import { Updater } from "./Updater.ts"
 import { collect, type Decode, decoderOf, isStream, parseJson, toBytes, toJson, toKey, toText } from "./Values.ts"
 import { noValue } from "./Wire.ts"
@@ -15,6 +14,16 @@ type Format = Namespace.Format<keyof Namespace.Values> | undefined
 type Present = (found: KvLink.Found, decode: Decode) => unknown
 
 type Send = (fields: Operations.Fields, value?: Uint8Array) => Promise<Operations.Result>
+
+/** The methods that only a node implements. See `NodeBinding`. */
+export type Extensions = Pick<Namespace.Transactional, "transaction" | "watch">
+
+export interface Store {
+  readonly run: Run
+  /** The store's time, in Unix milliseconds. */
+  readonly now?: (() => number) | undefined
+  readonly extend: (sender: { readonly send: Send; readonly now: () => number }) => Extensions
+}
 
 /** A key during an update. */
 interface Content extends Pick<KvLink.Put, "expiresAt" | "keepsLifetime" | "metadata" | "ttlMs" | "value"> {
@@ -173,8 +182,7 @@ const list = async (send: Send, options: Namespace.ListOptions): Promise<Namespa
   return page
 }
 
-/** `now` returns the store's time, in Unix milliseconds. */
-export const make = (binding: string, run: Run, now = (): number => Date.now()): Namespace.Transactional => {
+export const make = (binding: string, { extend, now = () => Date.now(), run }: Store): Namespace.Transactional => {
   const send: Send = (fields, value = noValue) => run(Operations.parse(fields, binding, value.length), value)
   const updater = makeUpdater(send, now)
 
@@ -232,8 +240,7 @@ export const make = (binding: string, run: Run, now = (): number => Date.now()):
     },
     list: (options?: Namespace.ListOptions): Promise<Namespace.Page> => list(send, options ?? {})
   }
-  const transaction = Object.defineProperty(Transaction.make({ send, now }), "name", { value: "transaction" })
-  return copy(mark({ ...Arguments.check(methods), transaction }))
+  return copy(mark({ ...Arguments.check(methods), ...extend({ send, now }) }))
 }
 
 const maxShared = 256
@@ -254,7 +261,17 @@ export const findOwn = (name: string): Namespace.Transactional | undefined => {
   return Object.hasOwn(bindings, name) ? copy(bindings[name]) : undefined
 }
 
-export const unbound = (name: string): Namespace.Transactional => {
-  const message = `there is no binding ${name}: add it to "kv" in function.json, and run the code on Shoal`
-  return make(name, () => Promise.reject(new KvError("unbound", message)))
+/** Returns extensions that fail when they are used. */
+export const refuse = (error: () => KvError): Extensions => {
+  const reject = (): Promise<never> => Promise.reject(error())
+  const watch = (): AsyncIterableIterator<never> => ({ next: reject, [Symbol.asyncIterator]: watch })
+  return { transaction: reject, watch }
+}
+
+export const unbound = (
+  name: string,
+  message = `there is no binding ${name}: add it to "kv" in function.json, and run the code on Shoal`
+): Namespace.Transactional => {
+  const error = (): KvError => new KvError("unbound", message)
+  return make(name, { run: () => Promise.reject(error()), extend: () => refuse(error) })
 }

@@ -18,15 +18,15 @@ export interface Shared {
 }
 
 interface Pending extends Request, Waiting {
-  readonly done: (result: Operations.Result) => void
+  readonly done: (result: Operations.Failure) => void
 }
 
 export const maxQueued = 100_000
 
 /** One function's operations on one connection. */
-class Lane implements Source {
+export class Lane<Head extends { readonly _tag: string }, Result extends { readonly _tag: string }> implements Source {
   readonly credentials: Credentials
-  isClosed = false
+  #isClosed = false
   readonly #connection: Connection
   /** The start of each head. */
   readonly #prefix: string
@@ -45,35 +45,40 @@ class Lane implements Source {
     return this.#sentUnits + this.#queued.length > 0
   }
 
-  send(operation: Operations.Head, value: Uint8Array, done: Pending["done"]): void {
-    if (this.isClosed) return
+  /** No operation is sent or settled afterward. */
+  close(): void {
+    this.#isClosed = true
+  }
+
+  send(operation: Head, value: Uint8Array, done: (result: Result | Operations.Failure) => void, units = 1): void {
+    if (this.#isClosed) return
     if (this.#queued.length >= maxQueued) {
       const message = `the instance has ${maxQueued} key-value operations waiting: await some first`
       return done(Operations.failure("overloaded", message))
     }
 
-    const key = operation._tag !== "Get" && "key" in operation ? operation.key : undefined
-    const units = Operations.unitsOf(operation)
+    const key = operation._tag !== "Get" && "key" in operation ? String(operation.key) : undefined
     const head = this.#prefix + JSON.stringify(operation).slice(1)
-    const settle: Pending["settle"] = (result) => this.#settle(units, done, result)
+    const settle: Pending["settle"] = (result) => {
+      if (this.#isClosed) return
+      done(result as Result | Operations.Failure)
+      this.#release(units, result)
+    }
     this.#queued.add({ head, value, done, settle, key, units, since: performance.now() })
     this.#connection.schedule(this)
   }
 
   take(now: number): ReadonlyArray<Request> {
-    const taken = this.#queued.take(this.isClosed ? 0 : this.#maxUnits - this.#sentUnits, now)
+    const taken = this.#queued.take(this.#isClosed ? 0 : this.#maxUnits - this.#sentUnits, now)
     for (const { units } of taken) this.#sentUnits += units
     return taken
   }
 
   fail(result: Operations.Failure): void {
-    for (const { done } of this.#queued.take(this.isClosed ? 0 : Infinity, 0)) done(result)
+    for (const { done } of this.#queued.take(this.#isClosed ? 0 : Infinity, 0)) done(result)
   }
 
-  #settle(units: number, done: Pending["done"], result: Operations.Result): void {
-    if (this.isClosed) return
-    done(result)
-
+  #release(units: number, result: Operations.Result): void {
     // Otherwise, each part of a long queue would wait out the store's retries in turn.
     const isBacklogged = this.#sentUnits >= this.#maxUnits
     if (isBacklogged && result._tag === "Failure" && result.reason === "unavailable") this.fail(result)
@@ -82,12 +87,14 @@ class Lane implements Source {
   }
 }
 
+type OperationLane = Lane<Operations.Head, Operations.Result>
+
 export const makeShared = (): Shared => ({ reads: new Connection(), writes: new Connection() })
 
 export class Client {
-  readonly #reads: Lane
-  readonly #writes: Lane
-  readonly #large: Lane
+  readonly #reads: OperationLane
+  readonly #writes: OperationLane
+  readonly #large: OperationLane
 
   constructor(credentials: Credentials, shared?: Shared) {
     this.#reads = new Lane(credentials, 256, shared?.reads)
@@ -101,10 +108,10 @@ export class Client {
 
   /** No operation is sent or settled afterward, as if the process had ended. */
   close(): void {
-    for (const lane of [this.#reads, this.#writes, this.#large]) lane.isClosed = true
+    for (const lane of [this.#reads, this.#writes, this.#large]) lane.close()
   }
 
-  #laneOf(head: Operations.Head, value: Uint8Array): Lane {
+  #laneOf(head: Operations.Head, value: Uint8Array): OperationLane {
     if (Operations.bytesOf(head, value.length) > Operations.smallBytes) return this.#large
     return Operations.isRead(head) ? this.#reads : this.#writes
   }
@@ -116,6 +123,6 @@ export class Client {
         // The value is larger than the read allowed for, so the read is repeated with a higher limit.
         const isShort = result._tag === "Oversized" && head._tag === "Get"
         resolve(isShort ? this.run(Operations.enlarge(head, result), value) : result)
-      })
+      }, Operations.unitsOf(head))
     })
 }

@@ -1,9 +1,11 @@
 /** The client of the key-value store, for code that has no `env` argument. It has the interface of Workers KV, plus
- * conditional writes, counters and transactions. */
+ * conditional writes, counters, transactions and watches. */
 import * as KvNames from "../protocol/KvNames.ts"
 import * as RouterLink from "../protocol/RouterLink.ts"
-import { findOwn, make, share, unbound } from "./Binding.ts"
+import { type Extensions, findOwn, make, refuse, share, unbound } from "./Binding.ts"
 import { Client, type Run } from "./Client.ts"
+import type { Credentials } from "./Connection.ts"
+import { KvError } from "./KvError.ts"
 import type { Transactional } from "./Namespace.ts"
 
 export { type Code, KvError } from "./KvError.ts"
@@ -26,6 +28,7 @@ export type {
   UpdateOptions,
   Value,
   Values,
+  WatchOptions,
   WriteOptions
 } from "./Namespace.ts"
 
@@ -38,6 +41,23 @@ const openOutside = (name: string): Transactional => {
   const forward = (method: string) => (...values: ReadonlyArray<unknown>): unknown =>
     Reflect.get(findOwn(name) ?? missing, method)(...values)
   return { ...missing, ...Object.fromEntries(Object.keys(missing).map((method) => [method, forward(method)])) }
+}
+
+/** Loads the node's client into a process or thread that has no bindings of its own. */
+const load = (name: string, credentials: Credentials, path: string | undefined): Extensions | undefined =>
+  path === undefined
+    ? undefined
+    : process.getBuiltinModule("node:module").createRequire(path)(path).open(name, credentials)
+
+/** Passes transactions and watches to the node's binding, which is found on first use. */
+const delegate = (find: () => Partial<Extensions> | undefined): Extensions => {
+  const problem = `transactions and watches need a node with Shoal 0.11.0, and its variable ${KvNames.clientVariable}`
+  let found: Extensions | undefined
+  const forward = (method: keyof Extensions) => (...values: ReadonlyArray<unknown>): never => {
+    found ??= { ...refuse(() => new KvError("invalid", problem)), ...find() }
+    return Reflect.apply(found[method], undefined, values) as never
+  }
+  return { transaction: forward("transaction"), watch: forward("watch") }
 }
 
 /** Returns one of the bindings that `"kv"` declares in `function.json`. It connects on first use, and needs no closing.
@@ -59,8 +79,11 @@ export const open = (
     clients.set(env, client)
     return client.run
   }
-  const run: Run = Reflect.get(process, RouterLink.kvClient)?.(token) ?? connect()
-  const find = bindings.get(run) ?? share((name) => make(name, run))
+  const own: Run | undefined = Reflect.get(process, RouterLink.kvClient)?.(token)
+  const run = own ?? connect()
+  const extend = (name: string): Extensions =>
+    delegate(() => own ? findOwn(name) ?? unbound(name) : load(name, { url, token }, env[KvNames.clientVariable]))
+  const find = bindings.get(run) ?? share((name) => make(name, { run, extend: () => extend(name) }))
   bindings.set(run, find)
   return find(binding)
 }

@@ -165,8 +165,27 @@ export interface Transaction {
   increment(key: string, by?: number, options?: Lifetime): void
 }
 
-/** A binding with transactions. Every real binding is one, but only a function with `"transactions": true` can use them. */
+/** The options of `watch`. */
+export interface WatchOptions<Type = "text"> {
+  readonly type?: Type | undefined
+  /** Ends the watch. Default: the signal of the call that began it, which aborts when the visitor has gone. */
+  readonly signal?: AbortSignal | undefined
+}
+
+/** A binding with transactions and watches. Every real binding is one, but only a function with `"transactions": true`
+ * can use transactions. */
 export interface Transactional extends Binding {
+  /** Yields a key's value, and then its latest value after each write, deletion or expiry. A missing key is null. It may
+   * skip values, but never goes back. The value can have up to 64 KiB.
+   *
+   * The iteration ends without an error when the signal aborts, or when the instance begins to drain. It throws
+   * `KvError` if the store stays unavailable. */
+  watch(key: string, as?: "text" | WatchOptions): AsyncIterableIterator<string | null>
+  watch<Type extends "arrayBuffer" | "stream">(
+    key: string,
+    as: Type | WatchOptions<Type>
+  ): AsyncIterableIterator<Values[Type] | null>
+  watch<A = unknown>(key: string, as: "json" | WatchOptions<"json">): AsyncIterableIterator<A | null>
   /** Runs a function as if nothing else used the namespace meanwhile, and applies all of its writes or none. If it
    * throws, nothing is written. After a conflict, it runs again, up to 100 times, so it must have no other effects.
    *

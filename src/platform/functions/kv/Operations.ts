@@ -89,6 +89,18 @@ export const checkJson = (value: string | undefined): string | undefined => {
   }
 }
 
+export const parseKey = (value: unknown): string => {
+  const key = text("the key", value, KvLink.maxKeyBytes)
+  return key === "" || key === "." || key === ".." ? invalid(`the key must not be empty, "." or ".."`) : key
+}
+
+export const parseAwait = ({ key, version }: Fields, namespace: string): KvLink.Await => ({
+  _tag: "Await",
+  namespace,
+  key: parseKey(key),
+  version: version === null ? null : optionalText("the version", version, maxVersionBytes)
+})
+
 /** Copies the known fields of an operation whose value has `size` bytes. */
 export const parse = (fields: Fields, namespace: string, size: number): Head => {
   const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
@@ -112,8 +124,7 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
       limit: integer(limit, 1, KvLink.maxPageSize, `limit must be an integer from 1 to ${KvLink.maxPageSize}`)
     }
   }
-  const key = text("the key", fields["key"], KvLink.maxKeyBytes)
-  if (key === "" || key === "." || key === "..") invalid(`the key must not be empty, "." or ".."`)
+  const key = parseKey(fields["key"])
   if (_tag === "Get") {
     const reserved = integer(maxBytes, 0, KvLink.maxValueBytes, "maxBytes is out of range")
     return { _tag, namespace, key, isConsistent, maxBytes: reserved }

@@ -100,7 +100,7 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
 
 export const make = (store: Store): Namespace.Transactional["transaction"] => {
   const turns = new Turns()
-  return async (body, ...rest: ReadonlyArray<unknown>) => {
+  const transaction: Namespace.Transactional["transaction"] = async (body, ...rest: ReadonlyArray<unknown>) => {
     if (typeof body !== "function") Operations.invalid("a transaction must be a function")
     // Calling a generator does not run its body, so the transaction would succeed without its writes.
     if (Object.prototype.toString.call(body).endsWith("GeneratorFunction]")) {
@@ -112,4 +112,5 @@ export const make = (store: Store): Namespace.Transactional["transaction"] => {
     }
     return run(store, turns, body)
   }
+  return transaction
 }

@@ -213,6 +213,8 @@ export interface Instance {
   readonly isShared?: boolean
   /** Called when a new instance should replace this one, which keeps serving until then. */
   onSuperseded?: (() => void) | undefined
+  /** The gateway sets it if the instance has key-value bindings. */
+  watches?: Watches | undefined
   /** Called when the instance reports its load. */
   onLoad?: (() => void) | undefined
   /** Sends a call to the instance. This never throws: if the instance has exited, the returned stream fails through
@@ -234,6 +236,13 @@ export interface Instance {
   /** Resolves when the instance exits, or when it starts draining after an uncaught exception. A draining instance
    * accepts no new calls. */
   readonly exited: Promise<ExitReason>
+}
+
+/** An instance's watches of the key-value store. */
+export interface Watches {
+  readonly isActive: boolean
+  /** Ends them when the instance begins to drain, or allows them again if a rollback returns it to service. */
+  setDraining(isDraining: boolean): void
 }
 
 /** A command to run in a private copy of an app's files. */

@@ -114,6 +114,13 @@ export interface Commit {
   readonly claim?: Claim | undefined
 }
 
+/** Reads a key once its version differs from `version`, where null stands for a missing key. Without one, it reads at
+ * once. The result has every acknowledged write, and none that a failover could undo. Since feature level 9. */
+export interface Await extends Target {
+  readonly _tag: "Await"
+  readonly version?: string | null | undefined
+}
+
 export type Read = Get | List
 export type Write = Put | Delete | Increment | Touch | Commit
 export type Operation = Read | Write
@@ -167,6 +174,15 @@ export interface Failure {
   /** With `overloaded`: another transaction has claimed one of the commit's keys. */
   readonly isClaimed?: boolean | undefined
 }
+
+export type Changed = Found | { readonly _tag: "Missing" } | Failure
+
+/** An `Await` was canceled, or its instance is draining. */
+export interface Ended {
+  readonly _tag: "Ended"
+}
+
+export const ended: Ended = { _tag: "Ended" }
 
 export type Result = Found | { readonly _tag: "Missing" } | Page | Written | Failure
 

@@ -10,6 +10,7 @@ import type { Layout } from "../Layout.ts"
 import * as Planner from "../Planner.ts"
 import * as StoreView from "../StoreView.ts"
 import { closed, deadlineMs, type Engine, type Refusal, type Snapshot, type Timing, unavailable } from "./Engine.ts"
+import * as PrimarySubscription from "./PrimarySubscription.ts"
 
 /** A call that takes this long asks the master whether the holders have changed. */
 const slowMs = 1000
@@ -218,6 +219,13 @@ export const make = (store: StoreView.StoreView, own: Own): Engine => {
     sessionLength: Infinity,
     isPipelined: () => isDistant(store) && FeatureLevel.lagging(store.view.members, FeatureLevel.v7).length === 0,
     send,
+    // Like a write, it goes to the primary.
+    subscribe: (pass) =>
+      PrimarySubscription.make(
+        store,
+        (request) => Effect.suspend(() => send({ kind: "write", since: store.now() }, request)),
+        pass
+      ),
     usage: (pass) => read((peer) => peer.KvUsage({ hops: 1, pass })),
     snapshot: (pass, namespace) =>
       Effect.acquireRelease(

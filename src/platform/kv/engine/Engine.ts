@@ -6,7 +6,7 @@ import * as Stream from "effect/Stream"
 import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 import * as KvLink from "../../functions/protocol/KvLink.ts"
 import type { Handlers } from "../KvRpc.ts"
-import type { Blob, Item, ScanPage, Usage } from "../KvSchemas.ts"
+import type { Blob, Item, Result, ScanPage, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 
 export type Calls<E> = Pick<Handlers<E>, "KvRead" | "KvReadConsistently" | "KvWrite" | "KvUpload" | "KvDownload">
@@ -27,6 +27,24 @@ export interface Snapshot {
   readonly part: (blob: string, index: number) => Effect.Effect<Uint8Array | null, KvLink.Failure>
 }
 
+export interface Reading {
+  readonly results: ReadonlyArray<Result>
+  /** The store's time of the read. */
+  readonly now: number
+  /** Some of the other paths that have changed since they were read. */
+  readonly changed: ReadonlyArray<string>
+  /** Whether the subscription has started over, and has only the keys of this read. */
+  readonly isNew: boolean
+}
+
+/** The keys that a node watches. Use one operation at a time. */
+export interface Subscription {
+  /** Adds keys and reads them, and removes paths. It sees every acknowledged write, and none that could be undone. */
+  readonly read: (reads: ReadonlyArray<KvLink.Get>, forgotten: ReadonlyArray<string>) => Effect.Effect<Reading, Refusal>
+  /** Waits for a while, and returns some of the paths that have changed since they were read. It can be interrupted. */
+  readonly changes: Effect.Effect<ReadonlyArray<string>, Refusal>
+}
+
 export interface Engine {
   /** How many of a client's submissions may reuse the row of one receipt. */
   readonly sessionLength: number
@@ -34,6 +52,7 @@ export interface Engine {
   readonly isPipelined: () => boolean
   /** Retries a request for up to `deadlineMs`. */
   readonly send: <A>(timing: Timing, request: (term: string) => Request<A>) => Effect.Effect<A, Refusal>
+  readonly subscribe: (pass: string) => Subscription
   readonly usage: (pass: string) => Effect.Effect<ReadonlyArray<Usage>, Refusal>
   readonly snapshot: (pass: string, namespace: string) => Effect.Effect<Snapshot, Refusal, Scope.Scope>
   /** Fails if the other side of a partition could be changing the gate too. */

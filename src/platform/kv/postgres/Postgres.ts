@@ -10,6 +10,7 @@ import { type Calls, closed, deadlineMs, type Engine, type Refusal, unavailable 
 import * as Gate from "../engine/Gate.ts"
 import * as Paths from "../Paths.ts"
 import * as Connections from "./Connections.ts"
+import * as Polling from "./Polling.ts"
 import * as Reads from "./Reads.ts"
 import * as Tables from "./Tables.ts"
 import * as Writes from "./Writes.ts"
@@ -110,6 +111,7 @@ export const make = (options: Options): Postgres => {
     sessionLength: 128,
     isPipelined: () => false,
     send: ({ since }, request) => retry(options, Effect.suspend(() => request(Tables.writer)(calls)), since),
+    subscribe: (pass) => Polling.make((job) => retry(options, use(job)), pass, options.now),
     usage: (pass) => retry(options, use((query) => Reads.usage(query, pass))),
     snapshot: (pass, namespace) =>
       retry(options, unlessFailed(Effect.andThen(takeSlot, openSnapshot(connections, pass, namespace)))),

@@ -5,6 +5,7 @@ import { bindingsVariable, tokenVariable, urlVariable } from "../../../platform/
 import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as FunctionScope from "./FunctionScope.ts"
+import * as LogCapture from "./LogCapture.ts"
 
 const extended = new WeakMap<object, object>()
 const own = FunctionScope.local((): { bindings?: object; pristine?: object; token?: string; run?: Run } => ({}))
@@ -30,23 +31,30 @@ export const provide = (env: Control.StartHead["env"], bindings: Readonly<Record
   extended.set(env, { ...env, ...bindings })
 }
 
+export const callSignal = (): AbortSignal | undefined => LogCapture.currentCall.getStore()?.signal
+
 /** Call it in the function's scope, before its code loads. */
 export const open = async ({ env }: Control.StartHead): Promise<void> => {
   // A module that loaded in a member's scope would belong to that member.
-  const [Binding, { Client, makeShared }] = await FunctionScope.run(undefined, () =>
+  const [NodeBinding, { Client, makeShared }, { WatchClient }] = await FunctionScope.run(undefined, () =>
     Promise.all([
-      import("../../../platform/functions/kv/Binding.ts"),
-      import("../../../platform/functions/kv/Client.ts")
+      import("../../../platform/functions/kv/NodeBinding.ts"),
+      import("../../../platform/functions/kv/Client.ts"),
+      import("../../../platform/functions/kv/WatchClient.ts")
     ]))
 
   const scope = FunctionScope.current()
   if (scope !== undefined) shared ??= FunctionScope.run(undefined, makeShared)
   const token = env[tokenVariable] ?? ""
-  const client = new Client({ url: new URL(env[urlVariable] ?? ""), token }, shared)
-  scope?.resources.addClient(client)
+  const credentials = { url: new URL(env[urlVariable] ?? ""), token }
+  const client = new Client(credentials, shared)
+  const watches = new WatchClient(credentials)
+  for (const each of [client, watches]) scope?.resources.addClient(each)
 
   const names = env[bindingsVariable]?.split(",") ?? []
-  const bindings = Object.fromEntries(names.map((name) => [name, Binding.make(name, client.run)]))
+  const make = (name: string) =>
+    NodeBinding.make(name, { run: client.run, awaitChange: watches.sourceOf(name), callSignal })
+  const bindings = Object.fromEntries(names.map((name) => [name, make(name)]))
   Object.assign(own(), { token, run: client.run })
   provide(env, bindings)
   install()

@@ -15,6 +15,7 @@ import * as StdioCapture from "./StdioCapture.ts"
 export const currentCall = new AsyncLocalStorage<{
   readonly head: Executor.CallHead
   readonly onLost: ((error: unknown) => void) | undefined
+  readonly signal?: AbortSignal
   printing: OutputState | undefined
   fail(error: unknown): void
 }>()

@@ -13,6 +13,7 @@ import { CpuClock } from "../../../os/process/CpuClock.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
+import { warningPrefix } from "../../../platform/functions/protocol/LogLines.ts"
 import * as UnsavedData from "../../../platform/functions/UnsavedData.ts"
 import * as Control from "../channel/Control.ts"
 import { LoadMeter } from "../guest/LoadMeter.ts"
@@ -124,7 +125,7 @@ export class App {
   }
 
   /** A deploy repeats the warnings of the instance that it starts. */
-  readonly #warn = (text: string): void => this.#output.writer.line("warn", Lifecycle.warningPrefix + text)
+  readonly #warn = (text: string): void => this.#output.writer.line("warn", warningPrefix + text)
 
   async #start(): Promise<void> {
     const { directories, env, main, memoryMb, name, source } = this.#options

@@ -6,7 +6,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
 import type { Launch } from "../../../platform/functions/Launch.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
+import { warningPrefix } from "../../../platform/functions/protocol/LogLines.ts"
 import type * as Control from "../channel/Control.ts"
 import * as AbortSignals from "../guest/AbortSignals.ts"
 import type { Handler } from "../guest/Handler.ts"
@@ -29,7 +29,7 @@ const pollMs = 10
 
 const isLegacy = ({ readsPort, script }: Launch): boolean => readsPort === undefined && script === undefined
 
-const warn = (text: string): void => console.warn(Lifecycle.warningPrefix + text)
+const warn = (text: string): void => console.warn(warningPrefix + text)
 
 /** Once the deadline is near, postpones it by the time that the app has waited for a core. The earlier commands of a
  * start script are assumed to have waited in the same proportion. The node limits the total. */

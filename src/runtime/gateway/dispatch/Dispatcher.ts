@@ -5,6 +5,7 @@
  * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, each with a deadline). */
 import type * as Clock from "../../../os/Clock.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as ForwardedWatches from "../forward/ForwardedWatches.ts"
 import { Admission } from "../http/Admission.ts"
 import type { Spool } from "../http/Spool.ts"
 import type { Options as UploadOptions } from "../http/Upload.ts"
@@ -274,6 +275,7 @@ export class Dispatcher implements CallLifecycle {
       this.#sweptAllAt = now
       this.connections.forEach((call) => this.#sweepCall(call, now))
       this.#sweepRested(now, isLate)
+      if (this.draining) this.#endWatches()
     } else {
       for (const pool of this.#busy) this.#sweepPool(pool, now, isLate)
     }
@@ -284,6 +286,11 @@ export class Dispatcher implements CallLifecycle {
 
     const needsEverySweep = this.#busy.size + this.uploads.size > 0 || this.draining
     return needsEverySweep ? now : dueAt
+  }
+
+  #endWatches(): void {
+    for (const instance of this.local.running.keys()) instance.watches?.setDraining(true)
+    ForwardedWatches.request(this, this.#options.peers)
   }
 
   /** Visits the pools that have been used or have something due, so that a function without calls costs nothing. */
@@ -434,7 +441,7 @@ export class Dispatcher implements CallLifecycle {
   /** Applies a change in the catalog. The instances of a removed version are stopped once idle. */
   updateStages(): void {
     for (const pool of this.pools.values()) {
-      pool.stage = FunctionIndex.stageOf(this.functions, pool.manifest)
+      pool.enterStage(FunctionIndex.stageOf(this.functions, pool.manifest))
       this.#watch(pool)
       if (pool.stage !== "current") this.#include(pool)
       else pool.shortenHold()

@@ -215,6 +215,11 @@ export const leaving = encoder.encode("{\"leaving\":true}")
 
 export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving"] === true
 
+/** A control message that asks the receiver to close the sender's `ForwardedWatches`. Since feature level 9. */
+export const draining = encoder.encode("{\"draining\":true}")
+
+export const isDraining = (bytes: Uint8Array): boolean => parse(bytes)?.["draining"] === true
+
 /** Makes a request to pre-warm a version part of a move. Nodes before 0.7.0 ignore it. */
 interface Move {
   readonly reason: Warm.Reason

@@ -12,6 +12,7 @@ import * as DispatchState from "../dispatch/DispatchState.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Request as MoveRequest } from "../moves/Warmer.ts"
 import * as DataSocket from "./DataSocket.ts"
+import * as ForwardedWatches from "./ForwardedWatches.ts"
 import * as Hop from "./Hop.ts"
 import { PeerCall } from "./PeerCall.ts"
 
@@ -115,6 +116,10 @@ export class PeerListener {
     const request = Hop.decodeRequest(head)
     if (request === undefined) {
       if (onLeaving !== undefined && Hop.isLeaving(head)) return onLeaving(from, () => stream.end())
+      if (Hop.isDraining(head)) {
+        ForwardedWatches.close(dispatcher, from.id)
+        return stream.end()
+      }
       const warm = Hop.decodePrewarm(head)
       if (warm?.move !== undefined) {
         return void this.#takeOver(stream, warm.version, { ...warm.move, instances: Math.max(1, warm.count) }, from)

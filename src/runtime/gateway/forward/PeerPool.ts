@@ -270,6 +270,11 @@ export class PeerPool {
     })
   }
 
+  announceDrain(id: string): void {
+    const member = this.#peers.get(id)?.member
+    if (member !== undefined && (member.level ?? 0) >= 9) this.open(member, Hop.draining, (stream) => stream?.end())
+  }
+
   /** Checks liveness and closes idle connections. Returns true while calls or pings are pending. */
   sweep(now: number): boolean {
     const at = this.#clock.pass(now)

@@ -183,6 +183,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.minimum === 0 || this.isFinished || this.isStandby ? 0 : this.minimum
   }
 
+  /** A version drains once it stops being current. One that is still being deployed has never been. */
+  enterStage(stage: InstanceSet["stage"]): void {
+    const isCurrent = stage === "current"
+    const hasChanged = isCurrent !== (this.stage === "current")
+    this.stage = stage
+    if (hasChanged) { for (const { instance } of this.slots) instance.watches?.setDraining(!isCurrent) }
+  }
+
   get isIdle(): boolean {
     return this.slots.length === 0 && this.starting === 0 && this.queue.size === 0 && this.locating === undefined
       && this.waiting.length === 0 && this.#floor === 0 && this.connections === 0

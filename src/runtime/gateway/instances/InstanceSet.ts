@@ -379,6 +379,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   }
 
   #remove(slot: Slot): void {
+    slot.instance.watches?.setDraining(true)
     if (this.parked === slot) {
       this.parked = undefined
       return slot.changeUse("withdrawn")

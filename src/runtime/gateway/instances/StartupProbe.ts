@@ -7,11 +7,11 @@
  * that hanging functions cannot starve cold starts, and each check keeps at most `maxLines` log lines). */
 import type * as Channel from "../../../os/Channel.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { GatewayApi } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Group from "../../../platform/functions/protocol/Group.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import { warningPrefix } from "../../../platform/functions/protocol/LogLines.ts"
 import * as Stability from "../../../platform/functions/Stability.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
@@ -132,8 +132,8 @@ export class StartupProbe {
     const onLog = ({ dropped, level, text }: Executor.Log): void => {
       if (dropped > 0 && text === Executor.loss.text) return
       const line = text.slice(0, maxLine)
-      if (level === "warn" && line.startsWith(Lifecycle.warningPrefix) && warnings.size < maxLines) {
-        warnings.add(line.slice(Lifecycle.warningPrefix.length))
+      if (level === "warn" && line.startsWith(warningPrefix) && warnings.size < maxLines) {
+        warnings.add(line.slice(warningPrefix.length))
       }
       lines.push(line)
       if (lines.length > maxLines) lines.shift()
@@ -148,7 +148,7 @@ export class StartupProbe {
       exitCode: number | null = null
     ): Link.StartupResult => {
       // Warnings come last, so that a long stack trace cannot hide the cause.
-      const notes = [...warnings].map((text) => Lifecycle.warningPrefix + text)
+      const notes = [...warnings].map((text) => warningPrefix + text)
       const last = [...lines.filter((line) => !notes.includes(line)), ...notes].slice(-maxLines)
       return { ...refused(reason, message), exitCode, lines: last, tookMs: Math.round(dispatcher.now() - began) }
     }

@@ -5,10 +5,12 @@ import { parseExactly } from "../../../platform/functions/kv/ExactJson.ts"
 import { toAscii } from "../../../platform/functions/kv/JsonHeader.ts"
 import { type Code, isRetryable, KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
+import type * as Watch from "../../../platform/functions/kv/Watch.ts"
 import { noValue } from "../../../platform/functions/kv/Wire.ts"
 import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
 import * as KvRequest from "./KvRequest.ts"
 import { type KvSession, transferMs } from "./KvSession.ts"
+import { httpUnits } from "./KvWatches.ts"
 import type { Release } from "./Quota.ts"
 
 export const statuses: Readonly<Record<Code, number>> = {
@@ -31,8 +33,19 @@ const json = (status: number, value: unknown, headers?: Http.OutgoingHttpHeaders
   Buffer.from(`${JSON.stringify(value)}\n`)
 ]
 
-const toReply = (result: Operations.Result): Reply => {
+/** What a request that waits for a change can get besides. */
+type Waited = { readonly _tag: "Unchanged" | "Absent"; readonly version: string } | KvLink.Ended
+
+const notFound = { code: "not-found", message: "the key does not exist", retryable: false }
+
+const toReply = (result: Operations.Result | Waited): Reply => {
   switch (result._tag) {
+    case "Unchanged":
+      return [304, { etag: `"${result.version}"` }, noValue]
+    case "Absent":
+      return json(404, notFound, { etag: `"${result.version}"` })
+    case "Ended":
+      return json(410, { code: "draining", message: "the instance is draining; end the response", retryable: false })
     case "Found":
       return [200, {
         "content-type": "application/octet-stream",
@@ -41,7 +54,7 @@ const toReply = (result: Operations.Result): Reply => {
         ...result.expiresAt !== undefined && { "x-expiration": Operations.toSeconds(result.expiresAt) }
       }, result.value]
     case "Missing":
-      return json(404, { code: "not-found", message: "the key does not exist", retryable: false })
+      return json(404, notFound)
     case "Page":
       return json(200, { ...Operations.toPage(result, parseExactly), cacheStatus: undefined })
     case "Written": {
@@ -59,12 +72,16 @@ const toReply = (result: Operations.Result): Reply => {
 }
 
 /** Responds at once, but lets the client finish its upload, because many clients read nothing until then. */
-export const respond = (response: Http.ServerResponse, result: Operations.Result, clock: Clock.Clock): void => {
+export const respond = (
+  response: Http.ServerResponse,
+  result: Operations.Result | Waited,
+  clock: Clock.Clock
+): void => {
   const { req: request } = response
   if (request.socket.destroyed) return
   const [status, headers, body] = toReply(result)
   response.once("close", clock.setTimer(transferMs, () => request.socket.destroy(), { ref: false }))
-  response.writeHead(status, status === 204 ? headers : { ...headers, "content-length": body.length })
+  response.writeHead(status, status === 204 || status === 304 ? headers : { ...headers, "content-length": body.length })
   if (request.complete) return void response.end(body)
   response.write(body)
   request.once("end", () => response.end()).resume()
@@ -99,6 +116,32 @@ const maxChunked = (method: string | undefined, url = ""): number => {
   return method === "POST" && /^\/[^/?]*(?:\?|$)/.test(url) ? Operations.maxCommitBytes : 0
 }
 
+const awaitChange = async (
+  fields: Operations.Fields,
+  { clock, closed, session }: {
+    readonly clock: Clock.Clock
+    readonly closed: Promise<void>
+    readonly session: KvSession
+  }
+): Promise<Operations.Result | Waited> => {
+  const request = session.authorizeAwait(fields)
+  const { promise, resolve } = Promise.withResolvers<Watch.Result | Waited>()
+  const end = session.watches.run(request, httpUnits, resolve)
+  const version = request.version ?? Operations.noVersion
+  // A first read does not wait for a change, so it has no limit but the store's.
+  const cancel = request.version === undefined
+    ? undefined
+    : clock.setTimer(Number(fields["waitMs"]), () => resolve({ _tag: "Unchanged", version }), { ref: false })
+  void closed.then(end)
+
+  session.share.waitingRequests++
+  const result = await promise
+  session.share.waitingRequests--
+  cancel?.()
+  end()
+  return result._tag === "Missing" ? { _tag: "Absent", version: Operations.noVersion } : result
+}
+
 export const serve = async (response: Http.ServerResponse, session: KvSession, clock: Clock.Clock): Promise<void> => {
   const { headers, method, socket, url } = response.req
   const { promise: closed, resolve: onClose } = Promise.withResolvers<void>()
@@ -119,7 +162,11 @@ export const serve = async (response: Http.ServerResponse, session: KvSession, c
   }
   session.share.requests++
   try {
-    respond(response, await run(session.authorize(KvRequest.parse(response.req), size)), clock)
+    const fields = KvRequest.parse(response.req)
+    const result = fields["_tag"] === "Await"
+      ? awaitChange(fields, { session, clock, closed })
+      : run(session.authorize(fields, size))
+    respond(response, await result, clock)
     await closed
   } catch (error) {
     respond(response, Operations.toFailure(error), clock)

@@ -1,7 +1,14 @@
 /** Translates a request of the key-value HTTP API into an operation. Invalid input throws `KvError`. */
 import { isUtf8 } from "node:buffer"
 import type * as Http from "node:http"
-import { checkJson, type Fields, invalid, lifetime, list } from "../../../platform/functions/kv/Operations.ts"
+import {
+  checkJson,
+  type Fields,
+  invalid,
+  lifetime,
+  list,
+  noVersion
+} from "../../../platform/functions/kv/Operations.ts"
 
 type Request = Pick<Http.IncomingMessage, "headers" | "method" | "url">
 
@@ -9,7 +16,7 @@ const lifetimes = ["expirationTtl", "expiration"]
 const routes: ReadonlyMap<string, readonly [tag: string, ...parameters: ReadonlyArray<string>]> = new Map([
   ["GET /BINDING", ["List", "prefix", "limit", "cursor", "consistent", "after", "reverse", "values"]],
   ["POST /BINDING", ["Commit"]],
-  ["GET /BINDING/KEY", ["Get", "consistent"]],
+  ["GET /BINDING/KEY", ["Get", "consistent", "wait"]],
   ["PUT /BINDING/KEY", ["Put", ...lifetimes, "keepTtl"]],
   ["PATCH /BINDING/KEY", ["Touch", ...lifetimes]],
   ["POST /BINDING/KEY", ["Increment", "increment", ...lifetimes]],
@@ -43,6 +50,19 @@ const conditionOf = ({ headers }: Request): string | null | undefined => {
   return match === undefined ? undefined : /^("?)([\w.-]+)\1$/.exec(match)?.[2] ?? invalid("If-Match must be one ETag")
 }
 
+const maxWaitSeconds = 300
+
+/** A missing key has an ETag too, so that a client can wait for its creation. */
+const toAwait = ({ headers }: Request, seconds: number): Fields => {
+  if (!(seconds > 0 && seconds <= maxWaitSeconds)) {
+    invalid(`wait must be more than 0 and at most ${maxWaitSeconds} seconds`)
+  }
+
+  const known = headers["if-none-match"]
+  const version = known && (/^("?)([\w.-]+)\1$/.exec(known)?.[2] ?? invalid("If-None-Match must be one ETag"))
+  return { _tag: "Await", waitMs: 1000 * seconds, version: version === noVersion ? null : version || undefined }
+}
+
 /** The path is not normalized, because slashes and dots are ordinary characters of a key. */
 export const parse = (request: Request): Fields => {
   const [, namespace, key, search = ""] = /^\/([^/?]*)(?:\/([^?]*))?(?:\?(.*))?$/s.exec(request.url ?? "") ?? []
@@ -74,6 +94,7 @@ export const parse = (request: Request): Fields => {
     const order = { after: query.get("after"), reverse: toggle("reverse") }
     return { ...list({ ...options, ...order, values: query.has("values") ? "text" : undefined }), namespace }
   }
+  if (query.has("wait")) return { ...toAwait(request, number("wait") ?? 0), namespace, key: decode(key) }
   if (_tag === "Get") return { _tag, namespace, key: decode(key), isConsistent: consistent }
   if (_tag === "Increment" && !query.has("increment")) invalid("POST needs ?increment=N; to store a value, use PUT")
   return {

@@ -7,7 +7,9 @@ import type * as Http from "node:http"
 import type * as Net from "node:net"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
+import * as EntryPoint from "../../../os/EntryPoint.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
+import * as PackageFile from "../../../os/PackageFile.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import type * as Operations from "../../../platform/functions/kv/Operations.ts"
 import * as Wire from "../../../platform/functions/kv/Wire.ts"
@@ -22,6 +24,7 @@ import * as KvHttp from "./KvHttp.ts"
 import { KvRouter } from "./KvRouter.ts"
 import { KvSession, maxConnections, nodeLargeBytes, Share, transferMs, unauthorized } from "./KvSession.ts"
 import { KvSocket } from "./KvSocket.ts"
+import { httpUnits, KvWatches, maxNodeWatches } from "./KvWatches.ts"
 import { Quota } from "./Quota.ts"
 
 export interface Options {
@@ -32,7 +35,9 @@ export interface Options {
 }
 
 const host = "127.0.0.1"
-const maxNodeConnections = 8 * maxConnections
+const maxNodeConnections = 8 * maxConnections + maxNodeWatches / httpUnits
+
+const clientMain = () => new URL("../../executor/KvClientMain.ts", import.meta.url)
 
 const overloaded: Operations.Failure = {
   _tag: "Failure",
@@ -58,6 +63,8 @@ export class KvServer {
   readonly #sessions = new Map<string, KvSession>()
   readonly #shares = new Map<string, Share>()
   readonly #largeBytes = new Quota(nodeLargeBytes)
+  readonly #usage = { watches: 0 }
+  readonly #clientPath = EntryPoint.path(PackageFile.find("runtime/executor/KvClientMain", clientMain))
   readonly #throttle = new LogThrottle()
   #url = ""
 
@@ -85,7 +92,8 @@ export class KvServer {
     const token = randomBytes(24).toString("hex")
     const namespaces = KvNames.byBinding(version)
     const share = this.#shares.get(version.name) ?? new Share(version.name)
-    const { clock } = this.#options
+    const { clock, link } = this.#options
+    const watches = new KvWatches({ link, share, node: this.#usage })
     const hasTransactions = version.options?.transactions === true
     const session = new KvSession({
       clock,
@@ -93,6 +101,7 @@ export class KvServer {
       share,
       namespaces,
       hasTransactions,
+      watches,
       largeBytes: this.#largeBytes
     })
     share.sessions++
@@ -107,9 +116,10 @@ export class KvServer {
     const env = {
       [KvNames.urlVariable]: this.#url,
       [KvNames.tokenVariable]: token,
+      [KvNames.clientVariable]: this.#clientPath,
       [KvNames.bindingsVariable]: [...namespaces.keys()].join()
     }
-    return { token, env, revoke }
+    return { token, env, revoke, watches }
   }
 
   close(): void {
@@ -120,9 +130,10 @@ export class KvServer {
   #authenticate({ headers, socket }: Http.IncomingMessage): KvSession | Operations.Failure {
     const session = this.#sessions.get(digestOf(/^Bearer (\w+)$/i.exec(headers.authorization ?? "")?.[1] ?? ""))
     if (session === undefined) return unauthorized
-    const { requests, sockets } = session.share
+    const { requests, sockets, waitingRequests } = session.share
     const isNew = !sockets.has(socket)
-    if (requests >= maxConnections || (isNew && sockets.size >= maxConnections)) return overloaded
+    const limit = maxConnections + waitingRequests
+    if (requests >= limit || (isNew && sockets.size >= limit)) return overloaded
     // Each pipelined request adds a listener.
     if (isNew) socket.setMaxListeners(0).once("close", () => sockets.delete(socket))
     sockets.set(socket, session)

@@ -8,6 +8,7 @@ import { KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
 import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
 import type { KvRouter } from "./KvRouter.ts"
+import type { KvWatches } from "./KvWatches.ts"
 import { Quota, type Release } from "./Quota.ts"
 
 /** Each function may have this many reads in flight, and as many writes. */
@@ -36,6 +37,9 @@ export class Share {
   /** The operations from shared connections that have been read, but not admitted. */
   parked = 0
   requests = 0
+  /** The HTTP requests that wait for a change. They do not count toward `maxConnections`. */
+  waitingRequests = 0
+  watches = 0
   sessions = 0
 
   constructor(name: string) {
@@ -52,26 +56,38 @@ export interface Options {
   /** By binding. */
   readonly namespaces: ReadonlyMap<unknown, string>
   readonly hasTransactions: boolean
+  readonly watches: KvWatches
 }
 
 export class KvSession {
   readonly share: Share
+  readonly watches: KvWatches
   isRevoked = false
   readonly #options: Options
 
   constructor(options: Options) {
     this.#options = options
     this.share = options.share
+    this.watches = options.watches
   }
 
   /** Validates an operation, and replaces its binding with the namespace. Throws `KvError`. */
   authorize(fields: Operations.Fields, size: number): Operations.Head {
-    const { hasTransactions, namespaces } = this.#options
-    if (fields["_tag"] === "Commit" && !hasTransactions) throw new KvError("invalid", Commits.unrequested.message)
+    const isUnrequested = fields["_tag"] === "Commit" && !this.#options.hasTransactions
+    if (isUnrequested) throw new KvError("invalid", Commits.unrequested.message)
+    return Operations.parse(fields, this.#namespaceOf(fields), size)
+  }
 
+  /** Like `authorize`, for a request that waits for a change. */
+  authorizeAwait(fields: Operations.Fields): KvLink.Await {
+    return Operations.parseAwait(fields, this.#namespaceOf(fields))
+  }
+
+  #namespaceOf(fields: Operations.Fields): string {
+    const { namespaces } = this.#options
     const namespace = namespaces.get(fields["namespace"])
-    if (namespace !== undefined) return Operations.parse(fields, namespace, size)
-    throw Operations.unbound(namespaces.keys())
+    if (namespace === undefined) throw Operations.unbound(namespaces.keys())
+    return namespace
   }
 
   /** Calls `onAdmitted`, possibly at once, when the operation may use memory and the store. */

@@ -7,7 +7,9 @@ import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import { KvError } from "../../../platform/functions/kv/KvError.ts"
 import * as Operations from "../../../platform/functions/kv/Operations.ts"
+import type * as Watch from "../../../platform/functions/kv/Watch.ts"
 import * as Wire from "../../../platform/functions/kv/Wire.ts"
+import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
 import { type KvSession, maxOperations, unauthorized } from "./KvSession.ts"
 import type { Release } from "./Quota.ts"
 
@@ -15,6 +17,8 @@ const maxHeadBytes = 16 * 1024
 const maxTokens = 4096
 /** A binding sends no more than one share at a time, so this allows for several instances of a function. */
 const maxParked = 4 * maxOperations
+/** Watches hold no share while their responses wait, so this bounds those. */
+const maxUnreadBytes = 32 * 1024 * 1024
 
 export interface Options {
   /** The session that has opened the connection. */
@@ -40,11 +44,13 @@ export class KvSocket {
   readonly #socket: Net.Socket
   readonly #options: Options
   readonly #decoder = new Wire.Decoder(maxHeadBytes)
-  readonly #responses: Array<Wire.Frame & { readonly job: Job }> = []
+  readonly #responses: Array<Wire.Frame & { readonly release: Release | undefined }> = []
   /** The operations that have no result yet. */
   readonly #jobs = new Set<Job>()
   /** The tokens that this connection has already presented. */
   readonly #sessions = new Map<string, KvSession>()
+  /** Ends each waiting request, by the number that its client gave it. See `WatchClient`. */
+  readonly #watches = new Map<unknown, () => void>()
   #incoming: Job | undefined
   #cancelUpload: Clock.Cancel | undefined
 
@@ -67,6 +73,7 @@ export class KvSocket {
 
   #onClose(): void {
     this.#cancelUpload?.()
+    for (const end of this.#watches.values()) end()
     for (const job of this.#jobs) {
       if (job.state === "parked") job.session.share.parked--
       if (job.state === "running") job.abandon?.()
@@ -126,8 +133,39 @@ export class KvSocket {
     return { header, session, head, state: "waiting", value: undefined, release: undefined, abandon: undefined }
   }
 
+  /** Returns false if the frame is an ordinary operation. */
+  #serveWatch({ fields, id, size }: Wire.Header): boolean {
+    const { _tag, watch } = fields
+    if (size > 0 || (_tag !== "Await" && _tag !== "Cancel")) return false
+
+    const respond = (result: Watch.Result): void => {
+      if (this.#socket.writableLength > maxUnreadBytes) this.#options.drop("its watches were read too slowly")
+      else this.#send(id, result)
+    }
+    this.#watches.get(watch)?.()
+    if (_tag === "Cancel") respond(KvLink.ended)
+    else this.#awaitChange(fields, respond)
+    return true
+  }
+
+  #awaitChange(fields: Operations.Fields, respond: (result: Watch.Result) => void): void {
+    let isWaiting = true
+    try {
+      const session = this.#sessionOf(fields["token"])
+      const end = session.watches.run(session.authorizeAwait(fields), 1, (result) => {
+        isWaiting = false
+        this.#watches.delete(fields["watch"])
+        respond(result)
+      })
+      if (isWaiting) this.#watches.set(fields["watch"], end)
+    } catch (error) {
+      respond(Operations.toFailure(error))
+    }
+  }
+
   #accept(): Job | undefined {
-    const header = this.#decoder.readHeader()
+    let header = this.#decoder.readHeader()
+    while (typeof header === "object" && this.#serveWatch(header)) header = this.#decoder.readHeader()
     if (header === "malformed") this.#options.drop("a frame was malformed")
     if (typeof header !== "object") return undefined
 
@@ -166,10 +204,14 @@ export class KvSocket {
 
   #respond(job: Job, result: Operations.Result): void {
     this.#jobs.delete(job)
+    this.#send(job.header.id, result, () => job.release?.())
+  }
+
+  #send(id: number, result: Operations.Result | Watch.Result, release?: Release): void {
     const isFound = result._tag === "Found"
     const head = JSON.stringify(isFound ? { ...result, value: undefined } : result)
     // A batch of results arrives in one callback.
-    const count = this.#responses.push({ id: job.header.id, head, value: isFound ? result.value : Wire.noValue, job })
+    const count = this.#responses.push({ id, head, value: isFound ? result.value : Wire.noValue, release })
     if (count === 1) queueMicrotask(this.#flush)
   }
 
@@ -178,7 +220,7 @@ export class KvSocket {
     const responses = this.#responses.splice(0)
     Wire.write(this.#socket, responses, () => {
       cancel?.()
-      for (const { job } of responses) job.release?.()
+      for (const { release } of responses) release?.()
     })
     const cancel = this.#socket.writableLength === 0
       ? undefined

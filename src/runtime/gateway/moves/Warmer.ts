@@ -203,7 +203,7 @@ export class Warmer {
   #admit(entry: Entry): "start" | "unready" | Warm.Outcome {
     const { dispatcher, now, self } = this.#options
     const pool = dispatcher.pool(entry.manifest)
-    if (entry.reason !== "rotation") pool.stage = FunctionIndex.stageOf(dispatcher.functions, pool.manifest)
+    if (entry.reason !== "rotation") pool.enterStage(FunctionIndex.stageOf(dispatcher.functions, pool.manifest))
     const predecessor = pool.slots.length === 0 ? this.#describe(entry).history : undefined
     const obstacle = InstancePolicy.findObstacle(entry.reason, pool, predecessor)
     if (obstacle !== undefined && obstacle !== "standby") return obstacle === "draining" ? "refused" : "skipped"

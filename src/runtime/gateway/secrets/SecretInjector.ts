@@ -33,6 +33,7 @@ export interface Change {
 export interface Pass {
   readonly token: string
   readonly env: Readonly<Record<string, string>>
+  readonly watches: Executor.Watches
   /** Call it once. */
   readonly revoke: () => void
 }
@@ -87,6 +88,7 @@ export class SecretInjector {
       }
       try {
         const instance = await start({ ...secrets, ...pass?.env }, masked)
+        if ("call" in instance) instance.watches = pass?.watches
         void instance.exited.then(release)
         if (!isCurrent()) {
           void instance.stop("a secret changed")

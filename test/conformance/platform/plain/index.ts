@@ -1,6 +1,6 @@
 import type { Handler } from "shoal"
 import { Kv } from "shoal/kv"
-import { cases } from "./transactions.ts"
+import { cases } from "./cases.ts"
 
 const opened = Kv.open("DATA")
 
@@ -105,7 +105,7 @@ const fetchHandler: Handler.Fetch<Env> = async (request, env, context) => {
     }
     case "/recorded":
       return Response.json(await opened.get(await request.text(), "json"))
-    case "/transactions":
+    case "/case":
       return Response.json(await cases[await request.text()]?.(Kv.open("BANK")).then(() => "passed", String))
     case "/gone":
       return new Response(null, { status: 410 })

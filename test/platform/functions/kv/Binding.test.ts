@@ -6,6 +6,7 @@ import type { Run } from "../../../../src/platform/functions/kv/Client.ts"
 import type * as Kv from "../../../../src/platform/functions/kv/Kv.ts"
 import * as KvStore from "../../../../src/platform/functions/kv/KvStore.ts"
 import * as RouterLink from "../../../../src/platform/functions/protocol/RouterLink.ts"
+import * as TestBinding from "./TestBinding.ts"
 
 let writes: Array<string>
 let warnings: Array<string>
@@ -23,7 +24,7 @@ const run: Run = async (head) => {
   return { _tag: "Written", version: "2", count: 1 }
 }
 
-const make = () => Binding.make("DATA", run)
+const make = () => TestBinding.make("DATA", run)
 
 const provideEnv = (): Kv.Binding => {
   const DATA = make()
@@ -73,7 +74,7 @@ describe("a program that inspects or wraps a binding", () => {
     const kv = make()
     const shapes = Reflect.ownKeys(kv).map((key) => `${Reflect.get(kv, key).name}/${Reflect.get(kv, key).length}`)
     expect(shapes.join(" ")).toBe(
-      "get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1 transaction/1"
+      "get/2 getWithMetadata/2 set/3 put/0 touch/2 update/3 delete/2 increment/1 list/1 transaction/1 watch/1"
     )
   })
 
@@ -86,7 +87,7 @@ describe("a program that inspects or wraps a binding", () => {
   })
 
   it("still writes to its own namespace after borrowing another's method", async () => {
-    const other = Binding.make("OTHER", () => expect.unreachable())
+    const other = TestBinding.make("OTHER", () => expect.unreachable())
     Object.assign(provideEnv(), { get: Reflect.get(other, "get") })
     await Binding.findOwn("DATA")?.put("a", "1")
     expect(writes).toEqual(["a"])

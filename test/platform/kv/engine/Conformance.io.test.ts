@@ -2,12 +2,13 @@
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Binding from "../../../../src/platform/functions/kv/Binding.ts"
+import type { Run } from "../../../../src/platform/functions/kv/Client.ts"
 import * as Commits from "../../../../src/platform/functions/kv/Commits.ts"
+import * as NodeBinding from "../../../../src/platform/functions/kv/NodeBinding.ts"
 import { fingerprint } from "../../../../src/platform/functions/kv/Operations.ts"
 import { maxValueBytes } from "../../../../src/platform/functions/protocol/KvLink.ts"
 import * as Paths from "../../../../src/platform/kv/Paths.ts"
-import { cases } from "../../../conformance/platform/plain/transactions.ts"
+import { cases } from "../../../conformance/platform/plain/cases.ts"
 import { LocalPostgres } from "../../jobs/store/LocalPostgres.ts"
 import * as KvNode from "./KvNode.ts"
 
@@ -53,15 +54,44 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     expect([await usage("keys"), await usage("keys-2")]).toMatchObject([{ keys: 15 }, { keys: 1 }])
   })
 
-  it.each(Object.entries(cases))("%s", (_, run) =>
-    run(Binding.make("bank", async (head, value) => {
-      const operation = Commits.assemble(
-        head._tag === "Get" ? { ...head, maxBytes: maxValueBytes } : head,
-        value,
-        Date.now
-      )
+  const bindingOf = (namespace: string) => {
+    const run: Run = async (head, value) => {
+      const whole = head._tag === "Get" ? { ...head, maxBytes: maxValueBytes } : head
+      const operation = Commits.assemble(whole, value, Date.now)
       return operation._tag === "Failure" ? operation : node.call(operation)
-    })))
+    }
+    return NodeBinding.make(namespace, {
+      run,
+      awaitChange: (request, done) => node.kv.awaitChange({ _tag: "Await", namespace, ...request }, done)
+    })
+  }
+
+  it.each(Object.entries(cases))("%s", (_, run) => run(bindingOf("bank")))
+
+  it("keeps a watch through a move to the other engine and back", async () => {
+    const kv = bindingOf("moved")
+    const seen: Array<string | null> = []
+    const watching = (async () => {
+      for await (const value of kv.watch("key")) if (seen.push(value) && value === "last") break
+    })()
+    const other = new LocalPostgres()
+    await other.start()
+    try {
+      for (
+        const [value, to] of name === "postgres"
+          ? [["a", "embedded"], ["last", postgres.url]]
+          : [["a", other.url], ["last", name]]
+      ) {
+        expect(await node.move(String(to))).toMatchObject({ failure: null })
+        await kv.put("key", String(value))
+        await expect.poll(() => seen.at(-1)).toBe(value)
+      }
+    } finally {
+      await other.remove()
+    }
+    await watching
+    expect(seen.filter((value, at) => value !== seen[at - 1])).toEqual([null, "a", "last"])
+  })
 
   it("applies no part of a commit that exceeds its namespace's limit", async () => {
     const value = new Uint8Array(600)

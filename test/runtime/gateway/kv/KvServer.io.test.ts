@@ -2,13 +2,13 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { once } from "node:events"
 import * as Net from "node:net"
-import * as Binding from "../../../../src/platform/functions/kv/Binding.ts"
 import { Client, makeShared } from "../../../../src/platform/functions/kv/Client.ts"
 import * as Kv from "../../../../src/platform/functions/kv/Kv.ts"
 import * as KvStore from "../../../../src/platform/functions/kv/KvStore.ts"
 import * as Wire from "../../../../src/platform/functions/kv/Wire.ts"
 import { failure, maxValueBytes } from "../../../../src/platform/functions/protocol/KvLink.ts"
 import { maxOperations, transferMs } from "../../../../src/runtime/gateway/kv/KvSession.ts"
+import * as TestBinding from "../../../platform/functions/kv/TestBinding.ts"
 import * as KvWorld from "./KvWorld.ts"
 
 const times = <A>(length: number, make: (index: number) => Promise<A>) =>
@@ -250,7 +250,7 @@ describe("a shared connection", () => {
     return async (...values: Parameters<typeof world.instance>) => {
       const pass = await world.instance(...values)
       const client = new Client(pass, shared)
-      return { ...pass, client, kv: Binding.make("KV", client.run) }
+      return { ...pass, client, kv: TestBinding.make("KV", client.run) }
     }
   }
 
@@ -261,7 +261,7 @@ describe("a shared connection", () => {
     await Promise.all([a.kv.put("key", "a"), b.kv.put("key", "b")])
     expect(await Promise.all([a.kv.get("key"), b.kv.get("key")])).toEqual(["a", "b"])
     for (const name of ["EXTRA", "a/KV"]) {
-      expect(await codeOf(Binding.make(name, b.client.run).get("key"))).toBe("unbound")
+      expect(await codeOf(TestBinding.make(name, b.client.run).get("key"))).toBe("unbound")
     }
 
     world.hold(() => true)

@@ -52,13 +52,25 @@ export const make = async () => {
   const abandoned: Array<KvLink.Operation> = []
   const held: Array<(failure?: KvLink.Failure) => void> = []
   let isHeld = (_: KvLink.Operation): boolean => false
+  /** Answers each waiting request if its key has changed. */
+  const waiting = new Set<() => void>()
   control.handle({
+    kvAwait: ({ key, namespace, version }, reply) => {
+      const check = () => {
+        const found = apply({ _tag: "Get", namespace, key }) as KvLink.Changed
+        if (version !== (found._tag === "Found" ? found.version : null) && waiting.delete(check)) reply.end(found)
+      }
+      reply.onCancel = () => waiting.delete(check)
+      waiting.add(check)
+      check()
+    },
     kv: (operation, reply) => {
       const { end } = reply
       reply.onCancel = () => abandoned.push(operation)
       seen.push(operation)
       if (isHeld(operation)) held.push((failure) => end(failure ?? apply(operation)))
       else end(apply(operation))
+      if (operation._tag === "Put") { for (const check of waiting) check() }
     }
   })
   const instance = async (name: string, bindings: KvNames.Bindings = { KV: true }, transactions?: true) => {
@@ -81,6 +93,7 @@ export const make = async () => {
     instance,
     logs,
     seen,
+    waiting,
     hold: (selects: typeof isHeld) => void (isHeld = selects),
     release: (failure?: KvLink.Failure) => {
       isHeld = () => false

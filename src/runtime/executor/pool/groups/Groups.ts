@@ -8,9 +8,9 @@
 import { availableParallelism } from "node:os"
 import * as Bounded from "../../../../os/Bounded.ts"
 import * as Clock from "../../../../os/Clock.ts"
-import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import * as Group from "../../../../platform/functions/protocol/Group.ts"
+import { warningPrefix } from "../../../../platform/functions/protocol/LogLines.ts"
 import * as Control from "../../channel/Control.ts"
 import * as LoadTimeout from "../../group/LoadTimeout.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"
@@ -269,7 +269,7 @@ export class Groups {
     const separation = { name, version, group: options.group, cause, detail }
     Bounded.set(this.#separations, version, { separation, at: this.#options.clock.now() }, maxRemembered)
     this.#options.listener()?.onSeparation(separation)
-    const text = Lifecycle.warningPrefix + Group.describe(separation)
+    const text = warningPrefix + Group.describe(separation)
     spec.onLog?.({ ...Control.warning(text), instance: name, name, version })
   }
 

@@ -1,0 +1,17 @@
+import { append, follow } from "./feed.js"
+import { page } from "./page.js"
+
+async function* events(kv, seen) {
+  // After a deploy, the browser reconnects this soon, with the last ID that it received.
+  yield "retry: 250\n\n"
+  for await (const { id, text } of follow(kv, seen)) yield `id: ${id}\ndata: ${JSON.stringify(text)}\n\n`
+}
+
+export default async (request, env) => {
+  if (request.method === "POST") return Response.json(await append(env.CHAT, await request.text()))
+  if (!request.url.endsWith("/events")) return new Response(page, { headers: { "content-type": "text/html" } })
+
+  const seen = Number(request.headers.get("last-event-id")) || 0
+  const body = ReadableStream.from(events(env.CHAT, seen)).pipeThrough(new TextEncoderStream())
+  return new Response(body, { headers: { "content-type": "text/event-stream" } })
+}

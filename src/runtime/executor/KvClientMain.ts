@@ -1,0 +1,13 @@
+/** The node's bindings, for a process or thread that has no `env`, such as a command. `shoal/kv` loads this file by the
+ * path in `SHOAL_KV_CLIENT`. Apps bundle that caller, so later releases must keep this export. */
+import { Client } from "../../platform/functions/kv/Client.ts"
+import type { Credentials } from "../../platform/functions/kv/Connection.ts"
+import type { Transactional } from "../../platform/functions/kv/Namespace.ts"
+import * as NodeBinding from "../../platform/functions/kv/NodeBinding.ts"
+import { WatchClient } from "../../platform/functions/kv/WatchClient.ts"
+
+export const open = (binding: string, credentials: Credentials): Transactional =>
+  NodeBinding.make(binding, {
+    run: new Client(credentials).run,
+    awaitChange: new WatchClient(credentials).sourceOf(binding)
+  })
