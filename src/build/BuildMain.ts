@@ -9,6 +9,7 @@ import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
 import { parseAst } from "rolldown/parseAst"
+import * as Functions from "../platform/functions/Functions.ts"
 import * as DashboardBuild from "../runtime/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Declarations from "./Declarations.ts"
@@ -165,8 +166,8 @@ const complete = (): void => {
 }
 
 /** Bundles some of the package's modules as a user's program would, without Effect. */
-const probe = async (modules: string): Promise<string> => {
-  const code = `export { ${modules} } from ${JSON.stringify(Path.join(dist, "index.js"))}`
+const probe = async (modules: string, uses: string = modules): Promise<string> => {
+  const code = `import { ${modules} } from ${JSON.stringify(Path.join(dist, "index.js"))}; export default [${uses}]`
   const { output } = await build({
     input: "probe",
     platform: "node",
@@ -185,7 +186,12 @@ const probe = async (modules: string): Promise<string> => {
 
 /** A function that imports `shoal` must bundle into one small file, and a library program must not bundle a node. */
 const checkTreeShaking = async (): Promise<void> => {
-  if ((await probe("Functions")).length > 50_000) {
+  const others = Object.keys(Functions).filter((name) => name !== "layerWorkflows")
+  const functions = await probe("Functions", others.map((name) => `Functions.${name}`).join())
+  if (/WorkflowAbandoned|\.workflows\//.test(functions)) {
+    throw new Error("a function without workflows bundles their engine; look for a side effect in its modules")
+  }
+  if (functions.length > 50_000) {
     throw new Error("importing Functions bundles unrelated code; look for a lazy module that imports its own loader")
   }
   const library = await probe("Handover, Mailbox, NodeMember, Roles")

@@ -25,6 +25,7 @@ export const gateway: Uses = { gateway: ["runtime/gateway/ThreadServer.ts"] }
 export const parts: Uses = {
   functions: ["platform/functions/Functions.ts", "platform/functions/effect/KvNamespace.ts"],
   kv: ["platform/functions/kv/Kv.ts"],
+  workflows: ["platform/functions/workflow/Engine.ts"],
   adminApi: ["platform/api/AdminApi.ts"],
   membership: ["library/membership/Membership.ts"],
   member: ["library/member/NodeMember.ts"],
@@ -60,7 +61,7 @@ export interface Library {
   readonly parts: Uses
 }
 
-const maxUses = 100
+const maxUses = 120
 
 const isRolldown = (id: string): boolean => /^rolldown(?:\/|$)/.test(id)
 

@@ -43,6 +43,7 @@ import { service } from "./definitions/Service.ts"
 import { restart, run as runTask, start, stop, update } from "./definitions/Tasks.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 import { volume } from "./definitions/Volumes.ts"
+import { workflows } from "./definitions/Workflows.ts"
 import { Command, run as runCommand, type RunOptions } from "./parser/Cli.ts"
 
 const command = Command.make("shoal").pipe(
@@ -91,6 +92,7 @@ const command = Command.make("shoal").pipe(
     restore,
     invoke,
     jobs,
+    workflows,
     schedules,
     logs,
     event,

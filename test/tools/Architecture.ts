@@ -21,7 +21,7 @@ export const layout = [
   ...group("platform", "lazy functions catalog secrets tokens domains certificates placement volumes telemetry"),
   ...group(
     "platform",
-    "rollout config jobs kv upgrade api bundler deploy declaration projects backup health admin dashboard"
+    "rollout config jobs kv upgrade api workflows bundler deploy declaration projects backup health admin dashboard"
   ),
   ...group("runtime", "mux executor gateway"),
   ..."testing node cli build".split(" ")
@@ -378,6 +378,8 @@ const unsupervisedForks: Readonly<Record<string, number>> = {
   "src/platform/catalog/Delivery.ts": 1,
   "src/platform/catalog/MasterCatchUp.ts": 2,
   "src/platform/certificates/acme/RenewalLoop.ts": 1,
+  "src/platform/functions/workflow/Replay.ts": 3,
+  "src/platform/functions/workflow/Steps.ts": 2,
   "src/platform/jobs/JobRunner.ts": 2,
   "src/platform/jobs/Stalls.ts": 1,
   "src/platform/jobs/database/NodeJobStore.ts": 1,

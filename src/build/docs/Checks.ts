@@ -105,5 +105,10 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     fails: "A volume's node is down, or a snapshot has failed or is overdue.",
     warns: "A snapshot is incomplete."
   },
-  "watch": { fails: "A node's reports do not arrive." }
+  "watch": { fails: "A node's reports do not arrive." },
+  "workflows": {
+    fails:
+      "An execution is [stuck](../functions/workflows.md#stuck-executions), or the live version lacks its workflow.",
+    warns: "An execution is suspended, or the store cannot be read."
+  }
 }

@@ -275,6 +275,12 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
   ],
   Jobs: [
     [
+      "activity failed",
+      "workflow failed",
+      "A [workflow](../functions/workflows.md)'s own code failed. Run `shoal workflows show ID` with the `executionId`."
+    ],
+    ["dropped a workflow job that is malformed", "Something other than Shoal enqueued a job at the workflows' path."],
+    [
       "job failed and will be retried",
       "job failed and will not be retried",
       "Run `shoal logs --call ID` to find the cause. If the job is a dead letter, fix the cause and run `shoal "

@@ -108,6 +108,7 @@ const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags 
     () => `restoring: ${progressOf(plan, done)}`,
     Effect.forEach(job.sources, (source) => RestoreSteps.functions(job, source, done))
   )
+  yield* RestoreKeys.wakeWorkflows(job, done, json)
   yield* RestoreGuard.record(job, done)
 })
 

@@ -10,6 +10,7 @@ import * as Wire from "../../platform/functions/kv/Wire.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import * as KvUpload from "../client/KvUpload.ts"
+import * as WorkflowWake from "../client/WorkflowWake.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import type { Source } from "./RestoreSources.ts"
@@ -54,11 +55,16 @@ const boundIn = (source: Source): ReadonlyArray<string> => {
     .filter((name) => saved.has(name) || saved.has(allNamespaces))
 }
 
-const warnOfTears = (sources: ReadonlyArray<Source>, planned: ReadonlyArray<Row>): ReadonlyArray<string> => {
+/** Lists the targets of the namespaces that have transactions. */
+const listTransactional = (sources: ReadonlyArray<Source>, planned: ReadonlyArray<Row>): ReadonlyArray<string> => {
   const versions = sources.flatMap((source) => liveVersions(source, source.inventory.functions.keys()))
   const used = new Set(versions.filter(({ options }) => options?.transactions === true).flatMap(KvNames.namespacesOf))
-  const targets = planned.filter(({ name, outcome }) => used.has(name) && outcome !== "skipped for the conflict")
+  return planned.filter(({ name, outcome }) => used.has(name) && outcome !== "skipped for the conflict")
     .map(({ target }) => target)
+}
+
+const warnOfTears = (sources: ReadonlyArray<Source>, planned: ReadonlyArray<Row>): ReadonlyArray<string> => {
+  const targets = listTransactional(sources, planned)
   return targets.length === 0 ? [] : [
     `warning: ${BackupFile.list(targets)} will be restored key by key, beside any existing keys. Transactions stay ` +
     "atomic only if you restore into an empty namespace, and keep traffic away until the end"
@@ -139,6 +145,16 @@ export const restore = Effect.fnUntraced(function*({ server, sources }: Job, pla
   for (const source of sources) {
     const planned = plan.namespaces.filter((row) => source.namespaces.has(row.name) && !isSkipped(row))
     if (planned.length > 0) yield* restoreFrom(server, source, planned, into)
+  }
+})
+
+/** A backup has no jobs, so its unfinished workflow executions need new ones. Call it once their functions are live. */
+export const wakeWorkflows = Effect.fnUntraced(function*({ server, sources }: Job, done: Results, isQuiet: boolean) {
+  for (const namespace of listTransactional(sources, done.namespaces)) {
+    const count = yield* WorkflowWake.run(server, { namespace }, isQuiet)
+    if (count > 0) {
+      done.warnings.push(`${pluralize(count, "unfinished workflow execution")} in ${namespace} will continue`)
+    }
   }
 })
 

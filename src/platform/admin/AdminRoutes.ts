@@ -38,6 +38,7 @@ import * as Pacing from "../upgrade/Pacing.ts"
 import { Examiner } from "../upgrade/UpgradeGate.ts"
 import { Upgrades } from "../upgrade/Upgrades.ts"
 import type * as Volumes from "../volumes/Volumes.ts"
+import * as WorkflowUse from "../workflows/WorkflowUse.ts"
 import * as ActivityRoutes from "./ActivityRoutes.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
@@ -94,6 +95,18 @@ const withKvData = Lazy.fromImport(() => import("./KvDataRoutes.ts"))
 const withOffsite = Lazy.fromImport(() => import("../backup/offsite/OffsiteSetup.ts"))
 const withProjects = Lazy.fromImport(() => import("./ProjectRoutes.ts"))
 const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
+const withWorkflows = Lazy.fromImport(() => import("./WorkflowRoutes.ts"))
+
+const workflows: AdminRouter.Handlers<Services> = {
+  "workflows.counts": (request) => withWorkflows((_) => _.counts(request)),
+  "workflows.wake": (request) => withWorkflows((_) => _.wake(request)),
+  "workflows.list": (request) => withWorkflows((_) => _.list(request)),
+  "workflows.get": (request) => withWorkflows((_) => _.get(request)),
+  "workflows.cancel": (request) => withWorkflows((_) => _.cancel(request)),
+  "workflows.resume": (request) => withWorkflows((_) => _.resume(request))
+}
+
+const refreshWorkflowMetrics = Effect.when(withWorkflows((_) => _.refreshMetrics), WorkflowUse.isPossible)
 
 const kvData: AdminRouter.Handlers<Services> = {
   "kvData.namespaces": (request) => withKvData((_) => _.namespaces(request)),
@@ -159,7 +172,8 @@ export const make = Effect.fnUntraced(function*(
   const dismissSelf = Effect.provideContext(Effect.flatMap(view, ({ self }) => Dismissals.add(self)), context)
   const beforeScrape = Effect.all([
     JobMetrics.makeRefresh(jobs, catalog.isRemoved),
-    Effect.flatMap(certificates.list, CertificateMetrics.update)
+    Effect.flatMap(certificates.list, CertificateMetrics.update),
+    Effect.provideContext(refreshWorkflowMetrics, context)
   ])
   const router = yield* AdminRouter.make<Services>({
     ...MemberRoutes.make({
@@ -180,6 +194,7 @@ export const make = Effect.fnUntraced(function*(
     ...JobRoutes.make(jobs, catalog.isRemoved),
     ...KvRoutes.make(kv),
     ...kvData,
+    ...workflows,
     ...projects({ deployer, nodeVersion }),
     ...OffsiteRoutes.handlers,
     "offsite.enable": ({ payload }) => withOffsite((_) => _.enable(payload)),

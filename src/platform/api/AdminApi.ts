@@ -35,6 +35,7 @@ import * as Schemas from "./Schemas.ts"
 import { SecretsGroup } from "./SecretsGroup.ts"
 import * as TaskSchemas from "./TaskSchemas.ts"
 import * as VolumeSchemas from "./VolumeSchemas.ts"
+import { WorkflowsGroup } from "./WorkflowsGroup.ts"
 
 export { Refused, StartFailed } from "./EndpointParts.ts"
 export { KvDataGroup } from "./KvDataGroup.ts"
@@ -42,6 +43,7 @@ export { KvGroup } from "./KvGroup.ts"
 export { OffsiteGroup } from "./OffsiteGroup.ts"
 export { ProjectsGroup } from "./ProjectsGroup.ts"
 export * from "./Schemas.ts"
+export { WorkflowsGroup } from "./WorkflowsGroup.ts"
 
 const { maxBodyBytes } = GossipSchemas
 
@@ -532,7 +534,7 @@ export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
     .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup).add(KvGroup).add(KvDataGroup)
-    .add(ProjectsGroup)
+    .add(ProjectsGroup).add(WorkflowsGroup)
     .annotateMerge(
       OpenApi.annotations({
         title: "Shoal",

@@ -12,7 +12,7 @@ export const reasons = {
     409,
     ["admin"],
     false,
-    "The deploy would strand keys or waiting jobs. See `shoal deploy --start-empty`."
+    "The deploy would strand keys, jobs or workflows. See `shoal deploy --start-empty`."
   ],
   "deploy-in-progress": [
     409,
@@ -22,6 +22,7 @@ export const reasons = {
   ],
   "domain-taken": [409, ["catalog"], false, "Another function owns the domain. See `shoal domains add --force`."],
   draining: [503, ["admin", "executor"], true, "The node is shutting down. The change may have been applied."],
+  "execution-state": [409, ["admin"], false, "The execution cannot be cancelled or resumed in its current state."],
   full: [409, ["admin"], false, "The keyring or the key-value store is full."],
   "function-taken": [409, ["admin"], false, "Another project owns the function. See `shoal deploy --take-over`."],
   "in-use": [409, ["admin", "catalog"], false, "The key, version, volume, namespace or tiebreaker is still in use."],
@@ -30,6 +31,7 @@ export const reasons = {
   "method-not-allowed": [405, ["admin"], false, "The route supports only the methods in the `Allow` header."],
   "no-capacity": [503, ["executor"], true, "The node is too busy to handle the request."],
   "no-certificate": [404, ["admin"], false, "The host has no certificate of its own."],
+  "no-execution": [404, ["admin"], false, "No workflow execution has this ID. It may have expired."],
   "no-job": [404, ["admin"], false, "No job has this ID. It may have expired."],
   "no-master": [503, ["catalog"], true, "The master could not be reached."],
   "no-match": [404, ["cluster"], false, "No live member matches the query's filters."],

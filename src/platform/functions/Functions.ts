@@ -28,6 +28,7 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Tracer from "effect/Tracer"
+import type * as WorkflowEngine from "effect/workflow/WorkflowEngine"
 import { DefaultServer } from "./DefaultServer.ts"
 import { type App, make, mark, type Root, type Served } from "./effect/App.ts"
 import { Call } from "./effect/Call.ts"
@@ -36,6 +37,7 @@ import { Host, Platform } from "./effect/Platform.ts"
 import * as RpcRoute from "./effect/RpcRoute.ts"
 import * as Triggering from "./effect/Triggers.ts"
 import * as ScheduledCall from "./protocol/ScheduledCall.ts"
+import * as Workflows from "./workflow/Engine.ts"
 
 export type { App, Served } from "./effect/App.ts"
 export { Call } from "./effect/Call.ts"
@@ -104,6 +106,15 @@ export const layerScheduled = <X, E, R>(
     const time = DateTime.makeUnsafe(headers[ScheduledCall.timeHeader] ?? "")
     return Effect.asVoid(Effect.withSpan(handler({ cron, time }), `schedule ${cron}`))
   })
+
+/** Provides Effect's `WorkflowEngine`, with its executions in a key-value binding. The function needs
+ * `"transactions": true`, and Effect 4.2.2 or later. In a host app or a test, provide `layerAs` to start and signal the
+ * workflows of that function.
+ *
+ * @example
+ * const workflows = Functions.layerWorkflows("FLOWS") */
+export const layerWorkflows = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngine, never, Platform> =>
+  Workflows.layer(binding)
 
 /** Runs an effect in the background, and keeps the instance alive for it for up to one call timeout. A failure is logged.
  * For work that must survive a restart, use `Job`. */

@@ -59,6 +59,16 @@ export const onFailure = (
   return { _tag: "Retry", message, delayMs: Math.round(Math.min(delayMs, maxDelayMs)) }
 }
 
+const maxWorkflowBackoffMs = 300_000
+/** Further attempts do not count, or the queue's own limit would end the job. */
+const maxWorkflowAttempts = 20
+
+/** A workflow's job never becomes a dead letter, because its execution would then never continue. */
+export const onWorkflowFailure = ({ attempt, jitter }: Attempt, message: string): Outcome => {
+  const delayMs = Math.round(Math.min(maxWorkflowBackoffMs, defaults.backoffMs * 2 ** (attempt - 1)) * (1 - jitter / 3))
+  return attempt < maxWorkflowAttempts ? { _tag: "Retry", message, delayMs } : { _tag: "Shed", delayMs }
+}
+
 /** Whether a response status calls for a retry. */
 export const isTemporary = (status: number): boolean => status >= 500 || status === 408 || status === 429
 

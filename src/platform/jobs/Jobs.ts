@@ -24,6 +24,7 @@ export interface NewJob {
   readonly id: string
   readonly function: string
   readonly request: JobLink.Request
+  readonly delayMs?: number | undefined
 }
 
 export class Jobs extends Context.Service<Jobs, {

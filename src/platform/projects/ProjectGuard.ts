@@ -1,10 +1,11 @@
-/** Finds the data and the accepted work that a change to a project would strand: waiting jobs whose function goes, and
- * keys whose place an empty namespace takes. A deploy stops at them, and a rollback warns. */
+/** Finds the data and the accepted work that a change to a project would strand: waiting jobs whose function goes,
+ * unfinished workflows, and keys whose place an empty namespace takes. A deploy stops at them, and a rollback warns. */
 import * as Effect from "effect/Effect"
-import { abridge } from "../../os/text/Phrase.ts"
+import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { describeData, type LeftData } from "../api/ProjectSchemas.ts"
 import * as KvNames from "../functions/protocol/KvNames.ts"
+import * as Owners from "../workflows/Owners.ts"
 import * as Description from "./Description.ts"
 import * as ProjectData from "./ProjectData.ts"
 import * as ProjectPages from "./ProjectPages.ts"
@@ -159,6 +160,36 @@ const findRenames = (live: Layout, after: Layout, left: ReadonlyArray<LeftData>)
   })
 }
 
+/** An execution needs its function, its namespace and transactions. Without a count, the keys and the jobs still stop the
+ * deploy. */
+const findStrandedWorkflows = Effect.fnUntraced(function*(live: Description.Description, after: Layout) {
+  const next = byName(after)
+  const isBound = (version: KvNames.Version | undefined, namespace: string): boolean =>
+    usesOf(version).some((use) => use.namespace === namespace)
+  const isUsable = (version: KvNames.Version | undefined, namespace: string): boolean =>
+    version?.options?.transactions === true && isBound(version, namespace)
+  const isWanted = (name: string, namespace: string): boolean =>
+    isUsable(live.functions.get(name)?.manifest, namespace) && !isUsable(next.get(name), namespace)
+  const owners = yield* Effect.orElseSucceed(Effect.timeout(Owners.find({ isWanted }), "5 seconds"), () => [])
+
+  return owners.flatMap(({ counts, function: from, namespace }): ReadonlyArray<Loss> => {
+    const count = Owners.countUnfinished(counts)
+    if (count === 0) return []
+
+    const start = `${pluralize(count, "unfinished workflow execution")} of ${from} would never continue, because`
+    if (!next.has(from)) return [{ from, to: undefined, message: `${start} the function is removed` }]
+    if (isBound(next.get(from), namespace)) {
+      return [{ from, to: from, message: `${start} it would have no transactions` }]
+    }
+    return [{
+      from,
+      to: from,
+      namespace: toSetting(namespace),
+      message: `${start} it would no longer bind ${namespace}`
+    }]
+  })
+})
+
 /** `removed` lists the functions that the change removes. `after` also lacks those that are only no longer declared. */
 export const findLosses = Effect.fnUntraced(function*(
   record: ProjectRecord,
@@ -187,7 +218,11 @@ export const findLosses = Effect.fnUntraced(function*(
   }))
 
   const isNamed = ({ from }: Loss): boolean => renames.some((each) => each.from === from)
-  return [...renames, ...[...keys, ...jobs].filter((loss) => !isNamed(loss))]
+  return [
+    ...yield* findStrandedWorkflows(live, whole),
+    ...renames,
+    ...[...keys, ...jobs].filter((loss) => !isNamed(loss))
+  ]
 })
 
 /** A function that is no longer declared keeps its keys until it is pruned. Its successor has keys of its own by then, so

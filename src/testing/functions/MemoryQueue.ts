@@ -163,7 +163,7 @@ export class MemoryQueue {
 
   async #attempt(lane: Lane, entry: Entry): Promise<void> {
     const { now, world } = this.#timeline
-    const attempt = { attempt: entry.record.attempts + 1, jitter: world.random() }
+    const attempt = { attempt: entry.record.attempts + 1, jitter: world.random(), url: entry.request.url }
     entry.record = { ...entry.record, state: "running", attempts: attempt.attempt }
     lane.running++
     const outcome = JobRules.toOutcome(entry.version, attempt, await this.#deliver(entry), now())

@@ -34,6 +34,11 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
     const failure = await Sweep.play(generate(seed), { makeDriver: SimDriver.make })
     return failure === undefined ? [] : [`[${failure.violation.property}] ${failure.violation.message}`]
   }
+  if (simulation === "workflow") {
+    const run = (await import("../../platform/functions/workflow/Shop.ts")).scenarios[only]
+    if (run === undefined) throw new Error(`unknown scenario: ${only}`)
+    return run().then(() => [], (error: unknown) => [`[continues] ${String(error)}`])
+  }
   if (simulation === "network") return (await import("../network/Conditions.ts")).run(only as never, { seed })
   const options = { seed, size, only: [only] as Array<never> }
   if (simulation === "kv") return (await import("../kv/Histories.ts")).run({ ...options, ...features })

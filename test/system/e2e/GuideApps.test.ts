@@ -41,6 +41,8 @@ const covered = new Set([
   // `Watches.test.ts` deploys `examples/chat`.
   guide("watches", "export const append"),
   guide("watches", "export default"),
+  // `Workflows.test.ts` deploys `examples/orders`.
+  guide("workflows", "export default"),
   // This server embeds a member, and `install/main.ts` runs it.
   blockOf("docs/library/express.md", "// server.js")
 ])

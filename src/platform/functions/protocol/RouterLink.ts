@@ -21,6 +21,8 @@ export interface StopOptions {
 
 export interface Instance {
   readonly name: string
+  /** Since 0.11.0. `TestFunctions` has none. */
+  readonly version?: string
   /** Runs `dispose` within the shutdown grace. Unlike a SIGTERM listener, it does not count as background work. With
    * `unlessHandled`, it is skipped if the function handles the signal, because that listener may need the resources. */
   readonly onStop: (dispose: () => unknown, options?: StopOptions) => void

@@ -47,3 +47,4 @@ export type CheckName =
   | "versions"
   | "volumes"
   | "watch"
+  | "workflows"

@@ -18,6 +18,7 @@ import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as GroupCheck from "./GroupCheck.ts"
 import * as JobCheck from "./JobCheck.ts"
+import * as LazyWorkflowCheck from "./LazyWorkflowCheck.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as PeerProbe from "./PeerProbe.ts"
 import * as PreviewProblems from "./PreviewProblems.ts"
@@ -90,6 +91,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
         ...yield* ClusterCheck.examine(roster, nodes),
         ...GroupCheck.separations(yield* VersionsInUse.filter(separated)),
         ...yield* JobCheck.examine(jobs, (yield* Catalog).isRemoved),
+        ...yield* LazyWorkflowCheck.examine,
         ...listeners,
         ...ofCalls,
         ...WorkCheck.examine(ledger, { now, unixNow }, find),

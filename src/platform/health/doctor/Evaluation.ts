@@ -20,6 +20,7 @@ import * as CoreChecks from "./CoreChecks.ts"
 import * as Findings from "./Findings.ts"
 import { Inbox } from "./Inbox.ts"
 import * as JobCheck from "./JobCheck.ts"
+import * as LazyWorkflowCheck from "./LazyWorkflowCheck.ts"
 import * as PreviewProblems from "./PreviewProblems.ts"
 import * as RetryCheck from "./RetryCheck.ts"
 import * as VersionsInUse from "./VersionsInUse.ts"
@@ -89,6 +90,7 @@ export const make = Effect.gen(function*() {
   const catalog = yield* Catalog
   const notifier = yield* Notifier.make
   const log = makeLogger()
+  const ofWorkflows = yield* Effect.cachedWithTTL(LazyWorkflowCheck.examine, "1 minute")
   /** When each running process should have begun to report to this master. */
   let expected = new Map<string, number>()
 
@@ -112,7 +114,7 @@ export const make = Effect.gen(function*() {
     const find = yield* VersionsInUse.read
     ledger.clearUnused(find)
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), unixNow)
-    const ofJobs = JobCheck.evaluate(queues, catalog.isRemoved).filter(Check.isProblem)
+    const ofJobs = [...JobCheck.evaluate(queues, catalog.isRemoved), ...yield* ofWorkflows].filter(Check.isProblem)
     const ofCalls = CallCheck.examine(ledger, now, find)
     const ofWork = [...WorkCheck.examine(ledger, { now, unixNow }, find), ...yield* RetryCheck.examine(ofCalls)]
     const ofCluster = [

@@ -132,7 +132,7 @@ export class GroupServer implements GroupedFunction.Group {
   async #load(member: GroupedFunction.GroupedFunction, stream: Mux.MuxStream): Promise<void> {
     const { fence, guard, measure } = this.#options
     try {
-      Disposal.open(member.start.name)
+      Disposal.open(member.start.name, { version: member.start.version })
       if (Bindings.areDeclared(member.start)) await Bindings.open(member.start)
       if (!member.isLoading) return
       FunctionScope.run(undefined, () => Priority.lower(member.start.nice))

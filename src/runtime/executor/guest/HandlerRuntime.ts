@@ -115,7 +115,7 @@ export const start = async (options: Options): Promise<void> => {
       bundlePath = head.bundlePath
       StackTraces.follow(bundlePath)
       const cached = head.isCached === true ? await new RequestBody(stream).readAll() : undefined
-      Disposal.open(head.name)
+      Disposal.open(head.name, { version: head.version })
       if (Bindings.areDeclared(head)) await Bindings.open(head)
       const finish = cached && CompiledCode.use(Control.scratchOf(path), Buffer.from(cached.buffer))
       const module = await importModule(bundlePath, onSource)

@@ -51,7 +51,7 @@ const finishedOf = (server: InstanceServer) => (signal: AbortSignal): Promise<vo
 
 const load = async (options: Options, server: InstanceServer, head: Control.StartHead): Promise<Handler> => {
   const about = { ...head, bundlePath: options.entry }
-  Disposal.open(head.name)
+  Disposal.open(head.name, { version: head.version })
   if (Bindings.areDeclared(head)) await Bindings.open(head)
   const running = options.run(head)
   const module = await (options.launch.imports === true ? running : Promise.race([running, ListenInterceptor.opened]))

@@ -13,6 +13,7 @@ import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import * as ScheduledCall from "../../../platform/functions/protocol/ScheduledCall.ts"
 import * as Target from "../../../platform/functions/protocol/Target.ts"
 import * as Work from "../../../platform/functions/protocol/Work.ts"
+import * as WorkflowJob from "../../../platform/functions/protocol/WorkflowJob.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as Canaries from "../dispatch/Canaries.ts"
@@ -98,7 +99,8 @@ export class JobDelivery {
         message: `${manifest.name} is now a static site, so it cannot run jobs`
       })
     }
-    if (JobPolicy.isExhausted([manifest], delivery.attempt) && this.#isExhaustedOnEveryVersion(resolved)) {
+    const mayDie = resolved.request.url !== WorkflowJob.path
+    if (mayDie && JobPolicy.isExhausted([manifest], delivery.attempt) && this.#isExhaustedOnEveryVersion(resolved)) {
       const detail = { message: JobPolicy.exhausted, begun: true }
       return this.#finish(resolved, { _tag: "Failed", reason: "host-crash", detail }, this.#options.dispatcher.now())
     }
@@ -228,7 +230,7 @@ export class JobDelivery {
     }
     const outcome = JobRules.toOutcome(
       manifest,
-      { attempt: delivery.attempt, jitter: Math.random() },
+      { attempt: delivery.attempt, jitter: Math.random(), url: resolved.request.url },
       result,
       Date.now()
     )

@@ -7,9 +7,10 @@ import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.t
 import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
 import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
+import * as WorkflowJob from "../../../platform/functions/protocol/WorkflowJob.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import * as CallError from "../dispatch/CallError.ts"
-import { headerOf } from "../http/ResponseHeadCache.ts"
+import { type Head, headerOf } from "../http/ResponseHeadCache.ts"
 import type { Result } from "./JobCall.ts"
 
 type Version = JobPolicy.Settings & { readonly name: string }
@@ -76,13 +77,24 @@ export const headersOf = (received: HeaderBlock.HeaderBlock, body: Uint8Array): 
 export const idOf = ({ name }: Version, key: string, clearedAt?: number): string =>
   `key-${Crypto.hash("sha256", `${name}${clearedAt === undefined ? "" : ` ${clearedAt}`}\n${key}`).slice(0, 32)}`
 
-export const toOutcome = (
-  manifest: Version,
-  attempt: JobPolicy.Attempt,
-  result: Result,
-  now: number
-): JobLink.Outcome => {
+export interface Attempt extends JobPolicy.Attempt {
+  /** The job's path and query. */
+  readonly url: string
+}
+
+const toWorkflowOutcome = (attempt: Attempt, head: Head): JobLink.Outcome => {
+  if (head.status < 300 && headerOf(head, WorkflowJob.handledHeader) !== undefined) return { _tag: "Done" }
+
+  const isMissing = head.failure === undefined || head.status === 501
+  const message = isMissing ? "the live version has no Functions.layerWorkflows" : head.failure
+  return JobPolicy.onWorkflowFailure(attempt, message)
+}
+
+export const toOutcome = (manifest: Version, attempt: Attempt, result: Result, now: number): JobLink.Outcome => {
+  const isWorkflow = attempt.url === WorkflowJob.path
   if (result._tag === "Responded") {
+    if (isWorkflow) return toWorkflowOutcome(attempt, result.head)
+
     const { failure, status } = result.head
     const retryAfter = status < 400 ? undefined : headerOf(result.head, "retry-after")
     return JobPolicy.onResponse(manifest, attempt, { status, failure, retryAfter, now })
@@ -91,5 +103,5 @@ export const toOutcome = (
   const { detail, reason } = result
   const message = CallError.describe(reason, detail) ?? reason
   if (CallError.kinds[reason].retryable && detail.begun !== true) return { _tag: "Shed", cause: message }
-  return JobPolicy.onFailure(manifest, attempt, message)
+  return isWorkflow ? JobPolicy.onWorkflowFailure(attempt, message) : JobPolicy.onFailure(manifest, attempt, message)
 }

@@ -1,0 +1,52 @@
+/** Flags and help for `shoal workflows` and its subcommands. */
+import { Argument, Command, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
+import { client, runClient } from "./Shared.ts"
+
+const load = () => import("../commands/Workflows.ts")
+
+const name = optionalArgument("name", "Function name; omit it for all functions")
+
+const selection = {
+  id: Argument.String("id").pipe(Argument.withDescription("The execution's ID")),
+  function: text({ flag: "function", metavar: "NAME", description: "The function, if several have this ID" }),
+  ...client
+}
+
+const list = Command.make("list", {
+  name,
+  workflow: text({ flag: "workflow", metavar: "NAME", description: "Filter by workflow" }),
+  state: texts({
+    flag: "state",
+    metavar: "STATE",
+    description: "Filter by state: running, suspended, waiting, unstarted, failed, cancelled or succeeded; repeatable"
+  }),
+  limit: text({ flag: "limit", metavar: "N", description: "Maximum number of executions to show", default: "50" }),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
+  Command.withDescription("List executions, unfinished ones first"),
+  Command.withExamples([{ command: "shoal workflows list shop --state failed" }])
+)
+
+const show = Command.make("show", selection, (flags) => runClient(flags, load, (_) => _.show(flags))).pipe(
+  Command.withDescription("Show an execution's state and steps")
+)
+
+const cancel = Command.make(
+  "cancel",
+  { force: toggle("force", "End it at once, without its compensations, and leave its children running"), ...selection },
+  (flags) => runClient(flags, load, (_) => _.cancel(flags))
+).pipe(Command.withDescription("Interrupt an execution, which runs its compensations"))
+
+const resume = Command.make("resume", selection, (flags) => runClient(flags, load, (_) => _.resume(flags))).pipe(
+  Command.withDescription("Resume an execution that a failure has suspended")
+)
+
+const wake = Command.make("wake", { name, ...client }, (flags) => runClient(flags, load, (_) => _.wake(flags))).pipe(
+  Command.withDescription("Replace the executions' jobs, if those were lost or cancelled, and retry stuck ones now")
+)
+
+export const workflows = Command.make("workflows", client, (flags) => runClient(flags, load, (_) => _.counts(flags)))
+  .pipe(
+    Command.withDescription("Count, list, show and cancel workflow executions"),
+    Command.withSubcommands([list, show, cancel, resume, wake])
+  )

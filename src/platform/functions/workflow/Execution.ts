@@ -1,0 +1,211 @@
+/** The stored record of one workflow execution, and its transitions. Times are in Unix milliseconds. PURE.
+ *
+ * Invariants: every event is in a job before it is applied, and that job is retried until it succeeds. Before it does,
+ * the execution has finished, is locked by another job, has a job for its next timer, or waits only for other events. */
+
+export const format = 1
+
+export type Reason = { readonly error: unknown } | { readonly defect: unknown } | { readonly interrupted: true }
+
+/** An `Exit` as JSON. */
+export type Outcome = { readonly value?: unknown } | { readonly reasons: ReadonlyArray<Reason> }
+
+/** - `unstarted`: a signal has arrived before the start.
+ * - `running`: it has a job that is running, queued or waiting for a retry.
+ * - `waiting`: it needs a signal, a timer or a child's result.
+ * - `suspended`: it has failed under `SuspendOnFailure`, and needs `resume`. */
+export const openStates = ["running", "suspended", "waiting", "unstarted"] as const
+export const finalStates = ["failed", "cancelled", "succeeded"] as const
+
+export type FinalState = typeof finalStates[number]
+export type State = typeof openStates[number] | FinalState
+
+export interface Address {
+  readonly workflow: string
+  readonly id: string
+}
+
+/** An ID can be used again once its execution has expired, so a reference also names the incarnation. */
+export interface Reference extends Address {
+  readonly incarnation: string
+}
+
+export interface Lock {
+  /** Its next attempt takes the lock over at once, so the queue is the failure detector, and nothing is renewed. */
+  readonly job: string
+  /** Names one attempt. */
+  readonly token: string
+  /** After this time, any job may take it. */
+  readonly until: number
+}
+
+export interface Execution {
+  readonly format: number
+  readonly incarnation: string
+  readonly state: State
+  readonly startedAt: number
+  /** When it entered its state. */
+  readonly since: number
+  /** The timers up to this time have fired. It never goes back, although the nodes' clocks differ. */
+  readonly clock: number
+  /** Counts the signals, so that a run can tell whether it has missed one. */
+  readonly signals: number
+  /** Counts the resumes and interrupts likewise. */
+  readonly resumes: number
+  /** Counts all runs. */
+  readonly runs: number
+  /** The runs that have begun since one last ended in order. */
+  readonly attempts: number
+  readonly parents: ReadonlyArray<Reference>
+  /** The payload's JSON, unless it is large enough for an entry. */
+  readonly payload?: string | undefined
+  /** With `safe`, a run that needs no further step still completes. */
+  readonly interrupt?: "safe" | "unsafe" | undefined
+  readonly lock?: Lock | undefined
+  /** Why the last run was abandoned. It quotes no data. */
+  readonly problem?: string | undefined
+  /** The first few deferreds and children that it waits for. */
+  readonly awaits?: ReadonlyArray<string> | undefined
+  /** Its next timer, and the job that has to enqueue a job for it. */
+  readonly alarm?: { readonly at: number; readonly job?: string | undefined } | undefined
+  /** Why it is suspended. */
+  readonly cause?: Outcome | undefined
+  /** Set once it has a result. It stays `running` until its parents have that, and its entries have been deleted. */
+  readonly end?: { readonly state: FinalState; readonly text?: string | undefined } | undefined
+}
+
+export type Event =
+  | { readonly _tag: "Start"; readonly payload: string }
+  /** With `incarnation`, it is a child's result, and reaches no other. */
+  | { readonly _tag: "Signal"; readonly name: string; readonly outcome: Outcome; readonly incarnation?: string }
+  | { readonly _tag: "Interrupt"; readonly mode: "safe" | "unsafe"; readonly incarnation: string }
+  | { readonly _tag: "Resume" }
+  | { readonly _tag: "Alarm"; readonly at: number }
+  /** Continues a run that has used up its time. */
+  | { readonly _tag: "Continue" }
+  /** Assumes that the execution's other jobs are lost, as after a restore. */
+  | { readonly _tag: "Recover" }
+
+/** The body of a `WorkflowJob`. */
+export interface Message extends Address {
+  readonly event: Event
+}
+
+/** How a run ended without a result. */
+export type Pause =
+  | { readonly _tag: "Yielded" }
+  | { readonly _tag: "Waiting"; readonly awaits: ReadonlyArray<string>; readonly wakeAt: number | undefined }
+  | { readonly _tag: "Suspended"; readonly cause: Outcome | undefined }
+
+export const retentionMs = 7 * 86_400_000
+export const maxParents = 100
+/** One commit must be able to delete all of their parts. */
+export const maxEarlySignals = 50
+/** The latest time of a `Date`. A timer at this time never fires. */
+export const never = 8.64e15
+/** An alarm that comes this much too early is due, because the queue has another node's clock. */
+const maxSkewMs = 1000
+
+export const isFinal = (state: State): state is FinalState => finalStates.some((each) => each === state)
+
+/** It is deleted unless it starts in time. */
+export const create = (incarnation: string, now: number): Execution => ({
+  format,
+  incarnation,
+  state: "unstarted",
+  startedAt: now,
+  since: now,
+  clock: now,
+  signals: 0,
+  resumes: 0,
+  runs: 0,
+  attempts: 0,
+  parents: [],
+  alarm: { at: now + retentionMs }
+})
+
+const enter = (self: Execution, state: State, now: number): Execution =>
+  self.state === state ? self : { ...self, state, since: now, awaits: undefined, cause: undefined }
+
+const wake = (self: Execution, now: number): Execution => self.state === "waiting" ? enter(self, "running", now) : self
+
+export const start = (self: Execution, payload: string | undefined, now: number): Execution => ({
+  ...enter(self, "running", now),
+  startedAt: now,
+  payload,
+  alarm: undefined
+})
+
+export const signal = (self: Execution, now: number): Execution => ({ ...wake(self, now), signals: self.signals + 1 })
+
+export const resume = (self: Execution, now: number): Execution =>
+  self.state === "unstarted" || self.end !== undefined
+    ? self
+    : { ...enter(self, "running", now), resumes: self.resumes + 1 }
+
+export const interrupt = (self: Execution, mode: "safe" | "unsafe", now: number): Execution => {
+  const isNew = self.interrupt !== mode && self.interrupt !== "unsafe"
+  const resumed = isNew ? resume(self, now) : self
+  return resumed === self ? self : { ...resumed, interrupt: mode }
+}
+
+/** A job waits for at most 30 days, so an alarm that is not due yet needs another. */
+export const ring = (self: Execution, at: number, now: number): Execution => {
+  if (self.alarm?.at !== at || self.end !== undefined) return self
+  if (at > now + maxSkewMs) return { ...self, alarm: { at } }
+  return { ...wake(self, now), clock: Math.max(self.clock, at) }
+}
+
+export const recover = (self: Execution): Execution =>
+  self.alarm?.job === undefined ? self : { ...self, alarm: { at: self.alarm.at } }
+
+export const isAbandoned = ({ alarm, clock, state }: Execution): boolean =>
+  state === "unstarted" && alarm !== undefined && alarm.at <= clock
+
+/** Makes a job responsible for whatever has none: the next run, and the next timer. */
+export const claim = (self: Execution, lock: Lock, now: number): Execution => {
+  const { alarm } = self
+  const armed = alarm !== undefined && alarm.job === undefined ? { ...self, alarm: { ...alarm, job: lock.job } } : self
+
+  const isFree = self.lock === undefined || self.lock.job === lock.job || self.lock.until <= now
+  if (self.state !== "running" || self.end !== undefined || !isFree) return armed
+  return { ...armed, lock, clock: Math.max(self.clock, now), runs: self.runs + 1, attempts: self.attempts + 1 }
+}
+
+/** Ends a run. It compares with the record that the run `began` with, so no event can slip past a suspension. */
+export const release = (self: Execution, began: Execution, pause: Pause, now: number): Execution => {
+  const free = { ...self, lock: undefined, attempts: 0, problem: undefined }
+  if (pause._tag === "Yielded" || self.resumes !== began.resumes) return free
+  if (pause._tag === "Suspended") return { ...enter(free, "suspended", now), cause: pause.cause, alarm: undefined }
+
+  const { awaits, wakeAt: at } = pause
+  if (self.signals !== began.signals || (at ?? Infinity) <= Math.max(self.clock, now)) return free
+
+  const next = at === undefined || at >= never ? undefined : { at }
+  return { ...enter(free, "waiting", now), awaits, alarm: self.alarm?.at === at ? self.alarm : next }
+}
+
+/** Lets any job take over, because the failed one may wait long for its retry. */
+export const abandon = (self: Execution, problem: string, now: number): Execution => ({
+  ...self,
+  problem,
+  lock: self.lock && { ...self.lock, until: now }
+})
+
+export const end = (self: Execution, state: FinalState, text: string | undefined): Execution => ({
+  ...self,
+  end: { state, text },
+  attempts: 0,
+  payload: undefined,
+  lock: undefined,
+  problem: undefined,
+  alarm: undefined
+})
+
+export const close = (self: Execution, now: number): Execution =>
+  self.end === undefined ? self : enter(self, self.end.state, now)
+
+export const stateOf = (outcome: Outcome): FinalState => {
+  if (!("reasons" in outcome)) return "succeeded"
+  return outcome.reasons.every((reason) => "interrupted" in reason) ? "cancelled" : "failed"
+}

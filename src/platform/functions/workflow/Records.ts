@@ -1,0 +1,148 @@
+/** Reads and writes a function's workflow keys. One transaction changes an execution with its entries, its index and the
+ * counts, so they always agree, also in a backup. Operations reject with `KvError`. */
+import { KvError } from "../kv/KvError.ts"
+import type { Transaction, Transactional } from "../kv/Namespace.ts"
+import * as Execution from "./Execution.ts"
+import * as History from "./History.ts"
+import { summarize, WorkflowKeys } from "./WorkflowKeys.ts"
+
+type Stored = Execution.Execution | undefined
+
+export interface Loaded {
+  readonly entries: Map<string, History.Entry>
+  /** The keys of their parts. */
+  readonly keys: Array<string>
+}
+
+/** A transaction's values have up to 64 KiB, and a code point takes up to four bytes. */
+const parts = /[^]{1,16384}/gu
+/** The limit on the JSON of a payload, a result or a signal. */
+export const maxValueBytes = 256 * 1024
+const maxVersions = 20
+
+export const checkSize = (subject: string, text: string): string => {
+  if (Buffer.byteLength(text) <= maxValueBytes) return text
+  const advice = "store the data elsewhere, and pass a reference"
+  throw new KvError("too-large", `${subject} exceeds the limit of ${maxValueBytes} bytes as JSON: ${advice}`)
+}
+
+export const parse = (text: string | null): Stored => {
+  const execution: Stored = text === null ? undefined : JSON.parse(text)
+  if (execution === undefined || execution.format === Execution.format) return execution
+  throw new KvError("invalid", `the execution has format ${execution.format}: deploy with a later release of Shoal`)
+}
+
+const partKey = (prefix: string, index: number): string => prefix + String(index).padStart(2, "0")
+
+/** Returns the keys. */
+const putParts = (tx: Transaction, prefix: string, text: string, expirationTtl?: number): ReadonlyArray<string> =>
+  (text.match(parts) ?? []).map((part, index) => {
+    tx.put(partKey(prefix, index), part, { expirationTtl })
+    return partKey(prefix, index)
+  })
+
+export class Records {
+  readonly kv: Transactional
+  readonly keys: WorkflowKeys
+
+  /** `name` is the function's. */
+  constructor(kv: Transactional, name: string) {
+    this.kv = kv
+    this.keys = new WorkflowKeys(name)
+  }
+
+  async read(address: Execution.Address): Promise<Stored> {
+    return parse(await this.kv.get<"text">(this.keys.execution(address), { consistent: true }))
+  }
+
+  /** Replaces an execution. `change` may run several times, and may write the execution's other keys. */
+  update(
+    address: Execution.Address,
+    change: (old: Stored, tx: Transaction) => Stored | Promise<Stored>
+  ): Promise<Stored> {
+    return this.kv.transaction(async (tx) => {
+      const old = parse(await tx.get(this.keys.execution(address)))
+      const next = await change(old, tx)
+      if (next !== old) this.#replace(tx, address, { old, next })
+      return next
+    })
+  }
+
+  #replace(tx: Transaction, address: Execution.Address, { next, old }: Record<"next" | "old", Stored>): void {
+    const { keys } = this
+    const oldIndex = old && keys.index(address, old)
+    const nextIndex = next && keys.index(address, next)
+    if (oldIndex !== undefined && oldIndex !== nextIndex) tx.delete(oldIndex)
+    if (old?.state !== next?.state) {
+      if (old !== undefined) tx.increment(keys.count(old.state, address.workflow), -1)
+      if (next !== undefined) tx.increment(keys.count(next.state, address.workflow), 1)
+    }
+    if (next === undefined || nextIndex === undefined) return tx.delete(keys.execution(address))
+
+    const expirationTtl = Execution.isFinal(next.state) ? Execution.retentionMs / 1000 : undefined
+    tx.put(keys.execution(address), JSON.stringify(next), { expirationTtl })
+    tx.put(nextIndex, "", { expirationTtl, metadata: summarize(next) })
+  }
+
+  #prefixOf(incarnation: string, id: string): string {
+    const digest = process.getBuiltinModule("node:crypto").hash("sha256", JSON.stringify(id), "base64url")
+    return `${this.keys.entries(incarnation)}${digest.slice(0, 22)}/`
+  }
+
+  async hasEntry(source: Pick<Transaction, "get">, incarnation: string, id: string): Promise<boolean> {
+    return await source.get(partKey(this.#prefixOf(incarnation, id), 0), { consistent: true }) !== null
+  }
+
+  /** Returns its keys. */
+  putEntry(tx: Transaction, incarnation: string, entry: History.Entry): ReadonlyArray<string> {
+    return putParts(tx, this.#prefixOf(incarnation, History.idOf(entry)), JSON.stringify(entry))
+  }
+
+  /** Joins the values under a prefix, by the directory of their keys. */
+  async #readParts(prefix: string): Promise<{ readonly keys: Array<string>; readonly texts: ReadonlyArray<string> }> {
+    const keys: Array<string> = []
+    const texts = new Map<string, string>()
+    let cursor: string | undefined
+    do {
+      const page = await this.kv.list({ prefix, cursor, values: "text", consistent: true })
+      for (const { name, value } of page.keys) {
+        const directory = name.slice(0, name.lastIndexOf("/"))
+        // An entry that was written between two pages lacks its first parts. It has also counted as a signal.
+        const before = name === partKey(`${directory}/`, 0) ? "" : texts.get(directory)
+        if (before !== undefined) texts.set(directory, before + String(value))
+        keys.push(name)
+      }
+      cursor = page.cursor
+    } while (cursor !== undefined)
+    return { keys, texts: [...texts.values()] }
+  }
+
+  async load(incarnation: string): Promise<Loaded> {
+    const { keys, texts } = await this.#readParts(this.keys.entries(incarnation))
+    const entries = texts.map((text): History.Entry => JSON.parse(text))
+    return { keys, entries: new Map(entries.map((entry) => [History.idOf(entry), entry])) }
+  }
+
+  /** With `expires`, it lasts a little longer than the record that refers to it. */
+  putEnding(tx: Transaction, incarnation: string, text: string, expires: boolean): void {
+    putParts(tx, this.keys.end(incarnation), text, expires ? Execution.retentionMs / 1000 + 60 : undefined)
+  }
+
+  async readEnding({ end, incarnation }: Execution.Execution): Promise<History.Ending | undefined> {
+    if (end === undefined) return undefined
+    return JSON.parse(end.text ?? (await this.#readParts(this.keys.end(incarnation))).texts.join(""))
+  }
+
+  /** Records that a version has a workflow's handler, so that `shoal doctor` can tell when the live one lacks it. */
+  async register(version: string, workflow: string): Promise<void> {
+    const toHandlers = (text: string | null): ReadonlyMap<string, ReadonlyArray<string>> =>
+      new Map(JSON.parse(text ?? "[]"))
+    if (toHandlers(await this.kv.get(this.keys.handlers)).get(version)?.includes(workflow) === true) return
+
+    await this.kv.update(this.keys.handlers, (text) => {
+      const known = toHandlers(text)
+      const others = [...known].filter(([each]) => each !== version).slice(1 - maxVersions)
+      return JSON.stringify([...others, [version, [...new Set([...known.get(version) ?? [], workflow])]]])
+    })
+  }
+}

@@ -1,0 +1,173 @@
+/** The durable steps of a workflow: activities, deferreds, timers and children. */
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import { identity } from "effect/Function"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import type * as Activity from "effect/workflow/Activity"
+import type * as DurableClock from "effect/workflow/DurableClock"
+import type * as DurableDeferred from "effect/workflow/DurableDeferred"
+import * as Workflow from "effect/workflow/Workflow"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import * as Execution from "./Execution.ts"
+import * as History from "./History.ts"
+import * as Outcomes from "./Outcomes.ts"
+import { findOutage, type Run } from "./Run.ts"
+
+type Result = Workflow.Result<unknown, unknown>
+type AnyExit = Exit.Exit<unknown, unknown>
+
+/** Whether the fiber runs inside an activity. */
+const IsNested = /* @__PURE__ */ Context.Reference<boolean>("shoal/functions/IsNested", {
+  defaultValue: () => false
+})
+
+/** Effect decodes the exit too, but would fail the workflow. */
+const check = (run: Run, subject: string, schema: Schema.Top, exit: AnyExit): Effect.Effect<AnyExit> =>
+  Effect.as(run.decode(subject, Schema.decodeEffect(schema as Schema.Codec<unknown, unknown>)(exit)), exit)
+
+/** Ends the run once its other activities have finished. */
+const yieldToNextJob = (run: Run): Effect.Effect<never> => {
+  run.isYielding = true
+  return run.active.length === 0 ? run.halt({ _tag: "Yielded" }) : Effect.interruptible(Effect.never)
+}
+
+const execute = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, activity: Activity.Any, attempt: number) {
+  const { executions, instance: { awaitedDeferreds, executionId, workflow } } = run.options
+  const { name } = activity
+  const { interrupted } = yield* WorkflowInstance
+  const own = Object.assign(WorkflowInstance.initial(workflow, executionId, { awaitedDeferreds }), { interrupted })
+  const at = executions.now()
+  const result = yield* Workflow.intoResult(activity.executeEncoded as Effect.Effect<unknown, unknown>).pipe(
+    Effect.provideService(WorkflowInstance, own),
+    Effect.provideService(IsNested, true)
+  )
+
+  const cause = result._tag === "Suspended" ? result.cause : Option.getOrUndefined(Exit.getCause(result.exit))
+  const outage = cause && findOutage(cause)
+  if (outage !== undefined) return yield* run.halt(outage)
+  if (cause !== undefined) {
+    yield* Effect.annotateLogs(Effect.logWarning("activity failed", cause), { activity: name, attempt })
+  }
+  if (result._tag === "Suspended") return result
+
+  const outcome = Outcomes.normalize("an activity's result", Outcomes.fromExit(result.exit))
+  yield* run.record({ kind: "activity", name, attempt, at, until: executions.now(), outcome })
+  run.hasProgressed = true
+  return new Workflow.Complete({
+    exit: Outcomes.toExit(run.find({ kind: "activity", name, attempt })?.outcome ?? outcome)
+  })
+})
+
+export const runActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
+  run: Run,
+  activity: Activity.Any,
+  attempt: number
+): Effect.fn.Return<Result, never, WorkflowInstance> {
+  const { name } = activity
+  const recorded = run.find({ kind: "activity", name, attempt })?.outcome
+  if (recorded !== undefined) {
+    const { exitSchemaPartial } = activity as Activity.Activity<Schema.Top, Schema.Top>
+    const exit = yield* check(run, `the result of the activity ${name}`, exitSchemaPartial, Outcomes.toExit(recorded))
+    return new Workflow.Complete({ exit })
+  }
+
+  if (run.isHalted) return yield* run.halt({ _tag: "Yielded" })
+  // An interrupted execution is replayed only to find its compensations.
+  if (run.interrupt !== undefined && !run.isEnding) return new Workflow.Suspended({})
+  const isLate = run.hasProgressed && run.options.executions.now() > run.yieldAt
+  if (isLate && !(yield* IsNested)) return yield* yieldToNextJob(run)
+
+  return yield* Effect.acquireUseRelease(
+    Effect.sync(() => run.active.push(name)),
+    () => execute(run, activity, attempt),
+    () =>
+      Effect.sync(() => {
+        run.active.splice(run.active.indexOf(name), 1)
+        if (run.isYielding && run.active.length === 0) run.stop({ _tag: "Yielded" })
+      })
+  )
+})
+
+export const readDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(
+  run: Run,
+  deferred: DurableDeferred.Any
+): Effect.fn.Return<Option.Option<AnyExit>> {
+  const { began, deferreds, executions, instance, scope } = run.options
+  const { name } = deferred
+  const outcome = run.find({ kind: "signal", name })?.outcome
+  if (outcome !== undefined) {
+    const { exitSchema } = deferred as DurableDeferred.AnyWithProps
+    return Option.some(
+      yield* check(run, `the result of the deferred ${name}`, exitSchema, Outcomes.toExit(outcome, identity))
+    )
+  }
+
+  const until = run.find({ kind: "timer", name })?.until
+  if (until === undefined) return Option.none()
+  if (until <= began.clock) return Option.some(Exit.void)
+  // Effect cannot suspend a compensation. The next replay gets past this timer instead.
+  if (run.isEnding) return yield* run.halt(run.toWaiting())
+
+  // The timer may win a race against an activity that is still running.
+  const preempt = Effect.delay(deferreds.deferredDone(instance.executionId, name), until - executions.now() + 1)
+  if (until < (began.lock?.until ?? 0)) yield* Effect.forkIn(preempt, scope)
+  return Option.none()
+})
+
+/** Completes one of the run's own deferreds, such as the result of a race. */
+export const completeDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, name: string, exit: AnyExit) {
+  const { deferreds, executions, instance, scope } = run.options
+  if (run.find({ kind: "signal", name }) !== undefined) return
+
+  const outcome = Outcomes.normalize("a deferred's result", Outcomes.fromExit(exit, identity))
+  yield* run.record({ kind: "signal", name, at: executions.now(), outcome })
+  if (!instance.awaitedDeferreds.has(name)) return
+
+  run.isStale = true
+  yield* Effect.forkIn(deferreds.deferredDone(instance.executionId, name), scope)
+})
+
+export const startTimer = (
+  run: Run,
+  { deferred: { name }, duration }: DurableClock.DurableClock
+): Effect.Effect<void> => {
+  const at = run.options.executions.now()
+  const until = Math.min(Execution.never, Math.ceil(at + Duration.toMillis(duration)))
+  return run.find({ kind: "timer", name }) === undefined ? run.record({ kind: "timer", name, at, until }) : Effect.void
+}
+
+export interface Child {
+  readonly workflow: Workflow.Any
+  readonly address: Execution.Address
+  readonly payload: string
+  readonly isAwaited: boolean
+}
+
+/** A child that is first discarded and later awaited has an entry for each. */
+export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
+  run: Run,
+  { address, isAwaited, payload, workflow }: Child
+): Effect.fn.Return<Result> {
+  const { address: own, began: { incarnation }, executions } = run.options
+  const name = History.nameOfChild(address)
+  const started = { kind: "child", name, attempt: isAwaited ? 1 : 0 } as const
+  if (run.find(started) === undefined) {
+    const at = executions.now()
+    const parent = isAwaited ? { ...own, incarnation } : undefined
+    const child = yield* run.guard(() => executions.start(address, payload, parent))
+    const ending = isAwaited && child !== undefined ? yield* run.guard(() => executions.readEnding(child)) : undefined
+    if (ending !== undefined) yield* run.record({ kind: "signal", name, at, outcome: ending.result })
+    yield* run.record({ ...started, at })
+  }
+
+  const outcome = isAwaited ? run.find({ kind: "signal", name })?.outcome : undefined
+  if (outcome === undefined) {
+    if (isAwaited) run.children.add(name)
+    return new Workflow.Suspended({})
+  }
+  const exit = yield* run.decode(`the result of ${address.workflow}`, Outcomes.decodeResult(workflow, outcome))
+  return new Workflow.Complete({ exit })
+})

@@ -1,0 +1,86 @@
+/** The keys of a function's workflows. They begin with its name, so functions that share a namespace, such as those of
+ * two environments, never share executions. PURE.
+ *
+ * | Key | Value |
+ * |---|---|
+ * | `execution/WORKFLOW/ID` | The `Execution` |
+ * | `entry/INCARNATION/DIGEST/PART` | An `Entry` of an unfinished one |
+ * | `end/INCARNATION/PART` | An `Ending` that is too large for its record |
+ * | `index/STATE/WORKFLOW/ORDER/ID` | Empty, with a `Summary` as its metadata |
+ * | `count/STATE/WORKFLOW` | The number of executions. A final state counts expired ones too. |
+ * | `handlers` | The workflows of recent versions | */
+import * as Execution from "./Execution.ts"
+
+export interface Summary extends Pick<Execution.Execution, "attempts" | "problem" | "since" | "startedAt"> {
+  /** When its latest run began, or its latest timer fired. */
+  readonly activeAt: number
+  readonly wakeAt?: number | undefined
+}
+
+/** With a function's name and the other parts, this fits in a key. */
+export const maxNameBytes = 150
+
+/** A name may have slashes. */
+const escape = (name: string): string => name.replaceAll("%", "%25").replaceAll("/", "%2F")
+
+export const unescape = (text: string): string => text.replaceAll("%2F", "/").replaceAll("%25", "%")
+
+export const isValidName = (name: unknown): boolean =>
+  typeof name === "string" && name !== "" && name.isWellFormed() &&
+  new TextEncoder().encode(escape(name)).length <= maxNameBytes
+
+/** Puts first what an operator looks for: the next timer, the longest run, or the latest result. */
+const orderOf = ({ alarm, since, state }: Execution.Execution): number => {
+  if (state === "waiting") return alarm?.at ?? Execution.never
+  return Execution.isFinal(state) ? Execution.never - since : since
+}
+
+export const summarize = (
+  { alarm, attempts, clock, problem, since, startedAt, state }: Execution.Execution
+): Summary => ({
+  startedAt,
+  since,
+  activeAt: clock,
+  attempts,
+  problem,
+  wakeAt: state === "waiting" || state === "unstarted" ? alarm?.at : undefined
+})
+
+export class WorkflowKeys {
+  readonly handlers: string
+  readonly counts: string
+  readonly indexRoot: string
+  readonly #root: string
+
+  /** `name` is the function's. */
+  constructor(name: string) {
+    this.#root = `.workflows/${name}/`
+    this.handlers = `${this.#root}handlers`
+    this.counts = `${this.#root}count/`
+    this.indexRoot = `${this.#root}index/`
+  }
+
+  execution({ id, workflow }: Execution.Address): string {
+    return `${this.#root}execution/${escape(workflow)}/${escape(id)}`
+  }
+
+  entries(incarnation: string): string {
+    return `${this.#root}entry/${incarnation}/`
+  }
+
+  end(incarnation: string): string {
+    return `${this.#root}end/${incarnation}/`
+  }
+
+  indexes(state: Execution.State, workflow: string): string {
+    return `${this.indexRoot}${state}/${escape(workflow)}/`
+  }
+
+  index({ id, workflow }: Execution.Address, execution: Execution.Execution): string {
+    return `${this.indexes(execution.state, workflow)}${String(orderOf(execution)).padStart(16, "0")}/${escape(id)}`
+  }
+
+  count(state: Execution.State, workflow: string): string {
+    return `${this.counts}${state}/${escape(workflow)}`
+  }
+}

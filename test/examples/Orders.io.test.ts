@@ -1,0 +1,2 @@
+/** Runs the example that shows how to test a workflow. */
+import "../../examples/orders/index.test.ts"
