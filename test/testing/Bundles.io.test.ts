@@ -123,6 +123,14 @@ describe("the option bundle", () => {
   })
 })
 
+it("lets a test send the headers that a function cannot", async () => {
+  const index = `export default ({ headers }) => new Response(headers.get("sec-fetch-mode"))`
+  await using functions = await start(write("client", { "function.json": "{}", "index.js": index }))
+  const headers = { "content-length": "9", "sec-fetch-mode": "navigate", upgrade: "h2c" }
+  const response = await functions.fetch("client", { method: "POST", headers, body: "a" })
+  expect(await response.text()).toBe("navigate")
+})
+
 describe("a bundled function's request", () => {
   const server = Http.createServer((request, response) => {
     received.push(request.url)
@@ -142,6 +150,9 @@ describe("a bundled function's request", () => {
       const read = async (request) => text((await once(request, "response"))[0])
       const clients = {
         fetch: async (url) => (await fetch(url)).text(),
+        longer: (url) =>
+          fetch(url, { method: "POST", headers: { "content-length": "1" }, body: "ab", signal: AbortSignal.timeout(3000) })
+            .then((response) => response.text()),
         http: (url) => read(http.get(url)),
         https: (url) => read(https.get(url.href.replace("http", "https"), { agent: new https.Agent() })),
         timeout: (url) => once(http.get(url, { timeout: 3000 }), "timeout").then(() => new Date().toISOString()),
@@ -215,6 +226,11 @@ describe("a bundled function's request", () => {
     const slow = () => new Promise<Response>((done) => setTimeout(done, 60_000, new Response()))
     await using functions = await start(path, { fetch: slow })
     expect(await read(functions, `out/timeout/${host}`)).toBe("2030-01-01T00:00:03.000Z")
+  })
+
+  it("times out in virtual time if its body is longer than it declares, as on a node", async () => {
+    await using functions = await start(path, { fetch: () => new Response("sent") })
+    expect(await read(functions, `out/longer/${host}`)).toMatch(/timeout|fetch failed/)
   })
 
   it("reaches a real server if the test allows it", async () => {

@@ -129,12 +129,13 @@ const overrideEnv = (): Restore => {
 }
 
 const overrideWebCrypto = (): ReadonlyArray<Restore> => {
-  const subtle: Record<string, Function> = Object.getPrototypeOf(crypto.subtle)
+  const instance = crypto.subtle
+  const subtle: Record<string, Function> = Object.getPrototypeOf(instance)
   return Object.entries(subtle).map(([name, method]) =>
     override(
       subtle,
       name,
-      ({ timeline }, values) => Reflect.apply(method, crypto.subtle, values).finally(timeline.hold("transfers"))
+      ({ timeline }, values) => Reflect.apply(method, instance, values).finally(timeline.hold("transfers"))
     )
   )
 }

@@ -47,10 +47,10 @@ export class MemoryNode {
     this.store = new MemoryStore(timeline)
     this.gateway = new MemoryGateway(timeline, this.#instances, { versions, steps: this.store.steps })
     this.#network = new Network(this.gateway, timeline, options)
-    this.fetch = this.#network.connect((promise) => timeline.waitFor(promise)).fetch
+    this.fetch = this.#network.connect("test", (promise) => timeline.waitFor(promise)).fetch
 
     this.#host = {
-      ...this.#network.connect((promise) => promise.finally(timeline.hold("waits"))),
+      ...this.#network.connect("function", (promise) => promise.finally(timeline.hold("waits"))),
       checkSocket: this.#network.checkSocket,
       server,
       timeline,

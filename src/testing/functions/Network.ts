@@ -2,7 +2,7 @@
 import * as FetchedResponse from "../../runtime/executor/guest/FetchedResponse.ts"
 import * as FetchClient from "./bundle/FetchClient.ts"
 import * as Globals from "./Globals.ts"
-import type { MemoryGateway, Wait } from "./MemoryGateway.ts"
+import { type MemoryGateway, server, type Wait } from "./MemoryGateway.ts"
 import type { Options } from "./Records.ts"
 import type { Timeline } from "./Timeline.ts"
 
@@ -40,6 +40,13 @@ const asSent = (response: Response): Response => {
   return plain
 }
 
+/** Node.js sends this header only to loopback and HTTPS addresses. On a node, the server's address is one of those. */
+const withFetchMode = (request: Request): Request => {
+  const { headers, url } = request
+  if (url.startsWith(`${server}/`) && !headers.has("sec-fetch-mode")) headers.set("sec-fetch-mode", "cors")
+  return request
+}
+
 export class Network {
   isClosed = false
   /** Describes the requests that were stopped. A function may catch their errors, so the test must report them. */
@@ -54,14 +61,17 @@ export class Network {
     this.#options = options
   }
 
-  connect(wait: Wait): Client {
+  connect(caller: "function" | "test", wait: Wait): Client {
     const send: typeof fetch = async (input, init) => {
       const url = String(input instanceof Request ? input.url : input)
       if (!this.#gateway.serves(url)) return this.#sendOutside(url, input, init)
       if (this.isClosed) throw new TypeError("the functions have been closed")
       return this.#gateway.serve(new Request(input, init), wait)
     }
-    return { send, fetch: this.#options.bundle === true ? FetchClient.make(send) : send }
+    if (this.#options.bundle !== true) return { send, fetch: send }
+
+    const make = caller === "test" ? FetchClient.makeUnchecked : FetchClient.make
+    return { send, fetch: make((request) => send(withFetchMode(request)), this.#timeline) }
   }
 
   /** Returns an error unless the test names the host in a variable, as it does for its own database. The URL of a

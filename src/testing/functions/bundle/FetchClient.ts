@@ -1,78 +1,91 @@
-/** Does the work of `fetch` above the connection: it adds default headers, follows redirects and decodes bodies. */
-import { Duplex } from "node:stream"
-import * as Zlib from "node:zlib"
+/** Runs Node's own `fetch` over connections in memory, so that a bundled function's requests are checked, redirected and
+ * decoded as they are on a node. */
+import process from "node:process"
 import * as FetchedResponse from "../../../runtime/executor/guest/FetchedResponse.ts"
+import type { Timeline } from "../Timeline.ts"
+import * as MemoryConnection from "./MemoryConnection.ts"
 
-export type Send = (request: Request) => Promise<Response>
+type Dispatcher = NonNullable<RequestInit["dispatcher"]>
+type DispatcherClass = new(options: object) => Dispatcher
+type Connect = (target: { protocol: string; host: string }, done: (error: null, socket: unknown) => void) => void
 
-const maxRedirects = 20
-const redirects: ReadonlyArray<number> = [301, 302, 303, 307, 308]
-const bodyHeaders = ["content-encoding", "content-language", "content-length", "content-location", "content-type"]
-const credentials = ["authorization", "cookie", "proxy-authorization"]
+// These are read before a test can replace them. Loading `Response` creates the global dispatcher, which is the only way
+// to reach its class.
+const nodeFetch = globalThis.fetch
+void Response
+const classOf = (version: number): DispatcherClass =>
+  Object(Reflect.get(globalThis, Symbol.for(`undici.globalDispatcher.${version}`))).constructor
+const LegacyAgent = classOf(1)
+const Agent = classOf(2)
 
-const defaults = {
-  accept: "*/*",
-  "accept-encoding": "gzip, deflate",
-  "accept-language": "*",
-  "sec-fetch-mode": "cors",
-  "user-agent": "node"
-}
+const makeAgent = (connect: Connect): Dispatcher => {
+  // Its timeouts would run on the real clock. `noProxy` is for the class that `--use-env-proxy` installs.
+  const options = { connect, bodyTimeout: 0, headersTimeout: 0, noProxy: "*", pipelining: 0 }
+  if (Number.parseInt(process.versions["undici"] ?? "") >= 8) return new Agent(options)
+  if (LegacyAgent.name !== "Dispatcher1Wrapper") return new LegacyAgent(options)
 
-const decoders = new Map<string, () => Duplex>([
-  ["br", Zlib.createBrotliDecompress],
-  ["deflate", Zlib.createUnzip],
-  ["gzip", Zlib.createUnzip],
-  ["x-gzip", Zlib.createUnzip],
-  ["zstd", Zlib.createZstdDecompress]
-])
-
-const fail = (message: string): TypeError => new TypeError("fetch failed", { cause: new Error(message) })
-
-const decode = ({ body, headers }: Response): Response["body"] => {
-  if (body === null || !FetchedResponse.isDecoded(headers)) return body
-  const codings = headers.get("content-encoding")?.toLowerCase().split(",") ?? []
-  return codings.flatMap((coding) => decoders.get(coding.trim()) ?? [])
-    .reduceRight((stream, make) => stream.pipeThrough(Duplex.toWeb(make())), body)
-}
-
-const rejectChange = (): never => {
-  throw new TypeError("immutable")
-}
-
-const complete = (response: Response, url: URL, redirected: boolean): Response => {
-  const decoded = new Response(decode(response), response)
-  for (const name of ["append", "delete", "set"]) Object.defineProperty(decoded.headers, name, { value: rejectChange })
-  Object.defineProperties(decoded, { url: { value: url.href.replace(/#.*/, "") }, redirected: { value: redirected } })
-  return FetchedResponse.patch(decoded)
-}
-
-export const make = (send: Send): typeof fetch => async (input, init) => {
-  const first = new Request(input, init)
-  // A `Request` follows a signal only until it is collected.
-  const signal = init?.signal ?? (input instanceof Request ? input : first).signal
-  const headers = new Headers({ ...defaults, ...Object.fromEntries(first.headers) })
-  headers.delete("host")
-  let url = new URL(first.url)
-  let method = first.method
-  let body = first.body && await first.arrayBuffer()
-
-  for (let hops = 0; hops <= maxRedirects; hops++) {
-    const response = await send(new Request(url, { method, headers, body, signal, redirect: "manual" }))
-    const { status } = response
-    const location = redirects.includes(status) ? response.headers.get("location") : null
-    if (location === null || first.redirect === "manual") return complete(response, url, hops > 0)
-
-    await response.body?.cancel()
-    if (first.redirect === "error") throw fail("unexpected redirect")
-    const next = new URL(location, url)
-    if (next.origin !== url.origin) credentials.forEach((name) => headers.delete(name))
-    url = next
-
-    const becomesGet = status === 303 ? method !== "HEAD" : status < 303 && method === "POST"
-    if (!becomesGet) continue
-    bodyHeaders.forEach((name) => headers.delete(name))
-    method = "GET"
-    body = null
+  // Importing Undici 8 into an older Node.js replaces its dispatcher with an adapter. That Node.js appends the body's
+  // length to a declared one, and only its own dispatcher knows to read the first.
+  const adapter = new LegacyAgent(new Agent(options))
+  const dispatch = adapter.dispatch.bind(adapter)
+  adapter.dispatch = (request, handler) => {
+    const headers = Object.entries<string>(Object(request.headers))
+      .map(([name, value]) => [name, name.toLowerCase() === "content-length" ? value.split(",")[0] : value])
+    return dispatch({ ...request, headers: Object.fromEntries(headers) }, handler)
   }
-  throw fail("redirect count exceeded")
+  return adapter
+}
+
+export const make = (send: MemoryConnection.Send, timeline: Timeline): typeof fetch => async (input, init) => {
+  let failure: { readonly error: unknown } | undefined
+  // Time must not move until Node's HTTP parser has loaded and reads the socket. A request that then hangs can time out.
+  const release = timeline.hold("transfers")
+  const dispatcher = makeAgent(({ host, protocol }, done) => {
+    const socket = MemoryConnection.open({
+      origin: `${protocol}//${host}`,
+      send,
+      isBare: true,
+      onError: (error) => failure = { error }
+    })
+    socket.on("newListener", (event) => event === "readable" && release())
+    queueMicrotask(() => done(null, socket))
+  })
+  const options: RequestInit = new Proxy({}, {
+    get: (_, name) => name === "dispatcher" ? dispatcher : Reflect.get(Object(init), name)
+  })
+
+  try {
+    return FetchedResponse.patch(await nodeFetch(input, options))
+  } catch (error) {
+    // A mock's error says more than "fetch failed".
+    throw failure === undefined ? error : failure.error
+  } finally {
+    release()
+  }
+}
+
+/** Node's `fetch` rejects or replaces these, but another client can send them. */
+const clientHeaders = [
+  "connection",
+  "content-length",
+  "expect",
+  "keep-alive",
+  "sec-fetch-mode",
+  "transfer-encoding",
+  "upgrade"
+]
+
+/** Like `make`, for the test's own requests, which stand in for those of any client. */
+export const makeUnchecked = (send: MemoryConnection.Send, timeline: Timeline): typeof fetch => async (input, init) => {
+  const first = new Request(input, init)
+  const withheld = [...first.headers].filter(([name]) => clientHeaders.includes(name))
+  for (const [name] of withheld) first.headers.delete(name)
+
+  const restore: MemoryConnection.Send = (request) => {
+    // A redirected request may not have the same body.
+    for (const [name, value] of withheld.splice(0)) request.headers.set(name, value)
+    return send(request)
+  }
+  // A `Request` follows a signal only until it is collected.
+  return make(restore, timeline)(first, { signal: init?.signal ?? (input instanceof Request ? input.signal : null) })
 }

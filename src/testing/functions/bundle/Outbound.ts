@@ -4,33 +4,11 @@ import * as Diagnostics from "node:diagnostics_channel"
 import type * as Http from "node:http"
 import * as Net from "node:net"
 import process from "node:process"
-import { type Duplex, duplexPair } from "node:stream"
-import { buffer } from "node:stream/consumers"
-import { pipeline } from "node:stream/promises"
+import type { Duplex } from "node:stream"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
-import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
 import * as Globals from "../Globals.ts"
 import { VirtualTimer } from "../VirtualTimer.ts"
-
-/** The gateway applies its own limit. */
-const maxHeaderSize = 1024 * 1024
-
-const toRequest = async (incoming: Http.IncomingMessage, origin: string, signal: AbortSignal): Promise<Request> => {
-  const { headersDistinct, method = "GET", url = "/" } = incoming
-  const headers = Object.entries(headersDistinct)
-    .filter(([name]) => !TransportHeaders.hopByHop.has(name) && name !== "expect")
-    .flatMap(([name, values = []]) => values.map((value): [string, string] => [name, value]))
-  const body = await buffer(incoming)
-  // A request to a proxy names its target in full.
-  const target = URL.canParse(url) ? url : origin + url
-  return new Request(target, { method, headers, signal, redirect: "manual", ...body.length > 0 && { body } })
-}
-
-const respond = async (outgoing: Http.ServerResponse, { body, headers, status }: Response): Promise<void> => {
-  outgoing.writeHead(status, [...headers].filter(([name]) => !TransportHeaders.hopByHop.has(name)).flat())
-  outgoing.flushHeaders()
-  await pipeline(body ?? [], outgoing)
-}
+import * as MemoryConnection from "./MemoryConnection.ts"
 
 /** Adds the members of a socket that HTTP clients use. Its idle timeout is virtual. */
 const asSocket = (stream: Duplex, ambient: Globals.Ambient): Duplex => {
@@ -48,28 +26,8 @@ const asSocket = (stream: Duplex, ambient: Globals.Ambient): Duplex => {
   stream.once("close", () => timer?.close())
 
   const same = (): Duplex => stream
-  const ignored = { ref: same, unref: same, setKeepAlive: same, setNoDelay: same }
+  const ignored = { setKeepAlive: same, setNoDelay: same }
   return Object.assign(stream, ignored, { setTimeout, address: () => ({}), connecting: false })
-}
-
-/** Returns the client's end of a connection that serves one request. */
-const connect = (ambient: Globals.Ambient, origin: string): Duplex => {
-  const [near, far] = duplexPair()
-  const closed = new AbortController()
-  near.once("close", () => {
-    closed.abort()
-    far.destroy()
-  })
-
-  const server = NodeHttp.createServer({ maxHeaderSize, requireHostHeader: false }, (incoming, outgoing) => {
-    outgoing.shouldKeepAlive = false
-    toRequest(incoming, origin, closed.signal)
-      .then(ambient.send)
-      .then((response) => respond(outgoing, response))
-      .catch((error: Error) => near.destroy(error))
-  })
-  server.emit("connection", far)
-  return asSocket(near, ambient)
 }
 
 /** Bypasses the agent's pool, which may hold the test's own connections. */
@@ -81,7 +39,8 @@ const addRequest: Globals.RealmMethod = ({ ambient, original, values }) => {
   if (socketPath || isTunnel) return original(...values)
 
   const host = Net.isIPv6(request.host) ? `[${request.host}]` : request.host
-  const socket: Net.Socket = Object(connect(ambient, `${request.protocol}//${host}:${port}`))
+  const origin = `${request.protocol}//${host}:${port}`
+  const socket: Net.Socket = Object(asSocket(MemoryConnection.open({ origin, send: ambient.send }), ambient))
   const timeout: unknown = Reflect.get(request, "timeout")
   if (typeof timeout === "number") socket.setTimeout(timeout)
   return request.onSocket(socket)

@@ -12,7 +12,17 @@ import type { Realm } from "./Realm.ts"
 type Restore = Globals.Restore
 
 /** The built-in globals that each instance may replace. */
-const replaceable: ReadonlyArray<string> = ["fetch", "File", "FormData", "Headers", "Request", "Response", "WebSocket"]
+const replaceable: ReadonlyArray<string> = [
+  "crypto",
+  "navigator",
+  "fetch",
+  "File",
+  "FormData",
+  "Headers",
+  "Request",
+  "Response",
+  "WebSocket"
+]
 
 const current = (): Realm | undefined => Globals.current()?.realm
 
