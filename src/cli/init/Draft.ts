@@ -69,6 +69,7 @@ export class Draft {
     public?: ReadonlyArray<string> | undefined
     spa?: boolean
     runtime?: "static"
+    emulation?: 3
     keepDomainPrefix?: boolean
     independent?: boolean
     stage?: string

@@ -27,6 +27,7 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string, level?: Le
     /\bsubtle\.timingSafeEqual\b|\bsubtle\.digest\(\s*(?:\{\s*name:\s*)?["']MD5["']|\bDigestStream\b/i,
     "`$&` is not provided"
   ],
+  [/\breadAtLeast(?=\()|\bmethod:\s*["']TRACE["']/, "`$&` is not provided"],
   [/(?<=["'`])\/(?:var\/(?:task|openfaas)|home\/app|opt\/nodejs|workspace)\b/, "$& does not exist"],
   [/\bnext_run\b/, "a scheduled run has no next_run", "changed"],
   [/\bcaches\.(?:default|open)\b/, "the Cache API stores nothing", "changed"],
@@ -43,7 +44,7 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string, level?: Le
 
 /** The features that workerd provides. */
 const inWorkerd =
-  /timingSafeEqual|MD5|DigestStream|HTMLRewriter|DurableObject|WebSocketPair|cloudflare:(?:sockets|node)/i
+  /timingSafeEqual|MD5|readAtLeast|TRACE|DigestStream|HTMLRewriter|DurableObject|WebSocketPair|cloudflare:(?:sockets|node)/i
 
 const relativePath = /\bprocess\.cwd\(|\b(?:readFile(?:Sync)?|createReadStream|static|resolve)\(\s*["'`][\w.]+[./]/
 
@@ -130,6 +131,10 @@ const googleClient = /^(?:@google-cloud\/(?!functions-framework)|firebase-admin|
 const accountNote = "Google's client libraries no longer get the function's project and service account, so set " +
   "GOOGLE_CLOUD_PROJECT, and give them credentials from a secret"
 
+const userAgentNote =
+  "needs Node's sockets, so libraries will detect Node.js. Read variables and bindings from `env`, " +
+  "and not through an adapter such as Hono's"
+
 const computedRead = /\benv(?:\[|\.get\()\s*[\w$`]/
 const variableName = /(?<=\(\s{0,20}["'])[A-Z][A-Z\d]*_[A-Z\d_]+(?=["'])/g
 
@@ -171,6 +176,10 @@ export const inspect = (draft: Draft, reach: Reach): void => {
     }
     const project = Packages.findUp(Path.dirname(file), "package.json") ?? draft.directory
     const { dependencies, devDependencies } = Packages.manifestOf(project)
+    if (isWorker && draft.fields.workerd === undefined && "pg" in { ...dependencies }) {
+      draft.fields.emulation = 3
+      draft.note("changed", "pg", userAgentNote)
+    }
     for (const name of packages.filter((each) => !isBuiltin(each)).map(Packages.nameOf)) {
       const isDeclared = name in { ...dependencies, ...devDependencies }
       // Lambda provides the AWS SDK, so projects do not declare it.

@@ -23,7 +23,7 @@ const fieldsOf = (draft: Draft): Fields => {
     ? { static: directory }
     : { main: directory, spa }
   const { define, jsonEnv, kv, workerd } = draft.fields
-  const emulation = types.has("cloudflare") ? 3 : 2
+  const emulation = types.has("cloudflare") ? draft.fields.emulation ?? 4 : 2
   const routed = {
     type,
     emulation,

@@ -141,6 +141,11 @@ const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): bo
   return !hasHandler || Code.reachedFrom([source]).some((module) => workerListener.test(module.text))
 }
 
+/** The globals must be ready before the module loads, so this reads its text, as Vercel does. */
+const isEdgeFunction = ({ source, type }: Resolved): boolean =>
+  type === "vercel" && source !== undefined &&
+  /\bruntime["']?\s*(?::\s*\w+\s*)?[:=]\s*["'`](?:experimental-)?edge["'`]/.test(Code.read(source).text)
+
 const entryCode = (
   directory: string,
   routes: ReadonlyArray<Resolved>,
@@ -169,6 +174,7 @@ const entryCode = (
     `import * as Router from "./${routerName}"`,
     uses("cloudflare") &&
     `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker })})`,
+    !uses("cloudflare") && routes.some(isEdgeFunction) && "Router.prepareEdge()",
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     !isWorker && "Router.intercept()",

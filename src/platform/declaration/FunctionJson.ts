@@ -238,7 +238,7 @@ const Settings = Schema.Struct({
     false
   ),
   emulation: field(
-    Schema.Literals([1, 2, 3]),
+    Schema.Literals([1, 2, 3, 4]),
     "How closely routes [follow other platforms](routes.md#emulation).",
     undefined,
     1

@@ -21,6 +21,7 @@ it.each<[string, Projects.Files]>([
   ["D1", worker({ d1_databases: [{ binding: "DB" }] })],
   ["R2", worker({ env: { live: { r2_buckets: [{ binding: "B" }] } } })],
   ["MD5, DigestStream", worker({}, `crypto.subtle.digest("MD5"); new crypto.DigestStream()`)],
+  ["readAtLeast, TRACE", worker({}, `reader.readAtLeast(1, bytes); fetch(url, { method: "TRACE" })`)],
   ["a definition of import.meta.env.A", worker({ define: { "import.meta.env.A": "1" } })],
   ["Wrangler's rules", {
     "wrangler.json": { compatibility_date: "2025-01-01", rules: [{ type: "Text" }] },
@@ -51,6 +52,12 @@ it("keeps a handler if workerd would add nothing, and shares a namespace between
     warnings: [expect.stringContaining("env.AI will be undefined")],
     limits: { timeoutMs: 900_000, bodyBytes: 100 * 2 ** 20 }
   })
+})
+
+it("lets libraries detect workerd, unless pg would then lose its sockets", async () => {
+  expect((await init(worker({}))).settings.emulation).toBe(4)
+  const { printed, settings } = await init({ ...worker({}), "package.json": { dependencies: { pg: "8" } } })
+  expect([settings.emulation, printed]).toEqual([3, expect.stringContaining("needs Node's sockets")])
 })
 
 it("lets the user choose either runtime, without losing an access check", async () => {

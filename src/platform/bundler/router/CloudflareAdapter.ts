@@ -1,7 +1,10 @@
 /** Calls Cloudflare Workers and Pages Functions that run as handlers. */
 import * as RouterLink from "../../functions/protocol/RouterLink.ts"
 import * as Adapter from "./Adapter.ts"
+import * as BodyStreams from "./BodyStreams.ts"
 import { extend, find, runScheduled, scheduledOf } from "./FetchAdapters.ts"
+import * as LenientFetch from "./LenientFetch.ts"
+import * as WorkerGlobals from "./WorkerGlobals.ts"
 import * as WorkerHttp from "./WorkerHttp.ts"
 import * as WorkerKv from "./WorkerKv.ts"
 
@@ -10,32 +13,22 @@ export const typedVariables: Record<string, unknown> = {}
 
 const listeners = new Map<string, Array<Adapter.Method>>()
 
-/** Unlike Cloudflare, Node.js takes a stream as a request's body only together with `duplex`. */
-const allowStreams = (): void => {
-  const complete = ([input, init]: ReadonlyArray<unknown>): ReadonlyArray<unknown> =>
-    Adapter.isObject(init) && !("duplex" in init) && Adapter.fieldOf(init, "body") instanceof ReadableStream
-      ? [input, { ...init, duplex: "half" }]
-      : [input, init]
-  Object.assign(globalThis, {
-    fetch: new Proxy(globalThis.fetch, {
-      apply: (target, _, values) => Reflect.apply(target, globalThis, complete(values))
-    }),
-    Request: new Proxy(Request, {
-      construct: (target, values, self) => Reflect.construct(target, complete(values), self)
-    })
-  })
-}
-
 /** Adds the small APIs that only Cloudflare has. */
 const addExtensions = (): void => {
   class IdentityTransformStream extends TransformStream {
-    // A subclass's argument is a length, and not a transformer.
-    constructor(_length?: unknown) {
+    // Its argument is a queuing strategy, and not a transformer.
+    constructor() {
       super({ transform: (chunk, into) => into.enqueue(typeof chunk === "string" ? Buffer.from(chunk) : chunk) })
     }
   }
+  class FixedLengthStream extends IdentityTransformStream {
+    constructor(length?: unknown) {
+      super()
+      if (/^\d+$/.test(String(length))) BodyStreams.lengths.set(this.readable, String(length))
+    }
+  }
   const { scheduler } = process.getBuiltinModule("node:timers/promises")
-  Object.assign(globalThis, { scheduler, IdentityTransformStream, FixedLengthStream: IdentityTransformStream })
+  Object.assign(globalThis, { scheduler, IdentityTransformStream, FixedLengthStream })
   Object.defineProperty(Headers.prototype, "getAll", {
     configurable: true,
     writable: true,
@@ -79,10 +72,11 @@ export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv 
     if (!listeners.has(type)) defineVariables()
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
-  allowStreams()
+  LenientFetch.install()
   WorkerKv.install()
   if (emulation >= 2) addExtensions()
   if (emulation >= 3) WorkerHttp.install()
+  if (emulation >= 4) WorkerGlobals.install()
   // A cache may always miss.
   const cache = { match: async () => undefined, put: async () => undefined, delete: async () => false }
   Object.assign(globalThis, { addEventListener, self: globalThis, caches: { default: cache, open: async () => cache } })
@@ -106,14 +100,23 @@ const dispatchFetch: Adapter.Method = (request, _, context) => {
 const dispatchScheduled: Adapter.Method = (event) =>
   Promise.all((listeners.get("scheduled") ?? []).map(async (listener) => listener(event)))
 
-/** On Cloudflare, a Worker that forwards its request gets the origin's redirect instead of following it. */
-const withManualRedirects = ({ body, headers, method, signal, url }: Request): Request =>
-  new Request(url, { method, headers, signal, redirect: "manual", ...body !== null && { body, duplex: "half" } })
+/** On Cloudflare, a Worker that forwards its request sends the body's length, and gets the origin's redirect instead of
+ * following it. */
+const toWorkerRequest = ({ body, headers, method, signal, url }: Request, emulation: number): Request =>
+  new Request(url, {
+    method,
+    headers,
+    signal,
+    redirect: emulation < 2 ? "follow" : "manual",
+    ...body !== null && { body: BodyStreams.toByteStream(body, headers.get("content-length")), duplex: "half" }
+  })
 
 const cloudflareCall = (call: Adapter.Call, emulation: number) => {
   const fetch = (input: string | URL | Request, init?: RequestInit) => call.serveFile(new Request(input, init))
   Adapter.setClient(call, "cf-connecting-ip", "x-real-ip")
-  const request = emulation < 2 ? call.request : withManualRedirects(call.request)
+  const request = emulation < 2 && call.request.method === "GET"
+    ? call.request
+    : toWorkerRequest(call.request, emulation)
   return { request: Object.assign(request, { cf: {} }), env: { ASSETS: { fetch }, ...call.env, ...typedVariables } }
 }
 

@@ -3,6 +3,7 @@ import type { AsyncLocalStorage } from "node:async_hooks"
 import type * as Http from "node:http"
 import * as Cookies from "../../functions/Cookies.ts"
 import * as Adapter from "./Adapter.ts"
+import * as BodyStreams from "./BodyStreams.ts"
 import * as ExpressSubset from "./ExpressSubset.ts"
 import * as FetchAdapters from "./FetchAdapters.ts"
 import * as NodeBridge from "./NodeBridge.ts"
@@ -180,7 +181,8 @@ export const vercel: Adapter.Adapter = async (source) => {
     return async (call) => {
       const { method, url } = prepare(call)
       const { body, headers, signal } = call.request
-      const request = new Request(url, { method, headers, signal, ...method !== "GET" && { body, duplex: "half" } })
+      const sent = method === "GET" ? null : body && BodyStreams.toByteStream(body, headers.get("content-length"))
+      const request = new Request(url, { method, headers, signal, body: sent, duplex: "half" })
       return within(call, () => web(request, { waitUntil: call.context.waitUntil }))
     }
   }

@@ -3,6 +3,7 @@
 export { cloudflare, prepareCloudflare, typedVariables } from "./CloudflareAdapter.ts"
 export { lambda, lambdaRest, openFaas, openFaasClassic } from "./EventAdapters.ts"
 export { fetch, netlify, prepareNetlify } from "./FetchAdapters.ts"
+export { install as prepareEdge } from "./LenientFetch.ts"
 export { google, googleBuiltIn, node, vercel } from "./NodeAdapters.ts"
 export { make as pages } from "./Pages.ts"
 export { restore } from "./RemovedApis.ts"

@@ -1,6 +1,7 @@
-/** Gives the Fetch classes two behaviors of Cloudflare's: header values are UTF-8, and a response's body is compressed
- * as its `Content-Encoding` says. */
+/** Gives the Fetch classes three behaviors of Cloudflare's: header values are UTF-8, a request keeps its `cf`, and a
+ * response's body is compressed as its `Content-Encoding` says. */
 import * as Adapter from "./Adapter.ts"
+import * as BodyStreams from "./BodyStreams.ts"
 
 const { isUtf8 } = process.getBuiltinModule("node:buffer")
 
@@ -47,7 +48,19 @@ const withUtf8 = (headers: Headers): Headers => {
 }
 
 function clone(this: Request | Response): unknown {
-  return adapt(Object.getPrototypeOf(this).clone.call(this))
+  const acceptedBuffers = BodyStreams.acceptsBuffers(this.body)
+  const copy: Request | Response = Object.getPrototypeOf(this).clone.call(this)
+  // Both messages now have a new stream.
+  for (const { body } of acceptedBuffers ? [this, copy] : []) if (body !== null) BodyStreams.acceptBuffers(body)
+  return withCf(adapt(copy), this)
+}
+
+/** A request keeps the `cf` of its options, or of the request that it copies. */
+const withCf = (message: object, ...sources: ReadonlyArray<unknown>): object => {
+  const cf = sources.map((source) => Adapter.fieldOf(source, "cf")).findLast(Adapter.isObject)
+  return cf === undefined
+    ? message
+    : Object.defineProperty(message, "cf", { value: cf, configurable: true, writable: true })
 }
 
 const adapt = <A extends Request | Response>(message: A): A => {
@@ -70,7 +83,7 @@ export const install = (): void => {
     construct: (target, [init], self) => withUtf8(Reflect.construct(target, [convertHeaders(init)], self))
   })
   globalThis.Request = new Proxy(Request, {
-    construct: (target, values, self) => adapt(Reflect.construct(target, convert(values), self))
+    construct: (target, values, self) => withCf(adapt(Reflect.construct(target, convert(values), self)), ...values)
   })
   globalThis.Response = new Proxy(Response, {
     construct: (target, values, self) => create(Reflect.construct(target, convert(values), self), values[1]),
