@@ -9,10 +9,10 @@ type Dispatcher = NonNullable<RequestInit["dispatcher"]>
 type DispatcherClass = new(options: object) => Dispatcher
 type Connect = (target: { protocol: string; host: string }, done: (error: null, socket: unknown) => void) => void
 
-// These are read before a test can replace them. Loading `Response` creates the global dispatcher, which is the only way
+// These are read before a test can replace them. Using a Fetch class creates the global dispatcher, which is the only way
 // to reach its class.
 const nodeFetch = globalThis.fetch
-void Response
+new Headers().delete("a")
 const classOf = (version: number): DispatcherClass =>
   Object(Reflect.get(globalThis, Symbol.for(`undici.globalDispatcher.${version}`))).constructor
 const LegacyAgent = classOf(1)
