@@ -12,6 +12,7 @@ import * as Overload from "./Overload.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Restart from "./Restart.ts"
 import * as Size from "./Size.ts"
+import * as Sleepers from "./Sleepers.ts"
 import * as Store from "./Store.ts"
 import * as Transfer from "./Transfer.ts"
 import * as Watches from "./Watches.ts"
@@ -55,6 +56,7 @@ const parts = new Map([
   ["overload", () => Overload.run(parse(Overload.defaults))],
   ["transfer", () => Transfer.run(parse(Transfer.defaults))],
   ["watches", () => Watches.run(parse(Watches.defaults))],
+  ["sleepers", () => Sleepers.run(parse(Sleepers.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]
 ])
