@@ -8,6 +8,7 @@ import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as WorkflowSchemas from "../api/WorkflowSchemas.ts"
+import { Catalog } from "../catalog/Catalog.ts"
 import type { Enqueue } from "../functions/Handler.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import { isFinal } from "../functions/workflow/Execution.ts"
@@ -56,7 +57,13 @@ const toDetail = (name: string, detail: Overview.Detail): WorkflowSchemas.Detail
 /** Finds the owners that a request may see, and names. */
 const findOwners = Effect.fnUntraced(
   function*(grant: Grant.Grant | undefined, name: string | null, namespace: string | null = null) {
-    if (name !== null) yield* Permissions.require(grant, "functions", [name])
+    if (name !== null) {
+      yield* Permissions.require(grant, "functions", [name])
+      const isDeployed = (yield* (yield* Catalog).list).some((record) => record.name === name)
+      if (!isDeployed) {
+        return yield* AdminError.notFound(`no function is named ${name.slice(0, 100)}; run \`shoal functions\``)
+      }
+    }
     const jobs = yield* Jobs
     const runPromise = Effect.runPromiseWith(yield* Effect.context())
     const enqueue: Enqueue = (target, message, { delayMs, path: url = "" } = {}) => {

@@ -52,7 +52,7 @@ const timePages = async (count: number): Promise<ReadonlyArray<number>> => {
     const { body, headers, ms } = await Fleet.admin(1, `/system/executions?limit=1000${after}`)
     listed += JSON.parse(body).length
     times.push(ms)
-    const cursor = headers[Pagination.header]
+    const cursor = headers[Pagination.header.toLowerCase()]
     after = cursor === undefined ? undefined : `&after=${String(cursor)}`
   }
   if (listed !== count) throw new Error(`listed ${listed} of ${count} executions`)

@@ -20,6 +20,7 @@ interface Attempt extends Job {
   readonly lock: Execution.Lock
   readonly yieldAt: number
   readonly stopAt: number
+  readonly graceMs: number
 }
 
 /** Leaves time to record why a run was stopped. */
@@ -78,13 +79,7 @@ const handOver = async ({ executions, id: job, message }: Job, execution: Execut
     return
   }
 
-  if (alarm?.job === job && alarm.at > execution.clock) {
-    await executions.enqueue(
-      { workflow, id, event: { _tag: "Alarm", at: alarm.at } },
-      alarm.at,
-      `alarm/${job}/${alarm.at}`
-    )
-  }
+  if (alarm?.job === job && alarm.at > execution.clock) await executions.arm(message, alarm)
   if (state !== "running") return
 
   // The job that has the lock finds any new event, unless it is lost.
@@ -97,7 +92,7 @@ export const handle = /* @__PURE__ */ Effect.fnUntraced(function*(job: Job): Eff
   const startedAt = executions.now()
   const lock = { job: job.id, token: makeToken(), until: deadline }
   const stopAt = deadline - Math.min(maxMarginMs, (deadline - startedAt) / 10)
-  const own: Attempt = { ...job, lock, stopAt, yieldAt: (startedAt + deadline) / 2 }
+  const own: Attempt = { ...job, lock, stopAt, yieldAt: (startedAt + deadline) / 2, graceMs: (stopAt - startedAt) / 2 }
 
   let execution = yield* attempt(() =>
     executions.update(message, async (old, tx) => {
@@ -105,8 +100,14 @@ export const handle = /* @__PURE__ */ Effect.fnUntraced(function*(job: Job): Eff
       return next && Execution.claim(next, lock, executions.now())
     })
   )
+  const alarm = execution?.alarm
   while (execution !== undefined && execution.lock?.token === lock.token) execution = yield* advance(own, execution)
 
   const last = execution
-  if (last !== undefined) yield* attempt(() => handOver(job, last))
+  if (last === undefined) return
+  yield* attempt(() => handOver(job, last))
+
+  if (alarm?.key === undefined || alarm.job === job.id || alarm.at <= last.clock || alarm.at === last.alarm?.at) return
+  const disarm = attempt(() => executions.disarm(message, alarm))
+  yield* Effect.catch(disarm, (error) => Effect.logDebug("cannot cancel a timer's job", error))
 }, (effect, { message }) => Effect.annotateLogs(effect, { workflow: message.workflow, executionId: message.id }))

@@ -43,11 +43,15 @@ const startupMs = 1000
 const drainingPauseMs = 250
 
 const withRun = <A, R>(use: (run: Run) => Effect.Effect<A, never, R>): Effect.Effect<A, never, R> =>
-  CurrentRun.use((run) => run === undefined ? Effect.die(new Error("this step must run inside a workflow")) : use(run))
+  CurrentRun.use((run) =>
+    run === undefined
+      ? Effect.die(new Error("this step must run inside a workflow"))
+      : Steps.whenAllowed(run, () => use(run))
+  )
 
 /** Effect's interface has no errors, so outside a workflow, a failure is a defect. */
 const perform = <A>(operation: () => Promise<A>): Effect.Effect<A> =>
-  CurrentRun.use((run) => run === undefined ? Effect.promise(operation) : run.guard(operation))
+  CurrentRun.use((run) => run === undefined ? Effect.promise(operation) : withRun(() => run.guard(operation)))
 
 const addressOf = (workflow: string, id: string): Execution.Address => {
   checkAddress({ workflow, id })
@@ -104,11 +108,14 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
   const address = addressOf(workflow._tag, options.executionId)
   const encoded = yield* Effect.orDie(Schema.encodeEffect(Outcomes.codecsOf(workflow).payload)(options.payload))
   const payload = JSON.stringify(encoded)
-  const run = yield* CurrentRun
-  if (run !== undefined) return yield* Steps.runChild(run, { workflow, address, payload, isAwaited: !options.discard })
+  const { detached, discard, parent } = options
+  if (parent !== undefined) {
+    const child = { workflow, address, payload, parent, isAwaited: !discard, isDetached: detached === true }
+    return yield* withRun((run) => Steps.runChild(run, child))
+  }
 
   const started = yield* Effect.promise(() => executions.start(address, payload))
-  if (options.discard) return undefined
+  if (discard) return undefined
 
   // Effect asks again on a schedule after each suspension, so only a workflow with its own schedule hears of one.
   const hasSchedule = Reflect.get(workflow, "suspendedRetrySchedule") !== undefined
@@ -120,7 +127,7 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
   return Option.getOrElse(yield* resultOf(executions, workflow, execution), () => new Workflow.Suspended({}))
 })
 
-const makeEngine = (executions: Executions, register: WorkflowEngine.Encoded["register"]) =>
+const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded["register"]) =>
   WorkflowEngine.makeUnsafe({
     register,
     execute: ((workflow, options) => execute(executions, workflow, options)) as WorkflowEngine.Encoded["execute"],
@@ -142,13 +149,29 @@ const makeEngine = (executions: Executions, register: WorkflowEngine.Encoded["re
       CurrentRun.use((run) => {
         const own = run?.options.address
         if (run !== undefined && own?.workflow === workflow && own.id === id) {
-          return Steps.completeDeferred(run, name, exit)
+          return withRun(() => Steps.completeDeferred(run, name, exit))
         }
 
-        const event: Execution.Event = { _tag: "Signal", name, outcome: Outcomes.fromExit(exit, identity) }
-        return withAddress(workflow, id, (address) => executions.send({ ...address, event }))
+        const event = { _tag: "Signal", name, outcome: Outcomes.fromExit(exit, identity) } as const
+        const message = { ...addressOf(workflow, id), event }
+        return run === undefined
+          ? Effect.promise(() => executions.send(message))
+          : withRun(() => Steps.sendSignal(run, message))
       })
   })
+
+/** Effect links a child's interruption to its parent's with a finalizer, which misses the children of races and
+ * activities, and hits those of compensations. It gets a scope that never closes, and `BodyEnd` interrupts them. */
+const makeEngine = (
+  executions: Executions,
+  register: WorkflowEngine.Encoded["register"]
+): WorkflowEngine.WorkflowEngine["Service"] => {
+  const engine = makeBareEngine(executions, register)
+  return {
+    ...engine,
+    execute: (workflow, options) => Scope.provide(engine.execute(workflow, options), Scope.makeUnsafe())
+  }
+}
 
 const withAddress = (
   workflow: string,
@@ -229,7 +252,13 @@ export const layer = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngin
 
     const clock = yield* Clock.Clock
     const now = (): number => Math.floor(clock.currentTimeMillisUnsafe())
-    const executions = new Executions({ name: platform.name ?? "", kv, enqueue: platform.enqueue, now })
+    const executions = new Executions({
+      name: platform.name ?? "",
+      kv,
+      enqueue: platform.enqueue,
+      cancel: platform.cancel,
+      now
+    })
     const triggers = yield* Effect.serviceOption(Triggers.Triggers)
     if (Option.isNone(triggers)) {
       const advice = "needs Functions.run. A host app or a test can start and signal the workflows of a function"

@@ -39,6 +39,15 @@ export interface Lock {
   readonly until: number
 }
 
+/** The next timer. */
+export interface Alarm {
+  readonly at: number
+  /** The job that has to enqueue a job for it. */
+  readonly job?: string | undefined
+  /** The idempotency key of that second job. */
+  readonly key?: string | undefined
+}
+
 export interface Execution {
   readonly format: number
   readonly incarnation: string
@@ -46,8 +55,10 @@ export interface Execution {
   readonly startedAt: number
   /** When it entered its state. */
   readonly since: number
-  /** The timers up to this time have fired. It never goes back, although the nodes' clocks differ. */
+  /** The timers up to this time are due. It never goes back, although the nodes' clocks differ. */
   readonly clock: number
+  /** Its code has finished reacting to the signals and timers up to this time. See `History.horizonOf`. */
+  readonly settled: number
   /** Counts the signals, so that a run can tell whether it has missed one. */
   readonly signals: number
   /** Counts the resumes and interrupts likewise. */
@@ -66,8 +77,7 @@ export interface Execution {
   readonly problem?: string | undefined
   /** The first few deferreds and children that it waits for. */
   readonly awaits?: ReadonlyArray<string> | undefined
-  /** Its next timer, and the job that has to enqueue a job for it. */
-  readonly alarm?: { readonly at: number; readonly job?: string | undefined } | undefined
+  readonly alarm?: Alarm | undefined
   /** Why it is suspended. */
   readonly cause?: Outcome | undefined
   /** Set once it has a result. It stays `running` until its parents have that, and its entries have been deleted. */
@@ -94,8 +104,15 @@ export interface Message extends Address {
 /** How a run ended without a result. */
 export type Pause =
   | { readonly _tag: "Yielded" }
-  | { readonly _tag: "Waiting"; readonly awaits: ReadonlyArray<string>; readonly wakeAt: number | undefined }
-  | { readonly _tag: "Suspended"; readonly cause: Outcome | undefined }
+  | {
+    readonly _tag: "Waiting"
+    readonly horizon: number
+    /** Whether it has signals beyond the horizon. */
+    readonly isBehind: boolean
+    readonly awaits: ReadonlyArray<string>
+    readonly wakeAt: number | undefined
+  }
+  | { readonly _tag: "Suspended"; readonly horizon: number; readonly cause: Outcome | undefined }
 
 export const retentionMs = 7 * 86_400_000
 export const maxParents = 100
@@ -108,7 +125,6 @@ const maxSkewMs = 1000
 
 export const isFinal = (state: State): state is FinalState => finalStates.some((each) => each === state)
 
-/** It is deleted unless it starts in time. */
 export const create = (incarnation: string, now: number): Execution => ({
   format,
   incarnation,
@@ -116,12 +132,12 @@ export const create = (incarnation: string, now: number): Execution => ({
   startedAt: now,
   since: now,
   clock: now,
+  settled: now,
   signals: 0,
   resumes: 0,
   runs: 0,
   attempts: 0,
-  parents: [],
-  alarm: { at: now + retentionMs }
+  parents: []
 })
 
 const enter = (self: Execution, state: State, now: number): Execution =>
@@ -132,11 +148,19 @@ const wake = (self: Execution, now: number): Execution => self.state === "waitin
 export const start = (self: Execution, payload: string | undefined, now: number): Execution => ({
   ...enter(self, "running", now),
   startedAt: now,
+  settled: Math.max(self.clock, now),
   payload,
   alarm: undefined
 })
 
-export const signal = (self: Execution, now: number): Execution => ({ ...wake(self, now), signals: self.signals + 1 })
+/** The new clock is the signal's time, which follows every event that a run may have seen. An unstarted execution is
+ * deleted a week after its last signal. */
+export const signal = (self: Execution, now: number): Execution => ({
+  ...wake(self, now),
+  clock: Math.max(self.clock, self.settled + 1, now),
+  signals: self.signals + 1,
+  alarm: self.state === "unstarted" ? { at: now + retentionMs } : self.alarm
+})
 
 export const resume = (self: Execution, now: number): Execution =>
   self.state === "unstarted" || self.end !== undefined
@@ -165,7 +189,9 @@ export const isAbandoned = ({ alarm, clock, state }: Execution): boolean =>
 /** Makes a job responsible for whatever has none: the next run, and the next timer. */
 export const claim = (self: Execution, lock: Lock, now: number): Execution => {
   const { alarm } = self
-  const armed = alarm !== undefined && alarm.job === undefined ? { ...self, alarm: { ...alarm, job: lock.job } } : self
+  const armed = alarm === undefined || alarm.job !== undefined
+    ? self
+    : { ...self, alarm: { at: alarm.at, job: lock.job, key: `${lock.token}/${self.runs}` } }
 
   const isFree = self.lock === undefined || self.lock.job === lock.job || self.lock.until <= now
   if (self.state !== "running" || self.end !== undefined || !isFree) return armed
@@ -176,13 +202,17 @@ export const claim = (self: Execution, lock: Lock, now: number): Execution => {
 export const release = (self: Execution, began: Execution, pause: Pause, now: number): Execution => {
   const free = { ...self, lock: undefined, attempts: 0, problem: undefined }
   if (pause._tag === "Yielded" || self.resumes !== began.resumes) return free
-  if (pause._tag === "Suspended") return { ...enter(free, "suspended", now), cause: pause.cause, alarm: undefined }
 
-  const { awaits, wakeAt: at } = pause
-  if (self.signals !== began.signals || (at ?? Infinity) <= Math.max(self.clock, now)) return free
+  const settled = pause.horizon
+  if (pause._tag === "Suspended") {
+    return { ...enter(free, "suspended", now), settled, cause: pause.cause, alarm: undefined }
+  }
 
+  const { awaits, isBehind, wakeAt: at } = pause
   const next = at === undefined || at >= never ? undefined : { at }
-  return { ...enter(free, "waiting", now), awaits, alarm: self.alarm?.at === at ? self.alarm : next }
+  const paused = { ...free, settled, alarm: self.alarm?.at === at ? self.alarm : next }
+  const hasEvent = isBehind || self.signals !== began.signals || (at ?? Infinity) <= Math.max(self.clock, now)
+  return hasEvent ? paused : { ...enter(paused, "waiting", now), awaits }
 }
 
 /** Lets any job take over, because the failed one may wait long for its retry. */

@@ -2,7 +2,7 @@
  *
  * The queue and the store cannot commit together. Each event is therefore enqueued first, and its job applies it, which
  * is safe to repeat. Its sender applies it too, because a backup has no jobs. */
-import type { Enqueue } from "../Handler.ts"
+import type { Cancel, Enqueue } from "../Handler.ts"
 import { KvError } from "../kv/KvError.ts"
 import type { Transaction, Transactional } from "../kv/Namespace.ts"
 import * as WorkflowJob from "../protocol/WorkflowJob.ts"
@@ -19,6 +19,7 @@ export interface Options {
   readonly name: string
   readonly kv: Transactional
   readonly enqueue: Enqueue
+  readonly cancel?: Cancel | undefined
   /** In Unix milliseconds. */
   readonly now: () => number
 }
@@ -62,10 +63,20 @@ export class Executions extends Records {
   }
 
   /** Delivers an event at the time `at`, or earlier if that is too far off for the queue. */
-  async enqueue({ event, id, workflow }: Execution.Message, at = 0, idempotencyKey?: string): Promise<void> {
+  async enqueue({ event, id, workflow }: Execution.Message, at = 0, idempotencyKey?: string): Promise<string> {
     const delayMs = Math.max(0, Math.min(maxDelayMs, at - this.now()))
     const options = { path: WorkflowJob.path, delayMs, idempotencyKey }
-    await this.#options.enqueue(this.#options.name, { workflow, id, event }, options)
+    return await this.#options.enqueue(this.#options.name, { workflow, id, event }, options)
+  }
+
+  /** Returns the job's ID. It is safe to repeat. */
+  arm({ id, workflow }: Execution.Address, { at, key }: Execution.Alarm): Promise<string> {
+    return this.enqueue({ workflow, id, event: { _tag: "Alarm", at } }, at, key && `alarm/${key}`)
+  }
+
+  /** Removes the job of a timer that has lost its race, which could otherwise wait for a month. */
+  async disarm(address: Execution.Address, alarm: Execution.Alarm): Promise<void> {
+    await this.#options.cancel?.(this.#options.name, await this.arm(address, alarm))
   }
 
   async apply(old: Stored, event: Execution.Event, tx: Transaction): Promise<Stored> {

@@ -3,6 +3,7 @@ import { KvError } from "../kv/KvError.ts"
 import * as Execution from "./Execution.ts"
 import type { Executions } from "./Executions.ts"
 import * as History from "./History.ts"
+import { parse } from "./Records.ts"
 import { summarize, type Summary, unescape } from "./WorkflowKeys.ts"
 
 export interface Group {
@@ -43,14 +44,17 @@ export interface Detail extends Listed, Omit<History.Ending, "result"> {
 }
 
 const states: ReadonlyArray<Execution.State> = [...Execution.openStates, ...Execution.finalStates]
+const exactCounts = 100
 const wakeLimit = 500
 const concurrentWakes = 250
+/** Begins the cursors of the second pass of `wake`. No state has this name. */
+const recordsCursor = "records/"
 
 const compare = (a: Group, b: Group): number =>
   states.indexOf(a.state) - states.indexOf(b.state) || Number(a.workflow > b.workflow) - Number(a.workflow < b.workflow)
 
-/** Counts the executions by state and workflow, in the order of a listing. A group that has emptied counts 0. */
-export const count = async ({ keys, kv }: Executions): Promise<ReadonlyArray<Count>> => {
+/** In the order of a listing. */
+const readCounters = async ({ keys, kv }: Executions): Promise<ReadonlyArray<Count>> => {
   const counts: Array<Count> = []
   let cursor: string | undefined
   do {
@@ -67,6 +71,16 @@ export const count = async ({ keys, kv }: Executions): Promise<ReadonlyArray<Cou
   return counts.sort(compare)
 }
 
+/** Counts the executions by state and workflow. A group that has emptied counts 0. A restore over newer keys can upset
+ * the counters, so the index decides whether few executions are unfinished, or none. */
+export const count = async (executions: Executions): Promise<ReadonlyArray<Count>> =>
+  Promise.all((await readCounters(executions)).map(async (group) => {
+    if (Execution.isFinal(group.state)) return group
+    const prefix = executions.keys.indexes(group.state, group.workflow)
+    const { keys, list_complete } = await executions.kv.list({ prefix, limit: exactCounts })
+    return { ...group, count: list_complete ? keys.length : Math.max(keys.length, group.count) }
+  }))
+
 const parseCursor = (cursor: string): Group & { readonly rest: string } => {
   const [text, workflow = "", ...rest] = cursor.split("/")
   const state = states.find((each) => each === text)
@@ -81,7 +95,7 @@ export const list = async (
 ): Promise<Page> => {
   const { keys, kv } = executions
   const last = cursor === undefined ? undefined : parseCursor(cursor)
-  const groups = (await count(executions)).filter((group) =>
+  const groups = (await readCounters(executions)).filter((group) =>
     (workflow ?? group.workflow) === group.workflow && (wanted?.includes(group.state) ?? true) &&
     (last === undefined || compare(group, last) >= 0)
   )
@@ -138,26 +152,48 @@ export const listHandlers = async (
 ): Promise<ReadonlyArray<string> | undefined> =>
   new Map(await kv.get<Array<[string, Array<string>]>>(keys.handlers, "json")).get(version)
 
-/** Enqueues the jobs that one page of executions would have, in case those are lost. It is safe to repeat. */
-export const wake = async (
-  executions: Executions,
-  { cursor }: Pick<Query, "cursor">
-): Promise<{ readonly count: number; readonly cursor: string | undefined }> => {
-  const page = await list(executions, { cursor, limit: wakeLimit, states: ["running", "waiting", "unstarted"] })
-  const send = async ({ id, key, workflow }: Page["items"][number]): Promise<void> => {
-    const address = { workflow, id }
-    // A restore beside existing keys may have brought back an old row of the index.
-    const execution = await executions.update(address, (current, tx) => {
-      if (current === undefined || executions.keys.index(address, current) !== key) tx.delete(key)
-      return current
-    })
-    const at = execution?.alarm?.at
-    if (execution?.state === "running") await executions.enqueue({ ...address, event: { _tag: "Recover" } })
-    else if (at !== undefined) await executions.enqueue({ ...address, event: { _tag: "Alarm", at } }, at)
-  }
+interface Woken {
+  readonly count: number
+  readonly cursor: string | undefined
+}
 
-  for (let at = 0; at < page.items.length; at += concurrentWakes) {
-    await Promise.all(page.items.slice(at, at + concurrentWakes).map(send))
+const inBatches = async <A>(items: ReadonlyArray<A>, use: (item: A) => Promise<unknown>): Promise<void> => {
+  for (let at = 0; at < items.length; at += concurrentWakes) {
+    await Promise.all(items.slice(at, at + concurrentWakes).map(use))
   }
-  return { count: page.items.length, cursor: page.cursor }
+}
+
+/** A restore beside existing keys may have brought back old rows of the index. */
+const pruneIndex = async (executions: Executions, cursor: string | undefined): Promise<Woken> => {
+  const page = await list(executions, { cursor, limit: wakeLimit, states: Execution.openStates })
+  await inBatches(page.items, (item) =>
+    executions.update(item, (current, tx) => {
+      if (current === undefined || executions.keys.index(item, current) !== item.key) tx.delete(item.key)
+      return current
+    }))
+  return { count: 0, cursor: page.cursor ?? recordsCursor }
+}
+
+/** Enqueues the jobs that one page of executions would have, in case those are lost. It is safe to repeat. It goes by
+ * the records, because an execution that moves in the index could slip between two pages. */
+export const wake = async (executions: Executions, { cursor }: Pick<Query, "cursor">): Promise<Woken> => {
+  if (cursor?.startsWith(recordsCursor) !== true) return pruneIndex(executions, cursor)
+
+  const prefix = executions.keys.executions
+  const after = prefix + cursor.slice(recordsCursor.length)
+  const page = await executions.kv.list({ prefix, after, limit: wakeLimit, values: "text", consistent: true })
+  const open = page.keys.flatMap(({ name, value }) => {
+    const [workflow = "", id = ""] = name.slice(prefix.length).split("/").map(unescape)
+    const execution = parse(String(value))
+    return execution === undefined || Execution.isFinal(execution.state) ? [] : [{ workflow, id, execution }]
+  })
+  await inBatches(open, async ({ execution: { alarm, state }, ...address }) => {
+    if (state === "running") await executions.enqueue({ ...address, event: { _tag: "Recover" } })
+    else if (alarm !== undefined) await executions.arm(address, { at: alarm.at })
+  })
+
+  const last = page.list_complete
+    ? undefined
+    : page.keys.at(-1)?.name.slice(prefix.length) ?? after.slice(prefix.length)
+  return { count: open.length, cursor: last === undefined ? undefined : recordsCursor + last }
 }

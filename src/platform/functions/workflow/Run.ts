@@ -55,12 +55,18 @@ export interface Options {
   readonly deferreds: WorkflowEngine.DeferredState
   readonly scope: Scope.Scope
   readonly yieldAt: number
+  /** Shortly before the call's timeout. */
+  readonly stopAt: number
+  /** How long activities may run before an overdue signal or timer preempts them. */
+  readonly graceMs: number
 }
 
 /** The run that the fiber belongs to. */
 export const CurrentRun = /* @__PURE__ */ Context.Reference<Run | undefined>("shoal/functions/CurrentRun", {
   defaultValue: () => undefined
 })
+
+const siblingsMs = 100
 
 export class Run {
   readonly options: Options
@@ -70,6 +76,8 @@ export class Run {
   readonly active: Array<string> = []
   /** The children whose results it has missed. */
   readonly children = new Set<string>()
+  /** The children that an earlier run may have started without recording them. */
+  readonly unrecorded: Array<Execution.Address> = []
   interrupt: Execution.Execution["interrupt"]
   /** After this time, new activities are left to the next job, so that this one ends before its timeout. */
   yieldAt: number
@@ -80,13 +88,43 @@ export class Run {
   /** Whether an activity is waiting for the next job. */
   isYielding = false
   hasProgressed = false
+  /** Whether only the release of its resources remains, which nothing interrupts. */
+  isOver = false
   /** Branches with the same name share one write. */
   readonly #writes = new Map<string, Promise<void>>()
+  readonly #horizon: number
+  readonly #unvisited: Set<History.Entry>
 
   constructor(options: Options) {
     this.options = options
     this.interrupt = options.began.interrupt
     this.yieldAt = options.yieldAt
+    this.#horizon = History.horizonOf(options.began, options.loaded.entries)
+    this.#unvisited = new Set(options.loaded.entries.values().filter(({ kind }) => kind === "activity"))
+
+    // If a compensation suspends, Effect goes on to the next one. This flag is the only sign of that.
+    let isSuspended = false
+    Object.defineProperty(options.instance, "suspended", {
+      get: () => isSuspended,
+      set: (value: boolean) => {
+        isSuspended = value
+        if (value && this.isEnding) this.stop(this.toWaiting())
+      }
+    })
+  }
+
+  get failure(): History.Entry | undefined {
+    return this.find({ kind: "failure", name: "" })
+  }
+
+  /** Whether the body is replayed only to find its compensations, and so must start nothing. */
+  get isUnwinding(): boolean {
+    return !this.isEnding && (this.interrupt !== undefined || this.failure !== undefined)
+  }
+
+  /** The time up to which it sees signals and timers. A body that has failed sees what it saw then. */
+  get horizon(): number {
+    return (this.isEnding ? undefined : this.failure?.until) ?? this.#horizon
   }
 
   get isHalted(): boolean {
@@ -103,7 +141,7 @@ export class Run {
   halt(reason: Execution.Pause | Abandoned): Effect.Effect<never> {
     return Effect.suspend(() => {
       this.stop(reason)
-      return Effect.interruptible(Effect.never)
+      return this.isOver ? Effect.interrupt : Effect.interruptible(Effect.never)
     })
   }
 
@@ -138,6 +176,33 @@ export class Run {
     return this.options.loaded.entries.get(History.idOf(entry))
   }
 
+  /** Returns a recorded activity, and notes that this run has reached it. */
+  visit(name: string, attempt: number): History.Entry | undefined {
+    const entry = this.find({ kind: "activity", name, attempt })
+    if (entry !== undefined) this.#unvisited.delete(entry)
+    return entry
+  }
+
+  /** A suspension or a failure interrupts the other branches. While the run is looking for compensations, those get a
+   * moment to reach the activities that were recorded before `position`. They may be hashing an ID. */
+  awaitSiblings(position = Infinity): Effect.Effect<void> {
+    const earlier = this.isUnwinding ? [...this.#unvisited].filter((entry) => (entry.position ?? 0) < position) : []
+    if (earlier.length === 0) return Effect.void
+    return Effect.map(Effect.sleep(siblingsMs), () => earlier.forEach((entry) => this.#unvisited.delete(entry)))
+  }
+
+  /** Returns the result of a deferred or a child, unless it is beyond the horizon. */
+  findResult(name: string): Execution.Outcome | undefined {
+    const entry = this.find({ kind: "signal", name })
+    return entry === undefined || History.isBeyond(this.horizon, entry) ? undefined : entry.outcome
+  }
+
+  /** Interrupts the body if it waits for this deferred, so that a replay finds its result. */
+  preempt(name: string): Effect.Effect<void> {
+    const { address, deferreds } = this.options
+    return Effect.suspend(() => this.isYielding ? Effect.void : deferreds.deferredDone(address.id, name))
+  }
+
   /** Stores an entry, unless one has its name. Only the run writes these keys, so it reads none but a signal's. */
   record(fields: Omit<History.Entry, "callId" | "position">): Effect.Effect<void> {
     const { began, executions, loaded } = this.options
@@ -167,16 +232,18 @@ export class Run {
 
   /** Describes what the run still waits for. */
   toWaiting(): Execution.Pause {
-    const { began, instance } = this.options
-    if (this.isStale) return { _tag: "Yielded" }
+    const { instance, loaded } = this.options
+    const horizon = this.#horizon
+    if (this.isStale || this.isYielding) return { _tag: "Yielded" }
 
     const names = [...instance.awaitedDeferreds.keys(), ...this.children]
-    const missing = names.filter((name) => this.find({ kind: "signal", name }) === undefined)
+    const missing = names.filter((name) => this.findResult(name) === undefined)
     const untilOf = (name: string) => this.find({ kind: "timer", name })?.until
-    const open = missing.filter((name) => (untilOf(name) ?? Infinity) > began.clock)
+    const open = missing.filter((name) => (untilOf(name) ?? Infinity) > horizon)
     const wakeAt = open.reduce((earliest, name) => Math.min(earliest, untilOf(name) ?? Infinity), Infinity)
     const awaits = open.slice(0, 10).map((name) => name.slice(0, 100).toWellFormed())
-    return { _tag: "Waiting", awaits, wakeAt: wakeAt === Infinity ? undefined : wakeAt }
+    const isBehind = loaded.entries.values().some((entry) => History.isBeyond(horizon, entry))
+    return { _tag: "Waiting", horizon, isBehind, awaits, wakeAt: wakeAt === Infinity ? undefined : wakeAt }
   }
 }
 

@@ -34,11 +34,26 @@ const yieldToNextJob = (run: Run): Effect.Effect<never> => {
   return run.active.length === 0 ? run.halt({ _tag: "Yielded" }) : Effect.interruptible(Effect.never)
 }
 
-const execute = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, activity: Activity.Any, attempt: number) {
-  const { executions, instance: { awaitedDeferreds, executionId, workflow } } = run.options
-  const { name } = activity
-  const { interrupted } = yield* WorkflowInstance
+/** Holds a step back while the run is yielding. The delay of another step may have led to it, as through a timeout. */
+export const whenAllowed = <A, R>(run: Run, step: () => Effect.Effect<A, never, R>): Effect.Effect<A, never, R> =>
+  IsNested.use((isNested) => run.isYielding && !isNested ? yieldToNextJob(run) : step())
+
+/** An activity that is interrupted for a replay has not failed, so it counts as abandoned, and compensates nothing. */
+const makeInstance = (run: Run, interrupted: boolean): WorkflowInstance["Service"] => {
+  const { instance } = run.options
+  const { awaitedDeferreds, executionId, workflow } = instance
   const own = Object.assign(WorkflowInstance.initial(workflow, executionId, { awaitedDeferreds }), { interrupted })
+  let isAbandoned: boolean | undefined
+  return Object.defineProperty(own, "abandoned", {
+    get: () => isAbandoned ?? (run.isHalted || instance.suspended),
+    set: (value: boolean) => void (isAbandoned = value)
+  })
+}
+
+const execute = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, activity: Activity.Any, attempt: number) {
+  const { executions } = run.options
+  const { name } = activity
+  const own = makeInstance(run, (yield* WorkflowInstance).interrupted)
   const at = executions.now()
   const result = yield* Workflow.intoResult(activity.executeEncoded as Effect.Effect<unknown, unknown>).pipe(
     Effect.provideService(WorkflowInstance, own),
@@ -67,16 +82,16 @@ export const runActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
   attempt: number
 ): Effect.fn.Return<Result, never, WorkflowInstance> {
   const { name } = activity
-  const recorded = run.find({ kind: "activity", name, attempt })?.outcome
+  const { outcome: recorded, position } = run.visit(name, attempt) ?? {}
   if (recorded !== undefined) {
     const { exitSchemaPartial } = activity as Activity.Activity<Schema.Top, Schema.Top>
     const exit = yield* check(run, `the result of the activity ${name}`, exitSchemaPartial, Outcomes.toExit(recorded))
+    if (Exit.isFailure(exit)) yield* run.awaitSiblings(position)
     return new Workflow.Complete({ exit })
   }
 
   if (run.isHalted) return yield* run.halt({ _tag: "Yielded" })
-  // An interrupted execution is replayed only to find its compensations.
-  if (run.interrupt !== undefined && !run.isEnding) return new Workflow.Suspended({})
+  if (run.isUnwinding) return yield* Effect.as(run.awaitSiblings(), new Workflow.Suspended({}))
   const isLate = run.hasProgressed && run.options.executions.now() > run.yieldAt
   if (isLate && !(yield* IsNested)) return yield* yieldToNextJob(run)
 
@@ -95,9 +110,9 @@ export const readDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(
   run: Run,
   deferred: DurableDeferred.Any
 ): Effect.fn.Return<Option.Option<AnyExit>> {
-  const { began, deferreds, executions, instance, scope } = run.options
+  const { executions, graceMs, scope, stopAt } = run.options
   const { name } = deferred
-  const outcome = run.find({ kind: "signal", name })?.outcome
+  const outcome = run.findResult(name)
   if (outcome !== undefined) {
     const { exitSchema } = deferred as DurableDeferred.AnyWithProps
     return Option.some(
@@ -106,20 +121,22 @@ export const readDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(
   }
 
   const until = run.find({ kind: "timer", name })?.until
-  if (until === undefined) return Option.none()
-  if (until <= began.clock) return Option.some(Exit.void)
-  // Effect cannot suspend a compensation. The next replay gets past this timer instead.
-  if (run.isEnding) return yield* run.halt(run.toWaiting())
+  if (until !== undefined && until <= run.horizon) return Option.some(Exit.void)
 
-  // The timer may win a race against an activity that is still running.
-  const preempt = Effect.delay(deferreds.deferredDone(instance.executionId, name), until - executions.now() + 1)
-  if (until < (began.lock?.until ?? 0)) yield* Effect.forkIn(preempt, scope)
+  // It may win a race against an activity that is still running. If it is overdue, the execution is catching up, and
+  // earlier events get some time first.
+  const now = executions.now()
+  const dueAt = run.find({ kind: "signal", name })?.at ?? until ?? Infinity
+  const isOverdue = dueAt <= Math.max(now, run.options.began.clock)
+  const preemptAt = isOverdue ? Math.min(now + graceMs, stopAt - 1) : dueAt + 1
+  if (run.options.instance.awaitedDeferreds.has(name)) yield* run.awaitSiblings()
+  if (preemptAt < stopAt) yield* Effect.forkIn(Effect.delay(run.preempt(name), preemptAt - now), scope)
   return Option.none()
 })
 
 /** Completes one of the run's own deferreds, such as the result of a race. */
 export const completeDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, name: string, exit: AnyExit) {
-  const { deferreds, executions, instance, scope } = run.options
+  const { executions, instance, scope } = run.options
   if (run.find({ kind: "signal", name }) !== undefined) return
 
   const outcome = Outcomes.normalize("a deferred's result", Outcomes.fromExit(exit, identity))
@@ -127,8 +144,19 @@ export const completeDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(run:
   if (!instance.awaitedDeferreds.has(name)) return
 
   run.isStale = true
-  yield* Effect.forkIn(deferreds.deferredDone(instance.executionId, name), scope)
+  yield* Effect.forkIn(run.preempt(name), scope)
 })
+
+/** Signals another execution. It is recorded, or each replay would enqueue it again. */
+export const sendSignal = (
+  run: Run,
+  message: Execution.Message & { readonly event: { readonly name: string } }
+): Effect.Effect<void> => {
+  const { executions } = run.options
+  const sent = { kind: "sent", name: `${History.nameOfChild(message)}/${message.event.name}` } as const
+  if (run.find(sent) !== undefined) return Effect.void
+  return Effect.flatMap(run.guard(() => executions.send(message)), () => run.record({ ...sent, at: executions.now() }))
+}
 
 export const startTimer = (
   run: Run,
@@ -144,28 +172,37 @@ export interface Child {
   readonly address: Execution.Address
   readonly payload: string
   readonly isAwaited: boolean
+  readonly isDetached: boolean
+  readonly parent: WorkflowInstance["Service"]
 }
 
 /** A child that is first discarded and later awaited has an entry for each. */
 export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
   run: Run,
-  { address, isAwaited, payload, workflow }: Child
+  { address, isAwaited, isDetached, parent, payload, workflow }: Child
 ): Effect.fn.Return<Result> {
   const { address: own, began: { incarnation }, executions } = run.options
   const name = History.nameOfChild(address)
   const started = { kind: "child", name, attempt: isAwaited ? 1 : 0 } as const
   if (run.find(started) === undefined) {
+    const linked = isDetached || run.isEnding ? undefined : address
+    if (run.isUnwinding) {
+      if (linked !== undefined) run.unrecorded.push(linked)
+      return yield* Effect.andThen(run.awaitSiblings(), Workflow.suspend(parent))
+    }
+
     const at = executions.now()
-    const parent = isAwaited ? { ...own, incarnation } : undefined
-    const child = yield* run.guard(() => executions.start(address, payload, parent))
+    const waiter = isAwaited ? { ...own, incarnation } : undefined
+    const child = yield* run.guard(() => executions.start(address, payload, waiter))
     const ending = isAwaited && child !== undefined ? yield* run.guard(() => executions.readEnding(child)) : undefined
     if (ending !== undefined) yield* run.record({ kind: "signal", name, at, outcome: ending.result })
-    yield* run.record({ ...started, at })
+    yield* run.record({ ...started, at, linked })
   }
 
-  const outcome = isAwaited ? run.find({ kind: "signal", name })?.outcome : undefined
+  const outcome = isAwaited ? run.findResult(name) : undefined
   if (outcome === undefined) {
     if (isAwaited) run.children.add(name)
+    if (isAwaited) yield* run.awaitSiblings()
     return new Workflow.Suspended({})
   }
   const exit = yield* run.decode(`the result of ${address.workflow}`, Outcomes.decodeResult(workflow, outcome))

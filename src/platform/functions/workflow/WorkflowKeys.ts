@@ -49,6 +49,7 @@ export const summarize = (
 export class WorkflowKeys {
   readonly handlers: string
   readonly counts: string
+  readonly executions: string
   readonly indexRoot: string
   readonly #root: string
 
@@ -57,11 +58,12 @@ export class WorkflowKeys {
     this.#root = `.workflows/${name}/`
     this.handlers = `${this.#root}handlers`
     this.counts = `${this.#root}count/`
+    this.executions = `${this.#root}execution/`
     this.indexRoot = `${this.#root}index/`
   }
 
   execution({ id, workflow }: Execution.Address): string {
-    return `${this.#root}execution/${escape(workflow)}/${escape(id)}`
+    return `${this.executions}${escape(workflow)}/${escape(id)}`
   }
 
   entries(incarnation: string): string {

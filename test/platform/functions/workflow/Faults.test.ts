@@ -89,7 +89,7 @@ describe.runIf(isSupported)("a workflow", () => {
     await source.settle()
     if (stage % 2 === 1) await backUp()
 
-    await Overview.wake(target.executions, { cursor: undefined })
+    await Overview.wake(target.executions, await Overview.wake(target.executions, { cursor: undefined }))
     if (stage === 0) await target.call(approve(Order, "yes"))
     await target.advance(4 * day)
     if (stage === 1) {
