@@ -7,8 +7,7 @@ type Groups = Readonly<Record<string, string>>
 const commands: Groups = {
   "GETTING STARTED": "init dev deploy logs ui",
   APPS: "functions projects update env restart stop start run invoke versions rollout rollback remove jobs schedules "
-    + "workflows "
-    + "domains cert secret volume kv d1 types",
+    + "workflows domains cert secret volume kv d1 types",
   SERVERS: "machine status doctor alerts upgrade backup offsite restore service up",
   ACCESS: "login logout context token key",
   MEMBERSHIP: "members agent join leave forget handover tags event query simulate"

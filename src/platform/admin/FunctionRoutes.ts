@@ -144,6 +144,7 @@ export const rejectFailedStart = Effect.fnUntraced(
 const remove = Effect.fnUntraced(
   function*({ grant, payload: { cancelJobs = false, functionName: name } }: RouteRequest<"functions.remove">) {
     yield* Permissions.require(grant, "functions", [name])
+    const stranded = yield* FunctionRemoval.warnOfWorkflows([name])
     const result = yield* Effect.result(FunctionRemoval.remove(name))
     const missing = result._tag === "Failure" ? result.failure : undefined
     if (missing !== undefined && (missing._tag !== "NotFound" || missing.unavailable)) return yield* missing
@@ -154,7 +155,7 @@ const remove = Effect.fnUntraced(
     const cancelledJobs = cancelJobs ? yield* FunctionRemoval.cancelJobs(name) : 0
     if (missing !== undefined && !hadHistory && cancelledJobs === 0) return yield* missing
 
-    const warnings = yield* FunctionRemoval.warnOfJobs([name])
+    const warnings = [...stranded, ...yield* FunctionRemoval.warnOfJobs([name])]
     return { name, removed: true, ...cancelJobs && { cancelledJobs }, ...warnings.length > 0 && { warnings } }
   }
 )

@@ -126,8 +126,9 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   // A restored preview has no record yet.
   const { isRemoved: _, ...present } = found
   const record = yield* Projects.replace(found, yield* open(present))
+  const stranded = owner.preview === undefined ? yield* FunctionRemoval.warnOfWorkflows(functions) : []
   yield* ProjectSwitch.remove(owner, functions)
-  const warnings = [...yield* ProjectSwitch.confirm(functions)]
+  const warnings = [...stranded, ...yield* ProjectSwitch.confirm(functions)]
 
   // No name belongs to production in this way, so its data stays.
   const deployed = new Set<string>((yield* Projects.liveVersions).map(({ name }) => name))

@@ -113,6 +113,7 @@ it("gets its timer back in a restore into an empty cluster, and continues there"
     await restored.call("/function/sender/ship/c", { method: "POST" })
     await target.expectLogged("orders", "survey c")
     expect((await restored.call("/system/logs?function=orders")).body).not.toContain("charge")
+    expect((await site.attempt(["remove", "orders"])).stderr).toContain("1 unfinished workflow execution")
   } finally {
     await target.cluster.stop()
   }
