@@ -115,7 +115,7 @@ const toHarness = (node: MemoryNode): Harness => {
       queue.redeliver(id)
       await timeline.advance(0)
     },
-    failStore: (fault = {}) => void (store.fault = fault),
+    failStore: (fault = {}) => store.fail(fault),
     failStep: (step, fault = {}) => store.steps.fail(step, fault),
     restoreStore: () => {
       store.fault = undefined

@@ -84,6 +84,7 @@ export class Waiters {
     this.#keys.delete(key.path)
     this.#stale.delete(key)
     this.#forgotten.add(key.path)
+    if (this.#count === 0) this.#wake.openUnsafe()
     return true
   }
 

@@ -6,7 +6,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Scheduler from "effect/Scheduler"
 import { AsyncResource } from "node:async_hooks"
-import { setMaxListeners } from "node:events"
+import { getEventListeners, setMaxListeners } from "node:events"
 import { devNull } from "node:os"
 import * as App from "../../platform/functions/effect/App.ts"
 import * as Files from "../../platform/functions/effect/Files.ts"
@@ -118,7 +118,10 @@ export class Instance implements Globals.Ambient {
 
   /** Ends the watches, fails the calls that are running, and then runs the finalizers. */
   async stop(): Promise<void> {
+    const isWatching = getEventListeners(this.#drain.signal, "abort").length > 0
     this.#drain.abort()
+    // Their responses get a moment to end in order.
+    if (isWatching) await new Promise<void>((resolve) => this.timeline.world.after(1, resolve))
     for (const call of this.#calls) call.abort("crashed")
     const graceMs = this.version.options?.graceMs ?? Lifecycle.defaults.worker.graceMs
     try {

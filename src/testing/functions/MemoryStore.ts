@@ -117,6 +117,11 @@ export class MemoryStore {
     this.#waiters = new MemoryWaiters(timeline, (path) => this.#table.get(path))
   }
 
+  fail(fault: StoreFault): void {
+    this.fault = fault
+    if (fault.times === undefined) this.#waiters.noteOutage()
+  }
+
   /** `user` is the function that has the binding, or undefined for the test itself. `drained` ends its watches. */
   open(namespace: string, user?: KvNames.Version, drained?: AbortSignal): Namespace.Transactional {
     const run: Run = async (head, value) => {

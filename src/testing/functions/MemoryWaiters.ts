@@ -16,6 +16,8 @@ export interface Request extends Pick<Watch.Request, "version"> {
   readonly findFault: () => StoreFault | undefined
 }
 
+const patienceMs = 15_000
+
 export class MemoryWaiters {
   readonly #timeline: Timeline
   readonly #get: (path: string) => Row | undefined
@@ -29,6 +31,12 @@ export class MemoryWaiters {
 
   wake(path: string): void {
     for (const schedule of this.#waiting.get(path) ?? []) schedule()
+  }
+
+  /** Has the waiting requests read again after the time for which a node would retry. */
+  noteOutage(): void {
+    if (this.#waiting.size === 0) return
+    this.#timeline.world.after(patienceMs, () => [...this.#waiting.keys()].forEach((path) => this.wake(path)))
   }
 
   add(request: Request): () => void {

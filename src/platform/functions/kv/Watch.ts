@@ -14,7 +14,7 @@ export type Result = Exclude<KvLink.Changed, KvLink.Failure> | KvLink.Ended | Op
 export interface Source {
   /** Calls `done` once, and never synchronously, unless the returned function cancels the request first. */
   readonly awaitChange: (request: Request, done: (result: Result) => void) => () => void
-  /** The signal of the call that is running, if any. */
+  /** Returns a signal that aborts at the end of the call that is running, if any. */
   readonly callSignal?: (() => AbortSignal | undefined) | undefined
   /** Marks the caller as waiting, until the returned function is called. */
   readonly beginWait?: (() => () => void) | undefined

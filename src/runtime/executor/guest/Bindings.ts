@@ -31,7 +31,7 @@ export const provide = (env: Control.StartHead["env"], bindings: Readonly<Record
   extended.set(env, { ...env, ...bindings })
 }
 
-export const callSignal = (): AbortSignal | undefined => LogCapture.currentCall.getStore()?.signal
+export const callSignal = (): AbortSignal | undefined => LogCapture.currentCall.getStore()?.lifetime
 
 /** Call it in the function's scope, before its code loads. */
 export const open = async ({ env }: Control.StartHead): Promise<void> => {

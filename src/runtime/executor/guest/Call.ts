@@ -41,6 +41,10 @@ export class Call {
   #controller: AbortController | undefined
   #abortReason: DOMException | undefined
   #abortedAt: number | undefined
+  /** Counts the response and the `waitUntil` tasks, until each is complete. */
+  #holds = 1
+  #hasResponded = false
+  #lifetime: AbortController | undefined
 
   constructor(stream: Mux.MuxStream, head: Executor.CallHead) {
     this.stream = stream
@@ -69,6 +73,28 @@ export class Call {
     return this.#controller?.signal ?? AbortSignal.abort()
   }
 
+  /** Aborts with `signal`, and also once the response and the `waitUntil` tasks are complete. */
+  get lifetime(): AbortSignal {
+    this.#lifetime ??= new AbortController()
+    if (this.#holds === 0 || this.#abortReason !== undefined) this.#lifetime.abort()
+    return this.#lifetime.signal
+  }
+
+  /** Extends the `lifetime` until `release`. */
+  hold(): void {
+    this.#holds++
+  }
+
+  release(): void {
+    this.#holds--
+    if (this.#holds === 0) this.#lifetime?.abort()
+  }
+
+  #finish(): void {
+    if (!this.#hasResponded) this.release()
+    this.#hasResponded = true
+  }
+
   /** Aborts `controller` when the call is aborted. The signal of the first controller passed here becomes the call's
    * `signal`. */
   follow(controller: AbortController): void {
@@ -85,6 +111,7 @@ export class Call {
   end(): void {
     if (this.#abortReason !== undefined) backgroundWork().delete(this)
     if (!this.stream.finished) this.stream.end(Buffer.from(this.#trailer()))
+    this.#finish()
   }
 
   /** Records the response to an aborted call, which shows that the function was not hanging. */
@@ -99,6 +126,7 @@ export class Call {
   /** Sends a complete response in one write. */
   answer(head: string, data: string): void {
     this.stream.answer({ head, data, trailer: this.#trailer() })
+    this.#finish()
   }
 
   #trailer(): string {
@@ -108,6 +136,7 @@ export class Call {
   fail(error: unknown): void {
     if (this.#abortReason !== undefined) backgroundWork().delete(this)
     this.stream.error("handler-error", StackTraces.describe(error))
+    this.#finish()
   }
 
   #abort(reason: string): void {
@@ -122,6 +151,7 @@ export class Call {
       LogCapture.currentCall.run(this, () => console.error(text))
     }
     this.#controller?.abort(this.#abortReason)
+    this.#lifetime?.abort()
     for (const listener of this.#listeners) listener(this.#abortReason)
   }
 }
@@ -181,6 +211,7 @@ class CallContext implements Context {
     const reporter = WorkReporter.current()
     const tasks = countTasks()
     tasks.running++
+    this.#call.hold()
     let isOverdue = false
     const timer = setTimeout(() => {
       isOverdue = true
@@ -198,6 +229,7 @@ class CallContext implements Context {
         clearTimeout(timer)
         tasks[isOverdue ? "overdue" : "running"]--
         backgroundWork().delete(key)
+        this.#call.release()
       })
   }
 }

@@ -15,7 +15,7 @@ import * as StdioCapture from "./StdioCapture.ts"
 export const currentCall = new AsyncLocalStorage<{
   readonly head: Executor.CallHead
   readonly onLost: ((error: unknown) => void) | undefined
-  readonly signal?: AbortSignal
+  readonly lifetime?: AbortSignal
   printing: OutputState | undefined
   fail(error: unknown): void
 }>()

@@ -116,22 +116,20 @@ const maxChunked = (method: string | undefined, url = ""): number => {
   return method === "POST" && /^\/[^/?]*(?:\?|$)/.test(url) ? Operations.maxCommitBytes : 0
 }
 
-const awaitChange = async (
-  fields: Operations.Fields,
-  { clock, closed, session }: {
-    readonly clock: Clock.Clock
-    readonly closed: Promise<void>
-    readonly session: KvSession
-  }
-): Promise<Operations.Result | Waited> => {
-  const request = session.authorizeAwait(fields)
+interface Waiting {
+  readonly clock: Clock.Clock
+  readonly closed: Promise<void>
+  readonly session: KvSession
+}
+
+/** A first read does not wait for a change, so it has no limit but the store's. */
+const ask = async (request: KvLink.Await, waitMs: number, { clock, closed, session }: Waiting) => {
   const { promise, resolve } = Promise.withResolvers<Watch.Result | Waited>()
   const end = session.watches.run(request, httpUnits, resolve)
   const version = request.version ?? Operations.noVersion
-  // A first read does not wait for a change, so it has no limit but the store's.
   const cancel = request.version === undefined
     ? undefined
-    : clock.setTimer(Number(fields["waitMs"]), () => resolve({ _tag: "Unchanged", version }), { ref: false })
+    : clock.setTimer(waitMs, () => resolve({ _tag: "Unchanged", version }), { ref: false })
   void closed.then(end)
 
   session.share.waitingRequests++
@@ -139,6 +137,17 @@ const awaitChange = async (
   session.share.waitingRequests--
   cancel?.()
   end()
+  return result
+}
+
+/** It reads before it waits, or a short wait could end with 304 for a version that is outdated. */
+const awaitChange = async (fields: Operations.Fields, waiting: Waiting): Promise<Operations.Result | Waited> => {
+  const request = waiting.session.authorizeAwait(fields)
+  const first = await ask({ ...request, version: undefined }, 0, waiting)
+  const isKnown = first._tag === "Found"
+    ? first.version === request.version
+    : first._tag === "Missing" && request.version === null
+  const result = isKnown ? await ask(request, Number(fields["waitMs"]), waiting) : first
   return result._tag === "Missing" ? { _tag: "Absent", version: Operations.noVersion } : result
 }
 

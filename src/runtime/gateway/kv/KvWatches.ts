@@ -23,6 +23,8 @@ export const maxWatches = 10_000
 export const maxNodeWatches = 2 * maxWatches
 /** A request over HTTP also needs a connection. */
 export const httpUnits = 10
+/** A watch has no request for a moment after each change. It keeps its place if a new one takes that unit. */
+const headroom = 1.25
 
 const overloaded = (subject: string, limit: number): Operations.Failure =>
   Operations.failure(
@@ -53,8 +55,10 @@ export class KvWatches implements Executor.Watches {
   #findRefusal({ version }: KvLink.Await, units: number): Watch.Result | undefined {
     const { node, share } = this.#options
     if (this.#isDraining && version !== undefined) return KvLink.ended
-    if (share.watches + units > maxWatches) return overloaded("the function", maxWatches)
-    return node.watches + units > maxNodeWatches ? overloaded("the node", maxNodeWatches) : undefined
+
+    const factor = version === undefined ? 1 : headroom
+    if (share.watches + units > factor * maxWatches) return overloaded("the function", maxWatches)
+    return node.watches + units > factor * maxNodeWatches ? overloaded("the node", maxNodeWatches) : undefined
   }
 
   /** Calls `done` exactly once, possibly at once. The returned function ends the request early. */

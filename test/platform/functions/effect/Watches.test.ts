@@ -2,6 +2,7 @@ import { describe, expect, it } from "@effect/vitest"
 import { Effect, Fiber, Option, Queue, Schema, Stream } from "effect"
 import { TestClock } from "effect/testing"
 import * as KvNamespace from "../../../../src/platform/functions/effect/KvNamespace.ts"
+import type { Context } from "../../../../src/platform/functions/Handler.ts"
 import type { Transactional } from "../../../../src/platform/functions/kv/Namespace.ts"
 import * as TestFunctions from "../../../../src/testing/TestFunctions.ts"
 
@@ -54,6 +55,35 @@ describe("a watch under TestFunctions", () => {
     const responses = await Promise.all([functions.fetch("app"), functions.fetch("app")])
     expect(await Promise.all(responses.map((response) => response.text()))).toEqual(["expired", "expired"])
     expect(functions.logs()).toEqual([])
+  })
+
+  it("ends with its call, unless a task still runs", async () => {
+    const seen: Array<unknown> = []
+    const handler = async (request: Request, { SHOP }: { readonly SHOP: Transactional }, context: Context) => {
+      const watch = SHOP.watch("key")
+      await watch.next()
+      const rest = watch.next().then(({ done, value }) => seen.push(done ? "ended" : value))
+      if (request.url.endsWith("/task")) context.waitUntil(rest)
+      return new Response()
+    }
+    await using functions = await TestFunctions.start({ app: { handler, kv: ["SHOP"] } })
+    for (const path of ["app/task", "app"]) await functions.fetch(path)
+    await functions.kv("SHOP").put("key", "new")
+    await functions.settle()
+    expect(seen).toEqual(["ended", "new"])
+  })
+
+  it("ends its response in order for a restart, and fails it for an outage", async () => {
+    await using functions = await start([])
+    const ended = (await functions.fetch("app")).text()
+    await functions.restart("app")
+    expect(await ended).toBe("null;")
+
+    const failed = (await functions.fetch("app")).text().catch(() => "failed")
+    await functions.advance("1 second")
+    functions.failStore()
+    await functions.advance("15 seconds")
+    expect(await Promise.race([failed, "open"])).toBe("failed")
   })
 
   it("ends when its visitor has gone, although its generator is waiting", async () => {

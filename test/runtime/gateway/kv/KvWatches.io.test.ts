@@ -91,6 +91,14 @@ describe("a read that waits", () => {
     for (const wait of ["0", "301", "soon"]) expect((await world.http("GET", `/KV/key?wait=${wait}`)).status).toBe(400)
   })
 
+  it("never calls an outdated version unchanged, however short its wait", async () => {
+    await using world = await KvWorld.make()
+    await world.kv.put("key", "new")
+    const response = world.http("GET", "/KV/key?wait=0.001", null, { "if-none-match": "old" })
+    await world.clock.advance(10)
+    expect(await (await response).text()).toBe("new")
+  })
+
   it("leaves room for other requests, and ends with its connection", async () => {
     await using world = await KvWorld.make()
     const limit = maxWatches / httpUnits
