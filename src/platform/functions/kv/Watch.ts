@@ -179,7 +179,8 @@ class Watcher implements AsyncIterableIterator<unknown> {
 const toOptions = ([given, ...rest]: ReadonlyArray<unknown>): Namespace.WatchOptions<keyof Namespace.Values> => {
   const options = typeof given === "string" ? { type: given } : given ?? {}
   const isKnown = ([name, value]: [string, unknown]): boolean =>
-    value === undefined || name === "type" || (name === "signal" && typeof Object(value).aborted === "boolean")
+    value === undefined || name === "type" ||
+    (name === "signal" && (value === null || typeof Object(value).aborted === "boolean"))
   const isPlain = Object.prototype.toString.call(options) === "[object Object]"
   return isPlain && Object.entries(options).every(isKnown) && rest.every((value) => value === undefined)
     ? options
@@ -208,9 +209,9 @@ export const make = (source: Source): Namespace.Transactional["watch"] => {
     // A response's stream may first be read outside its call.
     const callSignal = source.callSignal?.()
     const describe = (): Subscription => {
-      const { signal = callSignal, type } = toOptions(rest)
+      const { signal, type } = toOptions(rest)
       const key = Operations.parseKey(Values.toKey(given))
-      return { signal, decode: Values.decoderOf(type), subscribe: (listener) => subscribe(key, listener) }
+      return { signal: signal ?? callSignal, decode: Values.decoderOf(type), subscribe: (listener) => subscribe(key, listener) }
     }
     return new Watcher(describe, source.beginWait)
   }

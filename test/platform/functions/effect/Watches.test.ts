@@ -83,7 +83,7 @@ describe("a watch under TestFunctions", () => {
     await functions.advance("1 second")
     functions.failStore()
     await functions.advance("15 seconds")
-    expect(await Promise.race([failed, "open"])).toBe("failed")
+    expect(await Promise.race([failed, Promise.resolve("open")])).toBe("failed")
   })
 
   it("ends when its visitor has gone, although its generator is waiting", async () => {
