@@ -18,6 +18,8 @@ export const encode = (text: string, size = 0) => new TextEncoder().encode(text.
 export const decode = (value: Uint8Array) => new TextDecoder().decode(value).trimEnd()
 
 export class KvCluster extends Fleet {
+  /** When a firewall last refused connections. */
+  refusedAt = -Infinity
   readonly paused = new Set<number>()
   readonly resumedAt = new Map<number, number>()
   /** Names each machine's side, from the start of a partition until the cluster has settled. */

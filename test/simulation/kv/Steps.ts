@@ -139,6 +139,8 @@ export const steps = {
   "stale-return": {
     minSize: 2,
     run: ({ cluster, holders, load, wait }) => {
+      // A node that has answered pings behind a firewall is not believed to exit for a while. See `ExitCheck`.
+      cluster.world.runFor(Math.max(0, cluster.refusedAt + 31_000 - cluster.world.now))
       const order = cluster.shuffle(holders)
       for (const victim of order) {
         cluster.crash([victim])
@@ -203,6 +205,7 @@ export const steps = {
         cluster.world.runFor(250)
       }
       wait(6000)
+      cluster.refusedAt = cluster.world.now
     }
   },
   /** A firewall also blocks gossip, so each side believes that the other has exited. */
