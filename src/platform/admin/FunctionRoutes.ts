@@ -140,11 +140,17 @@ export const rejectFailedStart = Effect.fnUntraced(
   }
 )
 
+/** Warns about the workflow executions that a removal would strand. Its code is loaded on first use. */
+type WarnOfWorkflows = (name: string) => Effect.Effect<ReadonlyArray<string>, never, Services>
+
 /** A function that is already gone may still have jobs to cancel, or a pruned version in its project's history. */
 const remove = Effect.fnUntraced(
-  function*({ grant, payload: { cancelJobs = false, functionName: name } }: RouteRequest<"functions.remove">) {
+  function*(
+    { grant, payload: { cancelJobs = false, functionName: name } }: RouteRequest<"functions.remove">,
+    warnOfWorkflows: WarnOfWorkflows
+  ) {
     yield* Permissions.require(grant, "functions", [name])
-    const stranded = yield* FunctionRemoval.warnOfWorkflows([name])
+    const stranded = yield* warnOfWorkflows(name)
     const result = yield* Effect.result(FunctionRemoval.remove(name))
     const missing = result._tag === "Failure" ? result.failure : undefined
     if (missing !== undefined && (missing._tag !== "NotFound" || missing.unavailable)) return yield* missing
@@ -172,7 +178,7 @@ const removeAlias = Effect.fnUntraced(function*({ params: { alias, name } }: Rou
   return { name: `${name}:${alias}`, removed: true }
 })
 
-export const make = (options: Options): Handlers<Services> => {
+export const make = (options: Options, warnOfWorkflows: WarnOfWorkflows): Handlers<Services> => {
   const { placer, rollouts } = options
   return {
     ...TaskRoutes.make(placer),
@@ -199,7 +205,7 @@ export const make = (options: Options): Handlers<Services> => {
         UpdateRequest.toDeploy(request.params.name, request.payload),
         (update) => deploy({ ...update, grant: request.grant }, request.starter, options)
       ),
-    "functions.remove": remove,
+    "functions.remove": (request) => remove(request, warnOfWorkflows),
     "functions.removeAlias": removeAlias,
     "functions.missingFiles": ({ payload }) =>
       Catalog.use((catalog) => Effect.map(catalog.missingParts(payload.digests), (missing) => ({ missing }))),

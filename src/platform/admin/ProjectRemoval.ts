@@ -24,6 +24,7 @@ import * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as Projects from "../projects/Projects.ts"
 import * as ProjectSwitch from "../projects/ProjectSwitch.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
+import * as Owners from "../workflows/Owners.ts"
 import * as KvDataRoutes from "./KvDataRoutes.ts"
 import * as VolumeRoutes from "./VolumeRoutes.ts"
 
@@ -126,7 +127,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   // A restored preview has no record yet.
   const { isRemoved: _, ...present } = found
   const record = yield* Projects.replace(found, yield* open(present))
-  const stranded = owner.preview === undefined ? yield* FunctionRemoval.warnOfWorkflows(functions) : []
+  const stranded = owner.preview === undefined ? yield* Owners.warnOfRemoval(functions) : []
   yield* ProjectSwitch.remove(owner, functions)
   const warnings = [...stranded, ...yield* ProjectSwitch.confirm(functions)]
 

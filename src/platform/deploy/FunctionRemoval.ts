@@ -15,7 +15,6 @@ import * as QueueRecord from "../jobs/QueueRecord.ts"
 import * as Job from "../jobs/store/Job.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
-import * as WorkflowUse from "../workflows/WorkflowUse.ts"
 
 /** Bounds the cancellation while a client keeps adding jobs. */
 const maxPages = 1000
@@ -84,25 +83,3 @@ export const warnOfJobs = (names: ReadonlyArray<string>): Effect.Effect<Readonly
       ) => [`cannot check for pending jobs, so run \`shoal jobs\`: ${message || "the job store is slow"}`]
     })
   )
-
-/** Warns about the workflow executions that a removal would strand, so call it first. A failing store fails nothing. */
-export const warnOfWorkflows = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
-  if (!(yield* WorkflowUse.isPossible)) return []
-
-  const Owners = yield* Effect.promise(() => import("../workflows/Owners.ts"))
-  const owners = yield* Effect.result(
-    Effect.timeout(Owners.find({ isWanted: (name) => names.includes(name) }), "3 seconds")
-  )
-  if (owners._tag === "Failure") {
-    return [`cannot check for unfinished workflows: ${owners.failure.message || "the store is slow"}`]
-  }
-
-  return owners.success.flatMap(({ counts, function: name }) => {
-    const count = Owners.countUnfinished(counts)
-    return count === 0 ? [] : [
-      `${name} has ${
-        pluralize(count, "unfinished workflow execution")
-      }, which will continue only if you deploy it again`
-    ]
-  })
-})

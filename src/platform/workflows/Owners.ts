@@ -2,6 +2,7 @@
  * versions that have transactions. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import { pluralize } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
@@ -95,3 +96,15 @@ export const find = Effect.fnUntraced(function*({ enqueue = readOnly, isWanted =
 /** The executions that have started and not finished. */
 export const countUnfinished = (counts: ReadonlyArray<Overview.Count>): number =>
   counts.reduce((sum, { count, state }) => isFinal(state) || state === "unstarted" ? sum : sum + count, 0)
+
+/** Warns about the executions that the removal of these functions would strand. A failing store fails nothing. */
+export const warnOfRemoval = (names: ReadonlyArray<string>) =>
+  Effect.match(Effect.timeout(find({ isWanted: (name) => names.includes(name) }), "3 seconds"), {
+    onFailure: ({ message }) => [`cannot check for unfinished workflows: ${message || "the store is slow"}`],
+    onSuccess: (owners) =>
+      owners.flatMap(({ counts, function: name }) => {
+        const count = countUnfinished(counts)
+        const amount = pluralize(count, "unfinished workflow execution")
+        return count === 0 ? [] : [`${name} has ${amount}, which will continue only if you deploy it again`]
+      })
+  })

@@ -211,7 +211,11 @@ export const make = (source: Source): Namespace.Transactional["watch"] => {
     const describe = (): Subscription => {
       const { signal, type } = toOptions(rest)
       const key = Operations.parseKey(Values.toKey(given))
-      return { signal: signal ?? callSignal, decode: Values.decoderOf(type), subscribe: (listener) => subscribe(key, listener) }
+      return {
+        signal: signal ?? callSignal,
+        decode: Values.decoderOf(type),
+        subscribe: (listener) => subscribe(key, listener)
+      }
     }
     return new Watcher(describe, source.beginWait)
   }
