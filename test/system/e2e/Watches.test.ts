@@ -64,6 +64,14 @@ it("ends a stream cleanly for a deploy, which would otherwise leave it open for 
   await Promise.all(viewers.map(({ end }) => end))
 })
 
+it("ends the streams of a canary when its rollout is aborted", async () => {
+  await site.deploy("chat", chat, "--connection-drain=1h", "--share=50%", "--by-hand")
+  const viewer = await subscribe(site.cluster.node("n2"), "chat:rollout")
+  await expect.poll(viewer.messages).toHaveLength(2)
+  await site.run("rollout", "chat", "abort")
+  await viewer.end
+})
+
 it("gives a command transactions and watches through shoal/kv", async () => {
   const command = `import { Kv } from "shoal/kv"
     const kv = Kv.open("DATA")

@@ -441,7 +441,7 @@ export class Dispatcher implements CallLifecycle {
   /** Applies a change in the catalog. The instances of a removed version are stopped once idle. */
   updateStages(): void {
     for (const pool of this.pools.values()) {
-      pool.enterStage(FunctionIndex.stageOf(this.functions, pool.manifest))
+      pool.follow(this.functions)
       this.#watch(pool)
       if (pool.stage !== "current") this.#include(pool)
       else pool.shortenHold()

@@ -6,6 +6,8 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 /** Duplicated so that the gateway thread does not have to load `Manifest`. */
 const live: typeof Manifest.live = "live"
+/** `Aliases.rollout`, likewise. */
+const rolloutAlias = "rollout"
 
 interface Entry {
   readonly live: Link.Version | undefined
@@ -87,6 +89,13 @@ export const stageOf = (self: FunctionIndex, { name, version }: Link.Version): S
   if (!self.versions.has(version)) return "removed"
   const { aliases = {}, split } = self.entries.get(name)?.function ?? {}
   return split?.to === version || Object.values(aliases).includes(version) ? "current" : "replaced"
+}
+
+/** Whether a version still gets visitors. The alias of a rollout outlives it, so that alone does not count. */
+export const isInService = (self: FunctionIndex, { name, version }: Link.Version): boolean => {
+  const { aliases = {}, split } = self.entries.get(name)?.function ?? {}
+  return split?.to === version ||
+    Object.entries(aliases).some(([alias, to]) => to === version && alias !== rolloutAlias)
 }
 
 /** Minimum length of a version prefix. */

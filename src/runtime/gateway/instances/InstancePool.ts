@@ -9,6 +9,7 @@ import type * as Executor from "../../../platform/functions/protocol/Executor.ts
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import { Balancer, type Options as BalancerOptions } from "../dispatch/Balancer.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
+import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import * as Lifetime from "../dispatch/Lifetime.ts"
 import { Locality } from "../dispatch/Locality.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
@@ -183,12 +184,11 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.minimum === 0 || this.isFinished || this.isStandby ? 0 : this.minimum
   }
 
-  /** A version drains once it stops being current. One that is still being deployed has never been. */
-  enterStage(stage: InstanceSet["stage"]): void {
-    const isCurrent = stage === "current"
-    const hasChanged = isCurrent !== (this.stage === "current")
-    this.stage = stage
-    if (hasChanged) { for (const { instance } of this.slots) instance.watches?.setDraining(!isCurrent) }
+  /** Applies the catalog. A version's watches end once it is out of service. */
+  follow(functions: FunctionIndex.FunctionIndex): void {
+    this.stage = FunctionIndex.stageOf(functions, this.manifest)
+    this.endsWatches = !FunctionIndex.isInService(functions, this.manifest)
+    for (const { instance } of this.slots) instance.watches?.setDraining(this.endsWatches)
   }
 
   get isIdle(): boolean {

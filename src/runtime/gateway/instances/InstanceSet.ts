@@ -89,6 +89,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   /** The only instance, while another node gets all of the calls. The next start resumes it. */
   parked: Slot | undefined
   stage: Stage = "current"
+  endsWatches = false
   usedAt = 0
   /** When this node was chosen for the version. Undefined if it only took the version in; see `Warm.Version`. */
   settledAt: number | undefined
@@ -290,6 +291,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
     this.parked = undefined
     this.slots.push(slot)
+    slot.instance.watches?.setDraining(this.endsWatches)
     this.#owner.link.notify("started", this.manifest.version)
     this.heard(slot, this.#owner.now())
     return slot.instance
@@ -496,6 +498,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     slot.isOnProbation = InstancePolicy.needsProbation(startReason)
     this.slots.push(slot)
     this.#owner.running.set(instance, this.manifest)
+    instance.watches?.setDraining(this.endsWatches)
     instance.onSuperseded = () => void this.#supersede(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
     void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))

@@ -11,7 +11,6 @@ import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import type { Forwarder } from "../dispatch/Forwarder.ts"
-import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import type { LocalDispatch } from "../dispatch/LocalDispatch.ts"
 import type { StickyRouting } from "../dispatch/StickyRouting.ts"
 import type { Eviction } from "../instances/Eviction.ts"
@@ -203,7 +202,7 @@ export class Warmer {
   #admit(entry: Entry): "start" | "unready" | Warm.Outcome {
     const { dispatcher, now, self } = this.#options
     const pool = dispatcher.pool(entry.manifest)
-    if (entry.reason !== "rotation") pool.enterStage(FunctionIndex.stageOf(dispatcher.functions, pool.manifest))
+    if (entry.reason !== "rotation") pool.follow(dispatcher.functions)
     const predecessor = pool.slots.length === 0 ? this.#describe(entry).history : undefined
     const obstacle = InstancePolicy.findObstacle(entry.reason, pool, predecessor)
     if (obstacle !== undefined && obstacle !== "standby") return obstacle === "draining" ? "refused" : "skipped"
