@@ -31,6 +31,12 @@ const beginEnding = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, exit: 
   const { instance } = run.options
   if (isInterruption(exit)) yield* interruptChildren(run)
 
+  const missed = run.revisits.close().slice(0, 10).map(({ name }) => name.slice(0, 100))
+  if (missed.length > 0 && Exit.isFailure(exit)) {
+    const warning = Effect.logWarning("a replay did not reach some recorded steps, so it cannot compensate them")
+    yield* Effect.annotateLogs(warning, { steps: missed.join(", ") })
+  }
+
   // Otherwise, Effect would suspend again instead of compensating.
   instance.interrupted = isInterruption(exit) || (suspendsOnFailure && Exit.isFailure(exit))
   instance.suspended = false
@@ -70,6 +76,8 @@ export const decide = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, exit
 
     const outcome = yield* Outcomes.encodeResult(workflow, final)
     yield* run.record({ kind: "failure", name: "", at: executions.now(), until: run.horizon, outcome })
+    // Another branch may have been interrupted before its compensation was registered. An ordered replay finds that.
+    if (!run.revisits.isOrdered && !run.revisits.isComplete) return yield* run.halt({ _tag: "Yielded" })
   }
   return yield* beginEnding(run, final, suspendsOnFailure)
 })

@@ -49,9 +49,20 @@ const withRun = <A, R>(use: (run: Run) => Effect.Effect<A, never, R>): Effect.Ef
       : Steps.whenAllowed(run, () => use(run))
   )
 
+/** Runs a step that Effect does not count as running. Another branch would otherwise suspend meanwhile, and so interrupt it. */
+const withHold = <A>(use: (run: Run) => Effect.Effect<A>): Effect.Effect<A> =>
+  withRun((run) =>
+    Effect.flatMap(Effect.serviceOption(WorkflowEngine.WorkflowInstance), (instance) =>
+      Effect.provideService(
+        Workflow.wrapActivityResult(use(run), () => false),
+        WorkflowEngine.WorkflowInstance,
+        Option.getOrElse(instance, () => run.options.instance)
+      ))
+  )
+
 /** Effect's interface has no errors, so outside a workflow, a failure is a defect. */
 const perform = <A>(operation: () => Promise<A>): Effect.Effect<A> =>
-  CurrentRun.use((run) => run === undefined ? Effect.promise(operation) : withRun(() => run.guard(operation)))
+  CurrentRun.use((run) => run === undefined ? Effect.promise(operation) : withHold(() => run.guard(operation)))
 
 const addressOf = (workflow: string, id: string): Execution.Address => {
   checkAddress({ workflow, id })
@@ -144,19 +155,19 @@ const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded
       withAddress(_tag, id, (address) => executions.send({ ...address, event: { _tag: "Resume" } })),
     activityExecute: (activity, attempt) => withRun((run) => Steps.runActivity(run, activity, attempt)),
     deferredResult: (deferred) => withRun((run) => Steps.readDeferred(run, deferred)),
-    scheduleClock: (_, { clock }) => withRun((run) => Steps.startTimer(run, clock)),
+    scheduleClock: (_, { clock }) => withHold((run) => Steps.startTimer(run, clock)),
     deferredDone: ({ deferredName: name, executionId: id, exit, workflowName: workflow }) =>
       CurrentRun.use((run) => {
         const own = run?.options.address
         if (run !== undefined && own?.workflow === workflow && own.id === id) {
-          return withRun(() => Steps.completeDeferred(run, name, exit))
+          return withHold(() => Steps.completeDeferred(run, name, exit))
         }
 
         const event = { _tag: "Signal", name, outcome: Outcomes.fromExit(exit, identity) } as const
         const message = { ...addressOf(workflow, id), event }
         return run === undefined
           ? Effect.promise(() => executions.send(message))
-          : withRun(() => Steps.sendSignal(run, message))
+          : withHold(() => Steps.sendSignal(run, message))
       })
   })
 

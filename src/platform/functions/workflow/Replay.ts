@@ -48,6 +48,7 @@ const follow = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run) {
       return run.stop({ _tag: "Yielded" })
     }
     run.interrupt ??= current.interrupt
+    run.signals = current.signals
     if (current.signals === began.signals) continue
 
     for (const name of instance.awaitedDeferreds.keys()) {

@@ -17,6 +17,7 @@ import type * as Execution from "./Execution.ts"
 import type { Executions } from "./Executions.ts"
 import * as History from "./History.ts"
 import type { Loaded } from "./Records.ts"
+import { Revisits } from "./Revisits.ts"
 
 /** A run must be repeated. Its job is retried, and nothing is lost. `message` is stored, so it quotes no data. */
 export class Abandoned extends /* @__PURE__ */ Data.TaggedError("WorkflowAbandoned")<{
@@ -66,8 +67,6 @@ export const CurrentRun = /* @__PURE__ */ Context.Reference<Run | undefined>("sh
   defaultValue: () => undefined
 })
 
-const siblingsMs = 100
-
 export class Run {
   readonly options: Options
   /** Completes when the run must stop without a result. */
@@ -76,9 +75,14 @@ export class Run {
   readonly active: Array<string> = []
   /** The children whose results it has missed. */
   readonly children = new Set<string>()
-  /** The children that an earlier run may have started without recording them. */
+  /** The children that an earlier run has started without recording them. */
   readonly unrecorded: Array<Execution.Address> = []
+  readonly revisits: Revisits
   interrupt: Execution.Execution["interrupt"]
+  /** The execution's count of signals, as of the run's last commit. */
+  signals = 0
+  /** Whether it waits for a timer that is due, but beyond the horizon. */
+  isCatchingUp = false
   /** After this time, new activities are left to the next job, so that this one ends before its timeout. */
   yieldAt: number
   /** Whether the body has ended, so that only finalizers and compensations remain. */
@@ -93,14 +97,13 @@ export class Run {
   /** Branches with the same name share one write. */
   readonly #writes = new Map<string, Promise<void>>()
   readonly #horizon: number
-  readonly #unvisited: Set<History.Entry>
 
   constructor(options: Options) {
     this.options = options
     this.interrupt = options.began.interrupt
     this.yieldAt = options.yieldAt
     this.#horizon = History.horizonOf(options.began, options.loaded.entries)
-    this.#unvisited = new Set(options.loaded.entries.values().filter(({ kind }) => kind === "activity"))
+    this.revisits = new Revisits(options.loaded.entries, this.isUnwinding)
 
     // If a compensation suspends, Effect goes on to the next one. This flag is the only sign of that.
     let isSuspended = false
@@ -137,11 +140,17 @@ export class Run {
     Deferred.doneUnsafe(this.halted, reason instanceof Abandoned ? Exit.fail(reason) : Exit.succeed(reason))
   }
 
-  /** Stops the run from inside. The caller never continues, so it cannot catch anything. */
+  /** Finalizers cannot be interrupted from outside, so their steps have to end themselves when the run stops. */
+  untilHalted<A, R>(step: Effect.Effect<A, never, R>): Effect.Effect<A, never, R> {
+    if (!this.isEnding) return step
+    return Effect.raceFirst(step, Effect.andThen(Effect.ignore(Deferred.await(this.halted)), Effect.interrupt))
+  }
+
+  /** Stops the run from inside. The body never continues, so it cannot catch anything. */
   halt(reason: Execution.Pause | Abandoned): Effect.Effect<never> {
     return Effect.suspend(() => {
       this.stop(reason)
-      return this.isOver ? Effect.interrupt : Effect.interruptible(Effect.never)
+      return this.isOver || this.isEnding ? Effect.interrupt : Effect.interruptible(Effect.never)
     })
   }
 
@@ -168,6 +177,7 @@ export class Run {
     return executions.update(address, (old, tx) => {
       const current = requireLock(began, old)
       this.interrupt ??= current.interrupt
+      this.signals = current.signals
       return change(current, tx)
     })
   }
@@ -176,31 +186,33 @@ export class Run {
     return this.options.loaded.entries.get(History.idOf(entry))
   }
 
-  /** Returns a recorded activity, and notes that this run has reached it. */
-  visit(name: string, attempt: number): History.Entry | undefined {
-    const entry = this.find({ kind: "activity", name, attempt })
-    if (entry !== undefined) this.#unvisited.delete(entry)
-    return entry
-  }
-
-  /** A suspension or a failure interrupts the other branches. While the run is looking for compensations, those get a
-   * moment to reach the activities that were recorded before `position`. They may be hashing an ID. */
-  awaitSiblings(position = Infinity): Effect.Effect<void> {
-    const earlier = this.isUnwinding ? [...this.#unvisited].filter((entry) => (entry.position ?? 0) < position) : []
-    if (earlier.length === 0) return Effect.void
-    return Effect.map(Effect.sleep(siblingsMs), () => earlier.forEach((entry) => this.#unvisited.delete(entry)))
-  }
-
-  /** Returns the result of a deferred or a child, unless it is beyond the horizon. */
-  findResult(name: string): Execution.Outcome | undefined {
+  /** Returns the result of a deferred or a child, unless it is beyond the horizon. A child that has finished may need
+   * its compensation, whenever that was. */
+  findResult(name: string): History.Entry | undefined {
     const entry = this.find({ kind: "signal", name })
-    return entry === undefined || History.isBeyond(this.horizon, entry) ? undefined : entry.outcome
+    if (entry === undefined || !History.isBeyond(this.horizon, entry)) return entry
+    return this.isUnwinding && History.isResultOfChild(this.options.loaded.entries, entry) ? entry : undefined
   }
 
-  /** Interrupts the body if it waits for this deferred, so that a replay finds its result. */
+  /** Effect gives each activity and each race an instance of its own. */
+  isInner(instance: WorkflowEngine.WorkflowInstance["Service"]): true | undefined {
+    return instance === this.options.instance ? undefined : true
+  }
+
+  /** Whether a signal is stored that could make the next activity unnecessary, as by winning a race. */
+  get hasUnseenSignal(): boolean {
+    const isHidden = (name: string): boolean =>
+      this.find({ kind: "signal", name }) !== undefined && this.findResult(name) === undefined
+    return this.signals > this.options.began.signals || this.options.instance.awaitedDeferreds.keys().some(isHidden)
+  }
+
+  /** Ends the run if it waits for this deferred, so that a replay finds its result. */
   preempt(name: string): Effect.Effect<void> {
-    const { address, deferreds } = this.options
-    return Effect.suspend(() => this.isYielding ? Effect.void : deferreds.deferredDone(address.id, name))
+    const { address, deferreds, instance } = this.options
+    return Effect.suspend(() => {
+      if (this.isYielding || !instance.awaitedDeferreds.has(name)) return Effect.void
+      return this.isEnding ? Effect.sync(() => this.stop(this.toWaiting())) : deferreds.deferredDone(address.id, name)
+    })
   }
 
   /** Stores an entry, unless one has its name. Only the run writes these keys, so it reads none but a signal's. */
@@ -217,6 +229,7 @@ export class Run {
       })
       loaded.keys.push(...keys)
       if (keys.length > 0) loaded.entries.set(id, entry)
+      if (entry.kind === "activity" && entry.isInner !== true && !this.isEnding) this.revisits.expect(entry)
     }
     return Effect.uninterruptible(this.#once(id, write))
   }

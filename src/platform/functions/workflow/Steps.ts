@@ -31,7 +31,7 @@ const check = (run: Run, subject: string, schema: Schema.Top, exit: AnyExit): Ef
 /** Ends the run once its other activities have finished. */
 const yieldToNextJob = (run: Run): Effect.Effect<never> => {
   run.isYielding = true
-  return run.active.length === 0 ? run.halt({ _tag: "Yielded" }) : Effect.interruptible(Effect.never)
+  return run.active.length === 0 ? run.halt({ _tag: "Yielded" }) : run.untilHalted(Effect.interruptible(Effect.never))
 }
 
 /** Holds a step back while the run is yielding. The delay of another step may have led to it, as through a timeout. */
@@ -53,11 +53,17 @@ const makeInstance = (run: Run, interrupted: boolean): WorkflowInstance["Service
 const execute = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, activity: Activity.Any, attempt: number) {
   const { executions } = run.options
   const { name } = activity
-  const own = makeInstance(run, (yield* WorkflowInstance).interrupted)
+  const outer = yield* WorkflowInstance
+  const own = makeInstance(run, outer.interrupted)
+  const isInner = run.isInner(outer)
   const at = executions.now()
   const result = yield* Workflow.intoResult(activity.executeEncoded as Effect.Effect<unknown, unknown>).pipe(
     Effect.provideService(WorkflowInstance, own),
-    Effect.provideService(IsNested, true)
+    Effect.provideService(IsNested, true),
+    Effect.onInterrupt(() => {
+      const goesOn = isInner !== true && !run.isHalted && !run.isEnding && !outer.suspended
+      return goesOn ? run.record({ kind: "timeout", name, attempt, at }) : Effect.void
+    })
   )
 
   const cause = result._tag === "Suspended" ? result.cause : Option.getOrUndefined(Exit.getCause(result.exit))
@@ -69,11 +75,11 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, activity: 
   if (result._tag === "Suspended") return result
 
   const outcome = Outcomes.normalize("an activity's result", Outcomes.fromExit(result.exit))
-  yield* run.record({ kind: "activity", name, attempt, at, until: executions.now(), outcome })
+  yield* run.record({ kind: "activity", name, attempt, at, until: executions.now(), outcome, isInner })
+  const recorded = run.find({ kind: "activity", name, attempt })
+  run.revisits.forget(recorded)
   run.hasProgressed = true
-  return new Workflow.Complete({
-    exit: Outcomes.toExit(run.find({ kind: "activity", name, attempt })?.outcome ?? outcome)
-  })
+  return new Workflow.Complete({ exit: Outcomes.toExit(recorded?.outcome ?? outcome) })
 })
 
 export const runActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
@@ -82,22 +88,29 @@ export const runActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
   attempt: number
 ): Effect.fn.Return<Result, never, WorkflowInstance> {
   const { name } = activity
-  const { outcome: recorded, position } = run.visit(name, attempt) ?? {}
+  const entry = run.find({ kind: "activity", name, attempt })
+  const recorded = entry?.outcome
   if (recorded !== undefined) {
     const { exitSchemaPartial } = activity as Activity.Activity<Schema.Top, Schema.Top>
     const exit = yield* check(run, `the result of the activity ${name}`, exitSchemaPartial, Outcomes.toExit(recorded))
-    if (Exit.isFailure(exit)) yield* run.awaitSiblings(position)
+    yield* run.revisits.reach(entry)
     return new Workflow.Complete({ exit })
   }
 
   if (run.isHalted) return yield* run.halt({ _tag: "Yielded" })
-  if (run.isUnwinding) return yield* Effect.as(run.awaitSiblings(), new Workflow.Suspended({}))
+  if (run.isUnwinding) {
+    // Only the same timeout leads to the steps that came next.
+    const awaitsTimeout = !run.revisits.isComplete && run.find({ kind: "timeout", name, attempt }) !== undefined
+    if (awaitsTimeout) yield* Effect.sleep(run.options.graceMs)
+    return yield* Effect.as(run.revisits.reach(), new Workflow.Suspended({}))
+  }
   const isLate = run.hasProgressed && run.options.executions.now() > run.yieldAt
   if (isLate && !(yield* IsNested)) return yield* yieldToNextJob(run)
+  if (run.active.length === 0 && run.hasUnseenSignal && !run.isCatchingUp) return yield* run.halt(run.toWaiting())
 
   return yield* Effect.acquireUseRelease(
     Effect.sync(() => run.active.push(name)),
-    () => execute(run, activity, attempt),
+    () => run.untilHalted(execute(run, activity, attempt)),
     () =>
       Effect.sync(() => {
         run.active.splice(run.active.indexOf(name), 1)
@@ -112,16 +125,21 @@ export const readDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(
 ): Effect.fn.Return<Option.Option<AnyExit>> {
   const { executions, graceMs, scope, stopAt } = run.options
   const { name } = deferred
-  const outcome = run.findResult(name)
+  const result = run.findResult(name)
+  const outcome = result?.outcome
   if (outcome !== undefined) {
+    yield* run.revisits.reach(result)
     const { exitSchema } = deferred as DurableDeferred.AnyWithProps
     return Option.some(
       yield* check(run, `the result of the deferred ${name}`, exitSchema, Outcomes.toExit(outcome, identity))
     )
   }
 
-  const until = run.find({ kind: "timer", name })?.until
-  if (until !== undefined && until <= run.horizon) return Option.some(Exit.void)
+  const timer = run.find({ kind: "timer", name })
+  const until = timer?.until
+  if (until !== undefined && until <= run.horizon) {
+    return yield* Effect.as(run.revisits.reach(timer), Option.some(Exit.void))
+  }
 
   // It may win a race against an activity that is still running. If it is overdue, the execution is catching up, and
   // earlier events get some time first.
@@ -129,7 +147,8 @@ export const readDeferred = /* @__PURE__ */ Effect.fnUntraced(function*(
   const dueAt = run.find({ kind: "signal", name })?.at ?? until ?? Infinity
   const isOverdue = dueAt <= Math.max(now, run.options.began.clock)
   const preemptAt = isOverdue ? Math.min(now + graceMs, stopAt - 1) : dueAt + 1
-  if (run.options.instance.awaitedDeferreds.has(name)) yield* run.awaitSiblings()
+  if (isOverdue && timer !== undefined) run.isCatchingUp = true
+  if (run.options.instance.awaitedDeferreds.has(name)) yield* run.revisits.reach()
   if (preemptAt < stopAt) yield* Effect.forkIn(Effect.delay(run.preempt(name), preemptAt - now), scope)
   return Option.none()
 })
@@ -155,6 +174,7 @@ export const sendSignal = (
   const { executions } = run.options
   const sent = { kind: "sent", name: `${History.nameOfChild(message)}/${message.event.name}` } as const
   if (run.find(sent) !== undefined) return Effect.void
+  if (run.isUnwinding) return Effect.andThen(run.revisits.reach(), Workflow.suspend(run.options.instance))
   return Effect.flatMap(run.guard(() => executions.send(message)), () => run.record({ ...sent, at: executions.now() }))
 }
 
@@ -187,8 +207,10 @@ export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
   if (run.find(started) === undefined) {
     const linked = isDetached || run.isEnding ? undefined : address
     if (run.isUnwinding) {
-      if (linked !== undefined) run.unrecorded.push(linked)
-      return yield* Effect.andThen(run.awaitSiblings(), Workflow.suspend(parent))
+      // An earlier run may have started it, and then crashed.
+      const known = yield* run.guard(() => executions.read(address))
+      if (known?.parents.some((each) => each.incarnation === incarnation) === true) run.unrecorded.push(address)
+      return yield* Effect.andThen(run.revisits.reach(), Workflow.suspend(parent))
     }
 
     const at = executions.now()
@@ -196,13 +218,16 @@ export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
     const child = yield* run.guard(() => executions.start(address, payload, waiter))
     const ending = isAwaited && child !== undefined ? yield* run.guard(() => executions.readEnding(child)) : undefined
     if (ending !== undefined) yield* run.record({ kind: "signal", name, at, outcome: ending.result })
-    yield* run.record({ ...started, at, linked })
+    yield* run.record({ ...started, at, linked, isInner: run.isInner(parent) })
   }
 
-  const outcome = isAwaited ? run.findResult(name) : undefined
+  if (!isAwaited) return new Workflow.Suspended({})
+
+  const result = run.findResult(name)
+  const outcome = result?.outcome
+  yield* run.revisits.reach(result)
   if (outcome === undefined) {
-    if (isAwaited) run.children.add(name)
-    if (isAwaited) yield* run.awaitSiblings()
+    run.children.add(name)
     return new Workflow.Suspended({})
   }
   const exit = yield* run.decode(`the result of ${address.workflow}`, Outcomes.decodeResult(workflow, outcome))

@@ -4,7 +4,9 @@ import { Effect, Layer, Schema } from "effect"
 import { Activity, DurableDeferred, Workflow } from "effect/workflow"
 import * as Overview from "../../../../src/platform/functions/workflow/Overview.ts"
 import { Order, order, sleep } from "./Shop.ts"
-import { Approval, approve, day, declare, isSupported, Recorder, start, type World } from "./World.ts"
+import { Approval, approve, day, declare, isSupported, Recorder, start as startWith, type World } from "./World.ts"
+
+const start = (handlers: Parameters<typeof startWith>[0]) => startWith(handlers, {}, 3)
 
 const Child = declare("Child")
 const Other = DurableDeferred.make("Other", { success: Schema.String })
@@ -26,12 +28,12 @@ const cancel = Effect.flatMap(Order.executionId({ id: "a" }), (id) => Order.inte
 const play = async (world: World, ...actions: ReadonlyArray<number | Parameters<World["call"]>[0]>) => {
   for (const action of actions) {
     if (typeof action !== "number") await world.call(action)
-    await world.advance(typeof action === "number" ? action : 0)
+    await world.advance(typeof action === "number" ? action : 200)
   }
 }
 
 describe.runIf(isSupported)("a race whose events are all ready after a delay", () => {
-  const child = Child.toLayer(() => Effect.as(sleep(hour / 2), "child"))
+  const child = Child.toLayer(({ id }) => id === "a" ? Effect.as(sleep(hour / 2), "child") : Effect.as(sleep(hour), id))
   const yes = approve(Order, "yes")
   const slowly = Effect.tap(approval, () => Effect.forEach(["a", "b"], (name) => work(name, 3000)))
 
@@ -41,6 +43,7 @@ describe.runIf(isSupported)("a race whose events are all ready after a delay", (
       ["a late signal", () => race(approval, timeout(hour)), [2 * hour, yes], "timeout"],
       ["a signal and its activities", () => race(timeout(hour), slowly), [hour / 2, yes], "yes"],
       ["a child in time", () => race(timeout(hour), Child.execute({ id: "a" })), [], "child"],
+      ["two children", () => race(Child.execute({ id: "long" }), Child.execute({ id: "a" })), [], "child"],
       ["two signals", () => race(approval, DurableDeferred.await(Other)), [1, sendOther, 1, yes], "other"]
     ] as const
   )("goes to the first of them: %s", async (_, body, actions, winner) => {
@@ -163,6 +166,56 @@ describe.runIf(isSupported)("compensations", () => {
     expect([await world.status(Order), events]).toEqual(["yes", ["lock", "finalize", "unlock"]])
   })
 
+  const book = (id: string) => Child.execute({ id })
+  const booking = Child.toLayer(({ id }) =>
+    id === "hotel" ? Effect.as(sleep(hour), id) : Effect.andThen(sleep(2 * hour), Effect.fail("full"))
+  )
+  const reject = Effect.flatMap(
+    DurableDeferred.tokenFromPayload(Approval, { workflow: Order, payload: { id: "a" } }),
+    (token) => DurableDeferred.fail(Approval, { token, error: "full" })
+  )
+
+  it.each([
+    ["a child", book("flight")],
+    ["a signal", approval],
+    ["the body", Effect.andThen(Effect.andThen(sleep(2 * hour), work("check", 100)), Effect.fail("full"))]
+  ])("of a later branch run when %s fails an earlier one", async (_, failing) => {
+    const { act, events } = new Recorder()
+    const undo = () => Effect.andThen(sleep(hour, "undo"), act("undo"))
+    const body = Effect.zipWith(failing, Workflow.withCompensation(book("hotel"), undo), String, { concurrent: true })
+    await using world = await start(Layer.merge(Order.toLayer(() => body), booking))
+    await play(world, order, 1.5 * hour, reject, day)
+    expect([await world.status(Order), events]).toEqual(["failed: full", ["undo"]])
+  })
+
+  it("are found behind an activity that has timed out", async () => {
+    const recorder = new Recorder()
+    const body = Effect.andThen(Effect.timeoutOption(work("slow", day), 3000), undoable(recorder, "charge"))
+    await using world = await start(Order.toLayer(() => Effect.andThen(body, approval)))
+    await play(world, order, hour, cancel, hour)
+    expect([await world.status(Order), recorder.events]).toEqual(["interrupted", ["charge", "undo-charge"]])
+  })
+
+  it("are reported if a new step hides them", async () => {
+    const recorder = new Recorder()
+    const body = Effect.andThen(undoable(recorder, "charge"), approval)
+    await using world = await start(Order.toLayer(() => body))
+    await play(world, order)
+    await world.deploy(Order.toLayer(() => Effect.andThen(recorder.act("new"), body)))
+    await play(world, cancel, hour)
+    expect(world.logs({ level: "warn" })).toMatchObject([{ text: expect.stringMatching(/did not reach[^]*charge/) }])
+  })
+
+  it("have deadlines that fire against an activity", async () => {
+    const { act, events } = new Recorder()
+    const undo = () => Effect.flatMap(Effect.orDie(race(Effect.as(work("hang", day), ""), timeout(5000))), act)
+    await using world = await start(
+      Order.toLayer(() => Effect.andThen(Workflow.withCompensation(Effect.void, undo), Effect.fail("no")))
+    )
+    await play(world, order, 10_000)
+    expect([await world.status(Order), events]).toEqual(["failed: no", ["timeout"]])
+  })
+
   it("are found in a parallel branch that does asynchronous work between its steps", async () => {
     const recorder = new Recorder()
     const branch = Effect.andThen(Activity.idempotencyKey("key"), undoable(recorder, "b"))
@@ -186,6 +239,19 @@ describe.runIf(isSupported)("a cancellation", () => {
     expect([await world.status(Order), await world.status(Child)]).toEqual(["interrupted", "interrupted"])
   })
 
+  it("sends no signal, and spares an execution that it has not joined", async () => {
+    for (const next of [approve(Child, "sent"), run]) {
+      await using world = await start(
+        Layer.merge(
+          Order.toLayer(() => Effect.as(Effect.andThen(work("a", 5000), next), "")),
+          Child.toLayer(() => approval)
+        )
+      )
+      await play(world, Child.execute({ id: "a" }, { discard: true }), order, 1000, cancel, day)
+      expect([await world.status(Order), await world.status(Child)]).toEqual(["interrupted", "waiting"])
+    }
+  })
+
   it("starts no child", async () => {
     const detach = Child.execute({ id: "a" }, { discard: true, detached: true })
     await using world = await start(Layer.merge(Order.toLayer(() => Effect.andThen(work("a", 5000), detach)), child))
@@ -195,6 +261,23 @@ describe.runIf(isSupported)("a cancellation", () => {
 })
 
 describe.runIf(isSupported)("an execution", () => {
+  it("keeps a timer whose write overlaps another branch's suspension", async () => {
+    const { act, events } = new Recorder()
+    const remind = Effect.forEach(["first", "second"], (name) => Effect.andThen(sleep(hour, name), act(name)))
+    await using world = await start(Order.toLayer(() => Effect.zipWith(approval, remind, String, { concurrent: true })))
+    await play(world, order, day)
+    expect(events).toEqual(["first", "second"])
+  })
+
+  it("starts no activity of a race that a stored signal has won", async () => {
+    const { act, events } = new Recorder()
+    await using world = await start(
+      Order.toLayer(() => Effect.andThen(work("prepare", 3000), race(approval, Effect.as(act("ship"), "shipped"))))
+    )
+    await play(world, order, 1000, approve(Order, "stop"), hour)
+    expect([await world.status(Order), events]).toEqual(["stop", []])
+  })
+
   it("keeps each early signal for a week", async () => {
     await using world = await start(Order.toLayer(() => approval))
     await play(world, sendOther, 6 * day, approve(Order, "yes"), 6 * day, order)
@@ -225,7 +308,7 @@ describe.runIf(isSupported)("an execution", () => {
   it("does not show an error that is text", async () => {
     await using world = await start(Order.toLayer(() => Effect.fail("password")))
     const id = String(await world.call(order))
-    await world.settle()
+    await world.advance(1000)
     expect((await Overview.describe(world.executions, { workflow: "Order", id }))?.error).toBe("an error")
   })
 })

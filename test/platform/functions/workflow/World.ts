@@ -3,6 +3,7 @@ import { Cause, Effect, Exit, Layer, Option, Schema, Version } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
 import { Activity, DurableDeferred, Workflow, type WorkflowEngine } from "effect/workflow"
 import * as Functions from "../../../../src/platform/functions/Functions.ts"
+import type { Transactional } from "../../../../src/platform/functions/kv/Namespace.ts"
 import { Executions } from "../../../../src/platform/functions/workflow/Executions.ts"
 import * as Overview from "../../../../src/platform/functions/workflow/Overview.ts"
 import * as TestFunctions from "../../../../src/testing/TestFunctions.ts"
@@ -37,7 +38,19 @@ export class Recorder {
   readonly act = (name: string) => Activity.make({ name, execute: this.note(name) })
 }
 
-export const start = async (handlers: Handlers, settings: object = {}) => {
+/** The store of `TestFunctions` answers before any other fiber gets its turn, which a node's does not. */
+const layerLatency = (ms: number) =>
+  Layer.effect(Functions.Platform)(Functions.Platform.useSync((platform) => ({
+    ...platform,
+    kv: (binding) => {
+      const kv = platform.kv(binding) as Transactional
+      const transaction: Transactional["transaction"] = (job) =>
+        new Promise((resolve) => setTimeout(resolve, ms)).then(() => kv.transaction(job))
+      return ms === 0 ? kv : { ...kv, transaction }
+    }
+  })))
+
+export const start = async (handlers: Handlers, settings: object = {}, latencyMs = 0) => {
   const calls: Array<Effect.Effect<unknown, string, WorkflowEngine.WorkflowEngine>> = []
   const route = HttpRouter.add(
     "GET",
@@ -49,7 +62,12 @@ export const start = async (handlers: Handlers, settings: object = {}) => {
     )
   )
   const appOf = (own: Handlers) =>
-    Functions.run(Layer.provideMerge(Layer.merge(own, route), Functions.layerWorkflows("FLOWS")))
+    Functions.run(
+      Layer.provideMerge(
+        Layer.merge(own, route),
+        Layer.provide(Functions.layerWorkflows("FLOWS"), layerLatency(latencyMs))
+      )
+    )
   const app = { handler: appOf(handlers), kv: ["FLOWS"], transactions: true, ...settings }
   const functions = await TestFunctions.start({ app }, { silent: true })
 
