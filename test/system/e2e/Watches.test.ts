@@ -72,6 +72,33 @@ it("ends the streams of a canary when its rollout is aborted", async () => {
   await viewer.end
 })
 
+it("keeps the watch that a project's function begins before it goes live", async () => {
+  const deploy = (version: number) =>
+    site.run(
+      "deploy",
+      site.write("shop", {
+        "shoal.json": JSON.stringify({ name: "shop", functions: ["cache"] }),
+        "cache/function.json": JSON.stringify({ kv: ["DATA"] }),
+        "cache/index.js": `import { Kv } from ${JSON.stringify(Path.join(root, "src/platform/functions/kv/index.ts"))}
+        const kv = Kv.open("DATA")
+        let latest
+        void (async () => { for await (latest of kv.watch("key")); })()
+        export default async (request) => {
+          if (request.method === "POST") await kv.put("key", await request.text())
+          return new Response("${version} " + latest)
+        }`
+      })
+    )
+  const expectFresh = async (version: number, value: string) => {
+    await expect.poll(async () => (await post("cache", value)).body).toBe(`${version} ${value}`)
+    await expect.poll(async () => (await post("cache", `${value}!`)).body).toBe(`${version} ${value}!`)
+  }
+  await deploy(1)
+  await expectFresh(1, "a")
+  await deploy(2)
+  await expectFresh(2, "b")
+})
+
 it("gives a command transactions and watches through shoal/kv", async () => {
   const command = `import { Kv } from "shoal/kv"
     const kv = Kv.open("DATA")

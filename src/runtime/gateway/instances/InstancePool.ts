@@ -59,6 +59,7 @@ export interface Owner<Call> extends SetOwner {
 }
 
 export class InstancePool<Call extends QueuedCall> extends InstanceSet implements IdlePolicy.PoolView {
+  isInService = true
   readonly routing: DispatchState.RoutingView
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly rules: Lifetime.Rules
@@ -184,11 +185,16 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.minimum === 0 || this.isFinished || this.isStandby ? 0 : this.minimum
   }
 
-  /** Applies the catalog. A version's watches end once it is out of service. */
+  /** Applies the catalog. When a version leaves service, the watches of its instances end, also of those that are starting.
+   * One that starts later is being deployed, or is called by its version. */
   follow(functions: FunctionIndex.FunctionIndex): void {
+    const isInService = FunctionIndex.isInService(functions, this.manifest)
     this.stage = FunctionIndex.stageOf(functions, this.manifest)
-    this.endsWatches = !FunctionIndex.isInService(functions, this.manifest)
-    for (const { instance } of this.slots) instance.watches?.setDraining(this.endsWatches)
+    if (isInService === this.isInService) return
+
+    this.isInService = isInService
+    this.retiredAt = isInService ? undefined : this.#owner.now()
+    for (const { instance } of this.slots) instance.watches?.setDraining(!isInService)
   }
 
   get isIdle(): boolean {

@@ -89,7 +89,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   /** The only instance, while another node gets all of the calls. The next start resumes it. */
   parked: Slot | undefined
   stage: Stage = "current"
-  endsWatches = false
+  /** When the version last left service, unless it has returned. */
+  retiredAt: number | undefined
   usedAt = 0
   /** When this node was chosen for the version. Undefined if it only took the version in; see `Warm.Version`. */
   settledAt: number | undefined
@@ -291,7 +292,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
 
     this.parked = undefined
     this.slots.push(slot)
-    slot.instance.watches?.setDraining(this.endsWatches)
+    slot.instance.watches?.setDraining(false)
     this.#owner.link.notify("started", this.manifest.version)
     this.heard(slot, this.#owner.now())
     return slot.instance
@@ -498,7 +499,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     slot.isOnProbation = InstancePolicy.needsProbation(startReason)
     this.slots.push(slot)
     this.#owner.running.set(instance, this.manifest)
-    instance.watches?.setDraining(this.endsWatches)
+    instance.watches?.setDraining(this.#owner.now() - instance.initMs <= (this.retiredAt ?? -Infinity))
     instance.onSuperseded = () => void this.#supersede(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
     void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))
