@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "@effect/vitest"
+import { execFile } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
@@ -6,6 +7,7 @@ import type { AddressInfo } from "node:net"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
+import { promisify } from "node:util"
 import { gzipSync } from "node:zlib"
 import { TestFunctions } from "shoal/testing"
 import * as Bundles from "../conformance/Bundles.ts"
@@ -129,6 +131,72 @@ it("lets a test send the headers that a function cannot", async () => {
   const headers = { "content-length": "9", "sec-fetch-mode": "navigate", upgrade: "h2c" }
   const response = await functions.fetch("client", { method: "POST", headers, body: "a" })
   expect(await response.text()).toBe("navigate")
+})
+
+describe("a bundled function's stream", () => {
+  const path = write("stream", {
+    "function.json": `{ "limits": { "timeoutMs": 5000 } }`,
+    "index.js": `const later = {
+        "/end": (controller) => controller.close(),
+        "/fail": (controller) => controller.error(new Error("broken")),
+        "/hang": () => console.log("later")
+      }
+      export default async (request) => {
+        const { pathname, searchParams } = new URL(request.url)
+        if (pathname === "/read") {
+          const response = await fetch(new URL(searchParams.get("url"), process.env.SHOAL_SERVER))
+          return new Response(await response.text().catch((error) => error.message))
+        }
+        return new Response(new ReadableStream({
+          start(controller) {
+            controller.enqueue(Buffer.from("a"))
+            setTimeout(later[pathname], 1000, controller)
+          }
+        }))
+      }`
+  })
+
+  it("fails the test's read if it is cut off", async () => {
+    await using functions = await start(path)
+    expect(await read(functions, "stream/end")).toBe("a")
+    await expect(read(functions, "stream/fail")).rejects.toThrow("cut short: handler-error")
+    await expect(read(functions, "stream/hang")).rejects.toThrow("cut short: timeout")
+  })
+
+  it("fails a function's read if it is cut off", async () => {
+    const reset = Object.assign(new Error("reset"), { code: "ECONNRESET" })
+    const fetch = () =>
+      new Response(new ReadableStream({ start: (controller) => void setTimeout(() => controller.error(reset), 1000) }))
+    await using functions = await start(path, { fetch })
+    expect(await read(functions, "stream/read?url=/function/stream/end")).toBe("a")
+    expect(await read(functions, "stream/read?url=/function/stream/fail")).toBe("terminated")
+    expect(await read(functions, "stream/read?url=https://api.example.test")).toBe("terminated")
+  })
+
+  it("does not move the clock while the test is not reading", async () => {
+    await using functions = await start(path)
+    await (await functions.fetch("stream/hang")).body?.getReader().read()
+    await new Promise((resolve) => setTimeout(resolve, 200))
+    expect(functions.logs()).toEqual([])
+  })
+})
+
+it.each([
+  `globalThis.fetch = async () => new Response("stub")`,
+  `new Headers().has("a")
+  class ProxyAgent { constructor(url) { new URL(url) } }
+  for (const version of [1, 2]) globalThis[Symbol.for("undici.globalDispatcher." + version)] = new ProxyAgent("http://a")`
+])("runs a bundled test after the setup %#", async (setup) => {
+  const index = `export default () => fetch("https://api.example.test")`
+  const path = write("patched", { "function.json": "{}", "index.js": index })
+  const program = `${setup}
+    const { TestFunctions } = await import("shoal/testing")
+    const functions = await TestFunctions.start(process.argv[1], { bundle: true, fetch: () => new Response("mock") })
+    console.log(await (await functions.fetch("patched")).text())
+    await functions.close()`
+  const flags = ["--input-type=module", "--eval", program, path]
+  const { stdout } = await promisify(execFile)(process.execPath, flags, { cwd: import.meta.dirname })
+  expect(stdout).toBe("mock\n")
 })
 
 describe("a bundled function's request", () => {

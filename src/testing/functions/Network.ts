@@ -1,6 +1,7 @@
 /** Decides where the requests of a test and its functions go: to its gateway, its mock or a real server. */
 import * as FetchedResponse from "../../runtime/executor/guest/FetchedResponse.ts"
 import * as FetchClient from "./bundle/FetchClient.ts"
+import * as UncheckedFetch from "./bundle/UncheckedFetch.ts"
 import * as Globals from "./Globals.ts"
 import { type MemoryGateway, server, type Wait } from "./MemoryGateway.ts"
 import type { Options } from "./Records.ts"
@@ -69,9 +70,8 @@ export class Network {
       return this.#gateway.serve(new Request(input, init), wait)
     }
     if (this.#options.bundle !== true) return { send, fetch: send }
-
-    const make = caller === "test" ? FetchClient.makeUnchecked : FetchClient.make
-    return { send, fetch: make((request) => send(withFetchMode(request)), this.#timeline) }
+    if (caller === "test" || !FetchClient.isAvailable) return { send, fetch: UncheckedFetch.make(send) }
+    return { send, fetch: FetchClient.make((request) => send(withFetchMode(request)), this.#timeline) }
   }
 
   /** Returns an error unless the test names the host in a variable, as it does for its own database. The URL of a

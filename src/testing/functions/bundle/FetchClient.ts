@@ -18,6 +18,11 @@ const classOf = (version: number): DispatcherClass =>
 const LegacyAgent = classOf(1)
 const Agent = classOf(2)
 
+/** False if `fetch` or its dispatcher was replaced even earlier, as by a test's setup file. Node.js offers no other way
+ * to reach its own, and a replacement may answer a request itself or send it to the network. */
+export const isAvailable: boolean = String(nodeFetch).includes("internal/deps/undici") &&
+  [LegacyAgent, Agent].every(({ name }) => /^(?:(?:EnvHttpProxy)?Agent|Dispatcher1Wrapper|Object)$/.test(name))
+
 const makeAgent = (connect: Connect): Dispatcher => {
   // Its timeouts would run on the real clock. `noProxy` is for the class that `--use-env-proxy` installs.
   const options = { connect, bodyTimeout: 0, headersTimeout: 0, noProxy: "*", pipelining: 0 }
@@ -62,30 +67,4 @@ export const make = (send: MemoryConnection.Send, timeline: Timeline): typeof fe
   } finally {
     release()
   }
-}
-
-/** Node's `fetch` rejects or replaces these, but another client can send them. */
-const clientHeaders = [
-  "connection",
-  "content-length",
-  "expect",
-  "keep-alive",
-  "sec-fetch-mode",
-  "transfer-encoding",
-  "upgrade"
-]
-
-/** Like `make`, for the test's own requests, which stand in for those of any client. */
-export const makeUnchecked = (send: MemoryConnection.Send, timeline: Timeline): typeof fetch => async (input, init) => {
-  const first = new Request(input, init)
-  const withheld = [...first.headers].filter(([name]) => clientHeaders.includes(name))
-  for (const [name] of withheld) first.headers.delete(name)
-
-  const restore: MemoryConnection.Send = (request) => {
-    // A redirected request may not have the same body.
-    for (const [name, value] of withheld.splice(0)) request.headers.set(name, value)
-    return send(request)
-  }
-  // A `Request` follows a signal only until it is collected.
-  return make(restore, timeline)(first, { signal: init?.signal ?? (input instanceof Request ? input.signal : null) })
 }

@@ -41,15 +41,25 @@ const withTrueLength = async (response: Response): Promise<Response> => {
   return corrected
 }
 
+async function* read(body: Response["body"], onFailure: (cause: unknown) => void): AsyncGenerator<Uint8Array> {
+  try {
+    yield* body ?? []
+  } catch (cause) {
+    onFailure(cause)
+    throw cause
+  }
+}
+
 const respond = async (
   outgoing: Http.ServerResponse,
-  { body, headers, status, statusText }: Response
+  { body, headers, status, statusText }: Response,
+  onFailure: (cause: unknown) => void
 ): Promise<void> => {
   if (statusText !== "") outgoing.statusMessage = statusText
   outgoing.writeHead(status, [...headers].filter(([name]) => !TransportHeaders.hopByHop.has(name)).flat())
   // `flushHeaders` would encode the bytes of each value as UTF-8.
   outgoing.write("", "latin1")
-  await pipeline(body ?? [], outgoing)
+  await pipeline(read(body, onFailure), outgoing)
 }
 
 /** Returns the client's end. */
@@ -60,6 +70,10 @@ export const open = ({ isBare = false, onError, origin, send }: Options): Duplex
     closed.abort()
     far.destroy()
   })
+  // A bare body ends with its connection, so closing that would pass for its end. To Undici, so would `ECONNRESET`.
+  const cutShort = (cause: unknown): void => {
+    if (isBare) near.destroy(new Error("the response was cut short", { cause }))
+  }
 
   const server = NodeHttp.createServer({ maxHeaderSize, requireHostHeader: false }, (incoming, outgoing) => {
     outgoing.shouldKeepAlive = false
@@ -67,7 +81,7 @@ export const open = ({ isBare = false, onError, origin, send }: Options): Duplex
     toRequest(incoming, origin, closed.signal)
       .then(send)
       .then((response) => isBare && incoming.method !== "HEAD" ? withTrueLength(response) : response)
-      .then((response) => respond(outgoing, response))
+      .then((response) => respond(outgoing, response, cutShort))
       .catch((error: Error) => {
         if (!closed.signal.aborted) onError?.(error)
         near.destroy(error)
