@@ -207,9 +207,10 @@ export class Compiler {
 
       for (const { node, source: { value } } of Syntax.imports(program)) {
         const isType = (node["importKind"] ?? node["exportKind"]) === "type"
-        if (!node.type.endsWith("Declaration") || isType || isBuiltin(value) || /^\w+:/.test(value)) continue
-        const target = this.resolutions.get(file)?.get(value) ??
-          this.#native.import.sync(Path.dirname(file), value).path?.replace(/[?#][^/]*$/, "")
+        if (!node.type.endsWith("Declaration") || isType || isBuiltin(value)) continue
+        const redirected = this.resolutions.get(file)?.get(value)
+        if (/^\w+:/.test(value) && (redirected !== undefined || /^(?:data|file|node):/.test(value))) continue
+        const target = redirected ?? this.#native.import.sync(Path.dirname(file), value).path?.replace(/[?#][^/]*$/, "")
         if (target === undefined) return true
         if (!Packages.isInstalled(target) && !/\.(?:json|wasm|node)$/.test(target)) queue.add(target)
       }

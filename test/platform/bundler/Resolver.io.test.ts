@@ -82,6 +82,16 @@ describe("the first error", () => {
     }
   })
 
+  it("is reported only if it keeps cloudflare:workers from loading", async () => {
+    const worker = { ...settings.assets, type: "cloudflare" }
+    const index = `import { env } from "cloudflare:workers"
+      export const later = () => import("./b.ts")
+      export default { fetch: () => new Response(typeof env) }`
+    const files = { "index.ts": index, "b.ts": importing("absent") }
+    expect(await Projects.failure(projects.bundle(write(worker, { ...files, ...broken })))).toMatch(/@missing\/base/)
+    expect(await (await projects.start(write(worker, files))).text("/")).toBe("200 object")
+  })
+
   it("is a warning if the other routes can still start", async () => {
     for (const [cause, files] of failures) {
       expect((await projects.bundle(write({ routes, independent: true }, files))).printed).toMatch(cause)
