@@ -3,7 +3,6 @@ import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { ResolverFactory } from "rolldown/experimental"
-import * as RouterLink from "../functions/protocol/RouterLink.ts"
 import * as Publication from "../functions/Publication.ts"
 import type { Generated, Options, Plan } from "./Bundled.ts"
 import * as Code from "./Code.ts"
@@ -36,9 +35,8 @@ const routerName = ".shoal-router.mjs"
 const googleFramework = "@google-cloud/functions-framework"
 
 /** The part of `cloudflare:workers` that needs none of Cloudflare's services. */
-const workersModule = `import { typedVariables } from "./${routerName}"
-const added = { ...typedVariables, ...process[Symbol.for("${RouterLink.bindings.description}")]?.() }
-export const env = Object.keys(added).length === 0 ? process.env : { ...process.env, ...added }
+const workersModule = `import { workerEnv } from "./${routerName}"
+export const env = workerEnv()
 export const waitUntil = (work) => void Promise.resolve(work).catch(console.error)
 export class WorkerEntrypoint {
   constructor(ctx, env) {

@@ -135,6 +135,21 @@ it("gives an earlier emulation the same requests, but Node's user agent", async 
   expect(results).toEqual({ ...pick(expected, names), "Hono: runtime": reported({ result: "node" }) })
 })
 
+it.each([[3, "string"], [4, "undefined"]])(
+  "at level %d, a Worker's PATH in a process is %s",
+  async (emulation, type) => {
+    const settings = { type: "cloudflare", emulation, runtime: "process", env: { NAME: "ada" } }
+    const directory = site.write(`process-${emulation}`, {
+      "function.json": JSON.stringify({ ...settings, routes: [{ path: "/*", file: "index.js" }] }),
+      "index.js": `import { env } from "cloudflare:workers"
+      addEventListener("fetch", (event) =>
+        event.respondWith(Response.json([env.NAME, NAME, typeof env.PATH, typeof PATH])))`
+    })
+    await site.run("deploy", directory)
+    expect(await site.cluster.node("n1").json(`/function/process-${emulation}`)).toEqual(["ada", "ada", type, type])
+  }
+)
+
 it("runs Vercel's edge functions with the same requests, responses and streams", async () => {
   const settings = JSON.stringify({ type: "vercel", routes: [{ path: "/*", file: "index.js" }] })
   const results = await runOnNode(site.write("edge", { "function.json": settings, "index.js": code.edge }))

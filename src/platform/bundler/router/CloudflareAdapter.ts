@@ -9,7 +9,15 @@ import * as WorkerHttp from "./WorkerHttp.ts"
 import * as WorkerKv from "./WorkerKv.ts"
 
 /** The parsed values of the variables in `jsonEnv`. */
-export const typedVariables: Record<string, unknown> = {}
+const typedVariables: Record<string, unknown> = {}
+let hidesMachine = false
+
+/** Returns the variables and bindings that a Worker can read outside a call. */
+export const workerEnv = (): object => {
+  const variables: object = (hidesMachine && Reflect.get(process, RouterLink.variables)) || process.env
+  const added = { ...typedVariables, ...Reflect.get(process, RouterLink.bindings)?.() }
+  return Object.keys(added).length === 0 ? variables : { ...variables, ...added }
+}
 
 const listeners = new Map<string, Array<Adapter.Method>>()
 
@@ -57,14 +65,14 @@ interface Settings {
 
 /** A Worker in the service worker format reads its variables and bindings from globals. */
 const defineVariables = (): void => {
-  const variables = { ...process.env, ...typedVariables, ...Reflect.get(process, RouterLink.bindings)?.() }
-  for (const [name, value] of Object.entries(variables)) {
+  for (const [name, value] of Object.entries(workerEnv())) {
     if (!(name in globalThis)) Reflect.set(globalThis, name, value)
   }
 }
 
 /** Defines the globals of a Worker. They must exist before its module loads. */
 export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv = [] }: Settings): void => {
+  hidesMachine = emulation >= 4
   for (const name of jsonEnv) if (name in process.env) typedVariables[name] = parseVariable(name)
   Object.assign(globalThis, define)
   const addEventListener = (type: string, listener: Adapter.Method): void => {

@@ -8,6 +8,10 @@ export const onStart: unique symbol = Symbol.for("shoal.onStart")
  * `"pristine"`, it returns them without the changes that the function has made to those in its `env`. */
 export const bindings: unique symbol = Symbol.for("shoal.bindings")
 
+/** In a process of its own, the property of `process` with this name has the function's variables. `process.env` also
+ * has the machine's, such as `PATH`. */
+export const variables: unique symbol = Symbol.for("shoal.variables")
+
 /** The method of `process` with this name takes the running function's key-value token, and returns the `Run` of its
  * client. A bundled `shoal/kv` thereby uses the same connections as `env`. */
 export const kvClient: unique symbol = Symbol.for("shoal.kvClient")

@@ -5,6 +5,7 @@
 import process from "node:process"
 import type { Launch } from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
+import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as Bindings from "../guest/Bindings.ts"
 import * as Call from "../guest/Call.ts"
@@ -52,6 +53,7 @@ const finishedOf = (server: InstanceServer) => (signal: AbortSignal): Promise<vo
 const load = async (options: Options, server: InstanceServer, head: Control.StartHead): Promise<Handler> => {
   const about = { ...head, bundlePath: options.entry }
   Disposal.open(head.name, { version: head.version })
+  Object.defineProperty(process, RouterLink.variables, { value: head.env, configurable: true })
   if (Bindings.areDeclared(head)) await Bindings.open(head)
   const running = options.run(head)
   const module = await (options.launch.imports === true ? running : Promise.race([running, ListenInterceptor.opened]))
