@@ -24,3 +24,29 @@ describe("StartupReport.excerpt", () => {
     assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 3, column: 1 }, text), [])
   })
 })
+
+describe("StartupReport.describe", () => {
+  const failure = {
+    reason: "start-failed",
+    name: "app",
+    version: "1",
+    node: "n1",
+    error: "it exited with code 1",
+    source: null,
+    remedy: null,
+    serving: null
+  } as const
+  const outputOf = (lines: ReadonlyArray<string>) =>
+    StartupReport.describe({ ...failure, lines }, []).slice(2, -1).map((line) => line.slice(2))
+
+  it("prints the message above a long stack trace", () => {
+    const frames = Array.from({ length: 10 }, (_, at) => `    at load (node:internal/modules/cjs/loader:${at}:1)`)
+    const lines = ["Error: Cannot find module 'vite'", ...frames, "  code: 'MODULE_NOT_FOUND'", "}"]
+    assert.deepStrictEqual(outputOf(lines), lines)
+  })
+
+  it("prints the last ten lines of other output", () => {
+    const lines = Array.from({ length: 20 }, (_, at) => `stopped at step ${at}`)
+    assert.deepStrictEqual(outputOf(lines), lines.slice(10))
+  })
+})

@@ -47,8 +47,14 @@ export const engineMismatch = (nodeRange = "*", nodeVersion = ""): string | unde
     `\`npm install node@VERSION\` and start the app with node_modules/node/bin/node`
 }
 
-/** Maximum lines of function output to print. The rest is available with --json and in the node's log. */
+/** Lines of function output to print. The rest is available with --json and in the node's log. */
 const maxOutputLines = 10
+
+/** A stack trace can push its error's message out of the last lines, so it gets all those that the node sent. */
+const outputOf = (lines: ReadonlyArray<string>): ReadonlyArray<string> => {
+  const last = lines.slice(-maxOutputLines)
+  return last.some((line) => /^\s+at \S/.test(line)) ? lines : last
+}
 
 /** Extracts the offending line from the source `text`, cropped to `width`, with a caret under the column. */
 export const excerpt = ({ column, line }: SourceLocation, text: string, width = 100): ReadonlyArray<string> => {
@@ -85,7 +91,7 @@ export const describe = (
     ...(remedy === null ? [] : [remedy]),
     ...(lines.length === 0 || omitOutput
       ? []
-      : ["Output:", ...lines.slice(-maxOutputLines).map((text) => `  ${text}`)]),
+      : ["Output:", ...outputOf(lines).map((text) => `  ${text}`)]),
     ...engine,
     serving === null ? `${name} was not deployed.` : `Version ${serving.slice(0, 12)} is still serving.`
   ]
