@@ -84,6 +84,14 @@ export const describe = (directory: string, builds = findBuilds(directory)): Rea
     message: `the build has server code that does not run, so its pages and endpoints are missing. ${remedy}`
   }))
 
+/** Without routes, the site's directory becomes `main`. If its entry file is a build's server, a deploy runs that. */
+const siteServerOf = (draft: Draft, builds: ReadonlyArray<string>): ReadonlyArray<string> => {
+  const { runtime, static: site = "." } = draft.fields
+  if (site === "." || runtime === "static" || draft.isServer || draft.routes.length > 0) return []
+  const entry = Entry.findIn(draft.path(site))
+  return builds.map((path) => draft.path(path)).filter((file) => file === entry)
+}
+
 /** Withholds a build's server code from the translated site, and names it unless something runs it. */
 export const report = (draft: Draft, plain: Bundled | undefined): void => {
   const { static: site } = draft.fields
@@ -93,7 +101,7 @@ export const report = (draft: Draft, plain: Bundled | undefined): void => {
   if (site !== undefined) draft.hide(builds.filter((path) => FileTree.isInside(draft.path(site), draft.path(path))))
   if (hasAdapter(draft)) return
 
-  const loaded = builds.length === 0 ? [] : Code.reachedFrom(handlersOf(draft))
+  const loaded = builds.length === 0 ? [] : Code.reachedFrom([...handlersOf(draft), ...siteServerOf(draft, builds)])
   const isLoaded = (path: string): boolean => loaded.some(({ file }) => FileTree.isInside(draft.path(path), file))
   draft.notes.push(...describe(draft.directory, builds.filter((path) => !isLoaded(path))))
 }

@@ -244,6 +244,24 @@ it("does not warn about a build that a handler loads, but keeps it private", asy
   expect([settings.warnings, settings.private]).toEqual([undefined, ["/dist/server"]])
 })
 
+it.each<[string, Projects.Files, string | undefined]>([
+  ["Netlify", { "netlify.toml": `build.publish = "dist"` }, "node dist/index.mjs"],
+  ["a fallback page", {
+    "netlify.toml": `build.publish = "dist"\n[[redirects]]\nfrom = "/*"\nto = "/index.html"\nstatus = 200`
+  }, "node dist/index.mjs"],
+  ["Vercel", { "vercel.json": { outputDirectory: "dist" } }, "node dist/index.mjs"],
+  ["Cloudflare", { "wrangler.json": { assets: { directory: "dist" } } }, "node dist/index.mjs"],
+  ["a route", { "vercel.json": { outputDirectory: "dist" }, "api/ping.js": handler }, undefined],
+  ["another directory", { "netlify.toml": `build.publish = "dist/public"` }, undefined]
+])("warns about a server in the site's directory only if it does not run, with %s", async (_, files, command) => {
+  const build = { ...starting("", "vite"), "dist/index.mjs": listens, "dist/public/index.html": "" }
+  const directory = projects.write({ ...build, ...files })
+  const { printed } = await projects.init(directory)
+  const deployed = await projects.bundle(directory)
+  expect(deployed.command?.match(/node dist.*/)?.[0]).toBe(command)
+  expect(printed.includes("dist/index.mjs: the build has server code")).toBe(command === undefined)
+})
+
 it("keeps a server that shares only a helper with the handlers, and says how to get those", async () => {
   const { printed, settings } = await projects.init(projects.write({
     ...vercel,
