@@ -4,7 +4,7 @@
  * nearest such file are a fallback, so they never change an import that resolves without them. */
 import * as Path from "node:path"
 import { type ResolveOptions, ResolverFactory } from "rolldown/experimental"
-import { type BundleError, fileError } from "./Diagnostic.ts"
+import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
 
@@ -21,6 +21,15 @@ const optionsOf = (condition: string): ResolveOptions => ({
     ".cjs": [".cjs", ".cts"]
   }
 })
+
+/** The resolver describes invalid JSON in Rust's debug format. The file may be one that the settings extend. */
+const invalidJson = /JSONError \{ path: "(.*?)", message: "(.*)", line: \d+/
+
+const explain = (file: string, error: string): string => {
+  const [, path, cause] = invalidJson.exec(error)?.map((text) => text.replace(/\\(["\\])/g, "$1")) ?? []
+  if (path === undefined) return `${error}. Correct it, or install the package that it extends`
+  return path === file ? `${cause}` : `${cause} of ${displayPath(path)}`
+}
 
 interface Settings {
   readonly file: string
@@ -56,7 +65,7 @@ export class Resolver {
     const settings = this.#settingsOf(importer).find(({ file }) => Path.basename(file) === name)
     const { error } = settings?.resolver.resolveFileSync(settings.file, `./${name}`) ?? {}
     if (settings === undefined || error === undefined) return undefined
-    return fileError(settings.file, `cannot be loaded: ${error}. Correct it, or install the package that it extends`)
+    return fileError(settings.file, `cannot be loaded: ${explain(settings.file, error)}`)
   }
 
   #settingsOf(importer: string): ReadonlyArray<Settings> {

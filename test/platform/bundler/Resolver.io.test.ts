@@ -70,7 +70,15 @@ describe("the first error", () => {
     projects.write({ ...sources, "public/a.txt": "", "function.json": fields, ...files })
   const failures: ReadonlyArray<readonly [RegExp, Projects.Files]> = [
     [/tsconfig.*@missing\/base/, { ...broken, "index.ts": importing("./src/a") }],
-    [/jsconfig\.json cannot be loaded/, { "jsconfig.json": "{ oops", "index.ts": importing("@/a") }],
+    [/jsconfig\.json cannot be loaded: key must be a string at line 1 column 3(?:;|$)/m, {
+      "jsconfig.json": "{ oops",
+      "index.ts": importing("@/a")
+    }],
+    [/jsconfig\.json cannot be loaded: invalid type: string "a", .* column \d+ of \S*base\.json(?:;|$)/m, {
+      "jsconfig.json": { extends: "./base.json" },
+      "base.json": { compilerOptions: { paths: "a" } },
+      "index.ts": importing("@/a")
+    }],
     [/page\.html is imported with \?raw/, { "index.ts": importing("./src/page.html?raw") }],
     [/index\.ts:1:\d+ Could not resolve 'absent'/, { "index.ts": importing("absent") }],
     [/index\.ts:1:\d+ /, { "index.ts": "export default {{" }]
