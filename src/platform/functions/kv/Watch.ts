@@ -66,8 +66,18 @@ class Feed {
     this.#sent = { isWaiting, cancel: this.#request(isWaiting ? this.#version : undefined, this.#receive) }
   }
 
+  /** At the quota, only the new watchers fail. */
+  #refuse(failure: Result): void {
+    this.#sent = undefined
+    for (const listener of Array.from(this.#reading)) listener(failure)
+    if (!this.isEmpty) this.#send()
+  }
+
   /** A listener removes itself when it gets an end or a failure. */
   readonly #receive = (result: Result): void => {
+    const isRefusal = result._tag === "Failure" && result.reason === "overloaded" && this.#reading.size > 0
+    if (isRefusal) return this.#refuse(result)
+
     const version = result._tag === "Found" ? result.version : null
     const isRepeat = (result._tag === "Found" || result._tag === "Missing") && version === this.#version
     const listeners = [...isRepeat ? [] : this.#following, ...this.#reading]

@@ -49,6 +49,18 @@ describe("a binding's watches", () => {
 
     await expect(other.kv.watch("more").next()).rejects.toMatchObject({ code: "overloaded", message: /10000 watched/ })
     expect(await world.kv.get("key0")).toBeNull()
+
+    // A new watch takes the unit that an old one gives up at a change.
+    await world.kv.put("key1", "new")
+    const newcomers = range(10).map((index) => other.kv.watch(`more${index}`))
+    await Promise.allSettled(newcomers.map((watch) => watch.next()))
+    const late = world.kv.watch("key1")
+    await Promise.allSettled([late.next()])
+    await late.return?.()
+    const following = parked[1]?.watch.next()
+    await world.kv.put("key1", "newer")
+    expect((await following)?.value).toBe("newer")
+    for (const watch of newcomers) await watch.return?.()
     expect((await (await world.instance("blog")).kv.watch("key").next()).value).toBeNull()
 
     world.revoke()
