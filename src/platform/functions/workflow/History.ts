@@ -23,7 +23,7 @@ export interface Entry {
   readonly outcome?: Outcome | undefined
   /** The child to interrupt along with this execution. */
   readonly linked?: Address | undefined
-  /** Marks an activity or a child inside another activity or a race. A replay skips it once that has its result. */
+  /** Marks an activity or a child inside another activity, a race or a compensation. A replay of the body may skip it. */
   readonly isInner?: true | undefined
 }
 

@@ -14,7 +14,7 @@ import type * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
 import * as Outcomes from "./Outcomes.ts"
 import { type Loaded, parse } from "./Records.ts"
-import { Abandoned, attempt, CurrentRun, lostLock, type Options as RunOptions, Run } from "./Run.ts"
+import { Abandoned, attempt, CurrentRun, lostLock, type Options as RunOptions, requireLock, Run } from "./Run.ts"
 
 export interface Handler {
   readonly workflow: Workflow.Any
@@ -95,6 +95,13 @@ const toVerdict = /* @__PURE__ */ Effect.fnUntraced(function*(
   }
 })
 
+/** If another attempt ends the execution meanwhile, it deletes the entries, and every activity would run again. */
+const load = async ({ address, began, executions }: Options): Promise<Loaded> => {
+  const loaded = await executions.load(began.incarnation)
+  requireLock(began, await executions.read(address))
+  return loaded
+}
+
 /** Closes the workflow's scope as that of an abandoned run, which releases its resources but skips its finalizers. */
 const release = (run: Run): Effect.Effect<unknown> =>
   Effect.suspend(() => {
@@ -114,7 +121,7 @@ export const run = /* @__PURE__ */ Effect.fnUntraced(function*(
   const isFresh = began.runs === 1 && began.signals === 0 && began.payload !== undefined
   const loaded: Loaded = isFresh
     ? { entries: new Map(), keys: [] }
-    : yield* attempt(() => executions.load(began.incarnation))
+    : yield* attempt(() => load(options))
   const instance = WorkflowEngine.WorkflowInstance.initial(workflow, address.id)
   const deferreds = WorkflowEngine.makeDeferredState()
   const self = new Run({ ...options, loaded, instance, deferreds, scope: yield* Effect.scope })

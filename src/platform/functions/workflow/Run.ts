@@ -196,7 +196,7 @@ export class Run {
 
   /** Effect gives each activity and each race an instance of its own. */
   isInner(instance: WorkflowEngine.WorkflowInstance["Service"]): true | undefined {
-    return instance === this.options.instance ? undefined : true
+    return instance === this.options.instance && !this.isEnding ? undefined : true
   }
 
   /** Whether a signal is stored that could make the next activity unnecessary, as by winning a race. */
@@ -229,7 +229,7 @@ export class Run {
       })
       loaded.keys.push(...keys)
       if (keys.length > 0) loaded.entries.set(id, entry)
-      if (entry.kind === "activity" && entry.isInner !== true && !this.isEnding) this.revisits.expect(entry)
+      if (entry.kind === "activity" && entry.isInner !== true) this.revisits.expect(entry)
     }
     return Effect.uninterruptible(this.#once(id, write))
   }

@@ -6,7 +6,7 @@ import * as Overview from "../../../../src/platform/functions/workflow/Overview.
 import { Order, order, sleep } from "./Shop.ts"
 import { Approval, approve, day, declare, isSupported, Recorder, start as startWith, type World } from "./World.ts"
 
-const start = (handlers: Parameters<typeof startWith>[0]) => startWith(handlers, {}, 3)
+const start = (handlers: Parameters<typeof startWith>[0]) => startWith(handlers, {}, { transaction: 3 })
 
 const Child = declare("Child")
 const Other = DurableDeferred.make("Other", { success: Schema.String })
@@ -96,7 +96,10 @@ describe.runIf(isSupported)("compensations", () => {
       recorder.during = () => Effect.sleep(200)
       const body = Effect.gen(function*() {
         yield* undoable(recorder, "a")
-        yield* Workflow.withCompensation(Effect.void, () => Effect.andThen(Effect.orDie(wait), recorder.act("undo-b")))
+        yield* Workflow.withCompensation(
+          Effect.void,
+          () => Effect.andThen(Effect.andThen(work("prepare", 1), Effect.orDie(wait)), recorder.act("undo-b"))
+        )
         return yield* fails ? Effect.fail("no") : approval
       })
       await using world = await start(
@@ -107,6 +110,7 @@ describe.runIf(isSupported)("compensations", () => {
       await play(world, sendOther, 2 * day)
       expect([await world.status(Order), recorder.events])
         .toEqual([fails ? "failed: no" : "interrupted", ["a", "undo-b", "undo-a"]])
+      expect(world.logs().filter(({ text }) => text.includes("did not reach"))).toEqual([])
     }
   )
 
@@ -276,6 +280,18 @@ describe.runIf(isSupported)("an execution", () => {
     )
     await play(world, order, 1000, approve(Order, "stop"), hour)
     expect([await world.status(Order), events]).toEqual(["stop", []])
+  })
+
+  it("repeats no activity if it ends while a run is still loading its steps", async () => {
+    const { act, events } = new Recorder()
+    await using world = await startWith(Order.toLayer(() => Effect.andThen(act("charge"), approval)), {}, {
+      list: 5000
+    })
+    const id = String(await world.call(order))
+    await play(world, hour, approve(Order, "yes"))
+    await world.executions.terminate({ workflow: "Order", id })
+    await world.advance(hour)
+    expect(events).toEqual(["charge"])
   })
 
   it("keeps each early signal for a week", async () => {

@@ -38,19 +38,28 @@ export class Recorder {
   readonly act = (name: string) => Activity.make({ name, execute: this.note(name) })
 }
 
+interface Latency {
+  readonly transaction?: number
+  readonly list?: number
+}
+
 /** The store of `TestFunctions` answers before any other fiber gets its turn, which a node's does not. */
-const layerLatency = (ms: number) =>
+const layerLatency = ({ list = 0, transaction: ms = 0 }: Latency) =>
   Layer.effect(Functions.Platform)(Functions.Platform.useSync((platform) => ({
     ...platform,
     kv: (binding) => {
       const kv = platform.kv(binding) as Transactional
       const transaction: Transactional["transaction"] = (job) =>
         new Promise((resolve) => setTimeout(resolve, ms)).then(() => kv.transaction(job))
-      return ms === 0 ? kv : { ...kv, transaction }
+      const slowList = async (options: never) => {
+        if (list > 0) await new Promise((resolve) => setTimeout(resolve, list))
+        return kv.list(options)
+      }
+      return { ...kv, list: slowList as Transactional["list"], ...ms > 0 && { transaction } }
     }
   })))
 
-export const start = async (handlers: Handlers, settings: object = {}, latencyMs = 0) => {
+export const start = async (handlers: Handlers, settings: object = {}, latency: Latency = {}) => {
   const calls: Array<Effect.Effect<unknown, string, WorkflowEngine.WorkflowEngine>> = []
   const route = HttpRouter.add(
     "GET",
@@ -65,7 +74,7 @@ export const start = async (handlers: Handlers, settings: object = {}, latencyMs
     Functions.run(
       Layer.provideMerge(
         Layer.merge(own, route),
-        Layer.provide(Functions.layerWorkflows("FLOWS"), layerLatency(latencyMs))
+        Layer.provide(Functions.layerWorkflows("FLOWS"), layerLatency(latency))
       )
     )
   const app = { handler: appOf(handlers), kv: ["FLOWS"], transactions: true, ...settings }
