@@ -8,6 +8,7 @@ import { badRequest, notFound } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
 import * as Pagination from "../api/Pagination.ts"
+import * as ProjectFilter from "../api/ProjectFilter.ts"
 import * as Schemas from "../api/Schemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
@@ -91,7 +92,10 @@ const rank = Effect.fnUntraced(
       ))
     const all = batches.flat()
     const filter = query.get("filter") ?? ""
-    const matching = ActivityOrder.sort(all.filter((each) => ActivityOrder.matches(each, filter)), key)
+    const matching = ActivityOrder.sort(
+      all.filter((each) => ProjectFilter.matches(query, each.options?.project) && ActivityOrder.matches(each, filter)),
+      key
+    )
     const page = matching.slice(offset, offset + limit)
     const records = page.map(({ record }) => record)
     const [toListed, mark] = yield* Effect.all([

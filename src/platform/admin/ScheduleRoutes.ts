@@ -11,8 +11,10 @@ import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
 import * as Pagination from "../api/Pagination.ts"
 import * as Permissions from "../api/Permissions.ts"
+import * as ProjectFilter from "../api/ProjectFilter.ts"
 import type * as ScheduleSchemas from "../api/ScheduleSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
@@ -71,7 +73,11 @@ export const list = Effect.fnUntraced(
     const catalog = yield* Catalog
     const name = query.get("function")
     if (name !== null) yield* Permissions.require(grant, "functions", [name])
-    const all = name === null ? (yield* catalog.list).flatMap(LiveSchedules.of) : yield* schedulesOf(name)
+    const isWanted = (record: CatalogState.FunctionRecord): boolean =>
+      ProjectFilter.matches(query, CatalogState.liveOf(record)?.options?.project)
+    const all = name === null
+      ? (yield* catalog.list).filter(isWanted).flatMap(LiveSchedules.of)
+      : yield* schedulesOf(name)
     const visible = all.filter((schedule) => Grant.covers(grant, "functions", schedule.function))
     const { items, next } = yield* Pagination.of(query, visible.sort(Order.mapInput(Order.String, cursorOf)), cursorOf)
     const described = yield* Effect.forEach(items, (item) => describe({ catalog, store }, item), { concurrency: 16 })

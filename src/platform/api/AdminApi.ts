@@ -29,6 +29,7 @@ import { KvDataGroup } from "./KvDataGroup.ts"
 import { KvGroup } from "./KvGroup.ts"
 import { Machine } from "./MachineSchemas.ts"
 import { OffsiteGroup } from "./OffsiteGroup.ts"
+import * as ProjectFilter from "./ProjectFilter.ts"
 import { ProjectsGroup } from "./ProjectsGroup.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
@@ -170,6 +171,7 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     query: {
       sort: Schema.optionalKey(Schema.Literals(ActivityOrder.keys)),
       filter: Schema.optionalKey(Schema.String),
+      ...ProjectFilter.parameters,
       limit: query.limit,
       offset: Schema.optionalKey(Schema.Finite)
     },
@@ -419,7 +421,7 @@ export class CertificatesGroup extends HttpApiGroup.make("certificates").add(
 /** Endpoints for schedules. Schedules are created by deploying a version with `options.schedules`. */
 export class SchedulesGroup extends HttpApiGroup.make("schedules").add(
   HttpApiEndpoint.get("list", "/system/schedules", {
-    query: { ...query, function: Schema.optionalKey(Schema.String) },
+    query: { ...query, ...ProjectFilter.parameters, function: Schema.optionalKey(Schema.String) },
     success: paged(ScheduleSchemas.Schedule),
     error
   }).annotateMerge(summary("List schedules with their next, last and skipped runs", { access: ["read", "inHandler"] })),

@@ -15,10 +15,12 @@ import * as Log from "./Log.ts"
 import * as Nodes from "./Nodes.ts"
 import * as Polling from "./Polling.ts"
 import * as Projects from "./Projects.ts"
+import * as Scope from "./Scope.ts"
 import { changed, type Cluster, onChanged, state } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 import * as Upgrade from "./Upgrade.ts"
+import * as Workflows from "./Workflows.ts"
 
 /** The call rate, per second, at which the fish start to swim faster. */
 const busy = 5
@@ -151,7 +153,16 @@ const view = (): ReadonlyArray<Child> => {
       "main",
       { key: "main", class: trouble === undefined ? undefined : "stale" },
       Checkup.view(),
-      h("div", { key: "lists" }, Functions.view(cluster), Projects.view(), Jobs.view(), Kv.view()),
+      h(
+        "div",
+        { key: "lists" },
+        Scope.view(cluster.status.functions),
+        Functions.view(cluster),
+        Projects.view(),
+        Workflows.view(),
+        Jobs.view(),
+        Kv.view()
+      ),
       Nodes.view(cluster)
     ),
     Toasts.view(),
@@ -166,8 +177,8 @@ if (root !== null) {
     FunctionPanel.afterRender()
   })
   Deployment.start()
-  Polling.start()
   Log.start()
   FunctionPanel.start()
+  Polling.start()
   changed()
 }

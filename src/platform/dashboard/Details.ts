@@ -11,7 +11,8 @@ const timeoutMs = 10_000
 
 let isPolling = false
 
-const readLog = async (query: AdminRequest.Query<"GET /system/logs">): Promise<Details["failures"]> => {
+/** Returns the newest line first. */
+export const readLog = async (query: AdminRequest.Query<"GET /system/logs">): Promise<Details["failures"]> => {
   const response = await Client.open("GET /system/logs", {
     query,
     signal: AbortSignal.timeout(timeoutMs)

@@ -97,3 +97,7 @@ export const render = (parent: globalThis.Element, children: ReadonlyArray<Child
 export const remark = (...children: ReadonlyArray<Child>): Element => h("p", { class: "quiet" }, ...children)
 
 export const small = (...children: ReadonlyArray<Child>): Element => h("small", {}, ...children)
+
+/** A button that looks like a link. */
+export const action = (label: string, click: () => void): Element =>
+  h("button", { key: label, type: "button", class: "link", on: { click } }, label)

@@ -1,5 +1,6 @@
 /** The detail panel for the selected function, with Call, Log, Versions and Load tabs. */
 import type * as Schemas from "../api/Schemas.ts"
+import * as Address from "./Address.ts"
 import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
 import { type Element, h, remark } from "./Dom.ts"
@@ -7,6 +8,7 @@ import * as History from "./History.ts"
 import * as Log from "./Log.ts"
 import * as Overview from "./Overview.ts"
 import * as Polling from "./Polling.ts"
+import * as Scope from "./Scope.ts"
 import { changed, state, type Tab } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
@@ -35,17 +37,15 @@ const select = (name: string | undefined, tab: Tab): void => {
 
 /** Each app and tab has an address, `#/apps/NAME/TAB`. */
 const readAddress = (): void => {
-  const [, name, tab] = /^#\/apps\/([a-z\d-]{1,63})(?:\/(\w+))?$/.exec(location.hash) ?? []
+  const [, name, tab] = /^\/apps\/([a-z\d-]{1,63})(?:\/(\w+))?$/.exec(Address.path()) ?? []
   select(name, tabs.find(([each]) => each === tab)?.[0] ?? "call")
 }
 
-const navigate = (name: string | undefined, tab: Tab): void => {
-  history.pushState(null, "", name === undefined ? "#/" : `#/apps/${name}/${tab}`)
-  select(name, tab)
-}
+const navigate = (name: string | undefined, tab: Tab): void =>
+  Address.go({ ...Scope.address(), path: name === undefined ? "/" : `/apps/${name}/${tab}` })
 
 export const start = (): void => {
-  addEventListener("popstate", readAddress)
+  Address.onChange(readAddress)
   readAddress()
 }
 

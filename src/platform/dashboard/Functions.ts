@@ -66,7 +66,6 @@ const columns: ReadonlyArray<Column> = [
 /** Renders a function's row, and its panel if it is open. The button's clicks bubble up to the row. */
 const renderFunction = (one: Item): Element => {
   const { health = "ok" } = one.activity ?? {}
-  const { project } = one.options ?? {}
   const isOpen = state.chosen === one.name
   return h(
     "tbody",
@@ -81,7 +80,6 @@ const renderFunction = (one: Item): Element => {
           "button",
           { class: "function", type: "button", "aria-expanded": String(isOpen) },
           one.name,
-          project && h("small", { class: "quiet" }, project.preview === undefined ? ` ${project.name}` : " preview"),
           health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
           one.movedOut && h("small", { class: "badge" }, " moved out"),
           one.rollout && small(` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
@@ -107,7 +105,7 @@ const headings = h(
 const find = h("input", {
   class: "find",
   type: "search",
-  placeholder: "Find by name or project",
+  placeholder: "Find by name",
   "aria-label": "Find functions by name",
   autocomplete: "off",
   spellcheck: "false",
@@ -175,7 +173,7 @@ export const view = ({ ranking, status }: Cluster): Element => {
   const shown = [...linked, ...functions].filter((each) => ActivityOrder.matches(each, filter))
   return h(
     "section",
-    { class: "functions", "aria-labelledby": "functions" },
+    { key: "functions", class: "functions", "aria-labelledby": "functions" },
     h(
       "header",
       {},
@@ -188,7 +186,7 @@ export const view = ({ ranking, status }: Cluster): Element => {
       ? empty()
       : h("table", {}, headings, ...shown.map(renderFunction)),
     status.functions > 0 && ranking.matching === 0 &&
-      remark(`No function's name contains “${filter}”.`),
+      remark(filter === "" ? "There are no functions here." : `No function's name contains “${filter}”.`),
     renderPager(ranking)
   )
 }

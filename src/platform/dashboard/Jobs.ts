@@ -3,8 +3,8 @@ import type { Route } from "../api/AdminRequest.ts"
 import type { Job, Queue } from "../api/JobSchemas.ts"
 import type { Schedule } from "../api/ScheduleSchemas.ts"
 import * as Client from "./Client.ts"
-import { type Child, type Element, h, remark, small } from "./Dom.ts"
-import { maxRows, refresh, state } from "./JobPolling.ts"
+import { action, type Child, type Element, h, remark, small } from "./Dom.ts"
+import { type Filter, maxRows, refresh, state } from "./JobPolling.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
@@ -18,8 +18,8 @@ const post = async <R extends Route>(route: R, options: Client.Options<R>): Prom
   await refresh()
 }
 
-const action = <R extends Route>(label: string, route: R, options: Client.Options<R>): Element =>
-  h("button", { type: "button", class: "link", on: { click: () => void post(route, options) } }, label)
+const command = <R extends Route>(label: string, route: R, options: Client.Options<R>): Element =>
+  action(label, () => void post(route, options))
 
 const stateOf = (name: Job["state"] | null): Element => h("span", { class: colors[name ?? "waiting"] }, name ?? "")
 
@@ -41,7 +41,7 @@ const scheduleRow = ({ cron, error, function: name, id, last, next: [next], runs
       skipped.missed > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.missed)} missed`),
       skipped.overlap > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.overlap)} skipped for overlap`)
     ],
-    [action("Run now", "POST /system/schedules/:name/run", { params: { name }, payload: { schedule: id } })]
+    [command("Run now", "POST /system/schedules/:name/run", { params: { name }, payload: { schedule: id } })]
   ] as const
 
 const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: Queue) =>
@@ -66,12 +66,12 @@ const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) 
     [String(attempts)],
     [
       state === "dead" || state === "cancelled"
-        ? action("Retry", "POST /system/jobs/:id/retry", { params: { id } })
-        : state !== "succeeded" && action("Cancel", "POST /system/jobs/:id/cancel", { params: { id } })
+        ? command("Retry", "POST /system/jobs/:id/retry", { params: { id } })
+        : state !== "succeeded" && command("Cancel", "POST /system/jobs/:id/cancel", { params: { id } })
     ]
   ] as const
 
-const tab = (filter: Job["state"] | undefined): Element =>
+const tab = (filter: Filter): Element =>
   h("button", {
     type: "button",
     role: "tab",
@@ -84,9 +84,9 @@ const tab = (filter: Job["state"] | undefined): Element =>
     }
   }, filter ?? "recent")
 
-const renderMore = (count: number, command: string): Child =>
+const renderMore = (count: number, line: string): Child =>
   count >= maxRows &&
-  remark(`Showing the first ${maxRows}. Run `, h("code", {}, command), " for more.")
+  remark(`Showing the first ${maxRows}. Run `, h("code", {}, line), " for more.")
 
 export const view = (): Child => {
   const { error, jobs, queues, schedules } = state
@@ -94,7 +94,7 @@ export const view = (): Child => {
   const headings = ["Job", "State", "Attempts", ""]
   return (schedules.length > 0 || queues.length > 0 || error !== undefined) && h(
     "section",
-    { class: "jobs", "aria-label": "Schedules and jobs" },
+    { key: "jobs", class: "jobs", "aria-label": "Schedules and jobs" },
     schedules.length > 0 && h("h2", {}, "Schedules"),
     table(["Function", "Schedule", "Next run", "Last run", "Runs", ""], schedules.map(scheduleRow)),
     renderMore(schedules.length, "shoal schedules"),

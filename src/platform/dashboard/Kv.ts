@@ -1,13 +1,13 @@
 /** The key-value store's panel. It is hidden until the store is used. */
 import { withCode } from "./Checkup.ts"
-import { type Child, type Element, h, small } from "./Dom.ts"
+import { action, type Child, type Element, h, small } from "./Dom.ts"
 import { maxRows, select, type Selection, state } from "./KvPolling.ts"
+import * as Scope from "./Scope.ts"
 import { changed } from "./State.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
 
-const link = (label: string, selection: Selection | undefined): Element =>
-  h("button", { type: "button", class: "link", on: { click: () => void select(selection) } }, label)
+const link = (label: string, selection: Selection | undefined): Element => action(label, () => void select(selection))
 
 const search = (label: string, onInput: (text: string) => void): Element =>
   h("input", {
@@ -84,7 +84,10 @@ const renderKeys = (selection: Selection): Element => {
 }
 
 const renderNamespaces = (): Element => {
-  const { filter, namespaces, selection } = state
+  const { filter, selection } = state
+  const namespaces = state.namespaces.filter(({ functions, name }) =>
+    functions.length === 0 ? Scope.has(name) : functions.some(Scope.has)
+  )
   const found = namespaces.filter(({ name }) => name.toLowerCase().includes(filter)).sort((a, b) => b.bytes - a.bytes)
   const row = ({ bytes, functions, keys, name }: (typeof found)[number]) => {
     const users = functions.length > 3 ? `${functions.length} functions` : functions.join(", ") || "no function"

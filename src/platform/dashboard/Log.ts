@@ -89,6 +89,10 @@ const renderLine = (line: Line): Element =>
       : `${line.node}: ${line.problem}`
   )
 
+/** Takes the newest line first, because the list is drawn from the bottom. */
+export const renderLines = (newest: ReadonlyArray<Line>): Element =>
+  h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...newest.map(renderLine))
+
 export const view = (): Element =>
   h(
     "div",
@@ -96,5 +100,5 @@ export const view = (): Element =>
     problem !== undefined && h("p", { class: "bad" }, problem),
     lines.length === 0
       ? remark("No logs yet. New lines will appear here.")
-      : h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...lines.map(renderLine).reverse())
+      : renderLines(lines.toReversed())
   )

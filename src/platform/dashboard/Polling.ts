@@ -1,11 +1,13 @@
 /** Polls the node every two seconds while the page is visible, backing off after failures. */
+import * as Address from "./Address.ts"
 import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
 import * as Details from "./Details.ts"
 import * as JobPolling from "./JobPolling.ts"
 import * as KvPolling from "./KvPolling.ts"
-import * as Projects from "./Projects.ts"
+import * as Scope from "./Scope.ts"
 import { changed, type Cluster, state } from "./State.ts"
+import * as WorkflowPolling from "./WorkflowPolling.ts"
 
 const interval = 2000
 const maxBackoffMs = 15_000
@@ -14,14 +16,18 @@ export const pageSize = 50
 let timer: ReturnType<typeof setTimeout> | undefined
 let isPolling = false
 let failures = 0
+let shownScope = "{}"
 let shownQuery: typeof state.query | undefined
 
 const load = async (): Promise<Cluster> => {
-  const [status, members, ranking] = await Promise.all([
+  const [status, members] = await Promise.all([
     Client.fetchJson("GET /system/status", {}),
-    Client.fetchJson("GET /system/members", {}),
-    Client.fetchJson("GET /system/activity", { query: { ...state.query, limit: pageSize } })
+    Client.fetchJson("GET /system/members", {})
   ])
+  await Scope.refresh(status.functions)
+  shownScope = JSON.stringify(Scope.query())
+  const query = { ...state.query, ...Scope.query(), limit: pageSize }
+  const ranking = await Client.fetchJson("GET /system/activity", { query })
   const release = status.releases === true ? await Client.fetchJson("GET /system/release", {}) : undefined
   return { status, members, ranking, release }
 }
@@ -80,7 +86,7 @@ export const refresh = async (): Promise<void> => {
     failures = 0
     void JobPolling.refresh()
     void KvPolling.refresh()
-    void Projects.refresh()
+    if (KvPolling.state.namespaces.length > 0) void WorkflowPolling.refresh()
     void Checkup.refresh(cluster)
     await describe()
   } catch (error) {
@@ -99,4 +105,13 @@ export const select = (change: Partial<typeof state.query>): void => {
   void refresh()
 }
 
-export const start = (): void => document.addEventListener("visibilitychange", () => void refresh())
+export const start = (): void => {
+  document.addEventListener("visibilitychange", () => void refresh())
+  Address.onChange(() => {
+    if (shownScope !== JSON.stringify(Scope.query())) {
+      void KvPolling.select(undefined)
+      select({})
+    }
+    if (state.phase === "open" && Address.get("execution") !== undefined) void WorkflowPolling.refresh()
+  })
+}

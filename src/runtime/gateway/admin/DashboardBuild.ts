@@ -21,15 +21,9 @@ const bundle = async (folder: string): Promise<string> => {
 const minifyCss = (css: string): string =>
   css.replace(/\/\*[^]*?\*\//g, "").replace(/\s+/g, " ").replace(/ ?([{};,]) ?/g, "$1").replace(/: /g, ":").trim()
 
-/** Numbers the theme's colors, which only the style sheet refers to. */
-const shortenColors = (css: string): string => {
-  const colors: ReadonlyArray<string> = css.match(/--[\w-]+(?=:light-dark)/g) ?? []
-  return css.replace(/--[\w-]+/g, (name) => colors.includes(name) ? `--${colors.indexOf(name)}` : name)
-}
-
 export const make = async (folder: string): Promise<string> => {
   const script = (await bundle(folder)).replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--")
-  const style = shortenColors(minifyCss(Fs.readFileSync(Path.join(folder, "Page.css"), "utf8")))
+  const style = minifyCss(Fs.readFileSync(Path.join(folder, "Page.css"), "utf8"))
   const html = Fs.readFileSync(Path.join(folder, "Page.html"), "utf8").replace(/<!--[^]*?-->\n?/g, "").replace(
     /\n\s*/g,
     "\n"

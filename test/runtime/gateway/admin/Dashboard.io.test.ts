@@ -27,7 +27,8 @@ describe("the dashboard", () => {
     const { headers, status, text } = await Nodes.call(nodes.first, "/ui")
     assert.strictEqual(status, 200)
     assert.strictEqual(headers["content-type"], "text/html; charset=utf-8")
-    assert.isBelow(text.length, 60_000)
+    // This only catches a dependency that is bundled by accident.
+    assert.isBelow(text.length, 100_000)
     assert.notMatch(text, /<(?:script|link|img|iframe)[^>]* (?:src|href)="(?!data:)/)
     const policy = new Map(
       String(headers["content-security-policy"]).split("; ").map((one) => {

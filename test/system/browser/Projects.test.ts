@@ -1,0 +1,173 @@
+/** Chooses an environment, rolls a project back and follows a workflow in the dashboard. The tests run in order. Set
+ * `SHOAL_PICTURES` to a directory to save screenshots, of a project with 200 functions and ten previews. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { afterAll, beforeAll, expect, it } from "vitest"
+import { root } from "../../../src/build/docs/Repository.ts"
+import { write } from "../../platform/bundler/Project.ts"
+import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
+import { Browser, type Page } from "./Browser.ts"
+import * as Visit from "./Visit.ts"
+
+const pictures = process.env["SHOAL_PICTURES"]
+const markup = "<img src=x onerror=alert(1)>"
+
+const flows = `import { Effect, Layer, Schema } from "effect"
+import { Activity, DurableClock, Workflow } from "effect/workflow"
+import { Functions, Job } from ${JSON.stringify(Path.join(root, "src/index.ts"))}
+const Id = Schema.Struct({ id: Schema.String })
+const Order = Workflow.make("Order", { payload: Id, idempotencyKey: ({ id }) => id })
+const step = (name, execute = Effect.void) => Activity.make({ name, execute })
+const order = Order.toLayer(Effect.fnUntraced(function*({ id }) {
+  if (id === "short") return
+  yield* Effect.exit(step("${markup}", Effect.andThen(Effect.log("<b>logged</b>"), Effect.die(new RangeError()))))
+  for (let at = 2; at < 100; at++) yield* step("pack the parcel " + at)
+  yield* DurableClock.sleep({ name: "delivery", duration: "7 days" })
+}))
+const place = Job.make("place", { payload: Id }).toLayer((payload) => Order.execute(payload, { discard: true }))
+export default Functions.run(Layer.merge(order, place).pipe(Layer.provideMerge(Functions.layerWorkflows("FLOWS"))))`
+
+const cart = (text: string): string =>
+  `export default async (request, env, context) => {
+    await env.CARTS.put("key", "")
+    for (const id of ["short", "long"]) if (request.method === "POST") await context.enqueue("flows", { id }, { job: "place" })
+    return new Response("${text}")
+  }`
+
+let cluster: LocalCluster
+let browser: Browser
+let page: Page
+const node = () => cluster.node("n1")
+
+const deploy = async (files: Record<string, string>, ...flags: ReadonlyArray<string>): Promise<void> => {
+  write(`${cluster.folder}/shop`, files)
+  const { code, stderr } = await shoal(["deploy", `${cluster.folder}/shop`, "--server", node().http, ...flags])
+  expect(code, stderr).toBe(0)
+}
+
+const choose = (at: number, value: string) =>
+  page.run(`(() => {
+    const select = document.querySelectorAll(".scope select")[${at}]
+    select.value = "${value}"
+    select.dispatchEvent(new Event("change"))
+  })()`)
+
+/** Checks that nothing is wider than the page or its panel. */
+const inspect = async (name: string): Promise<void> => {
+  for (const width of [390, 1280]) {
+    await page.look({ width, height: 900, still: true })
+    if (pictures !== undefined) Fs.writeFileSync(`${pictures}/${name}-${width}.png`, await page.picture())
+    const clipped =
+      `[document.documentElement, ...document.querySelectorAll("section")].filter((_) => _.scrollWidth > _.clientWidth)`
+    expect(await page.run(`${clipped}.map((_) => _.className)`)).toEqual([])
+  }
+}
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start(1)
+  browser = await Browser.start()
+  await Visit.deploy(node(), "loner", `export default () => new Response()`)
+  const previews = { environments: ["staging"] }
+  await deploy({
+    "shoal.json": JSON.stringify({ name: "shop", functions: ["fns/*"], previews, defaults: { group: "shop" } }),
+    "fns/cart/function.json": JSON.stringify({ kv: ["CARTS"] }),
+    "fns/cart/index.js": cart("first")
+  }, "--environment=staging")
+  for (let at = pictures === undefined ? 1 : 10; at > 0; at--) await deploy({}, `--preview=pr-${at}`)
+
+  Fs.symlinkSync(Path.join(root, "node_modules"), `${cluster.folder}/shop/node_modules`)
+  const others = Array.from({ length: pictures === undefined ? 0 : 198 }, (_, at) => [
+    `fns/invoices-export-to-accounting-${at}/index.js`,
+    `export default () => new Response()`
+  ])
+  await deploy({
+    ...Object.fromEntries(others),
+    "fns/flows/function.json": JSON.stringify({ kv: ["FLOWS"], transactions: true }),
+    "fns/flows/index.js": flows
+  })
+  await deploy({ "fns/cart/index.js": cart("second") })
+  await node().call("/function/cart", { method: "POST" })
+  await node().call("/async-function/cart--staging--shop", { method: "POST", body: "" })
+  await node().call("/function/cart--pr-1--shop")
+  page = await browser.page()
+  await Visit.unlock(page, node())
+}, 300_000)
+
+afterAll(async () => {
+  await browser?.[Symbol.asyncDispose]()
+  await cluster?.stop()
+})
+
+const lists = (): Promise<string> =>
+  page.run(`document.querySelector("main > div").innerText.replace(/^[^]*?Functions/, "")`)
+
+it("shows production first, and then only the chosen environment", async () => {
+  await page.shows(/cart[^]*Revisions[^]*Order[^]*Jobs[^]*cart\/CARTS/)
+  expect(await lists()).not.toMatch(/--shop|loner/)
+  await inspect("production")
+
+  await choose(1, "staging")
+  await expect.poll(lists).toMatch(/cart--staging--shop[^]*Jobs[^]*cart--staging--shop[^]*cart--staging--shop\/CARTS/)
+  await expect.poll(lists).not.toMatch(/pr-1|flows|Revisions|cart\/CARTS/)
+  expect(await page.run("location.hash")).toBe("#/?project=shop&environment=staging")
+  await inspect("staging")
+
+  await choose(0, "-")
+  await expect.poll(lists).toMatch(/loner/)
+  await expect.poll(lists).not.toMatch(/cart/)
+  await page.run("history.back()")
+  await expect.poll(lists).toMatch(/cart--staging--shop/)
+
+  await page.run(`location.hash = "#/apps/cart--pr-1--shop"`)
+  await expect.poll(lists).toMatch(/cart--pr-1--shop\/CARTS/)
+  await page.run(`location.hash = "#/"`)
+})
+
+it("rolls back after a dry run, unless the project has changed since", async () => {
+  await page.click("Undo the latest deploy")
+  await page.shows(/This returns to revision 1[^]*cart\s+changed\s+code/)
+  await inspect("rollback")
+
+  await deploy({ "fns/cart/index.js": cart("third") })
+  await page.click("Confirm rollback")
+  await page.shows(/The project has changed[^]*This returns to revision 2/)
+  expect((await node().call("/function/cart")).body).toBe("third")
+
+  await page.click("Confirm rollback")
+  await page.shows("shop is at revision 2")
+  expect((await node().call("/function/cart")).body).toBe("second")
+})
+
+it("refuses a rollback to a token that may only read", async () => {
+  const { stdout } = await shoal(["token", "create", "reader", "--scope=read", "--json", "--server", node().http])
+  const reader = await browser.page()
+  await reader.open(`${node().http}/ui`)
+  await Visit.enter(reader, JSON.parse(stdout).token)
+  await reader.click("Restore 1")
+  await reader.shows(/Revisions[^]*deploy[^]*Close/)
+  expect(await reader.text()).not.toContain("Confirm rollback")
+  await reader.close()
+})
+
+it("shows an execution's 100 steps and their logs as text, and cancels it", async () => {
+  const rows = () =>
+    page.run<number>(
+      `document.querySelectorAll(".workflows table:not(:first-of-type) tbody tr, .workflows div tbody tr").length`
+    )
+  await expect.poll(rows).toBe(2)
+  await page.click("waiting", ".workflows [role=tab]")
+  await expect.poll(rows).toBe(1)
+  await page.click("", ".workflows div tbody button")
+  await page.shows(/It waits for DurableClock\/delivery/)
+  expect(await page.run(`document.querySelectorAll(".timeline > li").length`)).toBe(100)
+  expect(await page.run("location.hash")).toMatch(/execution=\w+&function=flows/)
+
+  await page.click("Logs", ".timeline button")
+  await page.shows(/<img src=x onerror=alert\(1\)>\s+activity, took [^]*defect: RangeError[^]*<b>logged<\/b>/)
+  expect(await page.run(`document.querySelectorAll(".timeline img, .timeline .log b").length`)).toBe(0)
+  await inspect("timeline")
+
+  await page.click("Cancel execution")
+  await page.click("Confirm cancellation")
+  await page.shows(/cancelled since/)
+})
