@@ -13,7 +13,9 @@ const tolerated: ReadonlyArray<RegExp> = [
   // Only the typings lack it.
   /"node:stream"' has no exported member 'compose'/,
   // An agent ignores this option before Node.js 22.21.
-  /'proxyEnv' does not exist/
+  /'proxyEnv' does not exist/,
+  // The method is optional, and an Effect without it does not call ours.
+  /Property 'partialSuccess' does not exist/
 ]
 
 const tsc = Path.join(root, "node_modules/typescript/bin/tsc")

@@ -117,7 +117,7 @@ export const run = /* @__PURE__ */ Effect.fnUntraced(function*(
   { body, workflow }: Handler,
   options: Options
 ): Effect.fn.Return<Verdict, Abandoned, Scope.Scope> {
-  const { address, began, executions } = options
+  const { address, began } = options
   const isFresh = began.runs === 1 && began.signals === 0 && began.payload !== undefined
   const loaded: Loaded = isFresh
     ? { entries: new Map(), keys: [] }

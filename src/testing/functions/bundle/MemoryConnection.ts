@@ -35,7 +35,7 @@ const toRequest = async (incoming: Http.IncomingMessage, origin: string, signal:
 const withTrueLength = async (response: Response): Promise<Response> => {
   if (response.body === null || !response.headers.has("content-length")) return response
 
-  const body = await response.bytes()
+  const body = new Uint8Array(await response.arrayBuffer())
   const corrected = new Response(body, response)
   corrected.headers.set("content-length", String(body.length))
   return corrected
