@@ -5,7 +5,7 @@ const [major = 0, minor = 0] = process.versions.node.split(".").map(Number)
 if (major < 22 || (major === 22 && minor < 19)) {
   process.stderr.write(
     `shoal: Node ${process.versions.node} is too old: 22.19 or newer is needed; ` +
-      "in a clone of the Shoal repository, run `npm ci` to install a supported version, then use `npx shoal`\n"
+      "in a clone of the Shoal repository, run `npm ci` to install a supported version, then use `npx --no-install shoal`\n"
   )
   process.exit(1)
 }

@@ -20,9 +20,9 @@ if (process.platform === "win32" && ["up", "dev"].includes(process.argv[2])) {
 
 if (major < 22 || (major === 22 && minor < 19)) {
   const remedy = isClone
-    ? "run `npm ci` in the clone to install a supported version, then use `npx shoal`"
+    ? "run `npm ci` in the clone to install a supported version, then use `npx --no-install shoal`"
     : "install one from https://nodejs.org" + (process.platform === "linux"
-      ? `, or add one to your project with \`npm install node-linux-${process.arch}@26\`: \`npx shoal\` uses it`
+      ? `, or add one to your project with \`npm install node-linux-${process.arch}@26\`: \`npx --no-install shoal\` uses it`
       : "")
   fail(`Node ${process.versions.node} is too old: 22.19 or newer is needed; ${remedy}`)
 }

@@ -44,6 +44,11 @@ const unpackagedLinks = (page: string, text: string): ReadonlyArray<string> =>
     .filter((target) => target === Published.readme || !Published.manual.includes(target.split("/")[0] ?? ""))
 
 describe("the manual", () => {
+  it("has no command that could run a registry's package named shoal", () => {
+    const unsafe = /\b(?:(?:npx|bunx|dlx|npm exec|npm i(?:nstall)?)(?: -y| --yes| -g| -D| --global)*) shoal\b(?![-.])/
+    assert.deepStrictEqual(pages.filter((page) => unsafe.test(read(page))), [])
+  })
+
   it("has up-to-date generated sections", async () => {
     for (const page of pages) assert.strictEqual(read(page), await render(read(page)), `${page}: run \`npm run docs\``)
   })

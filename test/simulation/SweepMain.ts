@@ -178,7 +178,7 @@ for (const scenario of scenarios) {
   const file = Path.join(import.meta.dirname, "regressions", Regression.fileName(shrunk.regression))
   Fs.writeFileSync(file, `${JSON.stringify(shrunk.regression, null, 2)}\n`)
   for (const line of Report.story(shrunk.regression.plan)) process.stdout.write(`    ${line}\n`)
-  process.stdout.write(`  again: npx shoal simulate --plan ${Path.relative(process.cwd(), file)}\n`)
+  process.stdout.write(`  again: npx --no-install shoal simulate --plan ${Path.relative(process.cwd(), file)}\n`)
 }
 process.stdout.write(`${total} seeds, ${failed} failed\n`)
 process.exit(failed === 0 ? 0 : 1)

@@ -8,7 +8,7 @@ import { adminHeaders, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 const guide = Fs.readFileSync(Path.join(import.meta.dirname, "../../../docs/functions/projects.md"), "utf8")
 const [onMerge = "", onPullRequest = "", onClose = ""] = Array.from(
-  guide.matchAll(/run: npx shoal (.*)/g),
+  guide.matchAll(/run: npx --no-install shoal (.*)/g),
   ([, line = ""]) => line.replace("${{ github.event.number }}", "7")
 )
 

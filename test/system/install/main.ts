@@ -49,7 +49,7 @@ const expectVersion = (printed: string): void => {
 const install = async (name: string, source: string): Promise<Project> => {
   const project = new Project(Path.join(folder, name))
   await project.install(source, Path.join(import.meta.dirname, name))
-  expectVersion(await project.run("npx", ["shoal", "--version"]))
+  expectVersion(await project.run("npx", ["--no-install", "shoal", "--version"]))
   project.writePrograms(page)
   return project
 }
