@@ -32,7 +32,9 @@ export const refresh = async (functions: number): Promise<void> => {
   }
 }
 
-export const invalidate = (): void => void (last = undefined)
+export const invalidate = (): void => {
+  last = undefined
+}
 
 /** Production comes first, then the lasting environments, and then the previews. */
 const rankOf = ({ isEnvironment, preview }: Listed): number =>
