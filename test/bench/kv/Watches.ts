@@ -88,7 +88,8 @@ const measureIdle = async ({ rounds, seconds }: Options): Promise<void> => {
     rounds,
     (isWatching) =>
       whileOpen(viewers, (index) => open(index, isWatching ? `key=idle${index}` : ""), async () => {
-        await sleep(seconds * 1000)
+        // V8 collects the garbage of the opening for up to half a minute.
+        await sleep(3 * seconds * 1000)
         const before = cpuMs()
         await sleep(seconds * 1000)
         return (cpuMs() - before) / seconds
@@ -116,7 +117,7 @@ const measureWrites = async ({ rounds }: Options): Promise<void> => {
 }
 
 /** The first pass lets the heaps grow to their working size. */
-const measureLeaks = async (): Promise<void> => {
+const measureLeaks = async ({ rounds }: Options): Promise<void> => {
   const residentMb = () =>
     sum(
       Fleet.processes().map((pid) =>
@@ -124,7 +125,7 @@ const measureLeaks = async (): Promise<void> => {
       )
     ) / 1024
 
-  for (const pass of range(3)) {
+  for (const pass of range(rounds)) {
     for (const batch of range(40)) {
       await whileOpen(25, (index) => open(index, `key=gone${pass}.${batch}.${index}&count=100`), () => sleep(0))
     }
