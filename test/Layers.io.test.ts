@@ -6,6 +6,7 @@ import { HttpApi } from "effect/http-api"
 import { KeyValueStore, Persistence, RateLimiter } from "effect/persistence"
 import { Rpc, RpcGroup } from "effect/rpc"
 import { TestClock } from "effect/testing"
+import { WorkflowEngine } from "effect/workflow"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
@@ -102,7 +103,7 @@ const pingServer = PeerRpc.layerServer("ping", Pings).pipe(Layer.provide(Pings.t
 
 const onRouter = { needs: [HttpRouter.HttpRouter], provides: [], source: HttpRouter.layer } as const
 const functions = Layer.provide(
-  Testing.TestFunctions.layer({ a: { handler: () => new Response() } }),
+  Testing.TestFunctions.layer({ a: { handler: () => new Response(), kv: ["FLOWS"] } }),
   TestClock.layer()
 )
 
@@ -267,6 +268,11 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
   "Functions.layerAs": check(Shoal.Functions.layerAs("a"), {
     needs: [Shoal.Functions.Host],
     provides: [Shoal.Functions.Platform],
+    source: functions
+  }),
+  "Functions.layerWorkflows": check(Shoal.Functions.layerWorkflows("FLOWS"), {
+    needs: [Shoal.Functions.Platform],
+    provides: [WorkflowEngine.WorkflowEngine],
     source: functions
   }),
   "TestFunctions.layer": check(functions, {

@@ -204,7 +204,7 @@ export const client: {
 
 /** Effect reports a response that exceeds its buffer like a malformed one. */
 const explainSize = (error: RpcClientError): RpcClientError => {
-  const { cause } = error
+  const { cause } = error.reason
   if (!(cause instanceof RpcSerialization.MaxBufferSizeExceeded)) return error
   const message = `the response exceeds the limit of ${cause.maxBufferSize / 2 ** 20} MiB; return it as a stream`
   return new RpcClientError({ reason: new RpcClientDefect({ message, cause }) })

@@ -238,7 +238,7 @@ it("translates a Lambda handler for every path, because that is the app's adapte
 it("does not warn about a build that a handler loads, but keeps it private", async () => {
   const files = {
     ...builds["Vike without a server"]?.files,
-    "api/ssr.js": `import "../dist/server/entry.mjs"\n${handler}`
+    "api/ssr.js": `import "../${Object.keys(split)[0]}"\n${handler}`
   }
   const { settings } = await projects.init(projects.write({ ...files, "vercel.json": {} }))
   expect([settings.warnings, settings.private]).toEqual([undefined, ["/dist/server"]])

@@ -47,6 +47,10 @@ const secretChanges: ReadonlyArray<Probe> = [
 const namespaceAt = (route: string): ReadonlyArray<Probe> =>
   ["bank", "shop/OWN"].map((name) => ({ status: 403, path: `/system/kv/${route}?namespace=${name}&key=a` }))
 const jobAt = (suffix: string): ReadonlyArray<Probe> => [{ status: 404, path: `/system/jobs/bank-1${suffix}` }]
+const executionsAt = (route: string, status: number): ReadonlyArray<Probe> => [
+  { status, path: `/system/${route}` },
+  { status: 403, path: `/system/${route}?function=bank` }
+]
 
 const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   // These describe the nodes rather than any function.
@@ -86,6 +90,12 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "GET /system/jobs/:id": jobAt(""),
   "POST /system/jobs/:id/retry": jobAt("/retry"),
   "POST /system/jobs/:id/cancel": jobAt("/cancel"),
+  "GET /system/workflows": readable,
+  "POST /system/workflows/wake": executionsAt("workflows/wake", 200),
+  "GET /system/executions": executionsAt("executions", 200),
+  "GET /system/executions/:id": executionsAt("executions/a", 404),
+  "POST /system/executions/:id/cancel": executionsAt("executions/a/cancel", 404),
+  "POST /system/executions/:id/resume": executionsAt("executions/a/resume", 404),
   "POST /system/functions": deploys,
   "PUT /system/functions": deploys,
   "DELETE /system/functions": [{ status: 403, body: { functionName: "bank" } }],
