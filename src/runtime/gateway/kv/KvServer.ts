@@ -5,9 +5,9 @@
 import { hash, randomBytes } from "node:crypto"
 import type * as Http from "node:http"
 import type * as Net from "node:net"
+import { fileURLToPath } from "node:url"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import * as EntryPoint from "../../../os/EntryPoint.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as PackageFile from "../../../os/PackageFile.ts"
 import * as SystemError from "../../../os/SystemError.ts"
@@ -64,7 +64,7 @@ export class KvServer {
   readonly #shares = new Map<string, Share>()
   readonly #largeBytes = new Quota(nodeLargeBytes)
   readonly #usage = { watches: 0 }
-  readonly #clientPath = EntryPoint.path(PackageFile.find("runtime/executor/KvClientMain", clientMain))
+  readonly #clientPath = fileURLToPath(PackageFile.find("runtime/executor/KvClientMain", clientMain))
   readonly #throttle = new LogThrottle()
   #url = ""
 
