@@ -116,7 +116,7 @@ const measureWrites = async ({ rounds }: Options): Promise<void> => {
   report("a write to an unwatched key costs at most 5% more", ratio <= 1.05)
 }
 
-/** The first pass lets the heaps grow to their working size. */
+/** The first pass lets the heaps grow to their working size. V8 returns memory only after it has been idle for a while. */
 const measureLeaks = async ({ rounds }: Options): Promise<void> => {
   const residentMb = () =>
     sum(
@@ -125,11 +125,12 @@ const measureLeaks = async ({ rounds }: Options): Promise<void> => {
       )
     ) / 1024
 
+  console.log(`before: ${residentMb().toFixed(0)} MB`)
   for (const pass of range(rounds)) {
     for (const batch of range(40)) {
       await whileOpen(25, (index) => open(index, `key=gone${pass}.${batch}.${index}&count=100`), () => sleep(0))
     }
-    await sleep(20_000)
+    await sleep(60_000)
     const left = await countWatches()
     console.log(`after ${pass + 1}00,000 abandoned watches: ${left} waiters, ${residentMb().toFixed(0)} MB`)
     if (left > 0) process.exitCode = 1
