@@ -110,7 +110,7 @@ interface Choices {
   readonly site?: string | undefined
   /** Whether the user named the platform, and so asked for its handlers. */
   readonly isRequested?: boolean
-  /** What a deploy without settings would send. */
+  /** The bundle that a deploy would upload without any settings. */
   readonly plain?: Bundled | undefined
 }
 

@@ -33,7 +33,7 @@ export interface Step extends Omit<Entry, "isInner" | "kind" | "linked" | "outco
   readonly error?: string | undefined
 }
 
-/** What remains of a finished execution. */
+/** The result and timeline that are retained for a finished execution. */
 export interface Ending {
   readonly result: Outcome
   readonly steps: ReadonlyArray<Step>

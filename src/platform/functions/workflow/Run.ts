@@ -105,7 +105,7 @@ export class Run {
     this.#horizon = History.horizonOf(options.began, options.loaded.entries)
     this.revisits = new Revisits(options.loaded.entries, this.isUnwinding)
 
-    // If a compensation suspends, Effect goes on to the next one. This flag is the only sign of that.
+    // Effect runs the next compensation when one suspends, so intercept this flag and stop the run first.
     let isSuspended = false
     Object.defineProperty(options.instance, "suspended", {
       get: () => isSuspended,

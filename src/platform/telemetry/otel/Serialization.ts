@@ -25,7 +25,7 @@ const withUnits = (data: MetricsData): MetricsData => {
   return data
 }
 
-/** What a collector says about a request that it has accepted. */
+/** A collector's partial success response. */
 export interface Acknowledgement {
   readonly rejected: number
   readonly message: string

@@ -33,7 +33,7 @@ const json = (status: number, value: unknown, headers?: Http.OutgoingHttpHeaders
   Buffer.from(`${JSON.stringify(value)}\n`)
 ]
 
-/** What a request that waits for a change can get besides. */
+/** The additional results of a long poll. */
 type Waited = { readonly _tag: "Unchanged" | "Absent"; readonly version: string } | KvLink.Ended
 
 const notFound = { code: "not-found", message: "the key does not exist", retryable: false }
