@@ -6,13 +6,16 @@ import { execFileSync } from "node:child_process"
 import process from "node:process"
 import { machine } from "../Row.ts"
 import * as Changes from "./Changes.ts"
+import * as Commits from "./Commits.ts"
 import * as Cost from "./Cost.ts"
 import * as Faults from "./Faults.ts"
+import * as Jobs from "./Jobs.ts"
 import * as Overload from "./Overload.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Restart from "./Restart.ts"
 import * as Size from "./Size.ts"
 import * as Sleepers from "./Sleepers.ts"
+import * as Steps from "./Steps.ts"
 import * as Store from "./Store.ts"
 import * as Transfer from "./Transfer.ts"
 import * as Watches from "./Watches.ts"
@@ -57,6 +60,9 @@ const parts = new Map([
   ["transfer", () => Transfer.run(parse(Transfer.defaults))],
   ["watches", () => Watches.run(parse(Watches.defaults))],
   ["sleepers", () => Sleepers.run(parse(Sleepers.defaults))],
+  ["commits", () => Commits.run(parse(Commits.defaults))],
+  ["steps", () => Steps.run(parse(Steps.defaults))],
+  ["jobs", () => Jobs.run(parse(Jobs.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]
 ])

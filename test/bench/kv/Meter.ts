@@ -23,21 +23,22 @@ export type Costs = (contestant: Contestant, part?: string) => number
 
 export const treeMicros = (pids: ReadonlyArray<number>): number => 1000 * sum(pids.map(ProcessTree.processTime))
 
-/** Splits the nodes' CPU time by thread. Their child processes are the sandboxes. */
+/** Splits the nodes' CPU time by thread. Their child processes are the sandboxes. It reads the scheduler's clocks, which
+ * are exact but omit threads that have exited. */
 export const clocksOf = (nodes: ReadonlyArray<number>): Contestant["clocks"] => {
   const pids = nodes.flatMap(Fleet.pidsOf)
   const micros = (threads: ReadonlyArray<string>): number =>
     sum(threads.map((thread) => Number(KernelFiles.read(`${thread}/schedstat`).split(" ")[0]))) / 1000
   return () => {
     const threads = pids.flatMap((pid) => Fs.globSync(`/proc/${pid}/task/*`))
-    const own = 1000 * sum(pids.map(ProcessTree.timeOf))
+    const own = micros(threads)
     const main = micros(pids.map((pid) => `/proc/${pid}/task/${pid}`))
     const named = (name: string) => micros(threads.filter((_) => KernelFiles.read(`${_}/comm`).startsWith(name)))
     const database = named("kv")
     const gateway = named("gateway")
     const v8 = named("node-V8Worker")
     return {
-      callers: treeMicros(pids) - own,
+      callers: sum(pids.map(ProcessTree.threadTime)) - own,
       "main threads": main,
       "database threads": database,
       "gateway threads": gateway,
@@ -46,6 +47,10 @@ export const clocksOf = (nodes: ReadonlyArray<number>): Contestant["clocks"] => 
     }
   }
 }
+
+/** Returns the CPU time of each part since `before`, divided by `count`. */
+export const since = (clocks: Contestant["clocks"], before: ReturnType<Contestant["clocks"]>, count: number) =>
+  new Map(Object.entries(clocks()).map(([part, now]) => [part, (now - (before[part] ?? 0)) / count]))
 
 export const sample = async (contestant: Contestant, task: string, { callers, seconds }: Options) => {
   const { clocks, keys, nodes } = contestant
@@ -58,7 +63,7 @@ export const sample = async (contestant: Contestant, task: string, { callers, se
   )
   const count = sum(await Promise.all(calls))
   const perSecond = 1000 * count / (performance.now() - began)
-  const parts = new Map(Object.entries(clocks()).map(([part, now]) => [part, (now - (before[part] ?? 0)) / count]))
+  const parts = since(clocks, before, count)
   return { contestant, perSecond, parts, micros: sum([...parts.values()]) }
 }
 

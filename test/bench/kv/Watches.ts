@@ -8,7 +8,7 @@ import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import { report } from "../Goal.ts"
 import { median } from "../Row.ts"
-import { treeMicros } from "./Meter.ts"
+import * as Meter from "./Meter.ts"
 import * as Store from "./Store.ts"
 
 export const defaults = { only: "delay,idle,writes,leaks", rounds: 5, seconds: 10 }
@@ -17,7 +17,6 @@ type Options = typeof defaults
 const nodes = [0, 1, 2]
 const viewers = 1000
 const range = (length: number): Array<number> => Array.from({ length }, (_, index) => index)
-const cpuMs = (): number => treeMicros(nodes.flatMap(Fleet.pidsOf)) / 1000
 const countWatches = async () => sum(await Fleet.inTurn(nodes, (node) => Fleet.metric(node, "shoal_kv_watches")))
 
 /** Resolves after the first value, with the function that closes the stream. */
@@ -69,17 +68,31 @@ const measureDelay = async ({ rounds }: Options): Promise<void> => {
   report("a median of 50 ms, and 250 ms for the last viewer", typical <= 50 && last <= 250)
 }
 
-/** Prints the median ratio of two costs, which alternate. */
-const compare = async (title: string, rounds: number, cost: (isWatching: boolean) => Promise<number>) => {
+type Cost = ReadonlyMap<string, number>
+
+/** Returns the CPU time of each kind of thread during `job`, in microseconds, divided by `count`. */
+const costOf = async (count: number, job: () => Promise<unknown>): Promise<Cost> => {
+  const clocks = Meter.clocksOf(nodes)
+  const before = clocks()
+  await job()
+  return Meter.since(clocks, before, count)
+}
+
+/** Prints the median ratio of two costs, which alternate, and the median of each part. */
+const compare = async (title: string, rounds: number, cost: (isWatching: boolean) => Promise<Cost>) => {
   const pairs = await Fleet.inTurn(range(rounds), async (round) => {
     const first = await cost(round % 2 === 0)
     const second = await cost(round % 2 === 1)
     return round % 2 === 0 ? { watching: first, plain: second } : { watching: second, plain: first }
   })
-  const ratio = median(pairs.map(({ plain, watching }) => watching / plain))
-  const plain = median(pairs.map((pair) => pair.plain))
-  console.log(`${title}: ${ratio.toFixed(2)} times ${plain.toFixed(2)} ms of CPU time`)
-  return ratio
+
+  const ratios = pairs.map(({ plain, watching }) => sum([...watching.values()]) / sum([...plain.values()]))
+  console.log(`${title}: ${median(ratios).toFixed(2)} times; rounds: ${ratios.map((_) => _.toFixed(2)).join(" ")}`)
+  for (const part of pairs[0]?.plain.keys() ?? []) {
+    const micros = (side: "plain" | "watching") => median(pairs.map((pair) => pair[side].get(part) ?? 0)).toFixed(0)
+    console.log(`  ${part}: ${micros("watching")} µs with watches, ${micros("plain")} without`)
+  }
+  return median(ratios)
 }
 
 const measureIdle = async ({ rounds, seconds }: Options): Promise<void> => {
@@ -90,9 +103,7 @@ const measureIdle = async ({ rounds, seconds }: Options): Promise<void> => {
       whileOpen(viewers, (index) => open(index, isWatching ? `key=idle${index}` : ""), async () => {
         // V8 collects the garbage of the opening for up to half a minute.
         await sleep(3 * seconds * 1000)
-        const before = cpuMs()
-        await sleep(seconds * 1000)
-        return (cpuMs() - before) / seconds
+        return costOf(seconds, () => sleep(seconds * 1000))
       })
   )
   report("idle watches add at most a tenth", ratio <= 1.1)
@@ -101,16 +112,14 @@ const measureIdle = async ({ rounds, seconds }: Options): Promise<void> => {
 const measureWrites = async ({ rounds }: Options): Promise<void> => {
   const count = 700
   const writeAll = () => Fleet.inTurn(nodes, (node) => write(node, `key=unwatched&count=${count}`, "value"))
-  await Fleet.inTurn(range(2), writeAll)
+  await Fleet.inTurn(range(4), writeAll)
   const ratio = await compare(
     "a write beside 10,000 watches",
     rounds,
     (isWatching) =>
       whileOpen(100, (index) => open(index, isWatching ? `key=many${index}&count=100` : ""), async () => {
         await sleep(6000)
-        const before = cpuMs()
-        await writeAll()
-        return (cpuMs() - before) / count / nodes.length
+        return costOf(count * nodes.length, writeAll)
       })
   )
   report("a write to an unwatched key costs at most 5% more", ratio <= 1.05)

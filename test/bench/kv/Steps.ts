@@ -1,0 +1,115 @@
+/** Measures workflows of 1 and 21 empty steps on each engine. The difference gives the cost of a further step. */
+import * as Effect from "effect/Effect"
+import * as Fs from "node:fs"
+import { createRequire } from "node:module"
+import * as Path from "node:path"
+import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
+import * as Fleet from "../fleet/Fleet.ts"
+import { report } from "../Goal.ts"
+import * as Engines from "./Engines.ts"
+import * as Store from "./Store.ts"
+
+/** `warm` is the number of seconds for which each engine runs first. */
+export const defaults = { engines: "shoal,effect,dbos,restate", only: "1,16,large", rounds: 5, seconds: 2, warm: 30 }
+type Options = typeof defaults
+
+const goals = [
+  { work: "a workflow", callers: 1, peer: "effect", goal: 1 },
+  { work: "a workflow", callers: 16, peer: "effect", goal: 0.5 },
+  { work: "a workflow", callers: 16, peer: "dbos", goal: 1 },
+  { work: "a further step", callers: 1, peer: "effect", goal: 0.6 },
+  { work: "a further step", callers: 16, peer: "dbos", goal: 0.5 }
+]
+
+/** Bundles the function with the package that the nodes run. */
+const bundle = async (): Promise<string> => {
+  const project = Path.join(Fleet.scratch, "project")
+  Fs.cpSync(Path.join(import.meta.dirname, "durable"), project, { recursive: true })
+  Fs.mkdirSync(Path.join(project, "node_modules"))
+  for (const name of ["effect", "shoal"]) {
+    const manifest = createRequire(Fleet.cli).resolve(`${name}/package.json`)
+    Fs.symlinkSync(Path.dirname(manifest), Path.join(project, "node_modules", name))
+  }
+
+  const { code } = await Effect.runPromise(Bundler.bundle(Path.join(project, "shoal.js"), { runtime: "worker" }))
+  return Buffer.from(code).toString()
+}
+
+const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
+  shoal: async () => {
+    const clocks = await Engines.startShoal("flows", await bundle(), { kv: { FLOWS: "flows" }, transactions: true })
+    await Engines.post(1, "/function/flows", { id: "first", steps: 1, bytes: 0 })
+    // One node takes the calls, because each peer has one application process. It is not the primary.
+    const node = await Store.awaitHolders(Engines.nodes) === 1 ? 2 : 1
+    return { name: "shoal", clocks, send: (body) => Engines.post(node, "/function/flows", body) }
+  },
+  effect: () => Engines.onPostgres("effect", 10),
+  dbos: () => Engines.onPostgres("dbos", 11),
+  restate: () => Engines.restate(12)
+}
+
+interface Load {
+  readonly callers: number
+  readonly seconds: number
+  readonly bytes: number
+}
+
+let executions = 0
+
+const measure = (engine: Engines.Engine, load: Load, steps: number): Promise<Engines.Cost> =>
+  Engines.measure(engine, load, async (caller) => {
+    const result = await engine.send({ id: `w${executions++}`, steps, bytes: load.bytes }, caller)
+    if (result !== steps) throw new Error(`${engine.name} returned ${JSON.stringify(result)} instead of ${steps}`)
+  })
+
+/** Returns the cost of a workflow with `from` steps, and of each further one up to `to`. */
+const measureSteps = async (engine: Engines.Engine, load: Load, from: number, to: number) => {
+  const short = await measure(engine, load, from)
+  const long = await measure(engine, load, to)
+  const step = new Map([...long].map(([part, micros]) => [part, (micros - (short.get(part) ?? 0)) / (to - from)]))
+  return { "a workflow": short, "a further step": step }
+}
+
+const compare = async (engines: ReadonlyArray<Engines.Engine>, callers: number, { rounds, seconds }: Options) => {
+  const costs = new Map<string, Array<Engines.Cost>>()
+  for (const engine of Engines.range(rounds).flatMap(() => engines)) {
+    for (const [work, cost] of Object.entries(await measureSteps(engine, { callers, seconds, bytes: 100 }, 1, 21))) {
+      costs.getOrInsert(`${work}, ${engine.name}`, []).push(cost)
+    }
+  }
+
+  for (const [title, each] of costs) Engines.print(`${callers} callers, ${title}`, each)
+  for (const { goal, peer, work } of goals.filter((each) => each.callers === callers)) {
+    const ratio = Engines.ratio(costs.get(`${work}, shoal`), costs.get(`${work}, ${peer}`))
+    if (!Number.isNaN(ratio)) report(`${work} costs ${ratio.toFixed(2)} times ${peer}'s, of ${goal}`, ratio <= goal)
+  }
+}
+
+const compareLarge = async (engine: Engines.Engine, { rounds, seconds }: Options): Promise<void> => {
+  const load = { callers: 1, seconds, bytes: 10_000 }
+  const pairs = await Fleet.inTurn(Engines.range(rounds), async () => ({
+    first: (await measureSteps(engine, load, 1, 21))["a further step"],
+    late: (await measureSteps(engine, load, 100, 200))["a further step"]
+  }))
+
+  const first = pairs.map((pair) => pair.first)
+  const late = pairs.map((pair) => pair.late)
+  Engines.print("a step of 10 kB, up to the 21st", first)
+  Engines.print("a step of 10 kB, from the 101st", late)
+  const ratio = Engines.ratio(late, first)
+  report(`a late step costs ${ratio.toFixed(2)} times an early one, of 1.2`, ratio <= 1.2)
+}
+
+export const run = async (options: Options): Promise<void> => {
+  const chosen = Object.entries(starters).filter(([name]) => options.engines.split(",").includes(name))
+  const engines = await Fleet.inTurn(chosen, ([, start]) => start())
+  for (const engine of engines) {
+    await measure(engine, { callers: 16, seconds: options.warm / 2, bytes: 100 }, 2)
+    await measure(engine, { callers: 1, seconds: options.warm / 2, bytes: 100 }, 2)
+  }
+
+  for (const part of options.only.split(",")) {
+    if (part !== "large") await compare(engines, Number(part), options)
+    else if (engines[0]?.name === "shoal") await compareLarge(engines[0], options)
+  }
+}
