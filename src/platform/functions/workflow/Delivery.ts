@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Execution from "./Execution.ts"
 import type { Executions } from "./Executions.ts"
 import * as Replay from "./Replay.ts"
+import type { Reservation } from "./Reservations.ts"
 import { Abandoned, attempt, requireLock } from "./Run.ts"
 
 type Stored = Execution.Execution | undefined
@@ -25,8 +26,6 @@ interface Attempt extends Job {
 
 /** Leaves time to record why a run was stopped. */
 const maxMarginMs = 1000
-
-const makeToken = (): string => crypto.randomUUID()
 
 /** Stores the end of a run. If there is more to do and time to do it, the job keeps the lock. */
 const conclude = (job: Attempt, began: Execution.Execution, verdict: Replay.Verdict): Promise<Stored> => {
@@ -87,23 +86,39 @@ const handOver = async ({ executions, id: job, message }: Job, execution: Execut
   else if (message.event._tag === "Recover") await executions.enqueue(message, lock.until + maxMarginMs)
 }
 
+/** Applies the job's event, and takes the lock if it is free. The start's commit may have done both. */
+const claim = async ({ executions, lock, message }: Attempt, reservation?: Reservation): Promise<Stored> => {
+  if (reservation !== undefined) {
+    await reservation.stored.promise
+    // A signal or an interrupt may have arrived since.
+    const current = await executions.read(message)
+    const held = current?.lock
+    if (held?.token === lock.token && held.job === lock.job && held.until >= lock.until) return current
+  }
+
+  return executions.update(message, async (old, tx) => {
+    const next = await executions.apply(old, message.event, tx)
+    return next && Execution.claim(next, lock, executions.now())
+  })
+}
+
 export const handle = /* @__PURE__ */ Effect.fnUntraced(function*(job: Job): Effect.fn.Return<void, Abandoned> {
   const { deadline, executions, message } = job
+  const { keys, reservations } = executions
   const startedAt = executions.now()
-  const lock = { job: job.id, token: makeToken(), until: deadline }
+  reservations.timeoutMs = deadline - startedAt
+  const reservation = message.event._tag === "Start" ? reservations.take(keys.execution(message)) : undefined
+
+  const lock = { job: job.id, token: reservation?.token ?? crypto.randomUUID(), until: deadline }
   const stopAt = deadline - Math.min(maxMarginMs, (deadline - startedAt) / 10)
   const own: Attempt = { ...job, lock, stopAt, yieldAt: (startedAt + deadline) / 2, graceMs: (stopAt - startedAt) / 2 }
 
-  let execution = yield* attempt(() =>
-    executions.update(message, async (old, tx) => {
-      const next = await executions.apply(old, message.event, tx)
-      return next && Execution.claim(next, lock, executions.now())
-    })
-  )
+  let execution = yield* attempt(() => claim(own, reservation))
   const alarm = execution?.alarm
   while (execution !== undefined && execution.lock?.token === lock.token) execution = yield* advance(own, execution)
 
   const last = execution
+  reservation?.concluded.resolve(last)
   if (last === undefined) return
   yield* attempt(() => handOver(job, last))
 

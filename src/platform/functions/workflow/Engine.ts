@@ -29,7 +29,7 @@ import { checkAddress, Executions } from "./Executions.ts"
 import * as Messages from "./Messages.ts"
 import * as Outcomes from "./Outcomes.ts"
 import { parse } from "./Records.ts"
-import type { Handler } from "./Replay.ts"
+import { type Handler, watchAfterMs } from "./Replay.ts"
 import { attempt, CurrentRun, type Run } from "./Run.ts"
 import * as Steps from "./Steps.ts"
 
@@ -111,6 +111,10 @@ const awaitState = /* @__PURE__ */ Effect.fnUntraced(function*(
   }
 }, Effect.scoped)
 
+/** A watch costs more than a short workflow's step, so it begins only if the job does not end soon, and here. */
+const awaitBriefly = <A>(concluded: Promise<A>): Effect.Effect<A | undefined> =>
+  Effect.timeoutOrElse(Effect.promise(() => concluded), { duration: watchAfterMs, orElse: () => Effect.undefined })
+
 const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
   executions: Executions,
   workflow: Workflow.Any,
@@ -125,16 +129,15 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
     return yield* withRun((run) => Steps.runChild(run, child))
   }
 
-  const started = yield* Effect.promise(() => executions.start(address, payload))
+  const { concluded, execution: started } = yield* Effect.promise(() => executions.start(address, payload))
   if (discard) return undefined
 
   // Effect asks again on a schedule after each suspension, so only a workflow with its own schedule hears of one.
   const hasSchedule = Reflect.get(workflow, "suspendedRetrySchedule") !== undefined
   const isWanted = ({ end, state }: Execution.Execution): boolean =>
     end !== undefined || (hasSchedule && state !== "running")
-  const execution = started !== undefined && isWanted(started)
-    ? started
-    : yield* awaitState(executions, address, isWanted)
+  const latest = concluded === undefined ? started : yield* awaitBriefly(concluded)
+  const execution = latest !== undefined && isWanted(latest) ? latest : yield* awaitState(executions, address, isWanted)
   return Option.getOrElse(yield* resultOf(executions, workflow, execution), () => new Workflow.Suspended({}))
 })
 

@@ -198,6 +198,12 @@ export const claim = (self: Execution, lock: Lock, now: number): Execution => {
   return { ...armed, lock, clock: Math.max(self.clock, now), runs: self.runs + 1, attempts: self.attempts + 1 }
 }
 
+/** Takes the lock for a job that has not begun, and so has made no attempt yet. */
+export const reserve = (self: Execution, lock: Lock, now: number): Execution => ({
+  ...claim(self, lock, now),
+  attempts: 0
+})
+
 /** Ends a run. It compares with the record that the run `began` with, so no event can slip past a suspension. */
 export const release = (self: Execution, began: Execution, pause: Pause, now: number): Execution => {
   const free = { ...self, lock: undefined, attempts: 0, problem: undefined }
@@ -219,6 +225,7 @@ export const release = (self: Execution, began: Execution, pause: Pause, now: nu
 export const abandon = (self: Execution, problem: string, now: number): Execution => ({
   ...self,
   problem,
+  attempts: Math.max(1, self.attempts),
   lock: self.lock && { ...self.lock, until: now }
 })
 

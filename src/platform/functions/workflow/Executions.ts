@@ -9,6 +9,7 @@ import * as WorkflowJob from "../protocol/WorkflowJob.ts"
 import * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
 import { checkSize, type Loaded, Records } from "./Records.ts"
+import { Reservations } from "./Reservations.ts"
 import { isValidName, maxNameBytes } from "./WorkflowKeys.ts"
 
 type Stored = Execution.Execution | undefined
@@ -22,6 +23,12 @@ export interface Options {
   readonly cancel?: Cancel | undefined
   /** In Unix milliseconds. */
   readonly now: () => number
+}
+
+export interface Started {
+  readonly execution: Stored
+  /** Set if its job may run in this instance. See `Reservation`. */
+  readonly concluded?: Promise<Stored> | undefined
 }
 
 const maxDelayMs = 30 * 86_400_000
@@ -45,6 +52,8 @@ export const checkEvent = (event: Execution.Event): void => {
   checkSize("a deferred's result", JSON.stringify(event.outcome))
 }
 
+const hasStarted = (execution: Stored): boolean => execution !== undefined && execution.state !== "unstarted"
+
 const attach = (execution: Execution.Execution, parent: Execution.Reference): Execution.Execution => {
   const { end, parents } = execution
   if (end !== undefined || parents.some(({ incarnation }) => incarnation === parent.incarnation)) return execution
@@ -54,6 +63,7 @@ const attach = (execution: Execution.Execution, parent: Execution.Reference): Ex
 
 export class Executions extends Records {
   readonly now: () => number
+  readonly reservations: Reservations = new Reservations()
   readonly #options: Options
 
   constructor(options: Options) {
@@ -138,19 +148,33 @@ export class Executions extends Records {
     if (event._tag !== "Resume") await this.update(message, (old, tx) => this.apply(old, event, tx))
   }
 
-  /** Starts an execution unless it has started already, and returns it. A `parent` will get its result as a signal. */
-  async start(address: Execution.Address, payload: string, parent?: Execution.Reference): Promise<Stored> {
+  /** Starts an execution unless it has started already. A `parent` will get its result as a signal. */
+  async start(address: Execution.Address, payload: string, parent?: Execution.Reference): Promise<Started> {
     checkAddress(address)
     checkEvent({ _tag: "Start", payload })
-    const known = await this.read(address)
-    const hasStarted = known !== undefined && known.state !== "unstarted"
-    if (hasStarted && (parent === undefined || known.end !== undefined)) return known
-
-    if (!hasStarted) await this.enqueue({ ...address, event: { _tag: "Start", payload } })
-    return this.update(address, (old, tx) => {
+    const join = (old: Stored, tx: Transaction): Execution.Execution => {
       const started = this.#start(old, payload, tx)
       return parent === undefined ? started : attach(started, parent)
-    })
+    }
+
+    const known = await this.read(address)
+    if (hasStarted(known)) {
+      return { execution: parent === undefined || known?.end !== undefined ? known : await this.update(address, join) }
+    }
+
+    const reservation = this.reservations.open(this.keys.execution(address))
+    try {
+      const job = await this.enqueue({ ...address, event: { _tag: "Start", payload } })
+      const execution = await this.update(address, (old, tx) => {
+        const started = join(old, tx)
+        if (reservation === undefined || hasStarted(old)) return started
+        return Execution.reserve(started, reservation.lockFor(job, this.now()), this.now())
+      })
+      const isReserved = reservation !== undefined && execution?.lock?.token === reservation.token
+      return { execution, concluded: isReserved ? reservation.concluded.promise : undefined }
+    } finally {
+      reservation?.stored.resolve()
+    }
   }
 
   /** Does nothing for an execution that has not started, or has ended. */

@@ -33,7 +33,7 @@ export type Verdict = Execution.Pause | {
 }
 
 /** Most runs end sooner, and need no watch. */
-const watchAfterMs = 100
+export const watchAfterMs = 100
 
 /** Lets an event reach a run whose activities are still working. Without the watch, the run's next commit finds it. */
 const follow = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run) {

@@ -215,7 +215,7 @@ export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
 
     const at = executions.now()
     const waiter = isAwaited ? { ...own, incarnation } : undefined
-    const child = yield* run.guard(() => executions.start(address, payload, waiter))
+    const { execution: child } = yield* run.guard(() => executions.start(address, payload, waiter))
     const ending = isAwaited && child !== undefined ? yield* run.guard(() => executions.readEnding(child)) : undefined
     if (ending !== undefined) yield* run.record({ kind: "signal", name, at, outcome: ending.result })
     yield* run.record({ ...started, at, linked, isInner: run.isInner(parent) })

@@ -1,0 +1,51 @@
+/** Lets a start and its job share their work when both run in one instance. The start's commit takes the lock for the
+ * job, and the job hands its result to the caller. A job that runs elsewhere takes that lock over, as from an earlier
+ * attempt of its own, and its caller watches the store.
+ *
+ * Invariants: M5 (the reservations are bounded). At most one attempt gets a reservation, so its token stays unique. */
+import * as Bounded from "../../../os/Bounded.ts"
+import type * as Execution from "./Execution.ts"
+
+type Stored = Execution.Execution | undefined
+
+const maxReservations = 1000
+/** A job that begins later than this would outlast its lock, so it takes a new one. */
+const maxWaitMs = 1000
+
+export class Reservation {
+  readonly token: string = crypto.randomUUID()
+  /** Resolves once the start has been stored, or has failed. */
+  readonly stored: PromiseWithResolvers<void> = Promise.withResolvers()
+  /** Resolves with the execution as its job has left it. That may never happen. */
+  readonly concluded: PromiseWithResolvers<Stored> = Promise.withResolvers()
+  readonly #timeoutMs: number
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs
+  }
+
+  lockFor(job: string, now: number): Execution.Lock {
+    return { job, token: this.token, until: now + maxWaitMs + this.#timeoutMs }
+  }
+}
+
+export class Reservations {
+  /** How long the instance's last job could run. An instance that has had none reserves nothing. */
+  timeoutMs: number | undefined
+  /** By the execution's key. */
+  readonly #open = new Map<string, Reservation>()
+
+  open(key: string): Reservation | undefined {
+    if (this.timeoutMs === undefined) return undefined
+
+    const reservation = new Reservation(this.timeoutMs)
+    Bounded.set(this.#open, key, reservation, maxReservations)
+    return reservation
+  }
+
+  take(key: string): Reservation | undefined {
+    const reservation = this.#open.get(key)
+    this.#open.delete(key)
+    return reservation
+  }
+}
