@@ -4,6 +4,7 @@
  * Before a job runs, the claim is sent to its holders (the nodes that store it). If a holder has a newer version of the
  * job, for example after a takeover, this node leaves the job to its new owner. */
 import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Latch from "effect/Latch"
@@ -37,10 +38,14 @@ interface Queue {
   readonly takers: Set<Taker>
   readonly wakeUp: Latch.Latch
   maxAttempts: number
+  /** Set while its takers wait for a job. It completes once the next claim has been written. */
+  nextClaim?: Deferred.Deferred<void> | undefined
 }
 
 /** Unresponsive holders delay a batch of jobs by at most this long. */
 const fenceTimeout = "1 second"
+/** A new job's copies wait at most this long for its claim. */
+const claimTimeout = "20 millis"
 /** Caps each sleep, so that a change to the system clock cannot hold up a delayed job for long. */
 const maxSleepMs = 60_000
 
@@ -73,7 +78,8 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     }
     fork(Effect.map(Effect.catch(write, retry), (record) => {
       claimed.delete(id)
-      if (record !== undefined) replicator.post(record, record.holders)
+      if (record?.state === "succeeded") replicator.postSoon(record)
+      else if (record !== undefined) replicator.post(record, record.holders)
       if (record?.state === "waiting") onWaiting(record.queue)
       track(-1)
     }))
@@ -101,10 +107,14 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
   })
 
   /** Claims jobs for the current takers. Returns the time at which the next job is due. `DiskHealth` reports errors. */
-  const claim = Effect.fnUntraced(function*(name: string, { maxAttempts, takers }: Queue) {
+  const claim = Effect.fnUntraced(function*(name: string, queue: Queue) {
+    const { maxAttempts, nextClaim, takers } = queue
+    queue.nextClaim = undefined
     const now = clock.currentTimeMillisUnsafe()
     const { nextRunAt, records } = yield* disk.run("claim", { now, queue: name, limit: takers.size, maxAttempts })
     for (const { id } of records) claimed.add(id)
+    // This resumes the waiters at once, so a new job precedes its claim in each outbox.
+    if (nextClaim !== undefined) Deferred.doneUnsafe(nextClaim, Effect.void)
     const accepted = yield* fence(records)
     track(records.length)
     for (const record of records) {
@@ -131,6 +141,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
       const waitMs = (nextRunAt ?? Infinity) - clock.currentTimeMillisUnsafe()
       if (waitMs <= 0 || queue.takers.size === 0) continue
       const { await: woken } = queue.wakeUp
+      queue.nextClaim = Deferred.makeUnsafe()
       yield* nextRunAt === undefined ? woken : Effect.timeoutOption(woken, Math.min(waitMs, maxSleepMs))
     }
     queues.delete(name)
@@ -170,7 +181,14 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     return { id, attempts, element: StoreRules.decode(element) }
   })
 
+  /** Waits until an idle taker has claimed a job that was just added, so that one message can carry both changes. */
+  const awaitClaim = (name: string): Effect.Effect<unknown> => {
+    const nextClaim = queues.get(name)?.nextClaim
+    return nextClaim === undefined ? Effect.void : Effect.timeoutOption(Deferred.await(nextClaim), claimTimeout)
+  }
+
   return {
+    awaitClaim,
     claimed,
     take,
     settled: idle.await,

@@ -165,7 +165,8 @@ export const make = Effect.fnUntraced(function*(
   const repair = Repair.make({ ...parts, replicator, damaged, stalls: yield* Stalls.make })
   const claims = yield* Claims.make({ ...parts, replicator })
   const lookup = Lookup.make({ ...parts, replicator, repair })
-  const { enqueue, serveFind } = yield* Intake.make({ ...parts, replicator, repair, lookup })
+  const { awaitClaim } = claims
+  const { enqueue, serveFind } = yield* Intake.make({ ...parts, replicator, repair, lookup, awaitClaim })
   const { JobCounts, JobList, queries } = makeQueries(disk, roster, repair, lookup)
   const cleanup = expire(disk)
 
@@ -193,6 +194,7 @@ export const make = Effect.fnUntraced(function*(
     roster.leaving = true
     damaged.openUnsafe()
     yield* Stalls.during("jobs/leaving", () => draining(roster))(claims.settled)
+    replicator.flush()
     if (roster.others().length === 0) return
     const jobs = yield* repair.evacuate
     if (jobs > 0) {

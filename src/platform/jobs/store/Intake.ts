@@ -12,6 +12,8 @@ import * as StoreRules from "./StoreRules.ts"
 
 export interface Options extends Lookup.Options {
   readonly lookup: Lookup.Lookup
+  /** See `Claims`. */
+  readonly awaitClaim: (queue: string) => Effect.Effect<unknown>
 }
 
 const maxInFlight = 10_000
@@ -36,7 +38,7 @@ const forward = Effect.fnUntraced(function*({ health, lookup, replicator, roster
 })
 
 const store = Effect.fnUntraced(function*(options: Options, { delay, id, name }: NewJob, element: string) {
-  const { disk, health, lookup, onWaiting, repair, replicator, roster } = options
+  const { awaitClaim, disk, health, lookup, onWaiting, repair, replicator, roster } = options
   const now = yield* Clock.currentTimeMillis
   const chosen = roster.choose([], true)
   const holders = chosen.length === 0 ? [roster.self] : chosen
@@ -61,6 +63,7 @@ const store = Effect.fnUntraced(function*(options: Options, { delay, id, name }:
   if (result === "QueueFull") return yield* StoreRules.queueFull()
   if (result === "DiskFull") return yield* Effect.andThen(health.refused(false), forward(options, record))
   if (holders[0] === roster.self) onWaiting(name)
+  if (holders[0] === roster.self && holders.length > 1 && runAt <= now) yield* awaitClaim(name)
   const deliveries = yield* replicator.send(record, holders)
   // Check the holders again. If the membership changed just now, the resulting repair may have run before this job
   // was stored.
