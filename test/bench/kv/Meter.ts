@@ -23,22 +23,22 @@ export type Costs = (contestant: Contestant, part?: string) => number
 
 export const treeMicros = (pids: ReadonlyArray<number>): number => 1000 * sum(pids.map(ProcessTree.processTime))
 
-/** Splits the nodes' CPU time by thread. Their child processes are the sandboxes. It reads the scheduler's clocks, which
- * are exact but omit threads that have exited. */
-export const clocksOf = (nodes: ReadonlyArray<number>): Contestant["clocks"] => {
+/** Splits the nodes' CPU time by thread. Their child processes are the sandboxes. With `isExact`, it omits the threads that
+ * have exited, but is not rounded to 10 ms. */
+export const clocksOf = (nodes: ReadonlyArray<number>, { isExact = false } = {}): Contestant["clocks"] => {
   const pids = nodes.flatMap(Fleet.pidsOf)
   const micros = (threads: ReadonlyArray<string>): number =>
     sum(threads.map((thread) => Number(KernelFiles.read(`${thread}/schedstat`).split(" ")[0]))) / 1000
   return () => {
     const threads = pids.flatMap((pid) => Fs.globSync(`/proc/${pid}/task/*`))
-    const own = micros(threads)
+    const own = isExact ? micros(threads) : 1000 * sum(pids.map(ProcessTree.timeOf))
     const main = micros(pids.map((pid) => `/proc/${pid}/task/${pid}`))
     const named = (name: string) => micros(threads.filter((_) => KernelFiles.read(`${_}/comm`).startsWith(name)))
     const database = named("kv")
     const gateway = named("gateway")
     const v8 = named("node-V8Worker")
     return {
-      callers: sum(pids.map(ProcessTree.threadTime)) - own,
+      callers: (isExact ? sum(pids.map(ProcessTree.threadTime)) : treeMicros(pids)) - own,
       "main threads": main,
       "database threads": database,
       "gateway threads": gateway,

@@ -72,7 +72,7 @@ type Cost = ReadonlyMap<string, number>
 
 /** Returns the CPU time of each kind of thread during `job`, in microseconds, divided by `count`. */
 const costOf = async (count: number, job: () => Promise<unknown>): Promise<Cost> => {
-  const clocks = Meter.clocksOf(nodes)
+  const clocks = Meter.clocksOf(nodes, { isExact: true })
   const before = clocks()
   await job()
   return Meter.since(clocks, before, count)
