@@ -1,6 +1,7 @@
 /** One run of a transaction's function. It reads from the store as usual, remembers the versions, and buffers its writes. */
 import type * as KvLink from "../protocol/KvLink.ts"
 import * as Commits from "./Commits.ts"
+import type * as Confirmed from "./Confirmed.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
@@ -9,10 +10,11 @@ import { noValue } from "./Wire.ts"
 
 type Content = Pick<KvLink.Found, "metadata" | "value"> | undefined
 type Rest = ReadonlyArray<unknown>
-type Options = Namespace.PutOptions & { readonly type?: keyof Namespace.Values }
+type Options = Namespace.PutOptions & { readonly type?: keyof Namespace.Values; readonly cacheTtl?: unknown }
 
 export interface Store {
-  readonly read: (key: string) => Promise<Operations.Result>
+  /** It may return a value that a commit has confirmed within `maxAgeMs`. */
+  readonly read: (key: string, maxAgeMs: number | undefined) => Promise<Operations.Result>
   /** In Unix milliseconds. */
   readonly now: () => number
 }
@@ -51,6 +53,7 @@ export class Attempt {
   readonly #store: Store
   readonly #budget = new Commits.Budget()
   readonly #reads = new Map<string, Promise<Content>>()
+  readonly #found = new Map<string, KvLink.Found | undefined>()
   readonly #changes = new Map<string, ReadonlyArray<KvLink.Change>>()
 
   constructor(store: Store) {
@@ -92,6 +95,17 @@ export class Attempt {
     this.failure ??= { error, isOfStore: false }
   }
 
+  /** Returns the values of the keys that it has read, after its commit has written `version`. Only the store knows the
+   * result of an increment, because the key may have expired just before. */
+  valuesAfter(version: string): ReadonlyArray<readonly [key: string, value: Confirmed.Value]> {
+    return [...this.#found].flatMap(([key, found]): ReadonlyArray<readonly [string, Confirmed.Value]> => {
+      const last = this.#changes.get(key)?.at(-1)
+      if (last === undefined) return [[key, found ?? { _tag: "Missing" }]]
+      if (last._tag === "Put") return [[key, { _tag: "Found", value: last.value, metadata: last.metadata, version }]]
+      return last._tag === "Delete" ? [[key, { _tag: "Missing" }]] : []
+    })
+  }
+
   #run<A>(operation: () => A): A {
     if (!this.#isOpen) Operations.invalid("the transaction has ended: await everything that uses it before you return")
     try {
@@ -121,11 +135,13 @@ export class Attempt {
   ): Promise<{ readonly value: unknown; readonly metadata: unknown }> {
     const { changes, decode, stored } = this.#run(() => {
       const options = typeof format === "string" ? { type: format } : format
-      const decode = Values.decoderOf(toOptions("get", [options, ...rest], ["type", "cacheTtl", "consistent"]).type)
+      const { cacheTtl, type } = toOptions("get", [options, ...rest], ["type", "cacheTtl", "consistent"])
+      const decode = Values.decoderOf(type)
+      const maxAgeMs = typeof cacheTtl === "number" && cacheTtl > 0 ? 1000 * cacheTtl : undefined
       const { key } = Commits.toChange({ _tag: "Delete", key: Values.toKey(given) }, "", noValue)
       const changes = this.#changes.get(key) ?? []
       const isReplaced = changes[0] !== undefined && changes[0]._tag !== "Increment"
-      return { changes, decode, stored: isReplaced ? undefined : this.#readOnce(key) }
+      return { changes, decode, stored: isReplaced ? undefined : this.#readOnce(key, maxAgeMs) }
     })
 
     this.#pendingReads++
@@ -135,12 +151,12 @@ export class Attempt {
     return { value: decode(new Uint8Array(content.value)), metadata: JSON.parse(content.metadata ?? "null") }
   }
 
-  #readOnce(key: string): Promise<Content> {
+  #readOnce(key: string, maxAgeMs: number | undefined): Promise<Content> {
     const known = this.#reads.get(key)
     if (known !== undefined) return known
 
     this.#budget.read(key)
-    const pending = this.#read(key).catch((error: unknown) => {
+    const pending = this.#read(key, maxAgeMs).catch((error: unknown) => {
       this.failure ??= { error, isOfStore: true }
       throw error
     })
@@ -148,11 +164,12 @@ export class Attempt {
     return pending
   }
 
-  async #read(key: string): Promise<Content> {
-    const result = await this.#store.read(key)
+  async #read(key: string, maxAgeMs: number | undefined): Promise<Content> {
+    const result = await this.#store.read(key, maxAgeMs)
     if (result._tag !== "Found" && result._tag !== "Missing") return Operations.reject(result)
 
     const found = result._tag === "Found" ? result : undefined
+    this.#found.set(key, found)
     this.checks.push({ key, version: found?.version ?? null })
     return found
   }

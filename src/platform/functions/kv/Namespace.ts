@@ -18,7 +18,8 @@ export interface ReadOptions {
   readonly consistent?: boolean | undefined
 }
 
-/** Selects the format of a read. `cacheTtl` is ignored, because there is no cache. */
+/** Selects the format of a read. Only a transaction uses `cacheTtl`: it skips the read if one of the instance's commits
+ * has confirmed the key within that many seconds, and runs again if the key has changed. */
 export type Format<Type> =
   | Type
   | ReadOptions & { readonly type?: Type | undefined; readonly cacheTtl?: number | undefined }

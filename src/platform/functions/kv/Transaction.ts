@@ -7,6 +7,7 @@
 import * as KvLink from "../protocol/KvLink.ts"
 import { Attempt } from "./Attempt.ts"
 import * as Commits from "./Commits.ts"
+import { Confirmed } from "./Confirmed.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
@@ -26,26 +27,38 @@ const claimAfter = 2
 const claimSlackMs = 50
 const claimPollMs = 10
 const maxClaimPolls = 1500
+/** A turn begins with the values of the turn before it, unless they are older than this. */
+const handoffMs = 50
 
-/** Returns the index of the check that failed, if one did. Waits while another transaction has claimed a key, and then
+/** The version that a commit has written, or the index of the check that has failed. */
+type Verdict = { readonly version: string } | { readonly check: number }
+
+/** Waits while another transaction has claimed a key, and then
  * asks for a claim too, or those that have one would always go first. */
 const commit = async (
   send: Store["send"],
   content: Omit<Parameters<typeof Commits.encode>[0], "claim">,
   claimOf: (wasBlocked: boolean) => KvLink.Claim | undefined
-): Promise<number | undefined> => {
-  if (content.checks.length + content.writes.length === 0) return undefined
+): Promise<Verdict> => {
+  if (content.checks.length + content.writes.length === 0) return { version: "" }
 
   for (let polls = 0;; polls++) {
     const result = await send({ _tag: "Commit" }, Commits.encode({ ...content, claim: claimOf(polls > 0) }))
-    if (result._tag === "Written") return undefined
-    if (result._tag === "Failure" && result.check !== undefined) return result.check
+    if (result._tag === "Written") return { version: result.version }
+    if (result._tag === "Failure" && result.check !== undefined) return { check: result.check }
     if (result._tag !== "Failure" || result.isClaimed !== true || polls === maxClaimPolls) Operations.reject(result)
     await new Promise((resolve) => setTimeout(resolve, claimPollMs))
   }
 }
 
-const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => {
+/** What an instance's transactions on one binding share. */
+interface Shared {
+  readonly store: Store
+  readonly turns: Turns
+  readonly confirmed: Confirmed
+}
+
+const run = async <A>({ confirmed, store, turns }: Shared, body: Body<A>): Promise<A> => {
   const startedAt = store.now()
   let turn: Promise<() => void> | undefined
   let id: string | undefined
@@ -59,9 +72,11 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
     turn ??= turns.take(key).finally(() => beganAt = store.now())
     await turn
   }
-  const read = async (key: string): Promise<Operations.Result> => {
+  const read = async (key: string, maxAgeMs: number | undefined): Promise<Operations.Result> => {
     if (turn !== undefined || turns.isContended(key)) await joinLine(key)
-    return store.send({ _tag: "Get", key })
+    const ageMs = maxAgeMs ?? (turn === undefined ? undefined : handoffMs)
+    const guess = ageMs === undefined ? undefined : confirmed.find(key, store.now() - ageMs)
+    return guess ?? store.send({ _tag: "Get", key })
   }
 
   try {
@@ -82,11 +97,17 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
       }
       const checks = [...attempt.checks]
       const writes = outcome.status === "fulfilled" && failure === undefined ? attempt.writes : []
-      const failed = await commit(send, { checks, writes }, claimOf)
-      if (failed !== undefined) await joinLine(checks[failed]?.key ?? "")
-      else if (outcome.status === "rejected") throw outcome.reason
-      else if (failure !== undefined) throw failure.error
-      else return outcome.value
+      for (const { key } of [...checks, ...writes]) confirmed.forget(key)
+      const verdict = await commit(send, { checks, writes }, claimOf)
+      if ("check" in verdict) {
+        await joinLine(checks[verdict.check]?.key ?? "")
+        continue
+      }
+
+      if (outcome.status === "rejected") throw outcome.reason
+      if (failure !== undefined) throw failure.error
+      for (const [key, value] of attempt.valuesAfter(verdict.version)) confirmed.set(key, value, store.now())
+      return outcome.value
     }
     throw new KvError(
       "condition-failed",
@@ -99,7 +120,7 @@ const run = async <A>(store: Store, turns: Turns, body: Body<A>): Promise<A> => 
 }
 
 export const make = (store: Store): Namespace.Transactional["transaction"] => {
-  const turns = new Turns()
+  const shared = { store, turns: new Turns(), confirmed: new Confirmed() }
   const transaction: Namespace.Transactional["transaction"] = async (body, ...rest: ReadonlyArray<unknown>) => {
     if (typeof body !== "function") Operations.invalid("a transaction must be a function")
     // Calling a generator does not run its body, so the transaction would succeed without its writes.
@@ -110,7 +131,7 @@ export const make = (store: Store): Namespace.Transactional["transaction"] => {
     if (rest.some((value) => value !== undefined)) {
       Operations.invalid("a transaction takes no options. To retry it safely, have it read and write a key for its ID")
     }
-    return run(store, turns, body)
+    return run(shared, body)
   }
   return transaction
 }

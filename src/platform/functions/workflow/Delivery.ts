@@ -40,7 +40,7 @@ const conclude = (job: Attempt, began: Execution.Execution, verdict: Replay.Verd
     const released = Execution.release(current, began, verdict, now)
     const isOver = released.state === "running" && (now > yieldAt || verdict._tag === "Yielded")
     return isOver ? released : Execution.claim(released, lock, now)
-  })
+  }, { hasLock: true })
 }
 
 const advance = (job: Attempt, began: Execution.Execution): Effect.Effect<Stored, Abandoned> => {

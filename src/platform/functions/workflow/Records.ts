@@ -19,6 +19,7 @@ const parts = /[^]{1,16384}/gu
 /** The limit on the JSON of a payload, a result or a signal. */
 export const maxValueBytes = 256 * 1024
 const maxVersions = 20
+const reuseSeconds = 60
 
 export const checkSize = (subject: string, text: string): string => {
   if (Buffer.byteLength(text) <= maxValueBytes) return text
@@ -55,13 +56,15 @@ export class Records {
     return parse(await this.kv.get<"text">(this.keys.execution(address), { consistent: true }))
   }
 
-  /** Replaces an execution. `change` may run several times, and may write the execution's other keys. */
+  /** Replaces an execution. `change` may run several times, and may write the execution's other keys. Others rarely write
+   * a record while a run has its lock, so with `hasLock`, the first attempt reuses the instance's last commit. */
   update(
     address: Execution.Address,
-    change: (old: Stored, tx: Transaction) => Stored | Promise<Stored>
+    change: (old: Stored, tx: Transaction) => Stored | Promise<Stored>,
+    { hasLock = false } = {}
   ): Promise<Stored> {
     return this.kv.transaction(async (tx) => {
-      const old = parse(await tx.get(this.keys.execution(address)))
+      const old = parse(await tx.get<"text">(this.keys.execution(address), { cacheTtl: hasLock ? reuseSeconds : 0 }))
       const next = await change(old, tx)
       if (next !== old) this.#replace(tx, address, { old, next })
       return next

@@ -179,7 +179,7 @@ export class Run {
       this.interrupt ??= current.interrupt
       this.signals = current.signals
       return change(current, tx)
-    })
+    }, { hasLock: true })
   }
 
   find(entry: Pick<History.Entry, "attempt" | "kind" | "name">): History.Entry | undefined {
