@@ -3,6 +3,7 @@ import type * as Effect from "effect/Effect"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
+import { validatedOnce } from "../../library/peers/RpcPayload.ts"
 import { CopyState, History } from "./CopyState.ts"
 import { Database } from "./engine/EngineRecord.ts"
 import * as S from "./KvSchemas.ts"
@@ -15,10 +16,6 @@ const scan = Schema.String
 const paths = Schema.Array(Schema.String)
 const results = Schema.Array(S.Result)
 const reading = { payload: { hops: Schema.Finite, pass, reads: Schema.Array(S.Read) }, success: results, error }
-
-/** An RPC client validates and copies a payload in `make`, and again when it encodes it. This skips the first pass. */
-const validatedOnce = <const Fields extends Schema.Struct.Fields>(fields: Fields): Schema.Struct<Fields> =>
-  Object.defineProperty(Schema.Struct(fields), "make", { value: (payload: unknown) => payload })
 
 export class KvRpc extends RpcGroup.make(
   // Any node calls these eight. A node that cannot serve one passes it on, once.

@@ -37,9 +37,10 @@ const bundle = async (): Promise<string> => {
 
 const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
   shoal: async () => {
-    const clocks = await Engines.startShoal("flows", await bundle(), { kv: { FLOWS: "flows" }, transactions: true })
+    // One node takes the calls and runs them, because each peer has one application process.
+    const options = { kv: { FLOWS: "flows" }, transactions: true, placement: "local" }
+    const clocks = await Engines.startShoal("flows", await bundle(), options)
     await Engines.post(1, "/function/flows", { id: "first", steps: 1, bytes: 0 })
-    // One node takes the calls, because each peer has one application process. It is not the primary.
     const node = await Store.awaitHolders(Engines.nodes) === 1 ? 2 : 1
     return { name: "shoal", clocks, send: (body) => Engines.post(node, "/function/flows", body) }
   },

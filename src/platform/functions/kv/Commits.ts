@@ -130,12 +130,16 @@ const decodeClaim = (value: unknown): KvLink.Claim => {
     : Operations.invalid(`a claim needs an "id" of up to 64 characters, and up to ${KvLink.maxClaimMs} "ms"`)
 }
 
+const decoder = /* @__PURE__ */ new TextDecoder("utf-8", { fatal: true })
+
 /** Only metadata keeps all the digits of its numbers, as it does in a single write. */
 const parse = (bytes: Uint8Array): unknown => {
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes)
+    const text = decoder.decode(bytes)
     const commit = JSON.parse(text)
-    if (!text.includes(`"metadata"`) || !Array.isArray(commit?.writes)) return commit
+    // A binding's JSON usually survives a round trip, which is cheaper to check than to parse again.
+    const isExact = !text.includes(`"metadata"`) || JSON.stringify(commit) === text
+    if (isExact || !Array.isArray(commit?.writes)) return commit
 
     const { writes: exact } = Object(parseExactly(text))
     const withExact = (write: Fields | null, at: number) =>

@@ -3,6 +3,7 @@
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
+import { validatedOnce } from "../../../library/peers/RpcPayload.ts"
 import * as Job from "./Job.ts"
 import { JobStoreError } from "./JobStore.ts"
 
@@ -31,7 +32,7 @@ export class JobRpc extends RpcGroup.make(
   /** Merges records, and responds once they are durable. The request and the response each carry their sender's
    * `Roster.Status`. `live` lists the other holders of these records that the sender believes are alive. */
   Rpc.make("JobMerge", {
-    payload: { from: Node, live: Schema.Array(Node), ...status, records: Schema.Array(JobRecord) },
+    payload: validatedOnce({ from: Node, live: Schema.Array(Node), ...status, records: Schema.Array(JobRecord) }),
     success: Schema.Struct({
       ...status,
       results: Schema.Array(Schema.Union([Schema.Literals(["stored", "missing", "full"]), JobRecord]))
