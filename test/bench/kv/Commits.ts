@@ -38,7 +38,12 @@ const measure = async (engine: Engines.Engine, operation: string, load: { caller
   return { cost: new Map([...cost].map(([part, micros]) => [part, micros / repeat])), attempts: attempts / count }
 }
 
-const compare = async (engines: ReadonlyArray<Engines.Engine>, operation: string, callers: number, options: Options) => {
+const compare = async (
+  engines: ReadonlyArray<Engines.Engine>,
+  operation: string,
+  callers: number,
+  options: Options
+) => {
   const turns = Engines.range(options.rounds).flatMap(() => engines)
   const samples = await Fleet.inTurn(turns, async (engine) => ({
     name: engine.name,

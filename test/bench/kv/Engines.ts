@@ -54,7 +54,9 @@ const startPostgres = async (port: number): Promise<ReadonlyArray<number>> => {
   return Fleet.inTurn(range(3), async (copy) => {
     const isPrimary = copy === 0
     run(
-      isPrimary ? "initdb -N -A trust -U postgres 0" : `pg_basebackup -NR -c fast -h 127.0.0.1 -p ${port} -U postgres -D ${copy}`
+      isPrimary
+        ? "initdb -N -A trust -U postgres 0"
+        : `pg_basebackup -NR -c fast -h 127.0.0.1 -p ${port} -U postgres -D ${copy}`
     )
     const settings = isPrimary ? ["-c", "synchronous_standby_names=2 (*)"] : []
     const command = [`${bin}/postgres`, "-D", `${cwd}/${copy}`, "-p", `${port + copy}`, "-k", cwd, ...settings]
@@ -120,12 +122,14 @@ export const measure = async (
   const before = clocks()
   const end = performance.now() + 1000 * seconds
   let count = 0
-  await Promise.all(range(callers).map(async (caller) => {
-    do {
-      await call(caller)
-      count++
-    } while (performance.now() < end)
-  }))
+  await Promise.all(
+    range(callers).map(async (caller) => {
+      do {
+        await call(caller)
+        count++
+      } while (performance.now() < end)
+    })
+  )
   await sleep(settleMs)
   return Meter.since(clocks, before, count)
 }

@@ -31,10 +31,16 @@ export const run = async ({ rounds, seconds, warm }: typeof defaults): Promise<v
   const loads = [{ callers: 16, pauseMs: 0 }, { callers: 1, pauseMs: 0 }, { callers: 1, pauseMs: 100 }]
   for (const { callers, pauseMs } of loads) {
     const paced = pauseMs === 0 ? call : () => Promise.all([call(), sleep(pauseMs)])
-    const costs = await Fleet.inTurn(Engines.range(rounds), () => Engines.measure({ clocks }, { callers, seconds }, paced))
+    const costs = await Fleet.inTurn(
+      Engines.range(rounds),
+      () => Engines.measure({ clocks }, { callers, seconds }, paced)
+    )
     Engines.print(`${callers} callers${pauseMs === 0 ? "" : `, every ${pauseMs} ms`}, a call and its job`, costs)
   }
 
   const hasAll = ({ succeeded }: Queue): boolean => succeeded === count
-  await waitUntil("every job has succeeded", async () => (await Store.inspect<Array<Queue>>(0, "/system/queues")).some(hasAll))
+  await waitUntil(
+    "every job has succeeded",
+    async () => (await Store.inspect<Array<Queue>>(0, "/system/queues")).some(hasAll)
+  )
 }

@@ -11,7 +11,7 @@ import { median } from "../Row.ts"
 import * as Meter from "./Meter.ts"
 import * as Store from "./Store.ts"
 
-export const defaults = { only: "delay,idle,writes,leaks", rounds: 5, seconds: 10 }
+export const defaults = { only: "idle,delay,writes,leaks", rounds: 5, seconds: 20 }
 type Options = typeof defaults
 
 const nodes = [0, 1, 2]
@@ -20,9 +20,9 @@ const range = (length: number): Array<number> => Array.from({ length }, (_, inde
 const countWatches = async () => sum(await Fleet.inTurn(nodes, (node) => Fleet.metric(node, "shoal_kv_watches")))
 
 /** Resolves after the first value, with the function that closes the stream. */
-const open = (index: number, query: string, onData?: (text: string) => void): Promise<() => void> =>
+const open = (node: number, query: string, onData?: (text: string) => void): Promise<() => void> =>
   new Promise((resolve, reject) => {
-    const request = Http.get(`${Fleet.urlOf(index % nodes.length)}/function/watcher?${query}`, (response) => {
+    const request = Http.get(`${Fleet.urlOf(node)}/function/watcher?${query}`, (response) => {
       if (response.statusCode !== 200) reject(new Error(`a stream got ${response.statusCode}`))
       response.setEncoding("utf8").on("error", () => {}).once("data", () => {
         response.on("data", (text: string) => onData?.(text))
@@ -59,8 +59,8 @@ const measureDelay = async ({ rounds }: Options): Promise<void> => {
     await waitUntil("every viewer has the value", () => arrivals.length === viewers)
     return { typical: median(arrivals) - acknowledgedAt, last: Math.max(...arrivals) - acknowledgedAt }
   }
-  const start = (index: number) => open(index, "key=room", () => arrivals.push(performance.now()))
-  const samples = (await whileOpen(viewers, start, () => Fleet.inTurn(range(20 + 10 * rounds), sample))).slice(20)
+  const view = (index: number) => open(index % 3, "key=room", () => arrivals.push(performance.now()))
+  const samples = (await whileOpen(viewers, view, () => Fleet.inTurn(range(20 + 10 * rounds), sample))).slice(20)
 
   const typical = median(samples.map((each) => each.typical))
   const last = median(samples.map((each) => each.last))
@@ -71,21 +71,15 @@ const measureDelay = async ({ rounds }: Options): Promise<void> => {
 type Cost = ReadonlyMap<string, number>
 
 /** Returns the CPU time of each kind of thread during `job`, in microseconds, divided by `count`. */
-const costOf = async (count: number, job: () => Promise<unknown>): Promise<Cost> => {
-  const clocks = Meter.clocksOf(nodes, { isExact: true })
+const costOf = async (cluster: ReadonlyArray<number>, count: number, job: () => Promise<unknown>): Promise<Cost> => {
+  const clocks = Meter.clocksOf(cluster, { isExact: true })
   const before = clocks()
   await job()
   return Meter.since(clocks, before, count)
 }
 
-/** Prints the median ratio of two costs, which alternate, and the median of each part. */
-const compare = async (title: string, rounds: number, cost: (isWatching: boolean) => Promise<Cost>) => {
-  const pairs = await Fleet.inTurn(range(rounds), async (round) => {
-    const first = await cost(round % 2 === 0)
-    const second = await cost(round % 2 === 1)
-    return round % 2 === 0 ? { watching: first, plain: second } : { watching: second, plain: first }
-  })
-
+/** Prints the median ratio of the rounds, and the median of each part. */
+const compare = (title: string, pairs: ReadonlyArray<Record<"plain" | "watching", Cost>>): number => {
   const ratios = pairs.map(({ plain, watching }) => sum([...watching.values()]) / sum([...plain.values()]))
   console.log(`${title}: ${median(ratios).toFixed(2)} times; rounds: ${ratios.map((_) => _.toFixed(2)).join(" ")}`)
   for (const part of pairs[0]?.plain.keys() ?? []) {
@@ -95,34 +89,54 @@ const compare = async (title: string, rounds: number, cost: (isWatching: boolean
   return median(ratios)
 }
 
+const start = async (cluster: ReadonlyArray<number>): Promise<void> => {
+  await Store.start(cluster)
+  const bundle = Fs.readFileSync(new URL("watcher.js", import.meta.url), "base64")
+  const settings = {
+    limits: { minInstances: 3, instances: 1 },
+    options: { kv: { KV: "bench" }, connections: { streams: true } }
+  }
+  const request = JSON.stringify({ service: "watcher", bundle, ...settings })
+  const deployed = await Fleet.admin(cluster[0] ?? 0, "/system/functions", request)
+  if (deployed.status !== 200) throw new Error(deployed.body)
+  await sleep(5000)
+}
+
+/** Opening the streams causes garbage collections and compilations for a minute, and each costs more than a round's idle
+ * work. A second cluster therefore has the streams without watches, so that both can stay open. */
 const measureIdle = async ({ rounds, seconds }: Options): Promise<void> => {
-  const ratio = await compare(
-    `${viewers} idle watches, per second`,
-    rounds,
-    (isWatching) =>
-      whileOpen(viewers, (index) => open(index, isWatching ? `key=idle${index}` : ""), async () => {
-        // V8 collects the garbage of the opening for up to half a minute.
-        await sleep(3 * seconds * 1000)
-        return costOf(seconds, () => sleep(seconds * 1000))
-      })
-  )
-  report("idle watches add at most a tenth", ratio <= 1.1)
+  const others = [3, 4, 5]
+  await start(others)
+  const measure = async () => {
+    await sleep(60_000)
+    return Fleet.inTurn(range(rounds), async () => {
+      const window = sleep(seconds * 1000)
+      const [watching, plain] = [costOf(nodes, seconds, () => window), costOf(others, seconds, () => window)]
+      return { watching: await watching, plain: await plain }
+    })
+  }
+  const openBoth = (index: number) => open(index % 6, others.includes(index % 6) ? "" : `key=idle${index}`)
+  const pairs = await whileOpen(2 * viewers, openBoth, measure)
+  await Store.kill(others)
+
+  report("idle watches add at most a tenth", compare(`${viewers} idle watches, per second`, pairs) <= 1.1)
 }
 
 const measureWrites = async ({ rounds }: Options): Promise<void> => {
   const count = 700
   const writeAll = () => Fleet.inTurn(nodes, (node) => write(node, `key=unwatched&count=${count}`, "value"))
+  const cost = (isWatching: boolean) =>
+    whileOpen(100, (index) => open(index % 3, isWatching ? `key=many${index}&count=100` : ""), async () => {
+      await sleep(6000)
+      return costOf(nodes, count * nodes.length, writeAll)
+    })
   await Fleet.inTurn(range(4), writeAll)
-  const ratio = await compare(
-    "a write beside 10,000 watches",
-    rounds,
-    (isWatching) =>
-      whileOpen(100, (index) => open(index, isWatching ? `key=many${index}&count=100` : ""), async () => {
-        await sleep(6000)
-        return costOf(count * nodes.length, writeAll)
-      })
-  )
-  report("a write to an unwatched key costs at most 5% more", ratio <= 1.05)
+  const pairs = await Fleet.inTurn(range(rounds), async (round) =>
+    round % 2 === 0
+      ? { watching: await cost(true), plain: await cost(false) }
+      : { plain: await cost(false), watching: await cost(true) })
+
+  report("a write to an unwatched key costs at most 5% more", compare("a write beside 10,000 watches", pairs) <= 1.05)
 }
 
 /** The first pass lets the heaps grow to their working size. V8 returns memory only after it has been idle for a while. */
@@ -137,7 +151,7 @@ const measureLeaks = async ({ rounds }: Options): Promise<void> => {
   console.log(`before: ${residentMb().toFixed(0)} MB`)
   for (const pass of range(rounds)) {
     for (const batch of range(40)) {
-      await whileOpen(25, (index) => open(index, `key=gone${pass}.${batch}.${index}&count=100`), () => sleep(0))
+      await whileOpen(25, (index) => open(index % 3, `key=gone${pass}.${batch}.${index}&count=100`), () => sleep(0))
     }
     await sleep(60_000)
     const left = await countWatches()
@@ -147,21 +161,8 @@ const measureLeaks = async ({ rounds }: Options): Promise<void> => {
 }
 
 export const run = async (options: Options): Promise<void> => {
-  await Store.start(nodes)
-  const bundle = Fs.readFileSync(new URL("watcher.js", import.meta.url), "base64")
-  const settings = {
-    limits: { minInstances: 3, instances: 1 },
-    options: { kv: { KV: "bench" }, connections: { streams: true } }
-  }
-  const deployed = await Fleet.admin(
-    0,
-    "/system/functions",
-    JSON.stringify({ service: "watcher", bundle, ...settings })
-  )
-  if (deployed.status !== 200) throw new Error(deployed.body)
-  await sleep(5000)
-
-  const parts = { delay: measureDelay, idle: measureIdle, writes: measureWrites, leaks: measureLeaks }
+  await start(nodes)
+  const parts = { idle: measureIdle, delay: measureDelay, writes: measureWrites, leaks: measureLeaks }
   for (const [name, measure] of Object.entries(parts)) {
     if (options.only.split(",").includes(name)) await measure(options)
   }

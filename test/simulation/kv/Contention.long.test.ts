@@ -11,6 +11,7 @@ interface Scenario {
   readonly distancesMs: ReadonlyArray<number>
   /** The latency between the nodes, one way. */
   readonly latencyMs?: number
+  readonly cacheTtl?: number
 }
 
 const callers = 32
@@ -34,7 +35,7 @@ const makeBinding = (cluster: KvCluster, machine: number, distanceMs: number) =>
   return TestBinding.make(namespace, run, () => world.now)
 }
 
-const simulate = (seed: number, { distancesMs, latencyMs }: Scenario) => {
+const simulate = (seed: number, { cacheTtl, distancesMs, latencyMs }: Scenario) => {
   const cluster = new KvCluster(seed)
   const { world } = cluster
   cluster.growTo(4)
@@ -57,7 +58,7 @@ const simulate = (seed: number, { distancesMs, latencyMs }: Scenario) => {
     while (world.now < endAt && errors.length === 0) {
       const began = world.now
       const transfer = binding.transaction(async (tx) => {
-        const [a, b] = [await tx.get("a"), await tx.get("b")]
+        const [a, b] = [await tx.get("a", { cacheTtl }), await tx.get("b", { cacheTtl })]
         tx.put("a", String(Number(a) - 1))
         tx.put("b", String(Number(b) + 1))
       })
@@ -83,6 +84,7 @@ describe("32 transactions on two keys", () => {
   it.each<[string, Scenario]>([
     ["in one instance", { distancesMs: [0] }],
     ["on four nodes", { distancesMs: [0, 0, 0, 0] }],
+    ["on four nodes that reuse their last commits", { distancesMs: [0, 0, 0, 0], cacheTtl: 60 }],
     ["in an instance each", { distancesMs: Array(callers).fill(0) }],
     ["on four nodes, of which one is 20 ms away", { distancesMs: [0, 0, 0, 20] }],
     ["in an instance each, of which one is 20 ms away", { distancesMs: [...Array(callers - 1).fill(0), 20] }],

@@ -33,6 +33,7 @@ export class MemoryFile implements CommandRunner.CopyFile {
   speed: Partial<typeof healthy> = healthy
   /** Whether the next start verifies it in the background. */
   isLarge = false
+  syncs = 0
   readonly rowsByCommand = new Map<string, number>()
   readonly #work: DiskWork.Work = { rows: 0, scrubbed: 0, syncs: 0 }
   readonly #damaged: Array<string> = []
@@ -103,6 +104,7 @@ export class MemoryFile implements CommandRunner.CopyFile {
       Object.assign(this.#work, { rows: 0, scrubbed: 0, syncs: 0 })
       const reply = run(command)
       const { rows, scrubbed, syncs } = this.#work
+      this.syncs += syncs
       this.rowsByCommand.set(command[0], rows + (this.rowsByCommand.get(command[0]) ?? 0))
 
       const { commandMs, rowMs, scrubMs, syncMs } = { ...healthy, ...this.speed }

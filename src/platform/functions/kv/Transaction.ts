@@ -106,7 +106,9 @@ const run = async <A>({ confirmed, store, turns }: Shared, body: Body<A>): Promi
 
       if (outcome.status === "rejected") throw outcome.reason
       if (failure !== undefined) throw failure.error
-      for (const [key, value] of attempt.valuesAfter(verdict.version)) confirmed.set(key, value, store.now())
+      // If it has met a claim, another instance is likely to write next.
+      const values = id === undefined ? attempt.valuesAfter(verdict.version) : []
+      for (const [key, value] of values) confirmed.set(key, value, store.now())
       return outcome.value
     }
     throw new KvError(

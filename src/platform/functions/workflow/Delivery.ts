@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Execution from "./Execution.ts"
 import type { Executions } from "./Executions.ts"
 import * as Replay from "./Replay.ts"
-import type { Reservation } from "./Reservations.ts"
+import { maxWaitMs } from "./Reservations.ts"
 import { Abandoned, attempt, requireLock } from "./Run.ts"
 
 type Stored = Execution.Execution | undefined
@@ -87,9 +87,8 @@ const handOver = async ({ executions, id: job, message }: Job, execution: Execut
 }
 
 /** Applies the job's event, and takes the lock if it is free. The start's commit may have done both. */
-const claim = async ({ executions, lock, message }: Attempt, reservation?: Reservation): Promise<Stored> => {
-  if (reservation !== undefined) {
-    await reservation.stored.promise
+const claim = async ({ executions, lock, message }: Attempt, mayBeReserved: boolean): Promise<Stored> => {
+  if (mayBeReserved) {
     // A signal or an interrupt may have arrived since.
     const current = await executions.read(message)
     const held = current?.lock
@@ -113,7 +112,10 @@ export const handle = /* @__PURE__ */ Effect.fnUntraced(function*(job: Job): Eff
   const stopAt = deadline - Math.min(maxMarginMs, (deadline - startedAt) / 10)
   const own: Attempt = { ...job, lock, stopAt, yieldAt: (startedAt + deadline) / 2, graceMs: (stopAt - startedAt) / 2 }
 
-  let execution = yield* attempt(() => claim(own, reservation))
+  if (reservation !== undefined) {
+    yield* Effect.timeoutOption(Effect.promise(() => reservation.stored.promise), maxWaitMs)
+  }
+  let execution = yield* attempt(() => claim(own, reservation !== undefined))
   const alarm = execution?.alarm
   while (execution !== undefined && execution.lock?.token === lock.token) execution = yield* advance(own, execution)
 

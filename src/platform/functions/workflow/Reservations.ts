@@ -10,7 +10,7 @@ type Stored = Execution.Execution | undefined
 
 const maxReservations = 1000
 /** A job that begins later than this would outlast its lock, so it takes a new one. */
-const maxWaitMs = 1000
+export const maxWaitMs = 1000
 
 export class Reservation {
   readonly token: string = crypto.randomUUID()

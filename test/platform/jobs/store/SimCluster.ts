@@ -42,6 +42,8 @@ export interface Options {
   readonly maxPending?: number
   /** The longest that a message takes to arrive. */
   readonly latencyMs?: number
+  /** The longest that a job runs. */
+  readonly runMs?: number
   /** A node whose messages take another 100 ms. */
   readonly far?: string
   /** Replaces each node's table, to inject faults. */
@@ -57,6 +59,8 @@ export class SimCluster {
   /** The number of times each job has run to completion. */
   readonly runs = new Map<string, number>()
   requests = 0
+  /** The commits that a real disk would sync. */
+  syncs = 0
   readonly #options: Options
   #isolated: ReadonlySet<string> = new Set()
   /** Machines that drop connections instead of refusing them. */
@@ -131,8 +135,11 @@ export class SimCluster {
     this.tables.set(node.id, table)
     const memory = JobDisk.makeMemory({ self: node.id, maxPending }, table)
     const commits = Batcher.make({
-      run: (batch: ReadonlyArray<Effect.Effect<unknown, JobStoreError>>) =>
-        Effect.delay(Effect.tap(Effect.all(batch), Effect.sleep(this.between(0.1, 3))), this.between(0.1, 10)),
+      run: (batch: ReadonlyArray<readonly [Ledger.Operation, Effect.Effect<unknown, JobStoreError>]>) => {
+        if (batch.some(([operation]) => operation === "add" || operation === "merge")) this.syncs++
+        const applied = Effect.all(batch.map(([, effect]) => effect))
+        return Effect.delay(Effect.tap(applied, Effect.sleep(this.between(0.1, 3))), this.between(0.1, 10))
+      },
       sizeOf: () => 1,
       overflow: StoreRules.queueFull,
       fork: (effect) => this.#fork(node, effect)
@@ -140,13 +147,16 @@ export class SimCluster {
     return {
       rebuilds: memory.rebuilds,
       run: (operation, input) =>
-        commits.submit(memory.run(operation, input)) as Effect.Effect<Ledger.Output<typeof operation>, JobStoreError>
+        commits.submit([operation, memory.run(operation, input)]) as Effect.Effect<
+          Ledger.Output<typeof operation>,
+          JobStoreError
+        >
     }
   }
 
   #work(store: Service) {
     return store.take({ name: "work", maxAttempts: 1000, retryDelay: () => Effect.succeed(Duration.zero) }).pipe(
-      Effect.tap(() => Effect.sleep(this.between(1, 300))),
+      Effect.tap(() => Effect.sleep(this.between(1, this.#options.runMs ?? 300))),
       Effect.map(({ element }) => this.runs.set(String(element), (this.runs.get(String(element)) ?? 0) + 1)),
       Effect.scoped,
       Effect.forever

@@ -1,0 +1,60 @@
+/** Counts the requests and the synced commits of a job on three nodes. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Duration from "effect/Duration"
+import { SimCluster } from "./SimCluster.ts"
+
+const jobs = 20
+
+const start = () => {
+  const cluster = new SimCluster({ seed: 1, runMs: 1 })
+  for (const id of ["n1", "n2", "n3"]) cluster.start(id)
+  cluster.world.runFor(1000)
+  return cluster
+}
+
+const enqueue = (cluster: SimCluster, id: string, delay?: Duration.Duration) =>
+  cluster.run("n1", (store) => store.enqueue({ name: "work", id, element: id, isCustomId: false, delay }))
+
+const measure = (pauseMs: number) => {
+  const cluster = start()
+  enqueue(cluster, "first")
+  cluster.world.runFor(6000)
+
+  const { requests, syncs } = cluster
+  for (let i = 0; i < jobs; i++) {
+    enqueue(cluster, `job-${i}`)
+    cluster.world.runFor(pauseMs)
+  }
+  cluster.world.runFor(200)
+  const states = [...cluster.tables.values()].map((table) => table.get(`job-${jobs - 1}`)?.state)
+  assert.deepStrictEqual(states, ["succeeded", "succeeded", "succeeded"])
+  return { requests: (cluster.requests - requests) / jobs, syncs: (cluster.syncs - syncs) / jobs }
+}
+
+describe("a job", () => {
+  it("sends its copies with its claim, and then its completion", () => {
+    const { requests, syncs } = measure(200)
+    assert.isAtMost(requests, 4)
+    assert.isAtMost(syncs, 5)
+  })
+
+  it("sends its completion with the next job's copies", () => {
+    const { requests, syncs } = measure(30)
+    assert.isAtMost(requests, 2.5)
+    assert.isAtMost(syncs, 3.5)
+  })
+
+  it("is not repeated if its node leaves before its completion is due to be sent", () => {
+    const cluster = start()
+    enqueue(cluster, "last")
+    cluster.world.runFor(30)
+    assert.deepStrictEqual(["n1", "n2"].map((id) => cluster.tables.get(id)?.get("last")?.state), [
+      "succeeded",
+      "running"
+    ])
+
+    cluster.leave("n1")
+    cluster.world.runFor(60_000)
+    assert.strictEqual(cluster.runs.get("last"), 1)
+  })
+})
