@@ -9,15 +9,17 @@ import * as Store from "./Store.ts"
 /** `CLI=FILE` selects another build. */
 export const defaults = { rounds: 5, seconds: 2, warm: 20 }
 
-/** Responds once the job that it has enqueued has run. */
+/** Responds once the job that it has enqueued has run, unless that runs in another instance. */
 const code = `
 const waiting = new Map()
-export default async (request, { enqueue }) => {
+export default async (request, _, { enqueue }) => {
   const id = await request.text()
   if (request.url.endsWith("/job")) return new Response(waiting.get(id)?.())
   const { promise, resolve } = Promise.withResolvers()
   waiting.set(id, resolve)
+  const timer = setTimeout(resolve, 200)
   await Promise.all([enqueue("jobs", id, { path: "/job" }), promise])
+  clearTimeout(timer)
   return Response.json(waiting.delete(id))
 }`
 
