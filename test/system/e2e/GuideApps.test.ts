@@ -34,7 +34,7 @@ const covered = new Set([
   // `Templates.extended.test.ts` has the toolchains for these.
   guide("python-and-go", "functions_framework"),
   guide("python-and-go", "package main"),
-  // These are files of `examples/tickets`, whose own tests run below.
+  // These are files of `examples/seats`, whose own tests run below.
   ...["register", "placeOrder", "latestOrders", "sendReceipt"].map((name) =>
     guide("transactions", `export const ${name}`)
   ),
@@ -170,7 +170,7 @@ example("uploads only the key-value client of Shoal", {
 })
 
 it("passes the tests of the examples and of the project template", async () => {
-  for (const name of ["donations", "sessions", "tickets"]) {
+  for (const name of ["donations", "sessions", "seats"]) {
     Fs.cpSync(Path.join(root, "examples", name), Path.join(project.folder, "tested", name), { recursive: true })
   }
   site.write(

@@ -1,4 +1,4 @@
-// A ticket shop without sign-in. Set its stock with `shoal kv put tickets/SHOP seats 100`.
+// Transactions in plain JavaScript: a shop without sign-in. Set its stock with `shoal kv put seats/SHOP seats 100`.
 import { latestOrders } from "./history.js"
 import { placeOrder } from "./order.js"
 import { enqueueReceipt, sendReceipt, sweep } from "./receipts.js"

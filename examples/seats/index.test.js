@@ -11,7 +11,7 @@ beforeEach(async () => {
 })
 afterEach(() => functions.close())
 
-const post = (path, body) => functions.fetch(`tickets/${path}`, { method: "POST", body: JSON.stringify(body) })
+const post = (path, body) => functions.fetch(`seats/${path}`, { method: "POST", body: JSON.stringify(body) })
 const statuses = async (responses) => (await Promise.all(responses)).map(({ status }) => status).sort((a, b) => a - b)
 
 await test("one of two users gets an address", async () => {
@@ -36,7 +36,7 @@ await test("a user's orders are listed from the latest", async () => {
     await post("orders", { id: String(i), user: i === 21 ? "ada/2" : "ada" })
     await functions.advance("1 second")
   }
-  const list = async (query) => (await functions.fetch(`tickets/orders?user=ada${query}`)).json()
+  const list = async (query) => (await functions.fetch(`seats/orders?user=ada${query}`)).json()
   const { cursor, orders } = await list("")
   assert.deepEqual([orders.length, orders[0].id], [20, "20"])
   assert.deepEqual((await list(`&cursor=${cursor}`)).orders.map(({ id }) => id), ["0"])

@@ -12,7 +12,7 @@ await test("an order takes one seat and gets its receipt, wherever its handler s
       await functions.kv("SHOP").put("seats", "10")
 
       const failure = functions.failStep(step, { applied })
-      await functions.fetch("tickets/orders", { method: "POST", body: `{ "id": "7", "user": "ada" }` })
+      await functions.fetch("seats/orders", { method: "POST", body: `{ "id": "7", "user": "ada" }` })
       await functions.settle()
       isReached = failure.isReached
       functions.restoreStore()

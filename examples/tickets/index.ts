@@ -1,0 +1,82 @@
+// A ticket shop. Run it with `WEBHOOK_SECRET=test shoal dev`. It has no sign-in: a user's random ID is their password.
+import { Config, Effect, Layer, Option, Redacted, Schema, Stream } from "effect"
+import { HttpRouter, HttpServerResponse } from "effect/http"
+import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiError, HttpApiGroup } from "effect/http-api"
+import { hash } from "node:crypto"
+import { Functions } from "shoal"
+import { Checkout, Paid, Refund, Returned, signal, workflows } from "./checkout.ts"
+import { page } from "./page.ts"
+import { Cart, Halls, hold, Id, move, newestOrders, Orders, Seats, signUp, State, User, Users } from "./shop.ts"
+
+const { Conflict, NotFound, Unauthorized } = HttpApiError
+const Receipt = Schema.Struct({ id: Id, seats: Seats, state: State })
+const Return = Schema.Struct({ id: Id, user: Id })
+const Payment = Schema.Struct({ order: Id, payment: Schema.String.check(Schema.isBetweenLength(1, 100)) })
+
+export const Api = HttpApi.make("tickets").add(
+  HttpApiGroup.make("shop", { topLevel: true }).add(
+    HttpApiEndpoint.post("signUp", "/users", { payload: User, error: Conflict }),
+    HttpApiEndpoint.post("order", "/orders", { payload: Cart, success: Receipt, error: NotFound }),
+    HttpApiEndpoint.get("orders", "/orders", { headers: { user: Id }, success: Schema.Array(Receipt) }),
+    HttpApiEndpoint.post("giveBack", "/returns", { payload: Return, success: Receipt, error: NotFound }),
+    HttpApiEndpoint.post("pay", "/payments", {
+      headers: { secret: Schema.String },
+      payload: Payment,
+      error: [NotFound, Unauthorized]
+    })
+  )
+)
+
+const found = <A, E, R>(read: Effect.Effect<Option.Option<A>, E, R>) =>
+  Effect.flatMap(Effect.orDie(read), Effect.fromOption(() => new NotFound()))
+
+// The workflow starts first, and holds the seats too. If this request stops halfway, the order still expires.
+const order = Effect.fnUntraced(function*(cart: typeof Cart.Type) {
+  yield* found(Users.get(cart.user))
+  if (Option.isNone(yield* Effect.orDie(Orders.get(cart.id)))) yield* Checkout.execute(cart, { discard: true })
+  return yield* Effect.orDie(hold(cart))
+})
+
+// If this request stops before its signal, the refund follows when the 30 days are over.
+const giveBack = Effect.fnUntraced(function*({ id, user }: typeof Return.Type) {
+  yield* found(Effect.map(Orders.get(id), Option.filter((order) => order.user === user)))
+  const order = yield* Effect.orDie(move(id, "paid", { state: "returned" }))
+  if (order.state === "returned") yield* signal(Returned, order)
+  return order
+})
+
+// The provider repeats its webhook until that succeeds. A late or second payment is refunded.
+const pay = Effect.fnUntraced(function*(secret: string, { order: id, payment }: typeof Payment.Type) {
+  const expected = Redacted.value(yield* Effect.orDie(Config.Redacted("WEBHOOK_SECRET")))
+  if (hash("sha256", secret) !== hash("sha256", expected)) return yield* new Unauthorized()
+
+  yield* found(Orders.get(id))
+  const order = yield* Effect.orDie(move(id, "held", { state: "paid", payment }))
+  yield* order.payment === payment ? signal(Paid, order) : Refund.execute({ payment }, { discard: true })
+})
+
+const api = HttpApiBuilder.group(Api, "shop", (handlers) =>
+  handlers
+    .handle("signUp", ({ payload }) => Effect.flatMap(Effect.orDie(signUp(payload)), (ok) => ok ? Effect.void : new Conflict()))
+    .handle("order", ({ payload }) => order(payload))
+    .handle("orders", ({ headers }) => Effect.orDie(newestOrders(headers.user)))
+    .handle("giveBack", ({ payload }) => giveBack(payload))
+    .handle("pay", ({ headers, payload }) => pay(headers.secret, payload)))
+
+const events = Halls.watch("main").pipe(
+  Stream.map((taken) => `retry: 250\ndata: ${JSON.stringify(Option.getOrElse(taken, () => []))}\n\n`),
+  Stream.encodeText
+)
+const seatMap = Effect.map(
+  Effect.context<Functions.Platform>(),
+  (context) => HttpServerResponse.stream(Stream.provideContext(events, context), { contentType: "text/event-stream" })
+)
+
+export default Functions.run(
+  Layer.mergeAll(
+    Functions.layerApi(Api, api),
+    HttpRouter.add("GET", "/", HttpServerResponse.html(page)),
+    HttpRouter.add("GET", "/seats", seatMap),
+    workflows
+  ).pipe(Layer.provideMerge(Functions.layerWorkflows("FLOWS")))
+)

@@ -1,0 +1,2 @@
+/** Runs the tests of the whole app. */
+import "../../examples/tickets/index.test.ts"
