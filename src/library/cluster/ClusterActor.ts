@@ -179,6 +179,8 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const shell = yield* makeShell(options)
   const { clock, mailbox, scope, self, tiers } = shell
   const post: Post = (input) => mailbox.post(input)
+
+  // The state machine's outputs go to its peers and its alarm, which post their results back to the mailbox.
   const directory: PeerCalls.Directory = {
     self,
     peerOf: (run) => peerOf(shell, run),
@@ -191,15 +193,21 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const replication = yield* Replication.make(directory, calls)
   const alarm = Alarm.make({ clock, scope, ring: () => mailbox.ring() })
   const perform = (output: Output) => execute({ shell, alarm, calls, replication, post }, output)
+
+  // Its inputs are the membership's changes, and the mailbox's other messages.
   const feed = yield* FiberHandle.make()
   const follow = FiberHandle.run(feed, Background.supervise("membership feed", feedMembership(shell, post)))
   const consumer = makeConsumer(shell, perform, yield* Effect.context<never>())
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
   const recover = rebuild(shell).pipe(Effect.flatMap(consumer.handle), Effect.andThen(follow), Effect.asVoid)
+
   yield* Effect.addFinalizer(() => Effect.sync(() => shell.membership.follow?.(tiers.itemKey, undefined)))
   yield* Metrics.registerRoutes(() => RouteLookup.routes(shell.state))
+
+  // The two supervised fibers start here. Each logs a defect, and then restarts.
   yield* follow
   yield* mailbox.serve({ ...consumer, recover })
+
   return ClusterActor.of({
     self,
     post,
@@ -296,7 +304,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell): Effect.fn.Return<Loca
   yield* Effect.logError("cluster manager is restarting after an internal error").pipe(
     Effect.annotateLogs({ restarts: shell.restarts })
   )
-  const { election, registrations, succession, topology } = shell.state
+  const { election, registrations, handover, topology } = shell.state
   shell.state = ClusterState.make({
     self: shell.self,
     readMeta: shell.tiers.readMeta,
@@ -308,7 +316,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell): Effect.fn.Return<Loca
     floor: election.epochs.highest,
     reign: election.reign,
     registrations,
-    succession,
+    handover,
     rebuilt: true
   })
   return { _tag: "Members", members: Array.from(topology.nodes.values(), ({ member }) => member) }

@@ -165,7 +165,7 @@ const make = Effect.gen(function*() {
     routesOf: routesOf(actor),
     mastership: mastership(actor),
     writable: writable(actor),
-    isOpen: readOr(actor, (state) => HandoverDriver.isOpen(state.succession), false),
+    isOpen: readOr(actor, (state) => HandoverDriver.isOpen(state.handover), false),
     tenure: Effect.sync(() => actor.peek((state) => state.election.soleMasterSince)),
     handover: (to) => Effect.withSpan(handover(actor, own, to), "ClusterManager.handover", { attributes: { to } }),
     retire: Effect.withSpan(retire(actor, own), "ClusterManager.retire"),

@@ -72,7 +72,7 @@ export class Master {
   }
 
   private get isOpen(): boolean {
-    return this.holder.actor.peek(({ succession }) => HandoverDriver.isOpen(succession))
+    return this.holder.actor.peek(({ handover }) => HandoverDriver.isOpen(handover))
   }
 
   /** Why this master cannot accept writes, other than a pause that will end by itself. */

@@ -55,7 +55,7 @@ export const lapses = ({ election, topology }: ClusterState, now: number): numbe
   BeatSender.countLapses(election, topology, now)
 
 export const viewOf = (
-  { election, role, self, succession, topology }: ClusterState,
+  { election, role, self, handover, topology }: ClusterState,
   placement: Placement,
   now: number
 ): View => ({
@@ -64,7 +64,7 @@ export const viewOf = (
   tenure: election.masterSince,
   rival: election.rival,
   lapses: BeatSender.countLapses(election, topology, now),
-  followsMaster: role === "replica" || HandoverDriver.isFollowing(succession),
+  followsMaster: role === "replica" || HandoverDriver.isFollowing(handover),
   isStandby: isStandby(topology, self) || extraHolders(topology, placement).some(({ id }) => id === self.id),
   replicas: Topology.replicasOf(topology, self.id)
 })

@@ -176,7 +176,7 @@ const statusOf = (part: StatePart): Handlers["status"] =>
   Effect.fnUntraced(function*(from, { offers, usage }) {
     const { holder, master, reader, writer } = part
     holder.hear(usage)
-    const isLeaving = holder.actor.peek(({ succession }) => succession.retiring) || holder.state.retired !== undefined
+    const isLeaving = holder.actor.peek(({ handover }) => handover.retiring) || holder.state.retired !== undefined
     if (offers !== undefined && !isLeaving) {
       if (master.hasRole) yield* Effect.timeoutOption(master.offer(from, offers), "100 millis")
       else holder.dispatch({ _tag: "Recruited", by: from })

@@ -57,7 +57,7 @@ export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
 
 /** The subset of `ClusterState` that this module uses. */
 export interface ControlPlane {
-  readonly succession: HandoverDriver
+  readonly handover: HandoverDriver
   readonly topology: Topology.Topology
   readonly election: ElectionState.ElectionState
   readonly replica: Replica.Replica
@@ -96,7 +96,7 @@ export const apply = (
   input: Of<"HandoverAsked" | "HandoverReceived" | "HandoverLost" | "PartsClosed" | "PartsLoaded" | "Retiring">,
   out: Array<Output>
 ): void => {
-  const { election, succession } = plane
+  const { election, handover } = plane
   const { now } = input
   switch (input._tag) {
     case "HandoverAsked":
@@ -106,17 +106,17 @@ export const apply = (
     case "HandoverLost":
       return feed(plane, { _tag: "Gone", run: input.run }, now, out)
     case "PartsClosed":
-      if (succession.closing?.attempt === input.attempt) succession.closing.marks = input.marks
+      if (handover.closing?.attempt === input.attempt) handover.closing.marks = input.marks
       return
     case "PartsLoaded": {
-      const { loading } = succession
+      const { loading } = handover
       if (loading?.attempt !== input.attempt || loading.sealed !== input.sealed) return
       if (input.failure === undefined) loading.hasParts = true
       else feed(plane, { _tag: "LoadFailed", attempt: input.attempt, reason: input.failure }, now, out)
       return
     }
     case "Retiring":
-      succession.retiring = true
+      handover.retiring = true
       election.handover.isRetiring = true
       return
   }
@@ -124,16 +124,16 @@ export const apply = (
 
 /** Starts a handover on the master, or responds with the reason that it cannot. */
 const start = (plane: ControlPlane, { ask, now, to }: Of<"HandoverAsked">, out: Array<Output>): void => {
-  const { election, replica, succession } = plane
+  const { election, replica, handover } = plane
   if (!ElectionState.isMaster(election)) return reply(out, ask, { _tag: "NotMaster", reign: election.reign })
 
   const refuse = (refused: Refused) =>
     reply(out, ask, { _tag: "HandoverEnded", reign: undefined, closedMs: 0, refused })
   const target = validateTarget(plane, to)
   if (isRefused(target)) return refuse(target)
-  if (succession.asked !== undefined) return refuse({ reason: "busy", detail: "another handover is in progress" })
+  if (handover.asked !== undefined) return refuse({ reason: "busy", detail: "another handover is in progress" })
 
-  succession.asked = { attempt: succession.machine.attempts + 1, ask }
+  handover.asked = { attempt: handover.machine.attempts + 1, ask }
   feed(plane, { _tag: "Start", target, need: { sequence: replica.sequence, marks: {} } }, now, out)
 }
 
@@ -142,12 +142,12 @@ const receive = (plane: ControlPlane, { from, message, now }: Of<"HandoverReceiv
     return void out.push({ _tag: "Rejected", reason: "malformed handover" })
   }
 
-  if (HandoverMessage.isFromLeaver(message)) plane.succession.leaver = from
+  if (HandoverMessage.isFromLeaver(message)) plane.handover.leaver = from
   // A master that passes its role straight on may not have announced its reign yet.
   if (message._tag === "Prepare") Election.hear(plane.election, plane.topology, message.reign, from, now, out)
 
   // A node that is shutting down declines a new handover, but finishes one that it has begun.
-  const refuses = message._tag === "Prepare" && plane.succession.retiring && !isFollowing(plane.succession)
+  const refuses = message._tag === "Prepare" && plane.handover.retiring && !isFollowing(plane.handover)
   if (!refuses) return feed(plane, { _tag: "Received", from, message }, now, out)
 
   const { attempt, reign } = message
@@ -161,7 +161,7 @@ const receive = (plane: ControlPlane, { from, message, now }: Of<"HandoverReceiv
 /** Cancels the handover. Called when this node's view may be stale, because its process was paused or it voted for
  * another candidate. */
 export const cancel = (plane: ControlPlane, reason: string, now: number, out: Array<Output>): void => {
-  const { _tag } = plane.succession.machine.phase
+  const { _tag } = plane.handover.machine.phase
   if (_tag !== "Idle") feed(plane, { _tag: "Cancel", reason }, now, out)
 }
 
@@ -169,11 +169,11 @@ const settleEvent: HandoverEvent.Event = { _tag: "Settle" }
 
 /** Advances the handover after each input. */
 export const settle = (plane: ControlPlane, now: number, out: Array<Output>): void => {
-  const { succession, topology } = plane
-  if (succession.machine.phase._tag === "Idle") return
+  const { handover, topology } = plane
+  if (handover.machine.phase._tag === "Idle") return
   feed(plane, settleEvent, now, out)
 
-  const other = counterpart(succession.machine)
+  const other = counterpart(handover.machine)
   if (other !== undefined && !Topology.isActive(topology, other)) feed(plane, { _tag: "Gone", run: other }, now, out)
 
   checkLoaded(plane, now, out)
@@ -188,24 +188,24 @@ const counterpart = ({ phase }: HandoverState.Handover): Run | undefined => {
 
 /** On the target, reports that both the routing table and the other state have caught up with the master. */
 const checkLoaded = (plane: ControlPlane, now: number, out: Array<Output>): void => {
-  const { replica, succession } = plane
-  const { loading } = succession
+  const { replica, handover } = plane
+  const { loading } = handover
   if (loading === undefined || !loading.hasParts || replica.applied === undefined) return
-  if (!isFollowing(succession) || !Reign.equals(replica.reign, plane.election.reign)) return
+  if (!isFollowing(handover) || !Reign.equals(replica.reign, plane.election.reign)) return
   if (replica.applied < loading.need.sequence) return
 
-  succession.loading = undefined
+  handover.loading = undefined
   feed(plane, { _tag: "Loaded", attempt: loading.attempt, sealed: loading.sealed }, now, out)
 }
 
 /** On the master, reports that running writes have finished, and that every routing change has been sent. */
 const checkDrained = (plane: ControlPlane, now: number, out: Array<Output>): void => {
-  const { replica, succession } = plane
-  const { closing } = succession
+  const { replica, handover } = plane
+  const { closing } = handover
   if (closing?.marks === undefined || replica.buffer.size > 0 || replica.erased.length > 0) return
 
-  succession.closing = undefined
-  succession.closedAt = now
+  handover.closing = undefined
+  handover.closedAt = now
   const need = { sequence: replica.sequence, marks: closing.marks }
   feed(plane, { _tag: "Drained", attempt: closing.attempt, need }, now, out)
 }
@@ -214,7 +214,7 @@ export const nextWake = (self: HandoverDriver): number => HandoverState.nextWake
 
 /** Runs one step of `HandoverState`, and carries out its outputs. */
 const feed = (plane: ControlPlane, event: HandoverEvent.Event, now: number, out: Array<Output>): void => {
-  const { election, succession, topology } = plane
+  const { election, handover, topology } = plane
   const outputs: Array<HandoverEvent.Output> = []
   const context: HandoverEvent.Context = {
     now,
@@ -222,16 +222,16 @@ const feed = (plane: ControlPlane, event: HandoverEvent.Event, now: number, out:
     startOf: (run) => Topology.activeRun(topology, run)?.startedAt
   }
 
-  const before = succession.machine.phase._tag
-  succession.machine = HandoverState.step(succession.machine, event, context, outputs)
-  election.handover.hasGranted = HandoverState.hasGranted(succession.machine)
-  election.handover.isFollowing = isFollowing(succession)
-  if (!isFollowing(succession)) succession.loading = undefined
+  const before = handover.machine.phase._tag
+  handover.machine = HandoverState.step(handover.machine, event, context, outputs)
+  election.handover.hasGranted = HandoverState.hasGranted(handover.machine)
+  election.handover.isFollowing = isFollowing(handover)
+  if (!isFollowing(handover)) handover.loading = undefined
 
-  const after = succession.machine.phase._tag
+  const after = handover.machine.phase._tag
   if (before !== after) {
-    const { phase } = succession.machine
-    const attempt = "attempt" in phase ? phase.attempt : succession.machine.attempts
+    const { phase } = handover.machine
+    const attempt = "attempt" in phase ? phase.attempt : handover.machine.attempts
     out.push({ _tag: "Log", message: "handover phase changed", fields: { phase: after, former: before, attempt } })
   }
 
@@ -239,13 +239,13 @@ const feed = (plane: ControlPlane, event: HandoverEvent.Event, now: number, out:
 }
 
 const execute = (plane: ControlPlane, output: HandoverEvent.Output, now: number, out: Array<Output>): void => {
-  const { election, replica, succession, topology } = plane
+  const { election, replica, handover, topology } = plane
   switch (output._tag) {
     case "Send":
       return void out.push({ _tag: "SendHandover", to: output.to, message: output.message })
     case "Load": {
       const { attempt, from, need, sealed } = output
-      succession.loading = { attempt, sealed, need, hasParts: false }
+      handover.loading = { attempt, sealed, need, hasParts: false }
       return void out.push({ _tag: "LoadParts", from, attempt, sealed, marks: need.marks })
     }
     case "Reserve": {
@@ -255,13 +255,13 @@ const execute = (plane: ControlPlane, output: HandoverEvent.Output, now: number,
       return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, whenIdle: true })
     }
     case "Close":
-      succession.closing = { attempt: output.attempt, marks: undefined }
+      handover.closing = { attempt: output.attempt, marks: undefined }
       if (replica.buffer.size > 0 || replica.erased.length > 0) replica.flushAt = now
       return void out.push({ _tag: "CloseParts", attempt: output.attempt })
     case "Open":
-      succession.closing = undefined
-      succession.closedFor = now - (succession.closedAt ?? now)
-      succession.closedAt = undefined
+      handover.closing = undefined
+      handover.closedFor = now - (handover.closedAt ?? now)
+      handover.closedAt = undefined
       return
     case "Obey":
       Election.grant(election, topology, output.reign, now, out)
@@ -275,15 +275,15 @@ const execute = (plane: ControlPlane, output: HandoverEvent.Output, now: number,
       out.push({
         _tag: "Log",
         message: "handover ended",
-        fields: { attempt, outcome: done, closedMs: Math.round(succession.closedFor) }
+        fields: { attempt, outcome: done, closedMs: Math.round(handover.closedFor) }
       })
-      if (succession.asked?.attempt !== attempt) return
-      const { ask } = succession.asked
-      succession.asked = undefined
+      if (handover.asked?.attempt !== attempt) return
+      const { ask } = handover.asked
+      handover.asked = undefined
       return reply(out, ask, {
         _tag: "HandoverEnded",
         reign: outcome._tag === "Done" ? outcome.reign : undefined,
-        closedMs: succession.closedFor,
+        closedMs: handover.closedFor,
         refused: outcome._tag === "Done" ? undefined : { reason: "aborted", detail: outcome.reason }
       })
     }
@@ -293,7 +293,7 @@ const execute = (plane: ControlPlane, output: HandoverEvent.Output, now: number,
 /** Continues even if the successor's epoch could not be saved, because a master whose disk has failed must be able to
  * give up its role. At worst, it claims the same epoch after a restart, as both sides of a partition can. */
 export const persisted = (plane: ControlPlane, input: Of<"Persisted">, out: Array<Output>): void => {
-  const { phase } = plane.succession.machine
+  const { phase } = plane.handover.machine
   if (phase._tag !== "Preparing" || !phase.reserving) return
   const { epoch, now } = input
   feed(plane, { _tag: "Reserved", attempt: phase.attempt, epoch }, now, out)

@@ -80,9 +80,12 @@ const candidatesOf = (actor: Actor, { active, nodes }: Topology, holdsState: boo
   const candidates = active.filter((node) => node.eligible && node.id !== actor.self.id)
   const own = nodes.get(actor.self.id)
   if (!holdsState || own === undefined) return candidates
-  const loaded = (node: Node) => [...actor.parts.values()].filter(({ state }) => state?.isPrepared(node)).length
-  const isNew = ({ meta, startedAt }: Node) => Number(meta?.release !== own.meta?.release && startedAt > own.startedAt)
-  return candidates.sort((a, b) => loaded(b) - loaded(a) || isNew(b) - isNew(a))
+
+  const loadedParts = (node: Node): number =>
+    [...actor.parts.values()].filter(({ state }) => state?.isPrepared(node)).length
+  const isUpgraded = ({ meta, startedAt }: Node): boolean =>
+    meta?.release !== own.meta?.release && startedAt > own.startedAt
+  return candidates.sort((a, b) => loadedParts(b) - loadedParts(a) || Number(isUpgraded(b)) - Number(isUpgraded(a)))
 }
 
 /** Asks the membership, because a newcomer may already act as a replica before it reaches this member's topology. */
@@ -91,37 +94,53 @@ const knowsOthers = ({ membership }: Actor): Effect.Effect<boolean> =>
     membership.isAdmitting?.() === true ? Effect.succeed(true) : Effect.map(membership.members, (all) => all.length > 1)
   )
 
+/** What a retiring master has learned about its candidates. */
+interface Refusals {
+  /** The last one from each process, which is logged only once. */
+  readonly reasons: Map<BootId, string>
+  /** The processes that are leaving too. */
+  readonly leavers: Set<BootId>
+}
+
+/** Offers the role to each candidate in turn. Returns whether this member is no longer the master. */
+const offerRole = Effect.fnUntraced(function*(actor: Actor, candidates: ReadonlyArray<Node>, refusals: Refusals) {
+  for (const { bootId, id, member } of candidates) {
+    if (member.status !== "alive") continue
+    const result = yield* Effect.result(transfer(actor, id))
+    if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return true
+
+    if (actor.peek(({ handover }) => handover.leaver?.bootId === bootId)) refusals.leavers.add(bootId)
+    const { message: reason } = result.failure
+    if (refusals.reasons.get(bootId) === reason) continue
+    refusals.reasons.set(bootId, reason)
+    yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), { to: id, reason })
+  }
+  return false
+})
+
 /** Tries each successor once. A master that holds an application's state, which would be lost with it, keeps trying until
  * it is interrupted. */
 const retire = (actor: Actor): Effect.Effect<void> =>
   Effect.gen(function*() {
     const began = yield* monotonicTime
-    /** The last refusal from each process. */
-    const refusals = new Map<BootId, string>()
-    const leavers = new Set<BootId>()
+    const refusals: Refusals = { reasons: new Map(), leavers: new Set() }
     while (true) {
       const holdsState = [...actor.parts.values()].some(({ state }) => state?.needsSuccessor())
-      const { isSuccessor, role, topology } = yield* actor.read(({ role, succession, topology }) => ({
-        role,
-        topology,
-        isSuccessor: HandoverDriver.isFollowing(succession)
+      const { isMaster, isSuccessor, topology } = yield* actor.read(({ handover, role, topology }) => ({
+        isMaster: role === "master",
+        isSuccessor: HandoverDriver.isFollowing(handover),
+        topology
       }))
       // A handover to this member that is already under way can still make it master.
-      if (role !== "master" && !isSuccessor) return
-      const candidates = role === "master" ? candidatesOf(actor, topology, holdsState) : []
-      const open = candidates.filter(({ bootId }) => !leavers.has(bootId))
-      for (const { bootId, id, member } of open) {
-        if (member.status !== "alive") continue
-        const result = yield* Effect.result(transfer(actor, id))
-        if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
-        if (actor.peek(({ succession }) => succession.leaver?.bootId === bootId)) leavers.add(bootId)
-        const { message: reason } = result.failure
-        if (refusals.get(bootId) === reason) continue
-        refusals.set(bootId, reason)
-        yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), { to: id, reason })
-      }
+      if (!isMaster && !isSuccessor) return
+
+      const ranked = isMaster ? candidatesOf(actor, topology, holdsState) : []
+      const candidates = ranked.filter(({ bootId }) => !refusals.leavers.has(bootId))
+      if (yield* offerRole(actor, candidates, refusals)) return
+
       const mayAppear = (yield* knowsOthers(actor)) && (yield* monotonicTime) < began + appearanceTime
-      if (role === "master" && !(holdsState && (open.length > 0 || mayAppear))) return
+      const isWorthWaiting = holdsState && (candidates.length > 0 || mayAppear)
+      if (isMaster && !isWorthWaiting) return
       yield* Effect.sleep(retryInterval)
     }
   }).pipe(Effect.ignore)

@@ -44,13 +44,13 @@ export interface Options {
   readonly registrations?: Registrations.Registrations | undefined
   /** The handover state from before a defect. It must be carried over, because a committed handover cannot be
    * undone. */
-  readonly succession?: HandoverDriver.HandoverDriver | undefined
+  readonly handover?: HandoverDriver.HandoverDriver | undefined
   /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
 }
 
 export interface ClusterState extends RouteLookup.Parts {
-  readonly succession: HandoverDriver.HandoverDriver
+  readonly handover: HandoverDriver.HandoverDriver
   readonly heir: PendingRegistrations.PendingRegistrations
   role: Role
   /** The reign under which all local routes were last registered. */
@@ -65,14 +65,14 @@ export interface ClusterState extends RouteLookup.Parts {
 export const make = (options: Options): ClusterState => ({
   self: options.self,
   topology: Topology.make(options.readMeta),
-  election: ElectionState.make({ ...options, retiring: options.succession?.retiring }),
+  election: ElectionState.make({ ...options, retiring: options.handover?.retiring }),
   replica: Replica.make(),
   registrations: options.registrations === undefined
     ? Registrations.make(options.self)
     : Registrations.restore(options.registrations, options.now),
   leases: Leases.make(),
   leaseMs: Leases.ttl,
-  succession: HandoverDriver.make(options.self, options.succession),
+  handover: HandoverDriver.make(options.self, options.handover),
   heir: PendingRegistrations.make(),
   role: "worker",
   registeredUnder: undefined,
@@ -94,7 +94,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     if (self.election.reign !== undefined) out.push({ _tag: "SetItem", reign: self.election.reign })
   }
 
-  if (now - self.election.expected > Timing.lateness && !HandoverDriver.isOpen(self.succession)) {
+  if (now - self.election.expected > Timing.lateness && !HandoverDriver.isOpen(self.handover)) {
     HandoverDriver.cancel(self, "the process was paused", now, out)
   }
 
@@ -112,7 +112,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
   Replica.settle(self.replica, self.topology, now, out)
 
   HandoverDriver.settle(self, now, out)
-  for (const held of HandoverDriver.release(self.succession)) apply(self, { ...held, now }, out)
+  for (const held of HandoverDriver.release(self.handover)) apply(self, { ...held, now }, out)
 
   if (self.changed) {
     self.changed = false
@@ -154,7 +154,7 @@ const nextWake = (self: ClusterState, now: number): number => {
     Math.min(
       Election.nextWake(self.election, self.topology, now),
       Replica.nextWake(self.replica),
-      HandoverDriver.nextWake(self.succession),
+      HandoverDriver.nextWake(self.handover),
       PendingRegistrations.nextWake(self.heir),
       registerAt(self, now),
       Topology.nextChange(self.topology, now)
@@ -257,7 +257,7 @@ const applyElection = (
     case "SupportAsked": {
       const support = Voting.vote(election, topology, input.claim, now)
       const answer = { _tag: "Supported", support, reign: election.reign } as const
-      if (support === "supported" && HandoverDriver.isFollowing(self.succession)) {
+      if (support === "supported" && HandoverDriver.isFollowing(self.handover)) {
         HandoverDriver.cancel(self, "the node voted for a different master candidate", now, out)
       }
       return reply(out, input.ask, answer)
@@ -312,8 +312,8 @@ const applyRegistration = (
           PendingRegistrations.keep(self.heir, input, reign)
         return keeps ? undefined : refuse(self, input.ask, out)
       }
-      if (!HandoverDriver.isOpen(self.succession)) {
-        if (!HandoverDriver.hold(self.succession, input)) refuse(self, input.ask, out)
+      if (!HandoverDriver.isOpen(self.handover)) {
+        if (!HandoverDriver.hold(self.handover, input)) refuse(self, input.ask, out)
         return
       }
       const own = input.entries.filter((entry) => isOwnEntry(entry, from))
@@ -343,8 +343,8 @@ const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>
 const applyWrite = (self: ClusterState, input: Of<"WriteAsked">, out: Array<Output>): void => {
   const { reign } = self.election
   if (reign === undefined || !ElectionState.isMaster(self.election)) return refuse(self, input.ask, out)
-  if (HandoverDriver.isOpen(self.succession)) return reply(out, input.ask, { _tag: "Writable", reign })
-  if (!HandoverDriver.hold(self.succession, input)) refuse(self, input.ask, out)
+  if (HandoverDriver.isOpen(self.handover)) return reply(out, input.ask, { _tag: "Writable", reign })
+  if (!HandoverDriver.hold(self.handover, input)) refuse(self, input.ask, out)
 }
 
 const isOwnEntry = (entry: Entry, from: Run): boolean =>
@@ -410,7 +410,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
     self.changed = true
   }
   // The target of a handover replicates the routing table even if it is only a worker node.
-  const follows = role === "worker" && HandoverDriver.isFollowing(self.succession)
+  const follows = role === "worker" && HandoverDriver.isFollowing(self.handover)
   Replica.assume(self.replica, follows ? "replica" : role, reign, now, out)
   if (reign !== undefined && !Reign.equals(reign, self.registeredUnder)) {
     const handed = reign.kind === "granted" && reign.predecessor !== undefined &&
@@ -434,8 +434,8 @@ const registrarOf = (self: ClusterState, now: number): Run | undefined => {
 }
 
 const registerAt = (self: ClusterState, now: number): number => {
-  const { registrations, succession, topology } = self
-  if (topology.assignment.master === undefined || !HandoverDriver.isOpen(succession)) return Number.POSITIVE_INFINITY
+  const { registrations, handover, topology } = self
+  if (topology.assignment.master === undefined || !HandoverDriver.isOpen(handover)) return Number.POSITIVE_INFINITY
   const at = Registrations.nextWake(registrations)
   return registrarOf(self, now) === undefined ? Math.max(at, registrations.orphanedUntil) : at
 }
@@ -444,7 +444,7 @@ const settleRegistrations = (self: ClusterState, now: number, out: Array<Output>
   const { election, registrations } = self
   const { reign } = election
   const registrar = registrarOf(self, now)
-  if (reign === undefined || registrar === undefined || !HandoverDriver.isOpen(self.succession)) return
+  if (reign === undefined || registrar === undefined || !HandoverDriver.isOpen(self.handover)) return
   const to = { id: registrar.id, bootId: registrar.bootId }
   const next = Reign.isHeldBy(reign, to) ? undefined : true
   for (;;) {

@@ -86,10 +86,15 @@ const abandon = (store: StoreView.StoreView, attempt: Attempt): Effect.Effect<ne
     ]).pipe(Effect.delay(slowMs / 2), Effect.flatMap(silence))
   )
 
-/** Another node may reach a holder that this one cannot, or has not heard of. */
-const relayOf = ({ self, view }: StoreView.StoreView, { absent }: Layout, turn: number): string | undefined => {
+/** Another node may reach a holder that this one cannot, or has not heard of. While attempts reach no holder, they
+ * alternate between the direct way and the next relay. */
+const chooseRelay = ({ self, view }: StoreView.StoreView, { absent }: Layout, unreached: number): string | undefined => {
+  const isDirect = unreached % 2 === 0
+  if (isDirect) return undefined
+
+  const relayed = Math.floor(unreached / 2)
   const relays = StoreView.candidates(view).filter(({ id }) => id !== self && !absent.some(({ node }) => node === id))
-  return relays[turn % relays.length]?.id
+  return relays[relayed % relays.length]?.id
 }
 
 /** The master's obstacle, once it has lasted so long that calls should no longer wait for it. */
@@ -127,7 +132,7 @@ const retry = Effect.fnUntraced(function*<A>(call: Call<A>, first: Way, error: K
   const { kind, since, store } = call
   let way = first
   let failure = error
-  /** The attempts in this term that have reached no holder. Every second one goes through a relay. */
+  /** The attempts in this term that have reached no holder. */
   let unreached = 0
 
   for (let retries = 0; failure.reason !== "closed"; retries++) {
@@ -142,7 +147,7 @@ const retry = Effect.fnUntraced(function*<A>(call: Call<A>, first: Way, error: K
     const layout = store.known
     if (layout !== way.layout) unreached = 0
     else if (way.relay !== undefined || failure.reason === "unreachable") unreached++
-    const relay = layout !== undefined && unreached % 2 === 1 ? relayOf(store, layout, unreached >> 1) : undefined
+    const relay = layout && chooseRelay(store, layout, unreached)
     way = { layout, relay, hasDetoured: way.hasDetoured === true || failure.reason === "disk" }
 
     const result = yield* Effect.result(sendOnce(call, way))
