@@ -1,14 +1,15 @@
 /** Builds the package into `dist` and checks it with publint: `node src/build/BuildMain.ts`.
  *
- * The library and the CLI share one set of chunks; `Vendor.ts` explains how each finds Effect.
- * The executor and hook entry points are small, self-contained bundles. */
+ * The library is readable, and imports the user's Effect. The CLI is minified, and has its own copy (`Vendor.ts`). The
+ * executor and hook entry points are small, self-contained bundles. */
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import { publint } from "publint"
 import { formatMessage } from "publint/utils"
-import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
+import { build, type InputOptions, type OutputOptions, type Plugin, type PreRenderedChunk } from "rolldown"
 import { parseAst } from "rolldown/parseAst"
+import { minifySync } from "rolldown/utils"
 import * as Functions from "../platform/functions/Functions.ts"
 import * as DashboardBuild from "../runtime/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
@@ -16,6 +17,7 @@ import * as Declarations from "./Declarations.ts"
 import * as Entries from "./Entries.ts"
 import * as Licenses from "./Licenses.ts"
 import * as Published from "./Published.ts"
+import * as SourceMaps from "./SourceMaps.ts"
 import * as Vendor from "./Vendor.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
@@ -43,13 +45,15 @@ const moduleUrls = (from: string): Plugin => ({
  * which loads the fetch client for `node:http` and the stdio streams for `node:process`. */
 const builtins: Plugin = {
   name: "builtins",
-  renderChunk: (code) =>
-    code.replace(
+  renderChunk: (source) => ({
+    map: null,
+    code: source.replace(
       /^import (?:\* as (\S+)|([\w$]+))?(?:, )?(?:\{(.*)\})? from "(node:[^"]+)";$/gm,
       (_, all, whole, some, id) =>
         [all ?? whole, some && `{${some.replaceAll(" as ", ": ")}}`].filter(Boolean)
           .map((names) => `const ${names} = globalThis.process.getBuiltinModule("${id}");`).join(" ")
     )
+  })
 }
 
 /** Starts each top-level statement on a new line, because Node prints the whole line for an uncaught error. */
@@ -96,7 +100,10 @@ const carried = (folder: string) => ({
  * CommonJS, where `import.meta.url` is undefined. */
 const portableRequire: Plugin = {
   name: "portable-require",
-  renderChunk: (code) => code.replace(/^var __require = .*\(import\.meta\.url/m, "$& ?? globalThis.process.execPath")
+  renderChunk: (code) => ({
+    map: null,
+    code: code.replace(/^var __require = .*\(import\.meta\.url/m, "$& ?? globalThis.process.execPath")
+  })
 }
 
 const inSource = (uses: Chunks.Uses): Chunks.Uses =>
@@ -104,39 +111,54 @@ const inSource = (uses: Chunks.Uses): Chunks.Uses =>
 
 const inRoot = (file: string): string => Path.join(root, file)
 
-/** Builds entry points that import Effect, and records what they need from the vendored copy. */
-const bundleWithEffect = (
-  entries: ReadonlyArray<string>,
-  { folder, library, startup }: { folder: string; startup: Chunks.Uses; library?: Chunks.Library },
-  vendor: Vendor.Vendor
-): Promise<void> => {
-  const { external, plugins } = carried(folder)
-  return bundle(entries, {
-    external: (id) => external(id) || isPeer(id),
-    // Only the ES module builds of dependencies can be tree-shaken.
-    resolve: { mainFields: ["module", "main"] },
-    treeshake: { moduleSideEffects: (id, isExternal) => (isExternal ? isPeer(id) : isAsn1(id)) ? false : undefined },
-    plugins: [...plugins, portableRequire, vendor.record(inSource(startup))]
-  }, {
-    chunkFileNames: `${folder}/chunk-[hash].js`,
-    codeSplitting: { groups: Chunks.groups(inSource(startup), library) },
-    // Editors read JSDoc from the declaration files, and only the library is bundled again.
-    comments: { jsdoc: false, legal: true, annotation: library !== undefined }
-  })
+const withPeers: InputOptions = {
+  external: (id) => carried("").external(id) || isPeer(id),
+  // Only the ES module builds of dependencies can be tree-shaken.
+  resolve: { mainFields: ["module", "main"] },
+  treeshake: { moduleSideEffects: (id, isExternal) => (isExternal ? isPeer(id) : isAsn1(id)) ? false : undefined }
 }
 
-/** Builds the library, the CLI and the gateway thread. The thread shares no chunks with the CLI, because the two
+/** Builds the CLI and the gateway thread, with the parts of Effect that they need. The two share no chunks, because they
  * compile with different V8 flags and would keep overwriting each other's entries in the compile cache. */
 const programs = async (): Promise<void> => {
-  const modules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
-  const library = { modules: modules.map(inRoot), parts: inSource(Chunks.parts) }
   const entries = [Entries.command, ...Entries.gateway].map(inRoot)
   const vendor = Vendor.make({ root, dist, isPeer, entries, minify, plugins: [builtins, lineBreaks, Licenses.plugin] })
-  // The install suite loads `Peers` to compare wire formats across Effect versions.
-  const shared = [...modules, Entries.command, "src/library/peers/Peers.ts"]
-  await bundleWithEffect(shared, { folder: "chunks", startup: Chunks.command, library }, vendor)
-  await bundleWithEffect(Entries.gateway, { folder: "gateway", startup: Chunks.gateway }, vendor)
+  const build = (entries: ReadonlyArray<string>, folder: string, startup: Chunks.Uses): Promise<void> =>
+    bundle(entries, { ...withPeers, plugins: [...carried(folder).plugins, vendor.record(inSource(startup))] }, {
+      chunkFileNames: `${folder}/chunk-[hash].js`,
+      codeSplitting: { groups: Chunks.groups(inSource(startup)) },
+      comments: { jsdoc: false, legal: true, annotation: false }
+    })
+
+  await build([Entries.command], "chunks", Chunks.command)
+  await build(Entries.gateway, "gateway", Chunks.gateway)
   await vendor.write()
+}
+
+/** Names a chunk after its last module, which is usually the one that imports the others. */
+const nameChunk = ({ moduleIds }: PreRenderedChunk): string =>
+  `lib/${Path.parse(moduleIds.findLast((id) => id.startsWith(src)) ?? "dependencies").name}-[hash].js`
+
+/** Builds the library without minifying it. A file for each module would take over half as long again to import. */
+const library = async (): Promise<void> => {
+  const modules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
+  const plugins = [moduleUrls("lib"), builtins, portableRequire, Licenses.plugin]
+  const groups = Chunks.groups(inSource(Chunks.embedded), {
+    modules: modules.map(inRoot),
+    parts: inSource(Chunks.parts)
+  })
+  // The install suite loads `Peers` to compare wire formats across Effect versions.
+  await bundle([...modules, "src/library/peers/Peers.ts"], { ...withPeers, plugins }, {
+    minify: "dce-only",
+    chunkFileNames: nameChunk,
+    codeSplitting: { groups },
+    // Editors read JSDoc from the declaration files.
+    comments: { jsdoc: false, legal: true, annotation: true },
+    sourcemap: true,
+    sourcemapExcludeSources: true,
+    sourcemapPathTransform: (source, map) =>
+      SourceMaps.sourcePath(dist, map, Path.relative(root, Path.resolve(Path.dirname(map), source)))
+  })
 }
 
 /** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */
@@ -150,11 +172,6 @@ const page = async (): Promise<void> => {
   const html = await DashboardBuild.make(Path.dirname(Path.join(root, Entries.page)))
   Fs.mkdirSync(Path.dirname(file), { recursive: true })
   Fs.writeFileSync(file, `export default ${JSON.stringify(html)}\n`)
-}
-
-const declarations = (): void => {
-  const files = Declarations.compile(dist)
-  Declarations.prune(files, Entries.library.map((entry) => Path.join(dist, `${Published.outputName(entry)}.d.ts`)))
 }
 
 const complete = (): void => {
@@ -181,7 +198,8 @@ const probe = async (modules: string, uses: string = modules): Promise<string> =
     output: { codeSplitting: false, minify: true }
   })
   if (output.length > 1) throw new Error(`importing ${modules} needs more than one file`)
-  return output[0].code
+  // A second pass finds what the first has made possible, so the size depends less on the order of the code.
+  return minifySync("probe.js", output[0].code, { module: true }).code
 }
 
 /** A function that imports `shoal` must bundle into one small file, and a library program must not bundle a node. */
@@ -210,6 +228,7 @@ const judge = async (): Promise<void> => {
 Fs.mkdirSync(dist, { recursive: true })
 for (const name of Fs.readdirSync(dist)) Fs.rmSync(Path.join(dist, name), { recursive: true })
 await programs()
+await library()
 indexes()
 for (
   const [folder, entries] of [
@@ -229,6 +248,7 @@ await bundle(Entries.instances, carried("executor"), {
   codeSplitting: { groups: [{ name: "HandlerRuntime", test: Entries.instanceRuntime }] }
 })
 await page()
-declarations()
+Declarations.build(dist, Entries.library.map((entry) => Path.join(dist, `${Published.outputName(entry)}.d.ts`)))
+SourceMaps.copySources(root, dist)
 complete()
 await Promise.all([judge(), checkTreeShaking()])

@@ -21,6 +21,9 @@ export const command: Uses = {
 /** The modules that the gateway thread loads at startup. */
 export const gateway: Uses = { gateway: ["runtime/gateway/ThreadServer.ts"] }
 
+/** The modules that a program loads to embed a node. */
+export const embedded: Uses = { node: ["node/Node.ts"] }
+
 /** The parts of the library that programs use without running a node. None may pull in the rest of a node. */
 export const parts: Uses = {
   functions: ["platform/functions/Functions.ts", "platform/functions/effect/KvNamespace.ts"],

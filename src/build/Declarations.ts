@@ -9,6 +9,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { parseAst } from "rolldown/parseAst"
 import * as Published from "./Published.ts"
+import * as SourceMaps from "./SourceMaps.ts"
 
 interface Statement {
   /** The source, including its leading comment. */
@@ -125,8 +126,8 @@ const emit = (dist: string, texts: Texts): ReadonlyArray<string> =>
     Published.emit(dist, `src/${name}`, ".d.ts", text.replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, ""))
   )
 
-/** Writes the library's declarations to `dist`, in the package's layout, and returns their paths. */
-export const compile = (dist: string): ReadonlyArray<string> => {
+/** Returns the compiler's declarations, and the mappings of each. */
+const compile = (dist: string): { readonly texts: Texts; readonly mappings: ReadonlyArray<string> } => {
   const digest = digestInputs()
   const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
   const project = Path.join(import.meta.dirname, "tsconfig.build.json")
@@ -134,18 +135,18 @@ export const compile = (dist: string): ReadonlyArray<string> => {
   const { status } = spawnSync(process.execPath, [tsc, "-p", project, "--outDir", compiled], { stdio: "inherit" })
   if (status !== 0) throw new Error("the declarations do not compile")
 
-  const texts: Texts = Fs.globSync("**/*.d.ts", { cwd: compiled })
-    .map((name) => [name, Fs.readFileSync(Path.join(compiled, name), "utf8")])
+  const readCompiled = (name: string): string => Fs.readFileSync(Path.join(compiled, name), "utf8")
+  const names = Fs.globSync("**/*.d.ts", { cwd: compiled })
+  const texts: Texts = names.map((name) => [name, readCompiled(name).replace(/^\/\/# sourceMappingURL=.*\n?/m, "")])
+  const mappings = names.map((name): string => JSON.parse(readCompiled(`${name}.map`)).mappings)
   Fs.rmSync(compiled, { recursive: true })
   save(digest, texts)
-  return emit(dist, texts)
+  return { texts, mappings }
 }
 
-/** Like `compile`, but reuses the latest compilation if its inputs are unchanged. The package never uses this. */
-export const compileIfChanged = (dist: string): ReadonlyArray<string> => {
-  const texts = load()
-  return texts === undefined ? compile(dist) : emit(dist, texts)
-}
+/** Writes all of the library's declarations to `dist`, in the package's layout, and returns their paths. It reuses the
+ * latest compilation if its inputs are unchanged. The package never uses this. */
+export const compileIfChanged = (dist: string): ReadonlyArray<string> => emit(dist, load() ?? compile(dist).texts)
 
 /** Rewrites `files` in place, and deletes those that `entries` do not need. */
 export const prune = (files: ReadonlyArray<string>, entries: ReadonlyArray<string>): void => {
@@ -158,5 +159,21 @@ export const prune = (files: ReadonlyArray<string>, entries: ReadonlyArray<strin
     const text = modules.get(file)?.filter((statement) => kept.has(statement)).map(print).join("")
     if (text === undefined) Fs.rmSync(file)
     else Fs.writeFileSync(file, `${flatten(text)}\nexport {};\n`)
+  }
+}
+
+/** Writes the declarations that `entries` need to `dist`, with their source maps. */
+export const build = (dist: string, entries: ReadonlyArray<string>): void => {
+  const { mappings, texts } = compile(dist)
+  const outputs = emit(dist, texts)
+  prune(outputs, entries)
+
+  for (const [index, [name, original]] of texts.entries()) {
+    const output = outputs[index] ?? ""
+    if (!Fs.existsSync(output)) continue
+
+    const edited = Fs.readFileSync(output, "utf8")
+    const file = `src/${name.replace(/\.d\.ts$/, ".ts")}`
+    SourceMaps.attach(dist, output, { file, mappings: SourceMaps.remap(mappings[index] ?? "", { original, edited }) })
   }
 }

@@ -6,6 +6,7 @@ import type * as Schemas from "../../platform/api/Schemas.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
+import { parseAll } from "../../platform/jobs/schedule/ScheduleCheck.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
@@ -61,7 +62,6 @@ export const resolve = Effect.fnUntraced(function*(flags: OptionFlags.Values, fi
     Schema.decodeUnknownEffect(Schedules.Schedules)(settings, { onExcessProperty: "error" }),
     (error) => invalid(describeIssue(error))
   )
-  const { parseAll } = yield* Effect.promise(() => import("../../platform/jobs/schedule/ScheduleCheck.ts"))
   yield* Effect.mapError(Effect.fromResult(parseAll(schedules)), invalid)
   return { schedules }
 })

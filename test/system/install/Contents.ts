@@ -59,9 +59,15 @@ const referencesOf = (name: string, text: string): ReadonlyArray<string> => {
   if (Path.basename(name) === "package.json") {
     return Array.from(text.matchAll(/"(\.\/[^"]+\.(?:js|d\.ts))"/g), ([, path = ""]) => beside(path))
   }
+  if (name.endsWith(".map")) {
+    const { sources }: { sources: ReadonlyArray<string> } = JSON.parse(text)
+    return sources.map(beside).filter((file) => file.startsWith("dist/src/"))
+  }
+
+  const map = /^\/\/# sourceMappingURL=(.+\.map)$/m.exec(text)?.slice(1).map(beside) ?? []
   if (name.endsWith(".d.ts")) {
-    const code = text.replace(/\/\*\*[^]*?\*\//g, "")
-    return Array.from(code.matchAll(/(?:from |import[( ])"(\.[^"]+)\.js"/g), ([, path]) => beside(`${path}.d.ts`))
+    const imports = text.replace(/\/\*\*[^]*?\*\//g, "").matchAll(/(?:from |import[( ])"(\.[^"]+)\.js"/g)
+    return [...imports.map(([, path]) => beside(`${path}.d.ts`)), ...map]
   }
   if (name.endsWith(".md") && !name.startsWith("dist/")) {
     const prose = text.replace(/^```[^]*?^```/gm, "")
@@ -74,7 +80,7 @@ const referencesOf = (name: string, text: string): ReadonlyArray<string> => {
       : /^\.\.?\/.*[^/]$/.test(specifier)
       ? beside(specifier)
       : []
-  )
+  ).concat(map)
 }
 
 export const read = (folder: string): Files =>
@@ -103,7 +109,8 @@ export const controls = {
   "an executor entry point": /^dist\/executor\/.*Main\.js$/,
   "a page of the manual": /^(docs\/library\/|CHANGELOG)/,
   "a linked example": /^examples\/layers\/sessions\.ts$/,
-  "any other file": /^(?!docs\/|examples\/|dist\/(chunks|executor\/.*Main\.js$))/
+  "a source file or a map": /^dist\/(src\/testing\/|testing\/.*\.map$)/,
+  "any other file": /^(?!docs\/|examples\/|.*\.map$|dist\/(chunks|src|executor\/.*Main\.js$))/
 }
 
 export const checkWithout = (files: Files, pattern: RegExp): void => {

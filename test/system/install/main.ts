@@ -20,6 +20,7 @@ import * as Frames from "./Frames.ts"
 import * as InstalledCluster from "./InstalledCluster.ts"
 import { versions } from "./NodeVersions.ts"
 import { Project } from "./Project.ts"
+import * as Sources from "./Sources.ts"
 import { finish, test } from "./Steps.ts"
 import * as Traces from "./Traces.ts"
 
@@ -35,7 +36,7 @@ const folder = kept === undefined
 if (kept === undefined) process.once("exit", () => Fs.rmSync(folder, { recursive: true, force: true }))
 else Fs.mkdirSync(folder)
 
-const mostBytes = 3 * 1024 * 1024
+const mostBytes = 7 * 1024 * 1024
 
 const checkSize = async (packed: string): Promise<void> => {
   const { size } = Fs.statSync(packed)
@@ -131,6 +132,8 @@ const testPackage = async (): Promise<void> => {
     await test(`the check notices when ${what} is left out`, async () => Contents.checkWithout(files, pattern))
   }
   await test("stack traces name functions", () => Traces.check(installed, Path.join(folder, "traces")))
+  await test("an uncaught error from each entry point leads to its source", () => Sources.checkErrors(folder))
+  await test("every declaration leads to its source", async () => Sources.checkDeclarations(installed))
   await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(tarball))
   for (const name of values.gate === true ? [] : ["tutorial", "express"]) {
     await test(`library/${name}.md produces the documented output in an empty project`, () => followPage(tarball, name))
