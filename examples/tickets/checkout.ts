@@ -47,7 +47,9 @@ const checkout = Checkout.toLayer(Effect.fnUntraced(function*(cart) {
   if (state === "returned") yield* Refund.execute({ payment })
 }))
 
-const refund = Refund.toLayer(({ payment }) => Activity.make({ name: "refund", execute: send(`refund ${payment}`, "sent") }))
+const refund = Refund.toLayer(({ payment }) =>
+  Activity.make({ name: "refund", execute: send(`refund ${payment}`, "sent") })
+)
 
 export const workflows = Layer.merge(checkout, refund)
 

@@ -56,16 +56,19 @@ export const hold = Effect.fnUntraced(function*(cart: typeof Cart.Type) {
 }, transaction)
 
 // Changes an order if it is in the state `from`, and returns it either way.
-export const move = Effect.fnUntraced(function*(id: string, from: Order["state"], to: Pick<Order, "payment" | "state">) {
-  const order = Option.getOrThrow(yield* Orders.get(id))
-  if (order.state !== from) return order
+export const move = Effect.fnUntraced(
+  function*(id: string, from: Order["state"], to: Pick<Order, "payment" | "state">) {
+    const order = Option.getOrThrow(yield* Orders.get(id))
+    if (order.state !== from) return order
 
-  if (to.state === "expired" || to.state === "returned") {
-    yield* Halls.set("main", (yield* takenSeats).filter((seat) => !order.seats.includes(seat)))
-  }
-  yield* Orders.set(id, { ...order, ...to })
-  return { ...order, ...to }
-}, transaction)
+    if (to.state === "expired" || to.state === "returned") {
+      yield* Halls.set("main", (yield* takenSeats).filter((seat) => !order.seats.includes(seat)))
+    }
+    yield* Orders.set(id, { ...order, ...to })
+    return { ...order, ...to }
+  },
+  transaction
+)
 
 export const newestOrders = (user: string) =>
   Stream.runCollect(History.entries(`${user}/`, { reverse: true, limit: 20 })).pipe(

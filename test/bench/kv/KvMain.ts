@@ -17,6 +17,7 @@ import * as Size from "./Size.ts"
 import * as Sleepers from "./Sleepers.ts"
 import * as Steps from "./Steps.ts"
 import * as Store from "./Store.ts"
+import * as Tickets from "./Tickets.ts"
 import * as Transfer from "./Transfer.ts"
 import * as Watches from "./Watches.ts"
 
@@ -63,6 +64,7 @@ const parts = new Map([
   ["commits", () => Commits.run(parse(Commits.defaults))],
   ["steps", () => Steps.run(parse(Steps.defaults))],
   ["jobs", () => Jobs.run(parse(Jobs.defaults))],
+  ["tickets", () => Tickets.run(parse(Tickets.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]
 ])

@@ -37,11 +37,14 @@ const bundle = async (): Promise<string> => {
 
 const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
   shoal: async () => {
-    // One node takes the calls and runs them, because each peer has one application process.
-    const options = { kv: { FLOWS: "flows" }, transactions: true, placement: "local" }
+    // Each peer has one application process too. Here, a second instance would share the cores of the first.
+    const options = { kv: { FLOWS: "flows" }, transactions: true, singleInstance: true }
     const clocks = await Engines.startShoal("flows", await bundle(), options)
     await Engines.post(1, "/function/flows", { id: "first", steps: 1, bytes: 0 })
-    const node = await Store.awaitHolders(Engines.nodes) === 1 ? 2 : 1
+    const primary = await Store.awaitHolders(Engines.nodes)
+    const [flows] = await Store.inspect<ReadonlyArray<{ warm: ReadonlyArray<string> }>>(0, "/system/functions")
+    const node = Number(flows?.warm[0]?.slice(1))
+    console.log(`the instance is on n${node}, and the store's primary on n${primary}`)
     return { name: "shoal", clocks, send: (body) => Engines.post(node, "/function/flows", body) }
   },
   effect: () => Engines.onPostgres("effect", 10),
