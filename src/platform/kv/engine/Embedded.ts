@@ -88,7 +88,11 @@ const abandon = (store: StoreView.StoreView, attempt: Attempt): Effect.Effect<ne
 
 /** Another node may reach a holder that this one cannot, or has not heard of. While attempts reach no holder, they
  * alternate between the direct way and the next relay. */
-const chooseRelay = ({ self, view }: StoreView.StoreView, { absent }: Layout, unreached: number): string | undefined => {
+const chooseRelay = (
+  { self, view }: StoreView.StoreView,
+  { absent }: Layout,
+  unreached: number
+): string | undefined => {
   const isDirect = unreached % 2 === 0
   if (isDirect) return undefined
 
