@@ -4,6 +4,7 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as PubSub from "effect/PubSub"
+import * as References from "effect/References"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -203,11 +204,22 @@ const withCompactLookups = (protocol: RpcServer.Protocol["Service"]): RpcServer.
   }
 }
 
+/** Effect annotates the logs of a connection's fiber with its own names, which the handlers would inherit. */
+const withOwnAnnotations = (protocol: RpcServer.Protocol["Service"]): RpcServer.Protocol["Service"] => ({
+  ...protocol,
+  run: (serve) =>
+    References.CurrentLogAnnotations.use((own) =>
+      protocol.run((client, request) =>
+        Effect.provideService(serve(client, request), References.CurrentLogAnnotations, own)
+      )
+    )
+})
+
 export const layerProtocol = Layer.effect(
   RpcServer.Protocol,
   Effect.map(
     RpcServer.makeProtocolSocketServer,
-    (protocol) => withCompactLookups(Heartbeats.withBriefHeartbeats(protocol))
+    (protocol) => withOwnAnnotations(withCompactLookups(Heartbeats.withBriefHeartbeats(protocol)))
   )
 )
 

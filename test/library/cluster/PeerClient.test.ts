@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as References from "effect/References"
 import * as Rpc from "effect/rpc/Rpc"
 import type { RpcClientError } from "effect/rpc/RpcClientError"
 import * as RpcGroup from "effect/rpc/RpcGroup"
@@ -21,6 +22,7 @@ class Rejected extends Schema.TaggedError<Rejected>()("Rejected", {}) {}
 
 const Old = RpcGroup.make(
   Rpc.make("Ping", { success: Schema.String }),
+  Rpc.make("Annotations", { success: Schema.Array(Schema.String) }),
   Rpc.make("Reject", { error: Rejected }),
   Rpc.make("Die"),
   Rpc.make("Interrupt"),
@@ -30,6 +32,7 @@ const New = Old.add(Rpc.make("Added"), Rpc.make("AddedStream", { success: Schema
 
 const handlers = Old.toLayer({
   Ping: () => Effect.succeed("pong"),
+  Annotations: () => References.CurrentLogAnnotations.useSync((annotations) => Object.keys(annotations)),
   Reject: () => new Rejected(),
   Die: () => Effect.die("broken"),
   Interrupt: () => Effect.interrupt,
@@ -136,4 +139,8 @@ describe("PeerClient", () => {
     )
     assert.strictEqual(name, "AddedStream")
   })
+})
+
+it("keeps the RPC server's log annotations from its handlers", () => {
+  assert.deepStrictEqual(run(({ call }) => call({ id: "old" }, (client) => client.Annotations())), [])
 })
