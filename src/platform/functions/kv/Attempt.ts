@@ -10,7 +10,11 @@ import { noValue } from "./Wire.ts"
 
 type Content = Pick<KvLink.Found, "metadata" | "value"> | undefined
 type Rest = ReadonlyArray<unknown>
-type Options = Namespace.PutOptions & { readonly type?: keyof Namespace.Values; readonly cacheTtl?: unknown }
+type Options = Namespace.PutOptions & {
+  readonly type?: keyof Namespace.Values
+  readonly cacheTtl?: unknown
+  readonly consistent?: unknown
+}
 
 export interface Store {
   /** It may return a value that a commit has confirmed within `maxAgeMs`. */
@@ -135,9 +139,9 @@ export class Attempt {
   ): Promise<{ readonly value: unknown; readonly metadata: unknown }> {
     const { changes, decode, stored } = this.#run(() => {
       const options = typeof format === "string" ? { type: format } : format
-      const { cacheTtl, type } = toOptions("get", [options, ...rest], ["type", "cacheTtl", "consistent"])
+      const { cacheTtl, consistent, type } = toOptions("get", [options, ...rest], ["type", "cacheTtl", "consistent"])
       const decode = Values.decoderOf(type)
-      const maxAgeMs = typeof cacheTtl === "number" && cacheTtl > 0 ? 1000 * cacheTtl : undefined
+      const maxAgeMs = typeof cacheTtl === "number" && cacheTtl > 0 && consistent !== true ? 1000 * cacheTtl : undefined
       const { key } = Commits.toChange({ _tag: "Delete", key: Values.toKey(given) }, "", noValue)
       const changes = this.#changes.get(key) ?? []
       const isReplaced = changes[0] !== undefined && changes[0]._tag !== "Increment"

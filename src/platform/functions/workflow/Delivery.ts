@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Execution from "./Execution.ts"
 import type { Executions } from "./Executions.ts"
 import * as Replay from "./Replay.ts"
-import { maxWaitMs } from "./Reservations.ts"
+import { maxWaitMs, type Reservation } from "./Reservations.ts"
 import { Abandoned, attempt, requireLock } from "./Run.ts"
 
 type Stored = Execution.Execution | undefined
@@ -86,36 +86,39 @@ const handOver = async ({ executions, id: job, message }: Job, execution: Execut
   else if (message.event._tag === "Recover") await executions.enqueue(message, lock.until + maxMarginMs)
 }
 
-/** Applies the job's event, and takes the lock if it is free. The start's commit may have done both. */
-const claim = async ({ executions, lock, message }: Attempt, mayBeReserved: boolean): Promise<Stored> => {
-  if (mayBeReserved) {
-    // A signal or an interrupt may have arrived since.
-    const current = await executions.read(message)
-    const held = current?.lock
-    if (held?.token === lock.token && held.job === lock.job && held.until >= lock.until) return current
-  }
+/** Returns the execution if its start has reserved the lock for this job, and for long enough. */
+const findReserved = /* @__PURE__ */ Effect.fnUntraced(function*(
+  { deadline, executions, id, message }: Job,
+  { stored, token }: Reservation
+): Effect.fn.Return<Stored, Abandoned> {
+  yield* Effect.timeoutOption(Effect.promise(() => stored.promise), maxWaitMs)
 
-  return executions.update(message, async (old, tx) => {
+  // A signal or an interrupt may have arrived since.
+  const current = yield* attempt(() => executions.read(message))
+  const lock = current?.lock
+  return lock?.token === token && lock.job === id && lock.until >= deadline ? current : undefined
+})
+
+/** Applies the job's event, and takes the lock if it is free. */
+const claim = ({ executions, lock, message }: Attempt): Promise<Stored> =>
+  executions.update(message, async (old, tx) => {
     const next = await executions.apply(old, message.event, tx)
     return next && Execution.claim(next, lock, executions.now())
   })
-}
 
 export const handle = /* @__PURE__ */ Effect.fnUntraced(function*(job: Job): Effect.fn.Return<void, Abandoned> {
   const { deadline, executions, message } = job
-  const { keys, reservations } = executions
+  const { reservations } = executions
   const startedAt = executions.now()
   reservations.timeoutMs = deadline - startedAt
-  const reservation = message.event._tag === "Start" ? reservations.take(keys.execution(message)) : undefined
+  const reservation = message.event._tag === "Start" ? reservations.take(message.event.reservation) : undefined
+  const reserved = reservation && (yield* findReserved(job, reservation))
 
-  const lock = { job: job.id, token: reservation?.token ?? crypto.randomUUID(), until: deadline }
+  const lock = { job: job.id, token: reserved?.lock?.token ?? crypto.randomUUID(), until: deadline }
   const stopAt = deadline - Math.min(maxMarginMs, (deadline - startedAt) / 10)
   const own: Attempt = { ...job, lock, stopAt, yieldAt: (startedAt + deadline) / 2, graceMs: (stopAt - startedAt) / 2 }
 
-  if (reservation !== undefined) {
-    yield* Effect.timeoutOption(Effect.promise(() => reservation.stored.promise), maxWaitMs)
-  }
-  let execution = yield* attempt(() => claim(own, reservation !== undefined))
+  let execution = reserved ?? (yield* attempt(() => claim(own)))
   const alarm = execution?.alarm
   while (execution !== undefined && execution.lock?.token === lock.token) execution = yield* advance(own, execution)
 

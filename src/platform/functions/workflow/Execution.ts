@@ -85,7 +85,8 @@ export interface Execution {
 }
 
 export type Event =
-  | { readonly _tag: "Start"; readonly payload: string }
+  /** See `Reservations`. */
+  | { readonly _tag: "Start"; readonly payload: string; readonly reservation?: string | undefined }
   /** With `incarnation`, it is a child's result, and reaches no other. */
   | { readonly _tag: "Signal"; readonly name: string; readonly outcome: Outcome; readonly incarnation?: string }
   | { readonly _tag: "Interrupt"; readonly mode: "safe" | "unsafe"; readonly incarnation: string }

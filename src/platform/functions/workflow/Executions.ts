@@ -162,9 +162,9 @@ export class Executions extends Records {
       return { execution: parent === undefined || known?.end !== undefined ? known : await this.update(address, join) }
     }
 
-    const reservation = this.reservations.open(this.keys.execution(address))
+    const reservation = this.reservations.open()
     try {
-      const job = await this.enqueue({ ...address, event: { _tag: "Start", payload } })
+      const job = await this.enqueue({ ...address, event: { _tag: "Start", payload, reservation: reservation?.token } })
       const execution = await this.update(address, (old, tx) => {
         const started = join(old, tx)
         if (reservation === undefined || hasStarted(old)) return started

@@ -15,7 +15,7 @@ const makeSchema = () => {
     Schema.Struct({ value: Schema.optionalKey(Schema.Unknown) })
   ])
   const event = Schema.Union([
-    Schema.TaggedStruct("Start", { payload: Schema.String }),
+    Schema.TaggedStruct("Start", { payload: Schema.String, reservation: Schema.optionalKey(Schema.String) }),
     Schema.TaggedStruct("Signal", { name: Schema.String, outcome, incarnation: Schema.optionalKey(Schema.String) }),
     Schema.TaggedStruct("Interrupt", { mode: Schema.Literals(["safe", "unsafe"]), incarnation: Schema.String }),
     Schema.TaggedStruct("Alarm", { at: Schema.Finite }),

@@ -2,7 +2,8 @@
  * job, and the job hands its result to the caller. A job that runs elsewhere takes that lock over, as from an earlier
  * attempt of its own, and its caller watches the store.
  *
- * Invariants: M5 (the reservations are bounded). At most one attempt gets a reservation, so its token stays unique. */
+ * Invariants: M5 (the reservations are bounded). Only the start's own job names a reservation, and only one attempt
+ * gets it, so its token stays unique. */
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Execution from "./Execution.ts"
 
@@ -32,20 +33,20 @@ export class Reservation {
 export class Reservations {
   /** How long the instance's last job could run. An instance that has had none reserves nothing. */
   timeoutMs: number | undefined
-  /** By the execution's key. */
+  /** By token. */
   readonly #open = new Map<string, Reservation>()
 
-  open(key: string): Reservation | undefined {
+  open(): Reservation | undefined {
     if (this.timeoutMs === undefined) return undefined
 
     const reservation = new Reservation(this.timeoutMs)
-    Bounded.set(this.#open, key, reservation, maxReservations)
+    Bounded.set(this.#open, reservation.token, reservation, maxReservations)
     return reservation
   }
 
-  take(key: string): Reservation | undefined {
-    const reservation = this.#open.get(key)
-    this.#open.delete(key)
+  take(token = ""): Reservation | undefined {
+    const reservation = this.#open.get(token)
+    this.#open.delete(token)
     return reservation
   }
 }

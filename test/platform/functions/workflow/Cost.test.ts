@@ -58,11 +58,10 @@ describe.runIf(isSupported)("a lock that the start has reserved", () => {
   const shop = (recorder: Recorder) =>
     Order.toLayer(() => Effect.andThen(recorder.act("charge"), DurableDeferred.await(Approval)))
   const begin = Order.execute({ id: "a" }, { discard: true })
-  const latency = { transaction: 5 }
 
   it("passes to the job in another instance", async () => {
     const recorder = new Recorder()
-    await using world = await start(shop(recorder), {}, latency)
+    await using world = await start(shop(recorder), {}, { transaction: 5 })
     world.executions.reservations.timeoutMs = 30_000
     const id = await Effect.runPromise(Order.executionId({ id: "a" }))
     const { concluded } = await world.executions.start({ workflow: "Order", id }, JSON.stringify({ id: "a" }))
@@ -75,10 +74,12 @@ describe.runIf(isSupported)("a lock that the start has reserved", () => {
     expect([recorder.events, await world.status(Order)]).toEqual([["charge"], "yes"])
   })
 
-  it("serves only one of two starts at the same time", async () => {
+  it.each([[5, 5, 5], [5, 1, 20]])("serves one of two starts, if commits take %i, %i and %i ms", async (...delays) => {
     const recorder = new Recorder()
     recorder.during = () => Effect.sleep("1 second")
-    await using world = await start(shop(recorder), {}, latency)
+    const pending: Array<number> = []
+    await using world = await start(shop(recorder), {}, { transaction: () => pending.shift() ?? 5 })
+    pending.push(...delays)
     await world.call(Effect.all([begin, begin], { concurrency: 2 }))
     await world.advance("1 minute")
     expect([recorder.events, await world.status(Order)]).toEqual([["charge"], "waiting"])

@@ -39,7 +39,7 @@ export class Recorder {
 }
 
 interface Latency {
-  readonly transaction?: number
+  readonly transaction?: number | (() => number)
   readonly list?: number
 }
 
@@ -50,12 +50,14 @@ const layerLatency = ({ list = 0, transaction: ms = 0 }: Latency) =>
     kv: (binding) => {
       const kv = platform.kv(binding) as Transactional
       const transaction: Transactional["transaction"] = (job) =>
-        new Promise((resolve) => setTimeout(resolve, ms)).then(() => kv.transaction(job))
+        new Promise((resolve) => setTimeout(resolve, typeof ms === "number" ? ms : ms())).then(() =>
+          kv.transaction(job)
+        )
       const slowList = async (options: never) => {
         if (list > 0) await new Promise((resolve) => setTimeout(resolve, list))
         return kv.list(options)
       }
-      return { ...kv, list: slowList as Transactional["list"], ...ms > 0 && { transaction } }
+      return { ...kv, list: slowList as Transactional["list"], ...ms !== 0 && { transaction } }
     }
   })))
 
