@@ -56,6 +56,7 @@ export const reasons = {
   "not-sent": [503, ["cluster"], true, "The gossip queue is full or the member is leaving. Do not retry a batch."],
   "out-of-scope": [403, ["admin"], false, "The access token's scope or limits do not allow the request."],
   "process-failed": [422, ["executor"], false, "A background process exited, so nothing was deployed."],
+  "project-changed": [409, ["admin"], false, "The rollback would differ from its dry run, so nothing was changed."],
   "release-decided": [409, ["admin"], false, "The upgrade's current phase does not allow this action."],
   "release-failed": [422, ["executor"], false, "The release command failed or timed out, so nothing was deployed."],
   "release-running": [409, ["admin"], false, "Another upgrade is in progress."],

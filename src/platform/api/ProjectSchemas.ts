@@ -91,6 +91,8 @@ export const Rollback = Schema.Struct({
   except: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(ProjectNames.maxFunctions))),
   /** With `revision`, whether to keep every variable of `shoal env`. Without it, a rollback always does. */
   keepEnv: Schema.optionalKey(Schema.Boolean),
+  /** The revision that a dry run has reported. The rollback is refused if it would now return to another. */
+  ifTarget: Schema.optionalKey(Schema.Int),
   dryRun: Schema.optionalKey(Schema.Boolean)
 })
 export type Rollback = typeof Rollback.Type

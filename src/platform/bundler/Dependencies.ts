@@ -60,7 +60,10 @@ export class Dependencies {
     for (const folder of this.#names.keys()) {
       const nested = Path.join(folder, "node_modules")
       const isTrimmed = !keepsTypes && Packages.isInstalled(folder)
-      const skip = (path: string): boolean => path === nested || (isTrimmed && typesOrSourceMap.test(path))
+      // Only Shoal's source maps lead to this copy of its source.
+      const source = isTrimmed && Packages.isInShoal(folder) ? Path.join(folder, "dist/src") : undefined
+      const skip = (path: string): boolean =>
+        path === nested || path === source || (isTrimmed && typesOrSourceMap.test(path))
       this.#tree.addAll(folder, { boundary: folder, keepsKeys: true, skipsBadLinks: true, skip })
     }
   }

@@ -122,7 +122,9 @@ const readReleases = (input: Input): Result.Result<{ releases?: Releases }, stri
   Result.gen(function*() {
     const lone = isGiven(input, "releases") ? undefined : sourceOf(input, ...keysOf("releases"))
     if (lone !== undefined) {
-      return yield* Result.fail(`${lone}: this setting requires a release source, such as --releases npm:shoal`)
+      return yield* Result.fail(
+        `${lone}: this setting requires a release source, such as --releases npm:@your-scope/shoal`
+      )
     }
     const source = yield* read(input, "releases")
     if (source === undefined) return {} // Upgrades are disabled, so the other settings are ignored.

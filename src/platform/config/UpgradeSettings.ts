@@ -29,7 +29,7 @@ export const source: Parser<string | undefined> = (text) => {
     case "npm":
       return /^(?:@[a-z0-9][\w.-]*\/)?[a-z0-9][\w.-]*$/i.test(rest)
         ? Result.succeed(text)
-        : Result.fail(`"${text}" is not npm:NAME, such as npm:shoal`)
+        : Result.fail(`"${text}" is not npm:NAME, such as npm:@your-scope/shoal`)
     case "oci":
       return /^\/\/[\w.-]+(?::\d{1,5})?(?:\/[a-z0-9][a-z0-9._-]*)+$/.test(rest) ||
           /^\/\/\[[0-9a-fA-F:.]+\](?::\d{1,5})?(?:\/[a-z0-9][a-z0-9._-]*)+$/.test(rest)

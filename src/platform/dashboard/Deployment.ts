@@ -3,6 +3,7 @@
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
+import * as Scope from "./Scope.ts"
 import { changed, state } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
@@ -23,6 +24,7 @@ const texts = (value: unknown): ReadonlyArray<string> =>
 const send = async (file: string, code: Uint8Array): Promise<void> => {
   const service = Text.functionName(file)
   const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.show({ kind: "bad", title, lines })
+  if (Scope.isPreview()) return void bad("A file can only be deployed to production", "Use shoal deploy for a preview.")
   if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is not a .js or .ts file`)
   if (service === "") return void bad(`The file name ${file} must contain a letter or digit`)
   if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)

@@ -86,7 +86,8 @@ export const refresh = async (): Promise<void> => {
     failures = 0
     void JobPolling.refresh()
     void KvPolling.refresh()
-    if (KvPolling.state.namespaces.length > 0) void WorkflowPolling.refresh()
+    // A limited token may see executions, but not their namespace.
+    if (KvPolling.state.namespaces.length > 0 || Client.hasAccessToken()) void WorkflowPolling.refresh()
     void Checkup.refresh(cluster)
     await describe()
   } catch (error) {

@@ -27,10 +27,10 @@ interface Plan {
 
 let plan: Plan | undefined
 
-const send = ({ project: name, revision }: Plan, dryRun: boolean): Promise<Outcome> =>
+const send = ({ outcome, project: name, revision }: Plan, dryRun: boolean): Promise<Outcome> =>
   Client.fetchJson("POST /system/projects/:name/rollback", {
     params: { name },
-    payload: { revision, dryRun },
+    payload: { revision, dryRun, ifTarget: !dryRun && typeof outcome === "object" ? outcome.revision : undefined },
     signal: AbortSignal.timeout(timeoutMs)
   })
 

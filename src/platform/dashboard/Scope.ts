@@ -48,13 +48,24 @@ const environmentsOf = (name: string | undefined): ReadonlyArray<Listed> =>
 /** Returns undefined for the functions without a project. The address of an app needs no project, because it has one. */
 export const current = (): Listed | undefined => {
   const name = Address.get("project")
-  if (name === undefined && page.chosen !== undefined) return owners.get(page.chosen)
+  if (page.chosen !== undefined && (name === undefined || owners.has(page.chosen))) return owners.get(page.chosen)
   if (name === none) return undefined
 
   const named = environmentsOf(name)
   const first = state.all.find(({ preview }) => preview === undefined) ?? state.all[0]
   return named.find(({ preview }) => preview === Address.get("environment")) ?? named[0] ?? first
 }
+
+/** Whether the address names a project or an environment that does not exist, so that `current` is another. */
+const isMissing = (): boolean => {
+  const name = Address.get("project")
+  const shown = current()
+  return name !== undefined && name !== none && page.chosen === undefined &&
+    (shown?.project !== name || shown.preview !== Address.get("environment"))
+}
+
+/** Whether the user has chosen an environment or a preview, even one that has since been removed. */
+export const isPreview = (): boolean => current()?.preview !== undefined || Address.get("environment") !== undefined
 
 /** The parameters that select the same functions in the admin API. */
 export const query = (): { readonly project?: string; readonly preview?: string | undefined } =>
@@ -112,6 +123,16 @@ export const view = (functions: number): Child => {
     { key: "scope", class: "scope", "aria-label": "Project and environment" },
     select("Project", shown?.project ?? none, [...names, others], (name) => choose(name)),
     shown !== undefined &&
-      select("Environment", shown.preview ?? "", environments, (preview) => choose(shown.project, preview || undefined))
+      select(
+        "Environment",
+        shown.preview ?? "",
+        environments,
+        (preview) => choose(shown.project, preview || undefined)
+      ),
+    isMissing() && h(
+      "p",
+      { class: "trouble", role: "alert" },
+      `${Address.get("environment") ?? Address.get("project")} does not exist, so this page shows another environment.`
+    )
   )
 }

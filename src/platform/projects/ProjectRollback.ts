@@ -175,6 +175,13 @@ export const rollback = Effect.fn("ProjectRollback.rollback")(function*(owner: P
   const found = yield* given.dryRun === true ? Projects.peek(owner) : Projects.lock(owner)
   yield* ProjectHistory.ensureReadable(found)
   const target = yield* RollbackTarget.choose(found, given.revision)
+  if ((given.ifTarget ?? target.revision) !== target.revision) {
+    return yield* AdminError.of(
+      "project-changed",
+      "the project has changed since the dry run, so nothing was rolled back"
+    )
+  }
+
   const keepEnv = given.keepEnv === true || given.revision === undefined
   const plan = yield* RollbackPlan.make(found, target, { except: given.except ?? [], keepEnv })
   const request = { ...given, grant: yield* ProjectAccess.withHistory(given.grant, found) }

@@ -42,6 +42,20 @@ describe("Dependencies", () => {
       assert.match(bundled.notices?.join() ?? "", /not installed .*: gone\./)
     }).pipe(Effect.scoped))
 
+  it.live("leaves out Shoal's copy of its source, but no other package's", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "package.json": manifest({ dependencies: { other: "1", shoal: "1" } }),
+        "server.js": server,
+        "node_modules/shoal/package.json": JSON.stringify({ name: "shoal", bin: { shoal: "cli.js" } }),
+        "node_modules/shoal/dist/src/index.ts": "",
+        "node_modules/other/package.json": "{}",
+        "node_modules/other/dist/src/index.js": ""
+      })
+      const paths = pathsOf(yield* Bundler.bundle(folder)).filter((path) => path.includes("dist/"))
+      assert.deepStrictEqual(paths, ["node_modules/other/dist/src/index.js"])
+    }).pipe(Effect.scoped))
+
   it.live("deploys a member of a pnpm workspace with its links and the other members' files", () =>
     Effect.gen(function*() {
       const store = (name: string) => `node_modules/.pnpm/${name}@1/node_modules/${name}`

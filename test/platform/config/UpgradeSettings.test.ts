@@ -109,7 +109,7 @@ describe("UpgradeSettings", () => {
     const resolved = resolve({ releasePolicy: "any" })
     assert.deepStrictEqual(
       resolved,
-      Result.fail("--release-policy: this setting requires a release source, such as --releases npm:shoal")
+      Result.fail("--release-policy: this setting requires a release source, such as --releases npm:@your-scope/shoal")
     )
   })
 })

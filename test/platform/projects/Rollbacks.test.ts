@@ -30,6 +30,14 @@ const rewrite = ({ cluster }: World, { kind }: { kind: Kind.Kind<unknown> }, edi
 }
 
 describe("a plain rollback", () => {
+  it("is refused if a deploy has changed its target since the dry run", () => {
+    const { deploy, rollback, state } = afterBadDeploy()
+    deploy({ cart: "bad", pay: "2" })
+    expect(rollback({ ifTarget: 1 }).body).toMatchObject({ reason: "project-changed" })
+    expect(state()).toEqual({ cart: "bad", pay: "2" })
+    expect(rollback({ ifTarget: 2 }).body).toMatchObject({ revision: 2 })
+  })
+
   it("undoes the bad deploy, although a variable and a deploy without changes came after it", () => {
     const { deploy, rollback, setEnv, state, variables } = afterBadDeploy()
     setEnv("pay", { KEY: "new" })

@@ -111,6 +111,8 @@ it("shows production first, and then only the chosen environment", async () => {
   await expect.poll(lists).not.toMatch(/pr-1|flows|Revisions|cart\/CARTS/)
   expect(await page.run("location.hash")).toBe("#/?project=shop&environment=staging")
   await inspect("staging")
+  await Visit.drop(page, "cart.js", cart("dropped"))
+  await page.shows("A file can only be deployed to production")
 
   await choose(0, "-")
   await expect.poll(lists).toMatch(/loner/)
@@ -120,6 +122,9 @@ it("shows production first, and then only the chosen environment", async () => {
 
   await page.run(`location.hash = "#/apps/cart--pr-1--shop"`)
   await expect.poll(lists).toMatch(/cart--pr-1--shop\/CARTS/)
+  await page.run(`location.hash = "#/?project=shop&environment=pr-99"`)
+  await page.shows("pr-99 does not exist")
+  await inspect("missing")
   await page.run(`location.hash = "#/"`)
 })
 
@@ -147,6 +152,15 @@ it("refuses a rollback to a token that may only read", async () => {
   await reader.shows(/Revisions[^]*deploy[^]*Close/)
   expect(await reader.text()).not.toContain("Confirm rollback")
   await reader.close()
+})
+
+it("shows a function's workflows to its own token", async () => {
+  const { stdout } = await shoal(["token", "create", "own", "--function=flows", "--json", "--server", node().http])
+  const owner = await browser.page()
+  await owner.open(`${node().http}/ui`)
+  await Visit.enter(owner, JSON.parse(stdout).token)
+  await owner.shows(/Workflows[^]*Order/)
+  await owner.close()
 })
 
 it("shows an execution's 100 steps and their logs as text, and cancels it", async () => {
