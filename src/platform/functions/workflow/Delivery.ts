@@ -1,5 +1,6 @@
 /** Handles a `WorkflowJob`: applies its event, replays the execution for as long as it can run, and enqueues what remains. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Execution from "./Execution.ts"
 import type { Executions } from "./Executions.ts"
 import * as Replay from "./Replay.ts"
@@ -26,6 +27,8 @@ interface Attempt extends Job {
 
 /** Leaves time to record why a run was stopped. */
 const maxMarginMs = 1000
+
+const makeToken = (): string => crypto.randomUUID()
 
 /** Stores the end of a run. If there is more to do and time to do it, the job keeps the lock. */
 const conclude = (job: Attempt, began: Execution.Execution, verdict: Replay.Verdict): Promise<Stored> => {
@@ -91,7 +94,8 @@ const findReserved = /* @__PURE__ */ Effect.fnUntraced(function*(
   { deadline, executions, id, message }: Job,
   { stored, token }: Reservation
 ): Effect.fn.Return<Stored, Abandoned> {
-  yield* Effect.timeoutOption(Effect.promise(() => stored.promise), maxWaitMs)
+  const isStored = yield* Effect.timeoutOption(Effect.promise(() => stored.promise), maxWaitMs)
+  if (!Option.contains(isStored, true)) return undefined
 
   // A signal or an interrupt may have arrived since.
   const current = yield* attempt(() => executions.read(message))
@@ -114,7 +118,7 @@ export const handle = /* @__PURE__ */ Effect.fnUntraced(function*(job: Job): Eff
   const reservation = message.event._tag === "Start" ? reservations.take(message.event.reservation) : undefined
   const reserved = reservation && (yield* findReserved(job, reservation))
 
-  const lock = { job: job.id, token: reserved?.lock?.token ?? crypto.randomUUID(), until: deadline }
+  const lock = { job: job.id, token: reserved?.lock?.token ?? makeToken(), until: deadline }
   const stopAt = deadline - Math.min(maxMarginMs, (deadline - startedAt) / 10)
   const own: Attempt = { ...job, lock, stopAt, yieldAt: (startedAt + deadline) / 2, graceMs: (stopAt - startedAt) / 2 }
 

@@ -97,7 +97,8 @@ const awaitState = /* @__PURE__ */ Effect.fnUntraced(function*(
   const signal = yield* Effect.abortSignal
   const follow = async (): Promise<Option.Option<Execution.Execution>> => {
     for await (const text of executions.kv.watch(executions.keys.execution(address), { signal })) {
-      const execution = parse(text)
+      // The watch may be behind the read that found the execution.
+      const execution = parse(text) ?? await executions.confirm(address)
       if (execution === undefined) throw new Error(`the execution ${address.id} has been deleted`)
       if (isWanted(execution)) return Option.some(execution)
     }
@@ -148,7 +149,8 @@ const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded
     poll: (workflow, id) =>
       Effect.suspend(() => {
         const address = addressOf(workflow._tag, id)
-        return Effect.flatMap(perform(() => executions.read(address)), (found) => resultOf(executions, workflow, found))
+        return Effect.flatMap(perform(() => executions.readResult(address)), (found) =>
+          resultOf(executions, workflow, found))
       }),
     awaitComplete: ({ _tag }, id) =>
       Effect.asVoid(awaitState(executions, { workflow: _tag, id }, ({ end }) => end !== undefined)),

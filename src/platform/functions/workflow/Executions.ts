@@ -157,7 +157,7 @@ export class Executions extends Records {
       return parent === undefined ? started : attach(started, parent)
     }
 
-    const known = await this.read(address)
+    const known = await this.readResult(address)
     if (hasStarted(known)) {
       return { execution: parent === undefined || known?.end !== undefined ? known : await this.update(address, join) }
     }
@@ -171,9 +171,10 @@ export class Executions extends Records {
         return Execution.reserve(started, reservation.lockFor(job, this.now()), this.now())
       })
       const isReserved = reservation !== undefined && execution?.lock?.token === reservation.token
+      reservation?.stored.resolve(isReserved)
       return { execution, concluded: isReserved ? reservation.concluded.promise : undefined }
     } finally {
-      reservation?.stored.resolve()
+      reservation?.stored.resolve(false)
     }
   }
 

@@ -56,6 +56,18 @@ export class Records {
     return parse(await this.kv.get<"text">(this.keys.execution(address), { consistent: true }))
   }
 
+  /** A holder's read can find a write that the primary has not applied yet, and that a failover could undo. A commit
+   * cannot. */
+  confirm(address: Execution.Address): Promise<Stored> {
+    return this.update(address, (old) => old)
+  }
+
+  /** Like `read`, but confirms a result, because its caller will act on that. */
+  async readResult(address: Execution.Address): Promise<Stored> {
+    const execution = await this.read(address)
+    return execution?.end === undefined ? execution : this.confirm(address)
+  }
+
   /** Replaces an execution. `change` may run several times, and may write the execution's other keys. Others rarely write
    * a record while a run has its lock, so with `hasLock`, the first attempt reuses the instance's last commit. */
   update(

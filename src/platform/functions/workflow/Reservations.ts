@@ -15,8 +15,8 @@ export const maxWaitMs = 1000
 
 export class Reservation {
   readonly token: string = crypto.randomUUID()
-  /** Resolves once the start has been stored, or has failed. */
-  readonly stored: PromiseWithResolvers<void> = Promise.withResolvers()
+  /** Resolves with whether the store has acknowledged a start with this lock. */
+  readonly stored: PromiseWithResolvers<boolean> = Promise.withResolvers()
   /** Resolves with the execution as its job has left it. That may never happen. */
   readonly concluded: PromiseWithResolvers<Stored> = Promise.withResolvers()
   readonly #timeoutMs: number

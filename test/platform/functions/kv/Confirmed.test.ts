@@ -31,7 +31,7 @@ const start = () => {
 }
 
 const append = (text: string, cacheTtl?: number) => async (tx: Transaction) => {
-  const next = (await tx.get("key", { cacheTtl }) ?? "") + text
+  const next = (await tx.get<"text">("key", { cacheTtl }) ?? "") + text
   tx.put("key", next)
   return next
 }

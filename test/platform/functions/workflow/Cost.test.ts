@@ -21,17 +21,19 @@ const layerCounting = (counts: Map<string, number>) =>
     const countReads = (tx: Transaction): Transaction => ({
       ...tx,
       get: ((key: string, as: never) =>
-        (Object(as).cacheTtl > 0 ? tx.get : counted("reads", tx.get))(key, as)) as Transaction["get"]
+        (Object(as).cacheTtl > 0 ? tx.get.bind(tx) : counted("reads", tx.get.bind(tx)))(key, as)) as Transaction["get"]
     })
     const open = (kv: Transactional): Transactional => ({
       ...kv,
-      get: counted("reads", kv.get),
-      list: counted("lists", kv.list),
-      watch: counted("watches", kv.watch),
+      get: counted("reads", kv.get.bind(kv)),
+      list: counted("lists", kv.list.bind(kv)),
+      watch: counted("watches", kv.watch.bind(kv)),
       transaction: (body) =>
-        kv.transaction(counted("commits", (tx: Transaction) => body(countReads(tx))))
+        kv.transaction(counted("commits", (tx: Transaction) =>
+          body(countReads(tx))))
     })
-    const kv = (binding: string) => open(platform.kv(binding) as Transactional)
+    const kv = (binding: string) =>
+      open(platform.kv(binding) as Transactional)
     return { ...platform, kv, enqueue: counted("jobs", platform.enqueue) }
   }))
 

@@ -41,6 +41,13 @@ describe.runIf(isSupported)("a workflow", () => {
 
   it.each(Object.entries(scenarios))("survives %s", (_, run) => run())
 
+  it("gives a second caller its result, although that caller's watch is behind its read", async () => {
+    const slow = Order.toLayer(() => Effect.as(Effect.sleep("500 millis"), "done"))
+    await using world = await start(slow, {}, { isWatchBehind: true })
+    await world.call(order)
+    expect(await world.call(Order.execute({ id: "a" }))).toBe("done")
+  })
+
   it("does not take an outage inside its own activity for a failure", async () => {
     const recorder = new Recorder()
     const execute = Effect.orDie(Effect.andThen(recorder.note("count"), KvNamespace.counters("FLOWS").increment("n")))

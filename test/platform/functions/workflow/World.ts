@@ -41,10 +41,12 @@ export class Recorder {
 interface Latency {
   readonly transaction?: number | (() => number)
   readonly list?: number
+  /** Whether the first watch finds no value, as it does if the primary has yet to apply the key's first write. */
+  readonly isWatchBehind?: boolean
 }
 
 /** The store of `TestFunctions` answers before any other fiber gets its turn, which a node's does not. */
-const layerLatency = ({ list = 0, transaction: ms = 0 }: Latency) =>
+const layerLatency = ({ isWatchBehind = false, list = 0, transaction: ms = 0 }: Latency) =>
   Layer.effect(Functions.Platform)(Functions.Platform.useSync((platform) => ({
     ...platform,
     kv: (binding) => {
@@ -57,7 +59,18 @@ const layerLatency = ({ list = 0, transaction: ms = 0 }: Latency) =>
         if (list > 0) await new Promise((resolve) => setTimeout(resolve, list))
         return kv.list(options)
       }
-      return { ...kv, list: slowList as Transactional["list"], ...ms !== 0 && { transaction } }
+      async function* lateWatch(key: string, options: never) {
+        yield null
+        yield* kv.watch(key, options)
+      }
+      const lateWatches = isWatchBehind ? [lateWatch] : []
+      const watch = (key: string, options: never) => lateWatches.pop()?.(key, options) ?? kv.watch(key, options)
+      return {
+        ...kv,
+        watch: watch as Transactional["watch"],
+        list: slowList as Transactional["list"],
+        ...ms !== 0 && { transaction }
+      }
     }
   })))
 

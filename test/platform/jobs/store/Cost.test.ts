@@ -1,6 +1,5 @@
 /** Counts the requests and the synced commits of a job on three nodes. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Duration from "effect/Duration"
 import { SimCluster } from "./SimCluster.ts"
 
 const jobs = 20
@@ -12,8 +11,8 @@ const start = () => {
   return cluster
 }
 
-const enqueue = (cluster: SimCluster, id: string, delay?: Duration.Duration) =>
-  cluster.run("n1", (store) => store.enqueue({ name: "work", id, element: id, isCustomId: false, delay }))
+const enqueue = (cluster: SimCluster, id: string) =>
+  cluster.run("n1", (store) => store.enqueue({ name: "work", id, element: id, isCustomId: false }))
 
 const measure = (pauseMs: number) => {
   const cluster = start()

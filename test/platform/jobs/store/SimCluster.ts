@@ -137,7 +137,7 @@ export class SimCluster {
     const commits = Batcher.make({
       run: (batch: ReadonlyArray<readonly [Ledger.Operation, Effect.Effect<unknown, JobStoreError>]>) => {
         if (batch.some(([operation]) => operation === "add" || operation === "merge")) this.syncs++
-        const applied = Effect.all(batch.map(([, effect]) => effect))
+        const applied = Effect.forEach(batch, ([, effect]) => effect)
         return Effect.delay(Effect.tap(applied, Effect.sleep(this.between(0.1, 3))), this.between(0.1, 10))
       },
       sizeOf: () => 1,
