@@ -98,9 +98,11 @@ it.each([false, true])("keeps no seat without its money, wherever an order stops
     await recover()
     isReached = failure.isReached
     shop.restoreStore()
+    await shop.advance("10 minutes")
+    const refunds = shop.sent()
     await shop.advance("61 days")
 
     const outcomes = [[[], [], []], [["final"], [1, 2], []], [["returned"], [], ["refund card"]]]
-    expect(outcomes, `step ${step}`).toContainEqual([await shop.states(), await shop.taken(), shop.sent()])
+    expect(outcomes, `step ${step}`).toContainEqual([await shop.states(), await shop.taken(), refunds])
   }
 }, 120_000)

@@ -4,7 +4,7 @@ import { HttpRouter, HttpServerResponse } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiError, HttpApiGroup } from "effect/http-api"
 import { hash } from "node:crypto"
 import { Functions } from "shoal"
-import { Checkout, Paid, Refund, Returned, signal, workflows } from "./checkout.ts"
+import { Checkout, GiveBack, Refund, signalPaid, workflows } from "./checkout.ts"
 import { page } from "./page.ts"
 import { Cart, Halls, hold, Id, move, newestOrders, Orders, Seats, signUp, State, User, Users } from "./shop.ts"
 
@@ -16,7 +16,7 @@ const Payment = Schema.Struct({ order: Id, payment: Schema.String.check(Schema.i
 export const Api = HttpApi.make("tickets").add(
   HttpApiGroup.make("shop", { topLevel: true }).add(
     HttpApiEndpoint.post("signUp", "/users", { payload: User, error: Conflict }),
-    HttpApiEndpoint.post("order", "/orders", { payload: Cart, success: Receipt, error: NotFound }),
+    HttpApiEndpoint.post("order", "/orders", { payload: Cart, success: Receipt, error: [NotFound, Conflict] }),
     HttpApiEndpoint.get("orders", "/orders", { headers: { user: Id }, success: Schema.Array(Receipt) }),
     HttpApiEndpoint.post("giveBack", "/returns", { payload: Return, success: Receipt, error: NotFound }),
     HttpApiEndpoint.post("pay", "/payments", {
@@ -34,25 +34,26 @@ const found = <A, E, R>(read: Effect.Effect<Option.Option<A>, E, R>) =>
 const order = Effect.fnUntraced(function*(cart: typeof Cart.Type) {
   yield* found(Users.get(cart.user))
   if (Option.isNone(yield* Effect.orDie(Orders.get(cart.id)))) yield* Checkout.execute(cart, { discard: true })
-  return yield* Effect.orDie(hold(cart))
+  const order = yield* Effect.orDie(hold(cart))
+  return order.user === cart.user ? order : yield* new Conflict()
 })
 
-// If this request stops before its signal, the refund follows when the 30 days are over.
 const giveBack = Effect.fnUntraced(function*({ id, user }: typeof Return.Type) {
-  yield* found(Effect.map(Orders.get(id), Option.filter((order) => order.user === user)))
-  const order = yield* Effect.orDie(move(id, "paid", { state: "returned" }))
-  if (order.state === "returned") yield* signal(Returned, order)
-  return order
+  const order = yield* found(Effect.map(Orders.get(id), Option.filter((order) => order.user === user)))
+  if (order.state !== "paid") return order
+
+  yield* GiveBack.execute({ id }, { discard: true })
+  return yield* Effect.orDie(move(id, "paid", { state: "returned" }))
 })
 
-// The provider repeats its webhook until that succeeds. A late or second payment is refunded.
+// The provider gives each payment its own ID, and retries the webhook. A late or second payment is refunded.
 const pay = Effect.fnUntraced(function*(secret: string, { order: id, payment }: typeof Payment.Type) {
   const expected = Redacted.value(yield* Effect.orDie(Config.Redacted("WEBHOOK_SECRET")))
   if (hash("sha256", secret) !== hash("sha256", expected)) return yield* new Unauthorized()
 
   yield* found(Orders.get(id))
   const order = yield* Effect.orDie(move(id, "held", { state: "paid", payment }))
-  yield* order.payment === payment ? signal(Paid, order) : Refund.execute({ payment }, { discard: true })
+  yield* order.payment === payment ? signalPaid(order) : Refund.execute({ payment }, { discard: true })
 })
 
 const api = HttpApiBuilder.group(Api, "shop", (handlers) =>

@@ -1,5 +1,5 @@
 // The shop's data. Each change is one transaction, and is safe to repeat.
-import { Clock, Effect, Option, Schema, Stream } from "effect"
+import { DateTime, Effect, Option, Schema, Stream } from "effect"
 import { KvNamespace } from "shoal"
 
 export const Id = Schema.String.check(Schema.isUUID())
@@ -51,7 +51,7 @@ export const hold = Effect.fnUntraced(function*(cart: typeof Cart.Type) {
   const order: Order = { ...cart, state: isFree ? "held" : "rejected" }
   if (isFree) yield* Halls.set("main", [...taken, ...cart.seats])
   yield* Orders.set(order.id, order)
-  yield* History.set(`${order.user}/${new Date(yield* Clock.currentTimeMillis).toISOString()}/${order.id}`, order.id)
+  yield* History.set(`${order.user}/${DateTime.formatIso(yield* DateTime.now)}/${order.id}`, order.id)
   return order
 }, transaction)
 

@@ -160,9 +160,11 @@ const check = async (): Promise<void> => {
   assert.equal(new Set(taken).size, taken.length, "a seat was sold twice")
   for (const node of nodes) assert.deepEqual(sorted(await readMap(node)), taken)
 
+  const countOf = (state: string): number => orders.filter((order) => order.state === state).length
   const counts = {
-    "Checkout waiting": open.length,
-    "Checkout succeeded": orders.length - open.length,
+    "Checkout waiting": orders.length - countOf("rejected"),
+    "Checkout succeeded": countOf("rejected"),
+    "GiveBack succeeded": countOf("returned"),
     "Refund succeeded": expected.refunds
   }
   await waitUntil("every workflow has caught up", async () => {
