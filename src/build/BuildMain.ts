@@ -118,19 +118,23 @@ const withPeers: InputOptions = {
   treeshake: { moduleSideEffects: (id, isExternal) => (isExternal ? isPeer(id) : isAsn1(id)) ? false : undefined }
 }
 
+const publicModules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
+const libraryParts: Chunks.Library = { modules: publicModules.map(inRoot), parts: inSource(Chunks.parts) }
+
 /** Builds the CLI and the gateway thread, with the parts of Effect that they need. The two share no chunks, because they
  * compile with different V8 flags and would keep overwriting each other's entries in the compile cache. */
 const programs = async (): Promise<void> => {
   const entries = [Entries.command, ...Entries.gateway].map(inRoot)
   const vendor = Vendor.make({ root, dist, isPeer, entries, minify, plugins: [builtins, lineBreaks, Licenses.plugin] })
-  const build = (entries: ReadonlyArray<string>, folder: string, startup: Chunks.Uses): Promise<void> =>
+  const build = (entries: ReadonlyArray<string>, folder: string, startup: Chunks.Uses, parts?: Chunks.Library) =>
     bundle(entries, { ...withPeers, plugins: [...carried(folder).plugins, vendor.record(inSource(startup))] }, {
       chunkFileNames: `${folder}/chunk-[hash].js`,
-      codeSplitting: { groups: Chunks.groups(inSource(startup)) },
+      codeSplitting: { groups: Chunks.groups(inSource(startup), parts) },
       comments: { jsdoc: false, legal: true, annotation: false }
     })
 
-  await build([Entries.command], "chunks", Chunks.command)
+  // The library's parts divide the node too. Compiling it as one chunk leaves megabytes in the allocator.
+  await build([Entries.command], "chunks", Chunks.command, libraryParts)
   await build(Entries.gateway, "gateway", Chunks.gateway)
   await vendor.write()
 }
@@ -141,14 +145,10 @@ const nameChunk = ({ moduleIds }: PreRenderedChunk): string =>
 
 /** Builds the library without minifying it. A file for each module would take over half as long again to import. */
 const library = async (): Promise<void> => {
-  const modules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
   const plugins = [moduleUrls("lib"), builtins, portableRequire, Licenses.plugin]
-  const groups = Chunks.groups(inSource(Chunks.embedded), {
-    modules: modules.map(inRoot),
-    parts: inSource(Chunks.parts)
-  })
+  const groups = Chunks.groups(inSource(Chunks.embedded), libraryParts)
   // The install suite loads `Peers` to compare wire formats across Effect versions.
-  await bundle([...modules, "src/library/peers/Peers.ts"], { ...withPeers, plugins }, {
+  await bundle([...publicModules, "src/library/peers/Peers.ts"], { ...withPeers, plugins }, {
     minify: "dce-only",
     chunkFileNames: nameChunk,
     codeSplitting: { groups },
