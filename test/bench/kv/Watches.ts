@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
@@ -139,23 +140,25 @@ const measureWrites = async ({ rounds }: Options): Promise<void> => {
   report("a write to an unwatched key costs at most 5% more", compare("a write beside 10,000 watches", pairs) <= 1.05)
 }
 
-/** The first pass lets the heaps grow to their working size. V8 returns memory only after it has been idle for a while. */
-const measureLeaks = async ({ rounds }: Options): Promise<void> => {
-  const residentMb = () =>
-    sum(
-      Fleet.processes().map((pid) =>
-        Number(/^RssAnon:\s*(\d+)/m.exec(Fs.readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? 0)
-      )
-    ) / 1024
+/** V8 returns memory only after a thread has been idle for a while, so this samples it for four minutes. */
+const measureLeaks = async (): Promise<void> => {
+  const residentMb = (pids: ReadonlyArray<number>): number =>
+    sum(pids.map((pid) => Number(/^RssAnon:\s*(\d+)/m.exec(KernelFiles.read(`/proc/${pid}/status`))?.[1] ?? 0))) / 1024
+  const describeMemory = (): string => {
+    const own = nodes.flatMap(Fleet.pidsOf)
+    const sandboxes = Fleet.processes().filter((pid) => !own.includes(pid))
+    return `nodes ${residentMb(own).toFixed(0)} MB, sandboxes ${residentMb(sandboxes).toFixed(0)} MB`
+  }
 
-  console.log(`before: ${residentMb().toFixed(0)} MB`)
-  for (const pass of range(rounds)) {
-    for (const batch of range(40)) {
-      await whileOpen(25, (index) => open(index % 3, `key=gone${pass}.${batch}.${index}&count=100`), () => sleep(0))
-    }
+  await sleep(60_000)
+  console.log(`before: ${describeMemory()}`)
+  for (const batch of range(40)) {
+    await whileOpen(25, (index) => open(index % 3, `key=gone${batch}.${index}&count=100`), () => sleep(0))
+  }
+  for (const minute of [1, 2, 3, 4]) {
     await sleep(60_000)
     const left = await countWatches()
-    console.log(`after ${pass + 1}00,000 abandoned watches: ${left} waiters, ${residentMb().toFixed(0)} MB`)
+    console.log(`${minute} min after 100,000 abandoned watches: ${left} waiters, ${describeMemory()}`)
     if (left > 0) process.exitCode = 1
   }
 }
