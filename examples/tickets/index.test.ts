@@ -105,4 +105,4 @@ it.each([false, true])("keeps no seat without its money, wherever an order stops
     const outcomes = [[[], [], []], [["final"], [1, 2], []], [["returned"], [], ["refund card"]]]
     expect(outcomes, `step ${step}`).toContainEqual([await shop.states(), await shop.taken(), refunds])
   }
-}, 120_000)
+})

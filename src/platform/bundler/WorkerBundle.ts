@@ -5,6 +5,7 @@ import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import type { OutputChunk, Plugin } from "rolldown"
+import { minifySync } from "rolldown/utils"
 import * as NativeTarget from "../../os/NativeTarget.ts"
 import * as AssetLoader from "./AssetLoader.ts"
 import type { Generated } from "./Bundled.ts"
@@ -206,6 +207,26 @@ const narrowComments: Plugin = {
   }
 }
 
+const keepNames = { class: true, function: true }
+
+/** Shoal's library ships readable, which would add a third to the upload of a function that uses `shoal/kv`. Its stack
+ * frames keep their names, and map to the readable files. The minifier drops the annotations that unused Effect code needs
+ * to be removed, so this skips the files that import Effect. */
+const compactLibrary: Plugin = {
+  name: "shoal-compact-library",
+  transform: {
+    filter: {
+      id: /[\\/]node_modules[\\/]shoal[\\/].*\.js$/,
+      code: { include: "sourceMappingURL=", exclude: ` from "effect/` }
+    },
+    handler: (source, id) => {
+      const options = { compress: { keepNames }, mangle: { keepNames }, codegen: { removeWhitespace: false } }
+      const { code, map } = minifySync(id, source, { ...options, module: true, sourcemap: true })
+      return { code, map: map ?? null }
+    }
+  }
+}
+
 const modulesOf = ({ modules }: OutputChunk): WorkerBundle["modules"] =>
   new Map(
     Object.entries(modules).filter(([id]) => Path.isAbsolute(id)).map((
@@ -240,6 +261,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       externals(entry, external, unbundled),
       decorators,
       narrowComments,
+      compactLibrary,
       AssetLoader.plugin,
       aliases(resolver),
       keepsLocations === true && locations(entry)

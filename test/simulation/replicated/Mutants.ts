@@ -55,22 +55,22 @@ const ofContract: Readonly<Record<string, Bug<Contract.Name, Trial.Property>>> =
     "blue-green",
     "reported",
     "cluster/handover/HandoverService",
-    "refusals.set(bootId, reason)",
-    "if (refusals.set(bootId, reason).size === 3) return"
+    "refusals.reasons.set(bootId, reason)",
+    "if (refusals.reasons.set(bootId, reason).size === 3) return true"
   ),
   "no-wait-for-successor": mutant(
     "rolling",
     "graceful",
     "cluster/handover/HandoverService",
-    "open.length > 0 || mayAppear",
-    "open.length > 0"
+    "candidates.length > 0 || mayAppear",
+    "candidates.length > 0"
   ),
   "successor-leaves": mutant(
     "transfer",
     "reported",
     "cluster/handover/HandoverService",
-    `role !== "master" && !isSuccessor`,
-    `role !== "master"`
+    "!isMaster && !isSuccessor",
+    "!isMaster"
   ),
   "no-recovery": mutant(
     "leave",
