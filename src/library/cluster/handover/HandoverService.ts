@@ -94,7 +94,7 @@ const knowsOthers = ({ membership }: Actor): Effect.Effect<boolean> =>
     membership.isAdmitting?.() === true ? Effect.succeed(true) : Effect.map(membership.members, (all) => all.length > 1)
   )
 
-/** What a retiring master has learned about its candidates. */
+/** The responses of a retiring master's candidates. */
 interface Refusals {
   /** The last one from each process, which is logged only once. */
   readonly reasons: Map<BootId, string>
@@ -102,7 +102,7 @@ interface Refusals {
   readonly leavers: Set<BootId>
 }
 
-/** Offers the role to each candidate in turn. Returns whether this member is no longer the master. */
+/** Offers the role to each candidate in turn. Returns true once another member has it. */
 const offerRole = Effect.fnUntraced(function*(actor: Actor, candidates: ReadonlyArray<Node>, refusals: Refusals) {
   for (const { bootId, id, member } of candidates) {
     if (member.status !== "alive") continue

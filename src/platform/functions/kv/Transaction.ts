@@ -51,7 +51,7 @@ const commit = async (
   }
 }
 
-/** What an instance's transactions on one binding share. */
+/** The state that an instance's transactions on one binding share. */
 interface Shared {
   readonly store: Store
   readonly turns: Turns
