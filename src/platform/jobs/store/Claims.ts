@@ -78,8 +78,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     }
     fork(Effect.map(Effect.catch(write, retry), (record) => {
       claimed.delete(id)
-      if (record?.state === "succeeded") replicator.postSoon(record)
-      else if (record !== undefined) replicator.post(record, record.holders)
+      if (record !== undefined) replicator.post(record, record.holders)
       if (record?.state === "waiting") onWaiting(record.queue)
       track(-1)
     }))

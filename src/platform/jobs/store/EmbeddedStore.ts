@@ -194,7 +194,6 @@ export const make = Effect.fnUntraced(function*(
     roster.leaving = true
     damaged.openUnsafe()
     yield* Stalls.during("jobs/leaving", () => draining(roster))(claims.settled)
-    replicator.flush()
     if (roster.others().length === 0) return
     const jobs = yield* repair.evacuate
     if (jobs > 0) {

@@ -44,11 +44,6 @@ export interface Replicator {
   readonly send: (record: Record, nodes: ReadonlyArray<string>) => Effect.Effect<Array<Delivery>>
   /** Like `send`, but does not wait. */
   readonly post: (record: Record, nodes: ReadonlyArray<string>) => void
-  /** Posts a record to its holders along with the next one, or within `deferMs`. If this node fails meanwhile, they
-   * never get it. */
-  readonly postSoon: (record: Record) => void
-  /** Posts the records that `postSoon` has kept. */
-  readonly flush: () => void
   /** Exchanges `Roster.Status` with a peer. Returns whether the peer responded. */
   readonly greet: (id: string) => Effect.Effect<boolean>
   /** Merges records into the local disk. */
@@ -57,34 +52,9 @@ export interface Replicator {
 }
 
 const requestTimeout = "5 seconds"
-const deferMs = 100
 
 /** Estimates a record's size. The fixed overhead is deliberately high, to limit a batch to about 500 records. */
 export const sizeOf = ({ element }: Record): number => 4096 + (element?.length ?? 0)
-
-const makeDeferral = (
-  post: Replicator["post"],
-  fork: (effect: Effect.Effect<void>) => unknown
-): Pick<Replicator, "flush" | "postSoon"> => {
-  const deferred: Array<Record> = []
-  let hasTimer = false
-
-  const flush = (): void => {
-    for (const record of deferred.splice(0)) post(record, record.holders)
-  }
-  const timer = Effect.map(Effect.sleep(deferMs), () => {
-    hasTimer = false
-    flush()
-  })
-  const postSoon = (record: Record): void => {
-    if (record.holders.length === 1) return
-    deferred.push(record)
-    if (hasTimer) return
-    hasTimer = true
-    fork(timer)
-  }
-  return { flush, postSoon }
-}
 
 export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWaiting, peers, roster }: Options) {
   const clock = yield* Clock.Clock
@@ -195,18 +165,13 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
     for (const id of nodes) if (id !== self) deliver(record, id, () => {})
   }
 
-  const { flush, postSoon } = makeDeferral(post, fork)
-
   const replicator: Replicator = {
     self: from,
     call,
     post,
-    postSoon,
-    flush,
     merge,
     send: (record, nodes) =>
       Effect.callback((resume) => {
-        flush()
         const others = nodes.filter((id) => id !== self)
         const deliveries: Array<Delivery> = []
         if (others.length === 0) resume(Effect.succeed(deliveries))

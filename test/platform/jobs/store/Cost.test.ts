@@ -14,7 +14,7 @@ const start = () => {
 const enqueue = (cluster: SimCluster, id: string) =>
   cluster.run("n1", (store) => store.enqueue({ name: "work", id, element: id, isCustomId: false }))
 
-const measure = (pauseMs: number) => {
+const measure = () => {
   const cluster = start()
   enqueue(cluster, "first")
   cluster.world.runFor(6000)
@@ -22,9 +22,8 @@ const measure = (pauseMs: number) => {
   const { requests, syncs } = cluster
   for (let i = 0; i < jobs; i++) {
     enqueue(cluster, `job-${i}`)
-    cluster.world.runFor(pauseMs)
+    cluster.world.runFor(200)
   }
-  cluster.world.runFor(200)
   const states = [...cluster.tables.values()].map((table) => table.get(`job-${jobs - 1}`)?.state)
   assert.deepStrictEqual(states, ["succeeded", "succeeded", "succeeded"])
   return { requests: (cluster.requests - requests) / jobs, syncs: (cluster.syncs - syncs) / jobs }
@@ -32,27 +31,16 @@ const measure = (pauseMs: number) => {
 
 describe("a job", () => {
   it("sends its copies with its claim, and then its completion", () => {
-    const { requests, syncs } = measure(200)
+    const { requests, syncs } = measure()
     assert.isAtMost(requests, 4)
     assert.isAtMost(syncs, 5)
   })
 
-  it("sends its completion with the next job's copies", () => {
-    const { requests, syncs } = measure(30)
-    assert.isAtMost(requests, 2.5)
-    assert.isAtMost(syncs, 3.5)
-  })
-
-  it("is not repeated if its node leaves before its completion is due to be sent", () => {
+  it("sends its completion at once, so that a crash soon afterward does not repeat it", () => {
     const cluster = start()
     enqueue(cluster, "last")
-    cluster.world.runFor(30)
-    assert.deepStrictEqual(["n1", "n2"].map((id) => cluster.tables.get(id)?.get("last")?.state), [
-      "succeeded",
-      "running"
-    ])
-
-    cluster.leave("n1")
+    cluster.world.runFor(60)
+    cluster.kill("n1")
     cluster.world.runFor(60_000)
     assert.strictEqual(cluster.runs.get("last"), 1)
   })
