@@ -95,7 +95,12 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
     const isFull = results.includes("full") && status.condition !== "broken"
     if (isFull) roster.failed(node, "full", now)
     if (hasChanged || isFull) onDamage()
-    return results.map((result) => status.leaving && typeof result === "string" ? "leaving" as const : result)
+    // A leaving node's copy does not count. If it is a job's steward, it still needs the element, because no other
+    // node may pass the job on.
+    return results.map((result, i) => {
+      const needsElement = result === "missing" && roster.stewardOf(records[i]?.holders ?? []) === id
+      return status.leaving && typeof result === "string" && !needsElement ? "leaving" as const : result
+    })
   })
 
   const outboxOf = (id: string) => {

@@ -40,6 +40,19 @@ describe("EmbeddedStore in a cluster", () => {
     assert.strictEqual(cluster.runs.get("a"), 1)
   })
 
+  it("passes a job on if it was handed to a node that is also leaving", () => {
+    const cluster = start(1)
+    cluster.run("n1", (store) => Effect.andThen(store.enqueue(job("a", hour)), store.handOver))
+    // Both stay members, as they would while they wait for long jobs.
+    cluster.start("n2")
+    cluster.fork("n2", (store) => store.handOver)
+    cluster.world.runFor(1000)
+    assert.deepStrictEqual(cluster.tables.get("n1").get("a").holders, ["n2"])
+    cluster.start("n3")
+    cluster.world.runFor(3000)
+    assert.deepStrictEqual(cluster.tables.get("n3").get("a")?.holders, ["n3"])
+  })
+
   it("does not rerun a job that was taken over while its owner was down", () => {
     const cluster = start(3)
     cluster.run("n1", (store) => store.enqueue(job("a", Duration.seconds(1))))
