@@ -47,10 +47,10 @@ describe("EmbeddedStore in a cluster", () => {
     cluster.start("n2")
     cluster.fork("n2", (store) => store.handOver)
     cluster.world.runFor(1000)
-    assert.deepStrictEqual(cluster.tables.get("n1").get("a").holders, ["n2"])
+    assert.deepStrictEqual(cluster.tables.get("n1")?.get("a")?.holders, ["n2"])
     cluster.start("n3")
     cluster.world.runFor(3000)
-    assert.deepStrictEqual(cluster.tables.get("n3").get("a")?.holders, ["n3"])
+    assert.deepStrictEqual(cluster.tables.get("n3")?.get("a")?.holders, ["n3"])
   })
 
   it("does not rerun a job that was taken over while its owner was down", () => {
