@@ -24,6 +24,8 @@ export const maxSeeds = 64
 export const goneAfter = 15 * 60_000
 const maxConcurrentJoins = 3
 const firstRetry = 200
+/** How long the silent addresses of a name may be in an outage, before a member that shares it starts a cluster. */
+const minOutage = 30_000
 
 // Adding seeds
 
@@ -82,6 +84,7 @@ const makeSeed = (core: Core.Core, address: Member.Address, until: number): Seed
   round: undefined,
   isExplored: false,
   isOnlySelf: false,
+  outageEnd: core.now + Math.max(minOutage, core.minorityTimeout),
   attempts: 0,
   missingSince: Infinity,
   nextAt: core.now,
@@ -273,7 +276,7 @@ export const onSeedTable = (core: Core.Core, stream: Stream): void => {
 }
 
 /** Handles the result of an exchange that we initiated. */
-export const onOutcome = (core: Core.Core, stream: Stream, error: string | undefined): void => {
+export const onOutcome = (core: Core.Core, stream: Stream, error: string | undefined, isRefused = false): void => {
   const seed = seedOf(core, stream)
   if (seed === undefined) return
 
@@ -282,7 +285,8 @@ export const onOutcome = (core: Core.Core, stream: Stream, error: string | undef
   seed.round = undefined
   seed.busy = false
 
-  if (error !== undefined) continueRound(core, seed, SeedRound.afterFailure(round, error, stream.opened))
+  const connection = stream.opened ? "accepted" : isRefused ? "refused" : "silent"
+  if (error !== undefined) continueRound(core, seed, SeedRound.afterFailure(round, error, connection))
   else if (stream.ourselves) continueRound(core, seed, SeedRound.afterSelf(round))
   else onResponse(core, seed, stream, round)
 
@@ -298,7 +302,8 @@ const continueRound = (core: Core.Core, seed: Seed, round: SeedRound.SeedRound):
   }
 
   core.joining.isSeed ||= round.includesSelf
-  seed.isOnlySelf = SeedRound.isFirst(round)
+  const mayBeCutOff = SeedRound.isFirst(round) && round.hasSilence && core.now < seed.outageEnd
+  seed.isOnlySelf = SeedRound.isFirst(round) && !mayBeCutOff
   seed.isExplored = core.joining.hasJoined
   if (round.hasResponse) {
     seed.nextAt = core.now + regularDelay(core)
@@ -310,7 +315,9 @@ const continueRound = (core: Core.Core, seed: Seed, round: SeedRound.SeedRound):
     // The seed may be meant to be this member: Debian maps a machine's own name to 127.0.1.1.
     const { host, port } = core.self.address
     const isNearMiss = round.peerError === undefined && seed.address.port === port
-    return onFailure(core, seed, isNearMiss ? `${error} on this machine, where this member is at ${host}` : error)
+    onFailure(core, seed, isNearMiss ? `${error} on this machine, where this member is at ${host}` : error)
+    if (mayBeCutOff) seed.nextAt = Math.min(seed.nextAt, seed.outageEnd)
+    return
   }
 
   // The host name may gain other addresses, so keep trying.

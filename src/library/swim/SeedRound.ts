@@ -17,6 +17,8 @@ export interface SeedRound {
   readonly hasResponse: boolean
   /** Whether another process has accepted a connection, and then failed the exchange. */
   readonly hasListener: boolean
+  /** Whether another machine has neither accepted nor refused a connection. It may be off, or only out of reach. */
+  readonly hasSilence: boolean
   /** The last failure at an address that may be a peer's. */
   readonly peerError: string | undefined
   /** The last failure to connect to an address of this machine. */
@@ -31,6 +33,7 @@ export const start = (addresses: ReadonlyArray<Signal.ResolvedAddress>, self: Me
     includesSelf: others.length < addresses.length,
     hasResponse: false,
     hasListener: false,
+    hasSilence: false,
     peerError: undefined,
     localError: undefined
   }
@@ -51,14 +54,18 @@ export const afterResponse = (round: SeedRound, known: ReadonlyArray<Member.Addr
   hasResponse: true
 })
 
-export const afterFailure = (round: SeedRound, error: string, hasConnected: boolean): SeedRound => {
+export type Connection = "accepted" | "refused" | "silent"
+
+export const afterFailure = (round: SeedRound, error: string, connection: Connection): SeedRound => {
   const [tried, ...untried] = round.untried
-  const isVacant = tried?.isLocal === true && !hasConnected
+  const isVacant = tried?.isLocal === true && connection !== "accepted"
   if (isVacant) return { ...round, untried, localError: error }
-  return { ...round, untried, peerError: error, hasListener: round.hasListener || hasConnected }
+
+  const hasListener = round.hasListener || connection === "accepted"
+  return { ...round, untried, peerError: error, hasListener, hasSilence: round.hasSilence || connection === "silent" }
 }
 
-/** Whether this member is the only one that runs at the name's addresses. Ask once all of them have been tried. */
+/** Whether this member is the only one that responds at the name's addresses. Ask once all of them have been tried. */
 export const isFirst = ({ hasListener, hasResponse, includesSelf }: SeedRound): boolean =>
   includesSelf && !hasResponse && !hasListener
 

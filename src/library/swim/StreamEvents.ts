@@ -90,7 +90,7 @@ const onClosed = (core: Core.Core, stream: Stream, { error, refused, resolved = 
     RollCall.onRefused(core, stream.argument)
     Judge.onRefused(core, stream.argument)
   }
-  if (awaitsOutcome(stream)) report(core, stream, error ?? "closed")
+  if (awaitsOutcome(stream)) report(core, stream, error ?? "closed", refused)
 }
 
 export const onTimeout = (core: Core.Core, id: number): void => {
@@ -104,8 +104,8 @@ export const onTimeout = (core: Core.Core, id: number): void => {
 const awaitsOutcome = (stream: Stream): boolean => stream.initiator && !stream.reported
 
 /** Reports the outcome of an exchange that we initiated. */
-const report = (core: Core.Core, stream: Stream, error: string | undefined): void => {
+const report = (core: Core.Core, stream: Stream, error: string | undefined, isRefused?: boolean): void => {
   Sync.markReported(stream)
-  Join.onOutcome(core, stream, error)
+  Join.onOutcome(core, stream, error, isRefused)
   if (error === undefined) Recovery.onExchanged(core, stream)
 }

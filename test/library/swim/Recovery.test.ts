@@ -7,13 +7,13 @@ import * as Swim from "../../../src/library/swim/Swim.ts"
 import { address, alive, among, id, left, Machine, start } from "./Machine.ts"
 
 /** Advances time while refusing every connection. */
-const refusing = (machine: Machine, duration: number): Array<number> => {
+const refusing = (machine: Machine, duration: number, refused = false): Array<number> => {
   const dials: Array<number> = []
   for (let passed = 0; passed < duration; passed += 10) {
     for (const output of machine.outputs.splice(0)) {
       if (output._tag !== "OpenStream") continue
       dials.push(machine.now)
-      machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, error: "refused" })
+      machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, error: "refused", refused })
     }
     machine.advance(10)
   }
@@ -127,11 +127,32 @@ describe("Recovery", () => {
     assert.strictEqual(Swim.isStranded(machine.swim), others.length > 0)
     assert.lengthOf(machine.eventsOf("JoinDone"), others.length > 0 ? 0 : 1)
 
-    assert.lengthOf(refusing(machine, 50), others.length)
+    assert.lengthOf(refusing(machine, 50, true), others.length)
     assert.deepStrictEqual(machine.eventsOf("JoinDone"), [{ _tag: "JoinDone", contacted: 0 }])
     assert.lengthOf(machine.eventsOf("JoinRetry"), warnings)
     assert.isFalse(Swim.isStranded(machine.swim), "it is a seed, as if the addresses had been listed")
     assert.isNotEmpty(refusing(machine, 1000), "it keeps looking for a cluster")
+  })
+
+  it("waits out an outage if the other addresses of its name are silent", () => {
+    const machine = new Machine()
+    machine.command({ _tag: "Join", seeds: [named] })
+    const resolved = [0, 2].map((index) => ({ address: address(index), isLocal: false }))
+    const failFor = (duration: number) => {
+      for (let passed = 0; passed < duration; passed += 100) {
+        for (const output of machine.outputs.splice(0)) {
+          if (output._tag !== "OpenStream") continue
+          const outcome = output.to.host === named.host ? { resolved } : { error: "unreachable" }
+          machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, ...outcome })
+        }
+        machine.advance(100)
+      }
+    }
+
+    failFor(29_000)
+    assert.deepStrictEqual(machine.eventsOf("JoinDone"), [])
+    failFor(2000)
+    assert.deepStrictEqual(machine.eventsOf("JoinDone"), [{ _tag: "JoinDone", contacted: 0 }])
   })
 
   it.each([

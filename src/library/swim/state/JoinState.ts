@@ -32,6 +32,8 @@ export interface Seed {
   isExplored: boolean
   /** Whether the latest round found this member at one of the addresses, and no other process. */
   isOnlySelf: boolean
+  /** Until when a silent address may be a running peer's. */
+  readonly outageEnd: number
   /** Consecutive attempts that reached no peer, which lengthen the backoff. */
   attempts: number
   /** Since when the seed has been unreachable or out of the cluster, or `Infinity`. */
