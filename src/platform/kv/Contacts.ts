@@ -108,14 +108,6 @@ export class Contacts {
     return this.#count(tenure, now, ({ hasExited }) => hasExited).hasMajority
   }
 
-  /** Whether the holders that still respond could start a term that has leases without the others. */
-  mayRegainLease(tenure: Tenure, now: number): boolean {
-    // A response counts even if its holder has promised a later term.
-    const { hasMajority, mayContinue } = this.#count(tenure, now, ({ hasExited }) => hasExited, Infinity)
-    // Without a tiebreaker, the other half of a pair keeps its vote in the next term.
-    return tenure.layout.tiebreaker === undefined ? hasMajority : mayContinue
-  }
-
   /** Until when no later term can have started, unless another response arrives. It looks at most `leaseMs` ahead.
    *
    * A holder that exited counts again once it falls silent, because it may have restarted behind a partition. It then waits
@@ -131,8 +123,7 @@ export class Contacts {
   #count(
     { layout, own }: Tenure,
     now: number,
-    isGone: (contact: Contact) => boolean,
-    maxPromised = layout.term
+    isGone: (contact: Contact) => boolean
   ): Majority.Count {
     return Majority.count(layout, ({ copy }) => {
       if (copy === own) return "present"
@@ -140,7 +131,7 @@ export class Contacts {
       const contact = this.#contacts.get(copy)
       if (contact === undefined) return "missing"
 
-      const isLeased = contact.promised <= maxPromised && now < contact.answeredAt + leaseMs
+      const isLeased = contact.promised <= layout.term && now < contact.answeredAt + leaseMs
       const hasExited = isGone(contact) && now < contact.askedAt + leaseMs
       // Where an exit is not trusted, the holder's last lease still binds it, even after a restart.
       if (hasExited && (Majority.trustsExits(layout) || !isLeased)) return "exited"

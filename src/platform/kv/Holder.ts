@@ -188,11 +188,7 @@ const toHolder = <A>(holder: Holder, hops: number, request: StoreView.Request<A>
 }
 
 /** Explains why a consistent read cannot succeed, however often it is retried. */
-const findReadObstacle = ({ store: { known, self, view }, watch }: Holder): string | undefined => {
-  if (watch.isInMinority) {
-    return `${self} cannot reach enough holders to confirm that its copy is current; see \`shoal kv status\``
-  }
-
+const findReadObstacle = ({ store: { known, view } }: Holder): string | undefined => {
   const isOld = ({ node }: Layout.Seat): boolean =>
     view.members.some(({ id, meta }) =>
       id === node && meta !== undefined && !FeatureLevel.supports(meta, FeatureLevel.v8)

@@ -87,13 +87,6 @@ export class Watch {
     return until > now ? { term: layout.id, until, offset: this.contacts.offset ?? 0 } : undefined
   }
 
-  /** Whether this copy is cut off on a side where not even a new term would give it a lease. */
-  get isInMinority(): boolean {
-    const layout = this.readable
-    return layout !== undefined && layout === this.#local.layout &&
-      !this.contacts.mayRegainLease(this.#tenure(layout), this.#store.now())
-  }
-
   /** The holders that were replaced for their silence, and that gossip says are running. The master passes them over
    * until they answer a ping. */
   #returning(layout: Layout.Layout): ReadonlyArray<Layout.Seat> {

@@ -50,13 +50,17 @@ describe("the key-value store", () => {
     expect(cluster.get(1, "key")).toBe("last words")
   })
 
-  it.each([2, 3])("fails a consistent read at once on one of %i holders that knows that it is cut off", (size) => {
+  it.each([2, 3])("serves a consistent read on one of %i holders only if its outage ends in time", (size) => {
     start(size)
     cluster.split([1])
+    cluster.world.runFor(3600)
+    cluster.world.after(400, () => cluster.heal())
+    expect(cluster.call(1, readConsistently)).toMatchObject({ value: encode("1") })
+
+    cluster.settle()
+    cluster.split([1])
     cluster.world.runFor(8000)
-    const began = cluster.world.now
-    expect(cluster.call(1, readConsistently)).toEqual(failure("unavailable", "n1 cannot reach enough holders"))
-    expect(cluster.world.now - began).toBeLessThan(100)
+    expect(cluster.call(1, readConsistently)).toEqual(failure("unavailable", "the key-value store is unavailable"))
     expect(cluster.get(1, "first")).toBe("1")
   })
 

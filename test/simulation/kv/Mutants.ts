@@ -158,11 +158,7 @@ export const all: ReadonlyArray<Mutant> = [
     "confirmation.isSame(confirmed[0], draft.stored)",
     "true"
   ]),
-  mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"], [
-    "Holder",
-    "watch.isInMinority",
-    "false"
-  ]),
+  mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
   mutant("exit-trusted-forever", "hidden-restart", 3, "strict", ["Contacts", ` && response._tag === "Gone"\n`, "\n"]),
   mutant("lease-trusts-exit", "feigned-exit", 3, "strict", [
     "Contacts",
