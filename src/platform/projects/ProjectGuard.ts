@@ -1,5 +1,6 @@
 /** Finds the data and the accepted work that a change to a project would strand: waiting jobs whose function goes,
- * unfinished workflows, and keys whose place an empty namespace takes. A deploy stops at them, and a rollback warns. */
+ * unfinished workflows, and keys whose place an empty namespace takes. A deploy stops at them, unless it may be no rename at
+ * all. A rollback only warns. */
 import * as Effect from "effect/Effect"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
@@ -26,6 +27,8 @@ export interface Loss {
   readonly binding?: string
   readonly namespace?: string
   readonly message: string
+  /** Whether the old and the new namespace may be unrelated, so that a deploy only warns. */
+  readonly isGuess?: true
 }
 
 /** One function's binding of one namespace. */
@@ -39,6 +42,8 @@ interface Use {
 interface Succession {
   readonly old: Use
   readonly heirs: ReadonlyArray<Use>
+  /** Whether the change of a use to this heir has the shape of a rename. */
+  readonly isRename: (heir: Use) => boolean
   readonly domain?: string
 }
 
@@ -81,9 +86,14 @@ const readStates = Effect.fnUntraced(function*(record: ProjectRecord, live: Desc
   return { live, past, previous: (isDeploy ? past[at] : undefined) ?? live } satisfies States
 })
 
+/** Whether the heir is new, or was added while the old use existed. */
+const isLater = ({ live, past }: States, heir: Use, old: Use): boolean =>
+  !isIn(live, heir) || (isIn(live, old) && past.some((state) => isIn(state, old) && !isIn(state, heir)))
+
 /** Finds the namespaces that are no longer bound. A later binding of the same function may replace one, and so may a later
  * binding of the same name if the function is gone. One that has always existed beside it does not. */
-const findUnbound = ({ live, past, previous }: States, after: Layout): ReadonlyArray<Succession> => {
+const findUnbound = (states: States, after: Layout): ReadonlyArray<Succession> => {
+  const { live, previous } = states
   const remaining = byName(after)
   const next = after.versions.flatMap(usesOf)
   const bound = new Set(next.map(({ namespace }) => namespace))
@@ -91,15 +101,19 @@ const findUnbound = ({ live, past, previous }: States, after: Layout): ReadonlyA
     !bound.has(namespace)
   )
 
-  const isLater = (heir: Use, old: Use): boolean =>
-    !isIn(live, heir) || (isIn(live, old) && past.some((state) => isIn(state, old) && !isIn(state, heir)))
   const isRelated = (heir: Use, old: Use): boolean =>
     remaining.has(old.function) ? heir.function === old.function : heir.binding === old.binding
-  return former.map((old) => ({ old, heirs: next.filter((heir) => isRelated(heir, old) && isLater(heir, old)) }))
+  return former.map((old) => ({
+    old,
+    heirs: next.filter((heir) => isRelated(heir, old) && isLater(states, heir, old)),
+    // This change ends the use, and it or the deploy before added the heir.
+    isRename: (heir) => isIn(live, old) && !(isIn(live, heir) && isIn(previous, heir))
+  }))
 }
 
 /** Finds the namespaces that a domain leaves. Its visitors lose them even if another function still has them. */
-const findRerouted = ({ live, previous }: States, after: Layout): ReadonlyArray<Succession> => {
+const findRerouted = (states: States, after: Layout): ReadonlyArray<Succession> => {
+  const { live, past, previous } = states
   const next = byName(after)
   return [...after.domains].flatMap(([domain, name]) => {
     const { domains, functions } = live.domains.has(domain) ? live : previous
@@ -108,7 +122,13 @@ const findRerouted = ({ live, previous }: States, after: Layout): ReadonlyArray<
     if (from?.name === name) return []
 
     const heirs = usesOf(to).filter((use) => !has(from, use))
-    return usesOf(from).filter((use) => !has(to, use)).map((old) => ({ old, heirs, domain }))
+    return usesOf(from).filter((use) => !has(to, use)).map((old): Succession => ({
+      old,
+      heirs,
+      domain,
+      // Two functions that have always run side by side, and still do, only exchange the domain.
+      isRename: (heir) => !has(next.get(old.function), old) || past.length === 0 || isLater(states, heir, old)
+    }))
   })
 }
 
@@ -121,12 +141,16 @@ const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<
 
   const counts = yield* ProjectData.countKeys
   const losses = new Map<string, Loss>()
-  for (const { domain, heirs, old: { binding, function: from, namespace: name } } of candidates) {
+  for (const { domain, heirs, isRename, old: { binding, function: from, namespace: name } } of candidates) {
     const empty = heirs.filter(({ namespace }) => counts?.has(namespace) !== true)
     const namesakes = empty.filter((heir) => heir.binding === binding)
     const likely = namesakes.length > 0 ? namesakes : empty
     const [heir] = likely
-    if (heir === undefined || counts?.has(name) === false || losses.has(name)) continue
+    if (heir === undefined || counts?.has(name) === false) continue
+
+    const isGuess = !likely.some(isRename)
+    const found = losses.get(name)
+    if (found !== undefined && (isGuess || found.isGuess !== true)) continue
 
     const keys = describeData({
       function: from,
@@ -141,6 +165,7 @@ const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<
       to: likely.every((each) => each.function === heir.function) ? heir.function : undefined,
       message: `${move}the empty namespace ${fresh} would take the place of ${keys}`,
       ...domain && { domain },
+      ...isGuess && { isGuess },
       ...(from === heir.function || KvNames.isShared(name)) && { namespace: toSetting(name) },
       ...likely.length === 1 && { binding: heir.binding }
     })
@@ -243,12 +268,14 @@ export const ofRollback = (record: ProjectRecord, live: Description.Description,
 
 const maxListed = 20
 
-/** Fails if there is a loss. The fields of the first one are also at the top, where a CLI of 0.10.0 expects them. */
-export const refuse = (losses: ReadonlyArray<Loss>): Effect.Effect<void, AdminError.AdminError> => {
+/** Fails if there is a loss, and otherwise returns warnings about the guesses. The fields of the first loss are also at the
+ * top, where a CLI of 0.10.0 expects them. */
+export const refuse = (found: ReadonlyArray<Loss>): Effect.Effect<ReadonlyArray<string>, AdminError.AdminError> => {
+  const losses = found.filter(({ isGuess }) => isGuess !== true)
   const listed = losses.slice(0, maxListed).map(({ message: _, to, ...fields }) => ({ ...fields, ...to && { to } }))
   const message = losses.slice(0, 5).map((each) => each.message).join("; ") +
     (losses.length > 5 ? `; and ${losses.length - 5} more` : "")
   return losses.length === 0
-    ? Effect.void
+    ? Effect.succeed(found.slice(0, 5).map((guess) => `if this is a rename, ${guess.message}`))
     : Effect.fail(AdminError.of("data-left-behind", message, { more: { ...listed[0], losses: listed } }))
 }

@@ -162,11 +162,10 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
   const isLasting = owner.preview === undefined || request.isEnvironment === true
   const wanted = { versions: functions, domains: declared }
-  if (isLasting && request.startEmpty !== true) {
-    yield* ProjectGuard.refuse(
-      yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })
-    )
-  }
+  const losses = isLasting && request.startEmpty !== true
+    ? yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })
+    : []
+  const guesses = yield* ProjectGuard.refuse(losses)
 
   const donors = [...names, ...removals]
   const planned = yield* Effect.forEach(
@@ -197,6 +196,7 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
     ...isPromoted ? [warnOfPromotion(owner)] : [],
     ...yield* TransactionDeploy.warnings(updates.map(({ manifest }) => manifest)),
     ...warnOfMoves(before, after),
+    ...guesses,
     ...prunes ? [] : yield* ProjectGuard.warnOfUnpruned(before, wanted),
     ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),
     ...about(undeclared.map(([domain]) => domain), "no longer declared, but served until `shoal domains remove`"),

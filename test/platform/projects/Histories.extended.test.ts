@@ -124,10 +124,11 @@ class History {
     const taken = domains.filter((each) => each in source && each in live && !(`${live[each]}` in source))
     // Every function with data has had keys from the start, and the others never get any.
     const isRenamed = taken.some((each) => withData.includes(`${live[each]}`) && !(`${source[each]}` in live))
-    const isEmptied = domains.some((each) =>
+    const emptied = domains.filter((each) =>
       withData.includes(`${live[each]}`) && withoutData.includes(`${source[each]}`)
     )
-    if ((isRenamed || isEmptied) && !flags.startEmpty) return expect(result).toBe("data-left-behind")
+    const areNeighbors = (each: string) => `${source[each]}` in live && (`${live[each]}` in source || !flags.prune)
+    if ((isRenamed || !emptied.every(areNeighbors)) && !flags.startEmpty) return expect(result).toBe("data-left-behind")
     // A pruned function's binding has a successor only in some histories, which the guard's own tests tell apart.
     if (result === "data-left-behind") {
       return expect([
@@ -136,6 +137,7 @@ class History {
       ]).toEqual([false, true])
     }
     if (taken.length > 0 && !flags.prune) return expect(result).toBe("domain-taken")
+    if (emptied.length > 0 && !flags.startEmpty) expect(JSON.stringify(result)).toContain("if this is a rename")
 
     const next = without({ ...live, ...source }, (name) => flags.prune && !(name in source))
     const changesSomething = differences(live, next).length > 0

@@ -30,10 +30,10 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
     ["a worker is added, and then the old one pruned", [{ old: fn(own) }, { old: fn(own), next: fn(own) }, {
       next: fn(own)
     }], {}],
-    ["a worker is pruned, and then the new one added", [{ old: fn(own), a: "1" }, { a: "1" }, {
+    ["a server is pruned, and its domain returns with a new one", [{ old: fn(own, site), a: "1" }, { a: "1" }, {
       a: "1",
-      next: fn(own)
-    }], {}],
+      next: fn(own, site)
+    }], { domain: site }],
     ["a binding is renamed", [{ old: fn(own) }, { old: fn({ USERS: true }) }], {
       to: "old",
       binding: "USERS",
@@ -42,15 +42,29 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
     ["a binding is added, and then the old one removed", [{ old: fn(own) }, { old: fn({ ...own, USERS: true }) }, {
       old: fn({ USERS: true })
     }], { to: "old", binding: "USERS" }],
-    ["a binding is removed, and then the new one added", [{ old: fn(own) }, { old: fn(undefined) }, {
-      old: fn({ USERS: true })
-    }], { to: "old", binding: "USERS" }],
     ["a binding becomes shared", [{ old: fn(own) }, { old: fn({ DATA: "all" }) }], { to: "old", binding: "DATA" }]
   ])("stops if %s", (_, steps, loss) => {
     const { body, deploy } = run(steps)
     expect(body).toMatchObject({ reason: "data-left-behind", losses: [{ from: "old", to: "next", ...loss }] })
     expect(deploy(steps.at(-1) ?? {}, { prune: true, startEmpty: true }).status).toBe(200)
     expect(deploy(steps.at(-1) ?? {}, { prune: true }).status).toBe(200)
+  })
+
+  it.each<[string, Array<ProjectWorld.Functions>]>([
+    ["a function is added after the prune", [{ old: fn(own), a: "1" }, { a: "1" }, { a: "1", next: fn(own) }]],
+    ["a binding is added after the removal", [{ old: fn(own) }, { old: fn(undefined) }, { old: fn({ USERS: true }) }]],
+    ["the neighbor is older than the deploy before", [
+      { old: fn(own) },
+      { old: fn(own), next: fn(own) },
+      { old: fn(own), next: fn(own), a: "1" },
+      { next: fn(own), a: "1" }
+    ]],
+    ["a domain moves between neighbors", [{ old: fn(own, site), a: fn(own) }, { old: fn(own), a: fn(own, site) }]]
+  ])("only warns if %s", (_, steps) => {
+    expect(run(steps).body).toHaveProperty(
+      "warnings",
+      expect.arrayContaining([expect.stringMatching(/rename.*old.DATA/)])
+    )
   })
 
   it.each<[string, Array<ProjectWorld.Functions>, Array<string>?]>([
