@@ -80,33 +80,47 @@ const toText = (key: unknown): string | undefined => {
   return text === "" ? invalid("the idempotency key is empty; for none, pass null") : text
 }
 
-/** A key that fits in a header stays as it is, so that it matches the same key from an HTTP client. A header would
- * lose any white space around it. */
+const isSpace = (character: string): boolean => "\t\n\r ".includes(character)
+
+/** Removes the white space that a header would lose, which is less than `trim` removes. */
+const trimHeader = (text: string): string => {
+  let [start, end] = [0, text.length]
+  while (start < end && isSpace(text.charAt(start))) start++
+  while (start < end && isSpace(text.charAt(end - 1))) end--
+  return text.slice(start, end)
+}
+
+/** A key that fits in a header is sent as one, so that it matches the same key from an HTTP client. */
 const toHeader = (key: string): string => {
-  if (/^(?![\t ])[\t -~\x80-\xff]{1,255}(?<![\t ])$/.test(key)) return key
+  const value = trimHeader(key)
+  if (/^[\t -~\x80-\xff]{1,255}$/.test(value)) return value
   return `sha256:${process.getBuiltinModule("node:crypto").hash("sha256", JSON.stringify(key))}`
+}
+
+/** Explains why `job` has no effect. A program may have an option of its own with that name. */
+const findJobProblem = ({ job, path }: EnqueueOptions): string | undefined => {
+  if ((job ?? null) === null) return undefined
+  if (typeof job !== "string" || !TypedJobs.isName(job)) return `a "job" that is not a name of ${TypedJobs.nameRule}`
+  return path === undefined ? undefined : `"job" beside "path"`
 }
 
 const findIgnored = (options: EnqueueOptions): ReadonlyArray<string> => {
   if (typeof options !== "object") return ["options that are not an object"]
 
   const unknown = Object.entries(options).filter(([name, value]) => value !== undefined && !Object.hasOwn(known, name))
+  const jobProblem = findJobProblem(options)
   return [
     // An object that was passed by mistake may have data for names.
     ...unknown.map(([name]) => /^[a-z_]{1,32}$/i.test(name) ? `the option "${name}"` : "an unknown option"),
-    ...options.delay !== undefined && options.delayMs !== undefined ? [`"delay" beside "delayMs"`] : []
+    ...options.delay !== undefined && options.delayMs !== undefined ? [`"delay" beside "delayMs"`] : [],
+    ...jobProblem === undefined ? [] : [jobProblem]
   ]
 }
 
 /** Throws an error whose `reason` is `bad-request`. */
 export const check = (options: EnqueueOptions): Checked => {
   const { delay, delayMs, idempotencyKey, path } = options
-  const job = options.job ?? undefined
-  if (job !== undefined && (typeof job !== "string" || !TypedJobs.isName(job))) {
-    invalid(`"job" must be a job's name, of ${TypedJobs.nameRule}`)
-  }
-  if (job !== undefined && path !== undefined) invalid(`a typed job has no path, so pass either "job" or "path"`)
-
+  const job = findJobProblem(options) === undefined ? options.job ?? undefined : undefined
   const text = toText(idempotencyKey)
   const key = text === undefined || job === undefined ? text : TypedJobs.keyOf(job, text)
   return {

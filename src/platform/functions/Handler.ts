@@ -17,8 +17,8 @@ export interface EnqueueOptions {
   readonly delay?: Duration.Input | `${number}${"ms" | "s" | "m" | "h" | "d"}` | undefined
   /** The same, in milliseconds. */
   readonly delayMs?: number | undefined
-  /** Deduplicates jobs. If several jobs for the same function have the same key, only one is queued. Null is no key. */
-  readonly idempotencyKey?: string | null | undefined
+  /** Deduplicates jobs. If several jobs for the same function have the same key, only one is queued. */
+  readonly idempotencyKey?: string | undefined
   /** If the key's job is dead, runs it again at once, with the body that it had. */
   readonly requeueDead?: boolean | undefined
   /** Is called if the key already has a job, with that job's state after any requeue. */

@@ -75,12 +75,10 @@ it("keeps a key that fits in a header, and tells any others apart", async () => 
   for (const key of ["order 7", "null", "é", "k".repeat(255), 7, 0]) {
     expect(await keyOf({ idempotencyKey: key })).toBe(String(key))
   }
+  for (const idempotencyKey of ["a ", "\ta", "a\r\n"]) expect(await keyOf({ idempotencyKey })).toBe("a")
   const texts = [
     "✓",
     "✗",
-    "a ",
-    " a",
-    "a\n",
     "a\nb",
     "a\rb",
     "\0",
@@ -124,9 +122,7 @@ it.each([
   { delay: Duration.infinity },
   { idempotencyKey: "" },
   { idempotencyKey: { id: 1 } },
-  { idempotencyKey: Number.NaN },
-  { job: "a/b" },
-  { job: "paid", path: "/paid" }
+  { idempotencyKey: Number.NaN }
 ])("rejects %j", (options) => expect(send(options)).rejects.toMatchObject({ reason: "bad-request", retryable: false }))
 
 it("warns about an unknown option, and about a key of a dead job", async () => {
@@ -138,6 +134,16 @@ it("warns about an unknown option, and about a key of a dead job", async () => {
     expect.stringContaining("requeueDead")
   ]])
 })
+
+it.each([[{ job: "a/b" }, ""], [{ job: 7 }, ""], [{ job: "paid", path: "/paid" }, "paid"]])(
+  "sends a plain job, and warns, if %j names no typed job",
+  async (options, path) => {
+    const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    expect((await send(options)).url).toBe(`http://node.invalid/async-function/mail/${path}`)
+    expect(warn.mock.calls).toEqual([[expect.stringContaining(`"job"`)]])
+  }
+)
 
 it("sends a typed job's payload as JSON, even a string", async () => {
   const sent = await send({ job: "paid" }, "7")

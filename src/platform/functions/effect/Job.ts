@@ -56,14 +56,18 @@ export interface Job<A> {
   readonly name: string
   /** Succeeds with the job's ID once it is on disk. */
   readonly enqueue: (payload: A, options?: EnqueueOptions) => Effect.Effect<string, EnqueueError, Platform>
-  /** Cancels a job by its ID. Succeeds with the state that it had, or with `None` if it has expired. Only a `waiting` job
-   * is sure not to run, because an attempt is not interrupted. */
-  readonly cancel: (id: string) => Effect.Effect<Option.Option<JobState>, EnqueueError, Platform>
   /** Handles the job in `Functions.run`. It runs at least once. Any failure is logged and retried, and a payload that
    * cannot be decoded makes the job dead at once. */
   readonly toLayer: <X, E, R>(
     handler: (payload: A, attempt: Attempt) => Effect.Effect<X, E, R>
   ) => Layer.Layer<never, never, Triggers.Requirements<R>>
+}
+
+/** A job that can also be cancelled, as every real one can. */
+export interface Cancellable<A> extends Job<A> {
+  /** Cancels a job by its ID. Succeeds with the state that it had, or with `None` if it has expired. Only a `waiting` job
+   * is sure not to run, because an attempt is not interrupted. */
+  readonly cancel: (id: string) => Effect.Effect<Option.Option<JobState>, EnqueueError, Platform>
 }
 
 /** Declares a job. Queued jobs refer to its name, which has up to 100 letters, digits, dots, hyphens and underscores.
@@ -72,7 +76,7 @@ export interface Job<A> {
  * const Welcome = Job.make("welcome", { payload: Schema.Struct({ to: Schema.String }) })
  * const handler = Welcome.toLayer(({ to }) => Effect.log(`welcoming ${to}`))
  * const send = Welcome.enqueue({ to: "Ada" }, { delay: "1 hour" }) */
-export const make = <A>(name: string, options: Options<A>): Job<A> => {
+export const make = <A>(name: string, options: Options<A>): Cancellable<A> => {
   if (!TypedJobs.isName(name)) throw new TypeError(`"${name}" is not a job name: use ${TypedJobs.nameRule}`)
   const key = Triggers.jobKey(name)
   const codec = Schema.fromJsonString(Schema.toCodecJson(options.payload))
@@ -96,7 +100,7 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
   })
 
   const enqueue = Effect.fn(`enqueue ${name}`, { kind: "producer" })(
-    function*(payload: A, { delay = 0, idempotencyKey, ...duplicates }: EnqueueOptions = {}) {
+    function*(payload: A, { delay = 0, idempotencyKey, onDuplicate, requeueDead }: EnqueueOptions = {}) {
       const platform = yield* Platform
       const target = yield* findTarget
       if (idempotencyKey === "") return yield* invalid("the idempotency key is empty")
@@ -108,7 +112,8 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
       return yield* Effect.tryPromise({
         try: () =>
           platform.enqueue(target, body, {
-            ...duplicates,
+            ...onDuplicate && { onDuplicate },
+            ...requeueDead && { requeueDead },
             path: TypedJobs.prefix + name,
             headers: { "content-type": "application/json", ...traceparent && { traceparent } },
             delayMs,

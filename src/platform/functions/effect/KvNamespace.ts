@@ -82,8 +82,6 @@ export interface Range {
 export interface KvNamespace<A> {
   readonly get: (key: string) => Operation<Option.Option<A>>
   readonly getEntry: (key: string) => Operation<Option.Option<Entry<A>>>
-  /** Reads several keys, in their order. Outside a transaction, each is read separately. */
-  readonly getAll: (keys: ReadonlyArray<string>) => Operation<ReadonlyArray<Option.Option<A>>>
   /** Replaces the value and the lifetime, and returns the new version, which is empty in a transaction. */
   readonly set: (key: string, value: A, options?: Conditions & Lifetime) => Operation<string>
   /** Atomically replaces the value, and returns the new one. The lifetime stays unless `options` has one. `change` runs
@@ -98,11 +96,22 @@ export interface KvNamespace<A> {
   /** Replaces the lifetime, and returns the new version. A missing key stays missing. */
   readonly touch: (key: string, timeToLive: Duration.Input, options?: Conditions) => Operation<Option.Option<string>>
   readonly remove: (key: string, options?: Conditions) => Operation<void>
+  /** Lists the keys that start with `prefix`, in UTF-8 order. */
+  readonly keys: (prefix?: string) => Stream.Stream<string, NamespaceError, Platform>
+}
+
+/** A namespace with watches, bulk reads and ranges, as every real one has. */
+export interface Watchable<A> extends KvNamespace<A> {
+  /** Reads several keys, in their order. Outside a transaction, each is read separately. */
+  readonly getAll: (keys: ReadonlyArray<string>) => Operation<ReadonlyArray<Option.Option<A>>>
   /** Emits the value, and then the latest value after each write, removal or expiry. It may skip values, but never goes
    * back. It ends when the instance begins to drain. */
   readonly watch: (key: string) => Stream.Stream<Option.Option<A>, NamespaceError, Platform>
   /** Lists the keys that start with `prefix`, in UTF-8 order. */
-  readonly keys: (prefix?: string, range?: Range) => Stream.Stream<string, NamespaceError, Platform>
+  readonly keys: {
+    (prefix: string | undefined, range: Range | undefined): Stream.Stream<string, NamespaceError, Platform>
+    (prefix?: string): Stream.Stream<string, NamespaceError, Platform>
+  }
   /** Like `keys`, with each key's value. */
   readonly entries: (
     prefix?: string,
@@ -197,7 +206,7 @@ export const make = <A>(
   binding: string,
   schema: Schema.Codec<A, unknown>,
   { consistent, prefix = "" }: Options = {}
-): KvNamespace<A> => {
+): Watchable<A> => {
   const attempt = makeAttempt(binding)
   const codec = Schema.fromJsonString(Schema.toCodecJson(schema))
   const orThrow = (subject: string) =>
@@ -265,7 +274,7 @@ export const make = <A>(
       Effect.map(attempt((kv) => kv.touch(prefix + key, toRenewal({ ...options, timeToLive }))), Option.fromNullOr),
     remove: (key, options) => attempt((kv) => kv.delete(prefix + key, options)),
     watch: (key) => watch(binding, prefix + key, toOption),
-    keys: (start = "", range = {}) => Stream.map(list(start, range), ([key]) => key),
+    keys: (start = "", range: Range = {}) => Stream.map(list(start, range), ([key]) => key),
     entries: (start = "", range = {}) =>
       Stream.mapEffect(
         list(start, range, "text"),
@@ -279,7 +288,7 @@ export const make = <A>(
  * @example
  * const Logins = KvNamespace.counters("DATA", { prefix: "logins/" })
  * const inLastMinute = Logins.increment("ada", 1, { timeToLive: "1 minute" }) */
-export const counters = (binding: string, { consistent, prefix = "" }: Options = {}): Counters => ({
+export const counters = (binding: string, { consistent, prefix = "" }: Options = {}): Watchable<number> & Counters => ({
   ...make(binding, Schema.Int, { consistent, prefix }),
   increment: (key, by, options) => makeAttempt(binding)((kv) => kv.increment(prefix + key, by, toOptions(options)))
 })
