@@ -12,7 +12,8 @@ export const canAsk: Effect.Effect<boolean, never, Session> = Effect.map(
   ({ input, terminal }) => terminal.interactive && "isTTY" in input()
 )
 
-/** Prints the question, and returns whether the answer is yes. Returns `None` if no key is pressed within `patience`. */
+/** Prints the question, and returns whether the answer is yes. Returns `None` if no key is pressed within `patience`. An
+ * answer that is begun but not finished in twice that time is no. */
 export const confirm = Effect.fnUntraced(function*(question: string, patience: Duration.Input = "Infinity") {
   const { input, printError } = yield* Session
   const stdin = input()
@@ -26,8 +27,13 @@ export const confirm = Effect.fnUntraced(function*(question: string, patience: D
     ),
     (opened) => Effect.sync(() => opened.close())
   )
+  // A terminal whose input has already ended delivers a null byte.
   let isAttended = false
-  stdin.once("data", () => isAttended = true)
+  const onData = (chunk: unknown): void => void (isAttended ||= String(chunk).replaceAll("\0", "") !== "")
+  yield* Effect.acquireRelease(
+    Effect.sync(() => stdin.on("data", onData)),
+    () => Effect.sync(() => stdin.off("data", onData))
+  )
   yield* isRaw ? Effect.sync(() => reader.prompt()) : printError(prompt)
 
   // Ctrl-C and Ctrl-D close the reader.
@@ -36,6 +42,7 @@ export const confirm = Effect.fnUntraced(function*(question: string, patience: D
     Effect.tap(({ done }) => done === true ? printError("\n") : Effect.void),
     Effect.map(({ value }) => Option.some(/^y(es)?$/i.test(String(value).trim())))
   )
-  const unattended = Effect.delay(Effect.suspend(() => isAttended ? Effect.never : Effect.succeedNone), patience)
+  const abandoned = Effect.delay(Effect.succeedSome(false), patience)
+  const unattended = Effect.delay(Effect.suspend(() => isAttended ? abandoned : Effect.succeedNone), patience)
   return yield* Effect.raceFirst(answer, unattended)
 }, Effect.scoped)
