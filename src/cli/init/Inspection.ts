@@ -1,5 +1,6 @@
 /** Lists what a project's handlers expect from their platform, by reading their code. */
 import { escape as escapeRegExp } from "effect/RegExp"
+import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import type * as Code from "../../platform/bundler/Code.ts"
@@ -146,6 +147,15 @@ const addLocalVariables = (draft: Draft, modules: ReadonlyArray<Code.Source>): v
   }
 }
 
+/** Whether the project declares `pg`, or it is installed for one of the imported packages. */
+const mayUsePg = (project: string, imported: ReadonlyArray<string>): boolean => {
+  const { dependencies, devDependencies } = Packages.manifestOf(project)
+  if ("pg" in { ...dependencies, ...devDependencies }) return true
+
+  const folders = imported.flatMap((name) => Packages.locate(Packages.nameOf(name), project) ?? [])
+  return folders.some((folder) => Packages.locate("pg", Fs.realpathSync(folder)) !== undefined)
+}
+
 /** Lists what the handlers need that the project's settings do not show. */
 export const inspect = (draft: Draft, reach: Reach): void => {
   const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
@@ -176,7 +186,7 @@ export const inspect = (draft: Draft, reach: Reach): void => {
     }
     const project = Packages.findUp(Path.dirname(file), "package.json") ?? draft.directory
     const { dependencies, devDependencies } = Packages.manifestOf(project)
-    if (isWorker && draft.fields.workerd === undefined && "pg" in { ...dependencies }) {
+    if (isWorker && draft.fields.workerd === undefined && mayUsePg(project, packages)) {
       draft.fields.emulation = 3
       draft.note("changed", "pg", userAgentNote)
     }

@@ -170,7 +170,10 @@ const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modul
     ? [...modules.map((module) => Packages.projectOf(Path.dirname(module))), ...commands?.projects ?? []]
     : []
   const own = new Set([cwd, ...started])
-  const others = new Set([workspace, ...members, ...unlisted]).difference(own)
+  const used = new Set([...own].flatMap((project) => Object.keys(Packages.manifestOf(project).dependencies ?? {})))
+  const isLibrary = (member: string): boolean =>
+    used.has(String(Packages.manifestOf(member).name)) && VariableFiles.isLibrary(member)
+  const others = new Set([workspace, ...members.filter((member) => !isLibrary(member)), ...unlisted]).difference(own)
 
   const shared = new Set([...envFiles, ...[...own].flatMap(VariableFiles.list)])
   const files = [...others].flatMap((directory) => [

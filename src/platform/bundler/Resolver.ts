@@ -7,6 +7,7 @@ import { type ResolveOptions, ResolverFactory } from "rolldown/experimental"
 import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import * as Syntax from "./Syntax.ts"
 
 const settingsNames = ["tsconfig.json", "jsconfig.json"]
 
@@ -30,6 +31,11 @@ const explain = (file: string, error: string): string => {
   if (path === undefined) return `${error}. Correct it, or install the package that it extends`
   return path === file ? `${cause}` : `${cause} of ${displayPath(path)}`
 }
+
+/** Whether a module tries to load a package that may be missing. A file of that name is often its configuration. */
+const isOptionalPackage = (importer: string, specifier: string): boolean =>
+  /^(?:@[\w.-]+\/)?\w[\w.-]*$/.test(specifier) && FileTree.isFile(importer) &&
+  Syntax.isGuarded(FileTree.read(importer).toString(), importer, specifier)
 
 interface Settings {
   readonly file: string
@@ -55,7 +61,8 @@ export class Resolver {
   findAlias(importer: string, specifier: string): { readonly target: string; readonly file: string } | undefined {
     for (const { file, resolver } of this.#settingsOf(importer)) {
       const { path } = resolver.resolveFileSync(importer, specifier)
-      if (path !== undefined) return { target: path, file }
+      if (path === undefined || /\.d\.[cm]?ts$/.test(path)) continue
+      return isOptionalPackage(importer, specifier) ? undefined : { target: path, file }
     }
     return undefined
   }

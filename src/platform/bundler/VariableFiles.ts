@@ -4,6 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/text/TextFile.ts"
 import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
 
 /** Files that exist to hold variables. `FileTree` already treats `.env` and its relatives as credentials. */
 const variableFiles =
@@ -73,3 +74,9 @@ export const list = (directory: string): ReadonlyArray<string> =>
     if (!isKnown && !templateText.test(text)) return []
     return [...variableSection.test(text) ? [name] : [], ...referencedBy(text, directory)]
   }).map((name) => Path.resolve(directory, name)).filter(FileTree.isFile).map((file) => Fs.realpathSync(file))
+
+/** Whether nothing shows that a package is deployed itself. A library may have an `app.json` as its data. */
+export const isLibrary = (directory: string): boolean =>
+  Fs.globSync(markers, { cwd: directory }).length === 0 &&
+  Packages.manifestOf(directory).scripts?.["start"] === undefined &&
+  list(directory).every((file) => /^(?:app|project)\./.test(Path.basename(file)))

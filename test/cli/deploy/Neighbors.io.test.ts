@@ -133,6 +133,21 @@ it.each<[string, Projects.Files]>([
   expect(pathsOf(await projects.bundle(`${root}/fns/shop`))).toContain(path)
 })
 
+it.each<[boolean, Projects.Files]>([
+  [true, {}],
+  [false, { "fns/config/wrangler.toml": "" }],
+  [false, { "fns/config/vercel.json": { env: { KEY: "1" } } }]
+])("gives a server its own library's data (%s), unless that is deployed too: %j", async (isIncluded, files) => {
+  const root = projects.write({
+    ...workspace,
+    "fns/shop/package.json": { dependencies: { config: "*" }, scripts: { start: "node server.js" } },
+    "fns/config/package.json": { name: "config" },
+    "fns/config/app.json": { environment: { name: "live" } },
+    ...files
+  })
+  expect(pathsOf(await projects.bundle(`${root}/fns/shop`)).includes("fns/config/app.json")).toBe(isIncluded)
+})
+
 it.each<[string, Projects.Files]>([
   ["never names it", {}],
   ["lists it under files", { "fns/shop/function.json": { files: ["../mailer"] } }],

@@ -60,6 +60,16 @@ it("lets libraries detect workerd, unless pg would then lose its sockets", async
   expect([settings.emulation, printed]).toEqual([3, expect.stringContaining("needs Node's sockets")])
 })
 
+it.each([
+  { "package.json": { devDependencies: { pg: "8" } } },
+  { "node_modules/orm/package.json": {}, "node_modules/pg/package.json": {} },
+  { "node_modules/orm/package.json": {}, "node_modules/orm/node_modules/pg/package.json": {} }
+])("finds a pg that is no direct dependency: %j", async (files) => {
+  const script = `import "orm"\nexport default { fetch: () => new Response() }`
+  const { settings } = await init({ "wrangler.json": { main: "main.js" }, "main.js": script, ...files })
+  expect(settings.emulation).toBe(3)
+})
+
 it("lets the user choose either runtime, without losing an access check", async () => {
   expect((await force(pages, "handler")).draft.blockers).toEqual([expect.stringContaining("_middleware.js")])
   expect((await force(worker({}), "workerd")).draft.fields.workerd).toEqual({})

@@ -6,6 +6,10 @@ afterAll(projects.close)
 
 const importing = (specifier: string) =>
   `import value from "${specifier}"\nexport default { fetch: () => new Response(value) }`
+const trying = (specifier: string) =>
+  `let value = "missing"
+  try { value = (await import("${specifier}")).default } catch {}
+  export default { fetch: () => new Response(value) }`
 const exporting = (text: string) => `export default "${text}"`
 const aliasing = (folder: string) => ({ compilerOptions: { paths: { "@/*": [`./${folder}/*`], lib: ["./src/a.js"] } } })
 const sources = { "src/a.js": exporting("src"), "other/a.js": exporting("other"), "src/page.html": "page" }
@@ -36,6 +40,17 @@ describe.each(["worker", "process"])("in the %s runtime", (runtime) => {
       "node_modules/lib/index.js": exporting("package"),
       "index.js": importing("lib")
     }],
+    ["no alias to an optional package's configuration", "missing", {
+      "jsconfig.json": { compilerOptions: { baseUrl: "." } },
+      "agent.js": exporting("configuration"),
+      "index.js": trying("agent")
+    }],
+    ["no alias to a declaration", "missing", {
+      "jsconfig.json": { compilerOptions: { paths: { "@/a": ["./a.d.ts"] } } },
+      "a.d.ts": "export {}",
+      "index.js": trying("@/a")
+    }],
+    ["an alias of an optional module", "src", { "jsconfig.json": aliasing("src"), "index.js": trying("@/a") }],
     ["no broken jsconfig.json that is not needed", "src", {
       "jsconfig.json": { extends: "missing" },
       "index.js": importing("./src/a")

@@ -90,6 +90,13 @@ const runOnNode = async (directory: string, names?: ReadonlyArray<string>): Prom
   )
 }
 
+/** Below level 4, a stream keeps the length that the code states. */
+const withStatedLengths = (): Table.Results => ({
+  ...expected,
+  "fetch: stream with its length": expected["fetch: blob's stream with its length"],
+  "fetch: stream with a wrong length": rejected
+})
+
 it("gets a response from workerd for every program, and lists only real differences", () => {
   expect(Object.keys(onWorkerd).length).toBeGreaterThan(200)
   expect(Object.entries(onWorkerd).filter(([, result]) => Object(result).status === undefined)).toEqual([])
@@ -132,7 +139,7 @@ it("runs a Worker in a bundled test", async () => {
 it("gives an earlier emulation the same requests, but Node's user agent", async () => {
   const names = Object.keys(expected).filter((name) => /^(?:fetch|Request|Response|streams):/.test(name))
   const results = await runOnNode(writeWorker("earlier", { emulation: 1 }), [...names, "Hono: runtime"])
-  expect(results).toEqual({ ...pick(expected, names), "Hono: runtime": reported({ result: "node" }) })
+  expect(results).toEqual({ ...pick(withStatedLengths(), names), "Hono: runtime": reported({ result: "node" }) })
 })
 
 it.each([[3, "string"], [4, "undefined"]])(
@@ -154,7 +161,7 @@ it("runs Vercel's edge functions with the same requests, responses and streams",
   const settings = JSON.stringify({ type: "vercel", routes: [{ path: "/*", file: "index.js" }] })
   const results = await runOnNode(site.write("edge", { "function.json": settings, "index.js": code.edge }))
   expect(Object.keys(results).length).toBeGreaterThan(100)
-  expect(results).toEqual(pick(expected, Object.keys(results)))
+  expect(results).toEqual(pick(withStatedLengths(), Object.keys(results)))
 })
 
 it("rejects the same requests of a plain handler on a node and in a bundled test", async () => {

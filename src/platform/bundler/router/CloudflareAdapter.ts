@@ -80,7 +80,7 @@ export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv 
     if (!listeners.has(type)) defineVariables()
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
-  LenientFetch.install()
+  LenientFetch.install(emulation)
   WorkerKv.install()
   if (emulation >= 2) addExtensions()
   if (emulation >= 3) WorkerHttp.install()

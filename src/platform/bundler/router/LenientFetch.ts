@@ -20,6 +20,9 @@ const connectionHeaders = ["expect", "keep-alive", "transfer-encoding", "upgrade
  * Null leaves the length to Node.js. */
 const lengths = new WeakMap<object, string | null>()
 
+/** Whether a stream keeps the length that the code states for it, as in Node.js. workerd sends it in chunks. */
+let keepsStatedLength = true
+
 const optionNames = [
   ...Object.keys(browserOptions),
   ..."body cache duplex headers integrity method redirect signal status".split(" ")
@@ -45,15 +48,23 @@ const withoutCredentials = (input: unknown): unknown => {
   return url !== null && url.username + url.password !== "" ? Object.assign(url, { username: "", password: "" }) : input
 }
 
+/** Whether the code wrote these headers itself. Those of another message come as `Headers`, or have a host or a date. */
+const isStated = (headers: unknown): boolean =>
+  Adapter.isObject(headers) && !(headers instanceof Headers) &&
+  !new Headers(Object(headers)).keys().some((name) => name === "host" || name === "date")
+
 const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   const body = Adapter.fieldOf(init, "body")
   if (body === undefined || body === null) return lengths.get(Object(input))
-  if (!(body instanceof ReadableStream)) return null
+
+  // workerd takes no Node.js stream or generator, so its length is up to the code.
+  if (!(body instanceof ReadableStream)) return Symbol.asyncIterator in Object(body) ? undefined : null
 
   const known = BodyStreams.lengths.get(body)
   if (known !== undefined) return known
   if (init instanceof Request) return lengths.get(init)
-  return BodyStreams.isByteStream(body) ? undefined : null
+  const isKept = BodyStreams.isByteStream(body) || (keepsStatedLength && isStated(Adapter.fieldOf(init, "headers")))
+  return isKept ? undefined : null
 }
 
 const convertRequest = (input: unknown, init: unknown): Values => {
@@ -119,7 +130,8 @@ const convertResponse = (body: unknown, init: unknown): Values => {
   ]
 }
 
-export const install = (): void => {
+export const install = (emulation = 1): void => {
+  keepsStatedLength = emulation < 4
   const { fetch, Request, Response } = globalThis
   globalThis.fetch = async (input, init) => Reflect.apply(fetch, globalThis, convertCall(input, init))
   globalThis.Request = new Proxy(Request, {

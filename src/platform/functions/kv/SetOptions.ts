@@ -20,10 +20,18 @@ const equivalents: ReadonlyMap<string, string> = new Map([
 /** An option that is switched off, as in `{ NX: false }`, asks for nothing. */
 const isSet = (value: unknown): boolean => value !== undefined && value !== null && value !== false
 
+/** Whether the options also have the equivalent, as in code that serves both stores. */
+const isCovered = (name: string, options: object): boolean => {
+  const has = (own: string): boolean => isSet(Reflect.get(options, own))
+  if (/^(?:EX|PX)(?:AT)?$/i.test(name)) return has("expirationTtl") || has("expiration")
+  if (/^NX$/i.test(name)) return Reflect.get(options, "ifVersion") === null
+  return /^XX$/i.test(name) ? has("ifVersion") : /^KEEPTTL$/i.test(name) && has("keepTtl")
+}
+
 /** Lists the names in an object of options. node-redis also has `{ condition: "NX", expiration: { type: "EX" } }`. */
 const namesIn = (options: object): Values =>
   Object.entries(options).flatMap(([name, value]: [string, unknown]) => {
-    if (name === "keepTtl" || !isSet(value)) return []
+    if (name === "keepTtl" || !isSet(value) || isCovered(name, options)) return []
     if (name === "condition") return [value]
     return name === "expiration" ? [Reflect.get(Object(value), "type") ?? value] : [name]
   })

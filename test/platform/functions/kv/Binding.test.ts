@@ -202,6 +202,8 @@ it.each<[keyof Kv.Binding, ...ReadonlyArray<unknown>]>([
   ["set", { ttl: 60 }],
   ["set", { NX: false, EX: null, keepTtl: true }],
   ["set", { condition: "new", metadata: "EX" }],
+  ["set", { EX: 60, expirationTtl: 60 }],
+  ["set", { nx: true, ifVersion: null }],
   ["put", { EX: 60, NX: true }]
 ])("only warns if the options of `%s` are %j", async (name, ...rest) => {
   await call(make(), name, "code", "1234", ...rest)
