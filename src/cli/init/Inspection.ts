@@ -147,13 +147,22 @@ const addLocalVariables = (draft: Draft, modules: ReadonlyArray<Code.Source>): v
   }
 }
 
-/** Whether the project declares `pg`, or it is installed for one of the imported packages. */
+/** Whether the project declares `pg`, or an imported package depends on it. */
 const mayUsePg = (project: string, imported: ReadonlyArray<string>): boolean => {
   const { dependencies, devDependencies } = Packages.manifestOf(project)
   if ("pg" in { ...dependencies, ...devDependencies }) return true
 
-  const folders = imported.flatMap((name) => Packages.locate(Packages.nameOf(name), project) ?? [])
-  return folders.some((folder) => Packages.locate("pg", Fs.realpathSync(folder)) !== undefined)
+  const folders = new Set<string>()
+  const visit = (name: string, from: string): boolean => {
+    const found = Packages.locate(name, from)
+    if (found !== undefined) folders.add(Fs.realpathSync(found))
+    return name === "pg" && found !== undefined
+  }
+  // The iteration includes the folders that it adds.
+  return imported.some((name) => visit(Packages.nameOf(name), project)) || folders.values().some((folder) => {
+    const { dependencies: needed, optionalDependencies, peerDependencies } = Packages.manifestOf(folder)
+    return Object.keys({ ...needed, ...optionalDependencies, ...peerDependencies }).some((name) => visit(name, folder))
+  })
 }
 
 /** Lists what the handlers need that the project's settings do not show. */

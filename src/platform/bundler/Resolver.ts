@@ -32,9 +32,9 @@ const explain = (file: string, error: string): string => {
   return path === file ? `${cause}` : `${cause} of ${displayPath(path)}`
 }
 
-/** Whether a module tries to load a package that may be missing. A file of that name is often its configuration. */
-const isOptionalPackage = (importer: string, specifier: string): boolean =>
-  /^(?:@[\w.-]+\/)?\w[\w.-]*$/.test(specifier) && FileTree.isFile(importer) &&
+/** Whether a module tries to load a package that may be missing. A `target` of that name is often its configuration. */
+const isOptionalPackage = (importer: string, specifier: string, target: string): boolean =>
+  Path.parse(target).name === specifier && FileTree.isFile(importer) &&
   Syntax.isGuarded(FileTree.read(importer).toString(), importer, specifier)
 
 interface Settings {
@@ -62,7 +62,7 @@ export class Resolver {
     for (const { file, resolver } of this.#settingsOf(importer)) {
       const { path } = resolver.resolveFileSync(importer, specifier)
       if (path === undefined || /\.d\.[cm]?ts$/.test(path)) continue
-      return isOptionalPackage(importer, specifier) ? undefined : { target: path, file }
+      return isOptionalPackage(importer, specifier, path) ? undefined : { target: path, file }
     }
     return undefined
   }

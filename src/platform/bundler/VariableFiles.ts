@@ -79,4 +79,4 @@ export const list = (directory: string): ReadonlyArray<string> =>
 export const isLibrary = (directory: string): boolean =>
   Fs.globSync(markers, { cwd: directory }).length === 0 &&
   Packages.manifestOf(directory).scripts?.["start"] === undefined &&
-  list(directory).every((file) => /^(?:app|project)\./.test(Path.basename(file)))
+  list(directory).every((file) => Path.basename(file) === "app.json")

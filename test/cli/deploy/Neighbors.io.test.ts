@@ -136,6 +136,7 @@ it.each<[string, Projects.Files]>([
 it.each<[boolean, Projects.Files]>([
   [true, {}],
   [false, { "fns/config/wrangler.toml": "" }],
+  [false, { "fns/config/app.yaml": "env_variables:\n  KEY: 1" }],
   [false, { "fns/config/vercel.json": { env: { KEY: "1" } } }]
 ])("gives a server its own library's data (%s), unless that is deployed too: %j", async (isIncluded, files) => {
   const root = projects.write({

@@ -60,14 +60,20 @@ it("lets libraries detect workerd, unless pg would then lose its sockets", async
   expect([settings.emulation, printed]).toEqual([3, expect.stringContaining("needs Node's sockets")])
 })
 
+const installed = {
+  "node_modules/pg/package.json": {},
+  "node_modules/pool/package.json": { dependencies: { pg: "8" } }
+}
+
 it.each([
-  { "package.json": { devDependencies: { pg: "8" } } },
-  { "node_modules/orm/package.json": {}, "node_modules/pg/package.json": {} },
-  { "node_modules/orm/package.json": {}, "node_modules/orm/node_modules/pg/package.json": {} }
-])("finds a pg that is no direct dependency: %j", async (files) => {
+  [3, { "package.json": { devDependencies: { pg: "8" } } }],
+  [3, { ...installed, "node_modules/orm/package.json": { peerDependencies: { pg: "8" } } }],
+  [3, { ...installed, "node_modules/orm/package.json": { dependencies: { pool: "1" } } }],
+  [4, { ...installed, "node_modules/orm/package.json": { dependencies: { orm: "1" } } }]
+])("chooses level %i if pg is no direct dependency: %j", async (emulation, files) => {
   const script = `import "orm"\nexport default { fetch: () => new Response() }`
   const { settings } = await init({ "wrangler.json": { main: "main.js" }, "main.js": script, ...files })
-  expect(settings.emulation).toBe(3)
+  expect(settings.emulation).toBe(emulation)
 })
 
 it("lets the user choose either runtime, without losing an access check", async () => {

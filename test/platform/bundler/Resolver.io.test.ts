@@ -51,6 +51,7 @@ describe.each(["worker", "process"])("in the %s runtime", (runtime) => {
       "index.js": trying("@/a")
     }],
     ["an alias of an optional module", "src", { "jsconfig.json": aliasing("src"), "index.js": trying("@/a") }],
+    ["such an alias that resembles a package", "src", { "jsconfig.json": aliasing("src"), "index.js": trying("lib") }],
     ["no broken jsconfig.json that is not needed", "src", {
       "jsconfig.json": { extends: "missing" },
       "index.js": importing("./src/a")

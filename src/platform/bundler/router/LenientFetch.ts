@@ -48,10 +48,10 @@ const withoutCredentials = (input: unknown): unknown => {
   return url !== null && url.username + url.password !== "" ? Object.assign(url, { username: "", password: "" }) : input
 }
 
-/** Whether the code wrote these headers itself. Those of another message come as `Headers`, or have a host or a date. */
-const isStated = (headers: unknown): boolean =>
-  Adapter.isObject(headers) && !(headers instanceof Headers) &&
-  !new Headers(Object(headers)).keys().some((name) => name === "host" || name === "date")
+/** Whether these are the incoming request's headers, to which a node has added its own. Reading an iterator would use it up. */
+const isForwarded = (headers: unknown): boolean =>
+  Adapter.isObject(headers) && !("next" in headers && Symbol.iterator in headers) &&
+  new Headers(Object(headers)).keys().some((name) => name.startsWith("x-forwarded-"))
 
 const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   const body = Adapter.fieldOf(init, "body")
@@ -63,7 +63,9 @@ const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   const known = BodyStreams.lengths.get(body)
   if (known !== undefined) return known
   if (init instanceof Request) return lengths.get(init)
-  const isKept = BodyStreams.isByteStream(body) || (keepsStatedLength && isStated(Adapter.fieldOf(init, "headers")))
+
+  const headers = Adapter.fieldOf(init, "headers") ?? Adapter.fieldOf(input, "headers")
+  const isKept = BodyStreams.isByteStream(body) || (keepsStatedLength && !isForwarded(headers))
   return isKept ? undefined : null
 }
 

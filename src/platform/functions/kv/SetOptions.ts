@@ -32,7 +32,7 @@ const isCovered = (name: string, options: object): boolean => {
 const namesIn = (options: object): Values =>
   Object.entries(options).flatMap(([name, value]: [string, unknown]) => {
     if (name === "keepTtl" || !isSet(value) || isCovered(name, options)) return []
-    if (name === "condition") return [value]
+    if (name === "condition") return isCovered(String(value), options) ? [] : [value]
     return name === "expiration" ? [Reflect.get(Object(value), "type") ?? value] : [name]
   })
 

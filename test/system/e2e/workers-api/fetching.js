@@ -31,6 +31,8 @@ export default {
   },
   "fetch: stream with a wrong length": post(() => streamOf(bytes("abc")), { "content-length": "2" }),
   "fetch: stream with its length": post(() => streamOf(bytes("abc")), { "content-length": "3" }),
+  "fetch: stream with an iterator of headers": ({ echo }) =>
+    echo({ method: "POST", body: streamOf(bytes("abc")), headers: new Headers({ "content-type": "a/b" }).entries() }),
   "fetch: forwarded body": ({ echo, request }) => echo({ method: "POST", body: request.body }),
   "fetch: forwarded body and headers": ({ echo, request }) =>
     echo({ method: "POST", headers: request.headers, body: request.body }),
