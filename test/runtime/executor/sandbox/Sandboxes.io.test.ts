@@ -229,7 +229,10 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     const hog = "globalThis.kept = Buffer.alloc(3e8, 1); setInterval(() => {}, 1000)"
     const code = `(await import("node:child_process")).spawn(process.execPath, ["-e", "${hog}"], { detached: true })`
     const spec = Apps.write(cache, { entry: "a.mjs" }, { "a.mjs": `${code}\n${handler("1")}` })
-    assert.strictEqual((await (await pool.start({ ...spec, limits: { memoryMb: 16 } })).exited).kind, "out-of-memory")
+    // On a busy machine, the process may exceed the limit before the app has started.
+    const cause = await pool.start({ ...spec, limits: { memoryMb: 16 } })
+      .then(async ({ exited }) => (await exited).kind, (error: Executor.StartError) => error.reason)
+    assert.strictEqual(cause, "out-of-memory")
   })
 
   describe.each(profile.hasOverlay ? ["an overlay", "a copy"] : ["a copy"])("in %s", (mode) => {
