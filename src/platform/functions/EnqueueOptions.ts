@@ -84,7 +84,8 @@ const isSpace = (character: string): boolean => "\t\n\r ".includes(character)
 
 /** Removes the white space that a header would lose, which is less than `trim` removes. */
 const trimHeader = (text: string): string => {
-  let [start, end] = [0, text.length]
+  let start = 0
+  let end = text.length
   while (start < end && isSpace(text.charAt(start))) start++
   while (start < end && isSpace(text.charAt(end - 1))) end--
   return text.slice(start, end)

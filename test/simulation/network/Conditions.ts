@@ -28,15 +28,23 @@ const sharedName: Condition = Effect.fnUntraced(function*(run, check) {
   check("joins", Option.isSome(yield* newcomer.run(read)), "the newcomer reported a key as absent")
 })
 
-/** The seed's name lists three machines, which start one at a time, each once the last is ready. */
+/** The seed's name lists three machines, which start one at a time, each once the last is ready. For some seeds, they
+ * are off until then, which the first member cannot tell from an outage. Otherwise, they refuse connections. */
 const firstMember: Condition = Effect.fnUntraced(function*(run, check) {
   const { cluster, start } = yield* Trial.make(run, { isUnlisted: true })
-  cluster.net.names.set(Trial.seedName, ["10.0.0.1", "10.0.0.2", "10.0.0.3"])
-  const isReady = membership.use(({ ready }) => Effect.map(Effect.timeoutOption(ready, "5 seconds"), Option.isSome))
+  const addresses = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+  const areOff = run.seed % 2 === 0
+  cluster.net.names.set(Trial.seedName, addresses)
+  if (!areOff) { for (const ip of addresses) cluster.net.transport(ip) }
+  const isReadyWithin = (seconds: number) =>
+    membership.use(({ ready }) => Effect.map(Effect.timeoutOption(ready, seconds * 1000), Option.isSome))
 
   for (const [index, name] of ["x", "z", "v"].entries()) {
     const member = yield* start(name)
-    check("joins", yield* member.run(isReady), `${name} was not ready after 5 s`)
+    if (areOff && index === 0) {
+      check("joins", !(yield* member.run(isReadyWithin(30))), `${name} did not wait out an outage of 30 s`)
+    }
+    check("joins", yield* member.run(isReadyWithin(5)), `${name} was not ready within 5 s`)
     const known = yield* member.run(membership.use(({ members }) => members))
     check("joins", known.length === index + 1, `${name} was ready with ${known.length} members`)
     yield* TestClock.adjust(100 * (run.seed % 50))

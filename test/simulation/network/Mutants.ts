@@ -52,8 +52,8 @@ const bugs: Readonly<Record<string, Bug>> = {
     only: "first-member",
     violates: "joins",
     file: "swim/SeedRound.ts",
-    original: "hasListener: round.hasListener || hasConnected",
-    replacement: "hasListener: true"
+    original: `const hasListener = round.hasListener || connection === "accepted"`,
+    replacement: "const hasListener = true"
   },
   "found-keeps-rank": {
     only: "slow-clock",

@@ -51,7 +51,7 @@ const withoutCredentials = (input: unknown): unknown => {
 /** Whether these are the incoming request's headers, to which a node has added its own. Reading an iterator would use it up. */
 const isForwarded = (headers: unknown): boolean =>
   Adapter.isObject(headers) && !("next" in headers && Symbol.iterator in headers) &&
-  new Headers(Object(headers)).keys().some((name) => name.startsWith("x-forwarded-"))
+  [...new Headers(Object(headers)).keys()].some((name) => name.startsWith("x-forwarded-"))
 
 const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   const body = Adapter.fieldOf(init, "body")
