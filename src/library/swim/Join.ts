@@ -24,8 +24,6 @@ export const maxSeeds = 64
 export const goneAfter = 15 * 60_000
 const maxConcurrentJoins = 3
 const firstRetry = 200
-/** How long the silent addresses of a name may be in an outage, before a member that shares it starts a cluster. */
-const minOutage = 30_000
 
 // Adding seeds
 
@@ -84,7 +82,7 @@ const makeSeed = (core: Core.Core, address: Member.Address, until: number): Seed
   round: undefined,
   isExplored: false,
   isOnlySelf: false,
-  outageEnd: core.now + Math.max(minOutage, core.minorityTimeout),
+  outageEnd: core.now + core.minorityTimeout,
   attempts: 0,
   missingSince: Infinity,
   nextAt: core.now,
@@ -302,7 +300,8 @@ const continueRound = (core: Core.Core, seed: Seed, round: SeedRound.SeedRound):
   }
 
   core.joining.isSeed ||= round.includesSelf
-  const mayBeCutOff = SeedRound.isFirst(round) && round.hasSilence && core.now < seed.outageEnd
+  // A firewall can refuse connections too. Only `minorityTimeout` tells this member to expect such an outage.
+  const mayBeCutOff = SeedRound.isFirst(round) && round.peerError !== undefined && core.now < seed.outageEnd
   seed.isOnlySelf = SeedRound.isFirst(round) && !mayBeCutOff
   seed.isExplored = core.joining.hasJoined
   if (round.hasResponse) {

@@ -15,10 +15,9 @@ export interface SeedRound {
   readonly includesSelf: boolean
   /** Whether a peer has responded at one of the addresses. */
   readonly hasResponse: boolean
-  /** Whether another process has accepted a connection, and then failed the exchange. */
-  readonly hasListener: boolean
-  /** Whether another machine has neither accepted nor refused a connection. It may be off, or only out of reach. */
-  readonly hasSilence: boolean
+  /** Whether a peer may run at an address that failed. Only a refusal rules that out: a silent machine may be off, but
+   * it may also be out of reach. */
+  readonly mayHavePeer: boolean
   /** The last failure at an address that may be a peer's. */
   readonly peerError: string | undefined
   /** The last failure to connect to an address of this machine. */
@@ -32,8 +31,7 @@ export const start = (addresses: ReadonlyArray<Signal.ResolvedAddress>, self: Me
     untried: others.slice(0, maxAddresses),
     includesSelf: others.length < addresses.length,
     hasResponse: false,
-    hasListener: false,
-    hasSilence: false,
+    mayHavePeer: false,
     peerError: undefined,
     localError: undefined
   }
@@ -61,13 +59,13 @@ export const afterFailure = (round: SeedRound, error: string, connection: Connec
   const isVacant = tried?.isLocal === true && connection !== "accepted"
   if (isVacant) return { ...round, untried, localError: error }
 
-  const hasListener = round.hasListener || connection === "accepted"
-  return { ...round, untried, peerError: error, hasListener, hasSilence: round.hasSilence || connection === "silent" }
+  const mayHavePeer = round.mayHavePeer || connection !== "refused"
+  return { ...round, untried, peerError: error, mayHavePeer }
 }
 
-/** Whether this member is the only one that responds at the name's addresses. Ask once all of them have been tried. */
-export const isFirst = ({ hasListener, hasResponse, includesSelf }: SeedRound): boolean =>
-  includesSelf && !hasResponse && !hasListener
+/** Whether this member is the only one that runs at the name's addresses. Ask once all of them have been tried. */
+export const isFirst = ({ hasResponse, includesSelf, mayHavePeer }: SeedRound): boolean =>
+  includesSelf && !hasResponse && !mayHavePeer
 
 /** Why a round has ended without a response, or `undefined` if every address is this member's own. That includes the other addresses
  * of its machine on which nothing listens, as `localhost` has `::1` for a member that is bound to 127.0.0.1. */

@@ -64,12 +64,13 @@ export class Machine {
   answers = false
   private wake = Infinity
 
-  constructor(params: Partial<Params.Params> = {}, seed = 1) {
+  constructor(params: Partial<Params.Params> = {}, seed = 1, minorityTimeout = 0) {
     this.params = { ...Params.lan, ...params }
     this.swim = Swim.make({
       self: { id: id(0), bootId: 1000, startedAt: start, address: address(0), meta: new Uint8Array(0) },
       params: this.params,
       seed,
+      minorityTimeout,
       now: 0,
       sizeOf: packet.sizeOf,
       packetOverhead: packet.overhead

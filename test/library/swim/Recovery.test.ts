@@ -134,25 +134,29 @@ describe("Recovery", () => {
     assert.isNotEmpty(refusing(machine, 1000), "it keeps looking for a cluster")
   })
 
-  it("waits out an outage if the other addresses of its name are silent", () => {
-    const machine = new Machine()
+  it.each([
+    { refused: false, minorityTimeout: 0, isReady: false },
+    { refused: false, minorityTimeout: 60_000, isReady: false },
+    { refused: true, minorityTimeout: 60_000, isReady: true }
+  ])("waits out an outage of the other addresses of its name: %j", ({ isReady, minorityTimeout, refused }) => {
+    const machine = new Machine({}, 1, minorityTimeout)
     machine.command({ _tag: "Join", seeds: [named] })
     const resolved = [0, 2].map((index) => ({ address: address(index), isLocal: false }))
     const failFor = (duration: number) => {
       for (let passed = 0; passed < duration; passed += 100) {
         for (const output of machine.outputs.splice(0)) {
           if (output._tag !== "OpenStream") continue
-          const outcome = output.to.host === named.host ? { resolved } : { error: "unreachable" }
+          const outcome = output.to.host === named.host ? { resolved } : { error: "failed", refused }
           machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream, ...outcome })
         }
         machine.advance(100)
       }
     }
 
-    failFor(29_000)
+    failFor(59_000)
     assert.deepStrictEqual(machine.eventsOf("JoinDone"), [])
-    failFor(2000)
-    assert.deepStrictEqual(machine.eventsOf("JoinDone"), [{ _tag: "JoinDone", contacted: 0 }])
+    failFor(isReady ? 2000 : 600_000)
+    assert.deepStrictEqual(machine.eventsOf("JoinDone"), isReady ? [{ _tag: "JoinDone", contacted: 0 }] : [])
   })
 
   it.each([

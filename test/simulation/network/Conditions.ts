@@ -28,27 +28,37 @@ const sharedName: Condition = Effect.fnUntraced(function*(run, check) {
   check("joins", Option.isSome(yield* newcomer.run(read)), "the newcomer reported a key as absent")
 })
 
-/** The seed's name lists three machines, which start one at a time, each once the last is ready. For some seeds, they
- * are off until then, which the first member cannot tell from an outage. Otherwise, they refuse connections. */
+const listedAddresses = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+
+const isReadyWithin = (seconds: number) =>
+  membership.use(({ ready }) => Effect.map(Effect.timeoutOption(ready, seconds * 1000), Option.isSome))
+
+/** The seed's name lists three machines, whose members start one at a time, each once the last is ready. Until then, a
+ * machine refuses connections. */
 const firstMember: Condition = Effect.fnUntraced(function*(run, check) {
   const { cluster, start } = yield* Trial.make(run, { isUnlisted: true })
-  const addresses = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
-  const areOff = run.seed % 2 === 0
-  cluster.net.names.set(Trial.seedName, addresses)
-  if (!areOff) { for (const ip of addresses) cluster.net.transport(ip) }
-  const isReadyWithin = (seconds: number) =>
-    membership.use(({ ready }) => Effect.map(Effect.timeoutOption(ready, seconds * 1000), Option.isSome))
+  cluster.net.names.set(Trial.seedName, listedAddresses)
+  for (const ip of listedAddresses) cluster.net.transport(ip)
 
   for (const [index, name] of ["x", "z", "v"].entries()) {
     const member = yield* start(name)
-    if (areOff && index === 0) {
-      check("joins", !(yield* member.run(isReadyWithin(30))), `${name} did not wait out an outage of 30 s`)
-    }
     check("joins", yield* member.run(isReadyWithin(5)), `${name} was not ready within 5 s`)
     const known = yield* member.run(membership.use(({ members }) => members))
     check("joins", known.length === index + 1, `${name} was ready with ${known.length} members`)
     yield* TestClock.adjust(100 * (run.seed % 50))
   }
+})
+
+/** The other machines behind the seed's name are silent, which a member cannot tell from an outage. */
+const silentPeers: Condition = Effect.fnUntraced(function*(run, check) {
+  const { cluster, start } = yield* Trial.make(run, { isUnlisted: true })
+  cluster.net.names.set(Trial.seedName, listedAddresses)
+
+  const first = yield* start("x")
+  yield* TestClock.adjust("5 minutes")
+  check("waits", !(yield* first.run(isReadyWithin(1))), "x was ready although its peers might be running")
+  yield* start("z")
+  check("joins", yield* first.run(isReadyWithin(5)), "x was not ready within 5 s of z's start")
 })
 
 /** Two newcomers start together, and may meet each other before the running member. For some seeds, the name also lists
@@ -213,6 +223,7 @@ const smallMtu: Condition = Effect.fnUntraced(function*(run, check) {
 const conditions = {
   "shared-name": sharedName,
   "first-member": firstMember,
+  "silent-peers": silentPeers,
   "scale-up": scaleUp,
   "slow-scale-up": slowScaleUp,
   flapping,

@@ -52,8 +52,15 @@ const bugs: Readonly<Record<string, Bug>> = {
     only: "first-member",
     violates: "joins",
     file: "swim/SeedRound.ts",
-    original: `const hasListener = round.hasListener || connection === "accepted"`,
-    replacement: "const hasListener = true"
+    original: `const mayHavePeer = round.mayHavePeer || connection !== "refused"`,
+    replacement: "const mayHavePeer = true"
+  },
+  "silence-is-absence": {
+    only: "silent-peers",
+    violates: "waits",
+    file: "swim/SeedRound.ts",
+    original: `const mayHavePeer = round.mayHavePeer || connection !== "refused"`,
+    replacement: `const mayHavePeer = round.mayHavePeer || connection === "accepted"`
   },
   "found-keeps-rank": {
     only: "slow-clock",

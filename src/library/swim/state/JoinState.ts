@@ -32,7 +32,7 @@ export interface Seed {
   isExplored: boolean
   /** Whether the latest round found this member at one of the addresses, and no other process. */
   isOnlySelf: boolean
-  /** Until when a silent address may be a running peer's. */
+  /** Until when an address that refuses connections may be a running peer's. */
   readonly outageEnd: number
   /** Consecutive attempts that reached no peer, which lengthen the backoff. */
   attempts: number
