@@ -15,7 +15,7 @@ import * as SystemError from "../os/SystemError.ts"
 import { DefaultServer } from "../platform/functions/DefaultServer.ts"
 import { Host, Platform } from "../platform/functions/effect/Platform.ts"
 import type { Enqueue } from "../platform/functions/Handler.ts"
-import type { Transactional } from "../platform/functions/kv/Namespace.ts"
+import type { Binding, Transactional } from "../platform/functions/kv/Namespace.ts"
 import * as ClockLink from "./functions/ClockLink.ts"
 import { MemoryNode } from "./functions/MemoryNode.ts"
 import type { FailedStep, JobRecord, LogLine, Options, Source, StepFault, StoreFault } from "./functions/Records.ts"
@@ -47,7 +47,7 @@ export interface Harness {
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
   /** Opens a binding, or a namespace such as `shop/ORDERS`. */
-  readonly kv: (name: string) => Transactional
+  readonly kv: (name: string) => Binding
   /** Returns the virtual time, in milliseconds since the Unix epoch. */
   readonly now: () => number
   /** Runs everything that is due within a duration, such as `"3 days"` or a number of milliseconds. Rejects if jobs
@@ -63,8 +63,6 @@ export interface Harness {
   readonly redeliver: (id: string) => Promise<void>
   /** Makes the functions' key-value operations fail. */
   readonly failStore: (fault?: StoreFault) => void
-  /** Makes the functions' Nth write, commit or `enqueue` from now on fail as `unavailable`, and by default all later ones. */
-  readonly failStep: (step: number, fault?: StepFault) => FailedStep
   /** Ends `failStore` and `failStep`. */
   readonly restoreStore: () => void
   /** Replaces a function's instance, and optionally its code. Its running calls fail, and its data and jobs stay. */
@@ -75,6 +73,13 @@ export interface Harness {
   readonly [Symbol.asyncDispose]: () => Promise<void>
 }
 
+/** The result of `start`. Its namespaces also have transactions and watches, and it can stop a handler at any step. */
+export interface Started extends Harness {
+  readonly kv: (name: string) => Transactional
+  /** Makes the functions' Nth write, commit or `enqueue` from now on fail as `unavailable`, and by default all later ones. */
+  readonly failStep: (step: number, fault?: StepFault) => FailedStep
+}
+
 /** The methods of `Harness`, as effects. For time, data and jobs, use `TestClock`, `KvNamespace` and `Job`. */
 export class TestFunctions extends Context.Service<TestFunctions, {
   readonly fetch: (path: string, init?: RequestInit) => Effect.Effect<Response>
@@ -83,10 +88,21 @@ export class TestFunctions extends Context.Service<TestFunctions, {
   readonly logs: (filter?: Partial<LogLine>) => Effect.Effect<Array<LogLine>>
   readonly redeliver: (id: string) => Effect.Effect<void>
   readonly failStore: (fault?: StoreFault) => Effect.Effect<void>
-  readonly failStep: (step: number, fault?: StepFault) => Effect.Effect<FailedStep>
   readonly restoreStore: Effect.Effect<void>
   readonly restart: (name: string, handler?: object) => Effect.Effect<void, StartError>
 }>()("shoal/testing/TestFunctions") {}
+
+const StepFaults = Context.Reference<Started["failStep"] | undefined>("shoal/testing/StepFaults", {
+  defaultValue: () => undefined
+})
+
+/** The `failStep` of `Started`, as an effect. It needs the functions of `layer`. */
+export const failStep = (step: number, fault?: StepFault): Effect.Effect<FailedStep, never, TestFunctions> =>
+  StepFaults.use((fail) =>
+    fail === undefined
+      ? Effect.die(new Error("TestFunctions.failStep needs TestFunctions.layer"))
+      : Effect.sync(() => fail(step, fault))
+  )
 
 const toStartError = (cause: unknown): StartError => new StartError({ message: SystemError.messageOf(cause), cause })
 
@@ -95,7 +111,7 @@ const toMillis = (time: DateTime.DateTime.Input): number => DateTime.toEpochMill
 const select = <A extends object>(all: ReadonlyArray<A>, filter: Partial<A> = {}): Array<A> =>
   all.filter((each) => Object.entries(filter).every(([field, value]) => Reflect.get(each, field) === value))
 
-const toHarness = (node: MemoryNode): Harness => {
+const toHarness = (node: MemoryNode): Started => {
   const { gateway: { queue }, store, timeline } = node
   const { enqueue, kv, server } = node.platformOf()
   return {
@@ -134,7 +150,6 @@ const toService = (harness: Harness): TestFunctions["Service"] => ({
   logs: (filter) => Effect.sync(() => harness.logs(filter)),
   redeliver: (id) => Effect.promise(() => harness.redeliver(id)),
   failStore: (fault) => Effect.sync(() => harness.failStore(fault)),
-  failStep: (step, fault) => Effect.sync(() => harness.failStep(step, fault)),
   restoreStore: Effect.sync(harness.restoreStore),
   restart: (name, handler) => Effect.tryPromise({ try: () => harness.restart(name, handler), catch: toStartError })
 })
@@ -145,7 +160,7 @@ const toService = (harness: Harness): TestFunctions["Service"] => ({
  * const functions = await TestFunctions.start({ hello: { handler: () => new Response("Hello") } })
  * const response = await functions.fetch("hello")
  * await functions.close() */
-export const start = async (source: Source, options: Options = {}): Promise<Harness> => {
+export const start = async (source: Source, options: Options = {}): Promise<Started> => {
   try {
     const setup = { now: toMillis(options.now ?? "2030-01-01T00:00:00Z"), services: Context.empty() }
     return toHarness(await MemoryNode.start(source, options, setup))
@@ -189,7 +204,9 @@ export const layer = (
     const platform = node.platformOf()
     // The developer's shell may name a real cluster.
     const variables = ConfigProvider.fromEnv({ env: { SHOAL_SERVER: platform.server } })
-    return Context.make(TestFunctions, toService(toHarness(node))).pipe(
+    const harness = toHarness(node)
+    return Context.make(TestFunctions, toService(harness)).pipe(
+      Context.add(StepFaults, harness.failStep),
       Context.add(Platform, platform),
       Context.add(Host, { platformOf: (name) => node.platformOf(name) }),
       Context.add(DefaultServer, platform.server),

@@ -219,6 +219,15 @@ describe("TestFunctions.layer", () => {
       expect(yield* Stream.runCount(Counts.keys())).toBe(24)
     }).pipe(Effect.provide(hourly)))
 
+  it.effect("fails a job's step, after which the job is retried", () =>
+    Effect.gen(function*() {
+      const id = yield* Count.enqueue("n")
+      const failure = yield* TestFunctions.failStep(1, { once: true })
+      yield* TestClock.adjust("1 minute")
+      expect([failure.isReached, yield* Counts.get("n")]).toEqual([true, Option.some(1)])
+      expect(yield* (yield* TestFunctions.TestFunctions).jobs({ id })).toMatchObject([{ attempts: 2 }])
+    }).pipe(Effect.provide(hourly)))
+
   it.effect("acts as one of several functions", () =>
     Effect.gen(function*() {
       expect((yield* Effect.flip(Counts.get("n"))).message).toContain("a/DATA or b/DATA")
