@@ -44,11 +44,10 @@ const units: ReadonlyArray<readonly [spelling: RegExp, ms: number]> = [
 
 const scale = (amount: unknown, unit: string): number => {
   const [, ms] = units.find(([spelling]) => spelling.test(unit)) ?? []
-  return typeof amount === "number" && ms !== undefined && !Number.isNaN(amount)
-    ? amount * ms
-    : invalid(`delay must be a duration, such as "30 seconds" or "7 days", or a number of milliseconds`)
+  return typeof amount === "number" && ms !== undefined ? amount * ms : Number.NaN
 }
 
+/** Returns NaN for a value that is not a duration. */
 const toMillis = (delay: unknown): number => {
   if (typeof delay === "bigint") return scale(Number(delay), "nanos")
   if (typeof delay === "string") {
@@ -59,7 +58,7 @@ const toMillis = (delay: unknown): number => {
   if (typeof delay !== "object" || delay === null) return scale(delay, "millis")
 
   // A `Duration` describes itself in its JSON. Any other object has an amount for each unit, as in `{ days: 7 }`.
-  const fields: unknown = "toJSON" in delay ? JSON.parse(JSON.stringify(delay)) : delay
+  const fields: unknown = "toJSON" in delay ? JSON.parse(JSON.stringify(delay) ?? "0") : delay
   const { _id, millis, nanos } = Object(fields)
   if (_id === "Duration") return millis === undefined ? scale(Number(nanos), "nanos") : scale(millis, "millis")
   if (typeof fields !== "object") return scale(fields, "")
@@ -68,6 +67,14 @@ const toMillis = (delay: unknown): number => {
 
 /** Includes the result of `isLate && "1 hour"`. */
 const isImmediate = (delay: unknown): boolean => [undefined, null, false, "", "0"].includes(delay as string)
+
+/** Explains why `delay` has no effect. Like `job`, it may be a program's own option. */
+const findDelayProblem = ({ delay, delayMs }: EnqueueOptions): string | undefined => {
+  if (delay !== undefined && delayMs !== undefined) return `"delay" beside "delayMs"`
+  return isImmediate(delay) || Number.isFinite(toMillis(delay))
+    ? undefined
+    : `a "delay" that is neither a duration, such as "7 days", nor a number of milliseconds, so the job runs at once`
+}
 
 /** Returns undefined for a missing key, such as a header that the request lacks. */
 const toText = (key: unknown): string | undefined => {
@@ -109,12 +116,10 @@ const findIgnored = (options: EnqueueOptions): ReadonlyArray<string> => {
   if (typeof options !== "object") return ["options that are not an object"]
 
   const unknown = Object.entries(options).filter(([name, value]) => value !== undefined && !Object.hasOwn(known, name))
-  const jobProblem = findJobProblem(options)
   return [
     // An object that was passed by mistake may have data for names.
     ...unknown.map(([name]) => /^[a-z_]{1,32}$/i.test(name) ? `the option "${name}"` : "an unknown option"),
-    ...options.delay !== undefined && options.delayMs !== undefined ? [`"delay" beside "delayMs"`] : [],
-    ...jobProblem === undefined ? [] : [jobProblem]
+    ...[findDelayProblem(options), findJobProblem(options)].filter((problem) => problem !== undefined)
   ]
 }
 
@@ -122,12 +127,13 @@ const findIgnored = (options: EnqueueOptions): ReadonlyArray<string> => {
 export const check = (options: EnqueueOptions): Checked => {
   const { delay, delayMs, idempotencyKey, path } = options
   const job = findJobProblem(options) === undefined ? options.job ?? undefined : undefined
+  const givenMs = isImmediate(delay) ? undefined : toMillis(delay)
   const text = toText(idempotencyKey)
   const key = text === undefined || job === undefined ? text : TypedJobs.keyOf(job, text)
   return {
     path: job === undefined ? path ?? "" : TypedJobs.prefix + job,
     isTyped: job !== undefined,
-    delayMs: delayMs ?? (isImmediate(delay) ? undefined : toMillis(delay)),
+    delayMs: delayMs ?? (Number.isFinite(givenMs) ? givenMs : undefined),
     key: key === undefined ? undefined : toHeader(key),
     ignored: findIgnored(options)
   }

@@ -1,5 +1,5 @@
 /** The node's bindings, for a process or thread that has no `env`, such as a command. `shoal/kv` loads this file by the
- * path in `SHOAL_KV_CLIENT`. Apps bundle that caller, so later releases must keep this export. */
+ * path in `SHOAL_KV_CLIENT`. Apps bundle that caller, so later releases must keep this file's name and export. */
 import { Client } from "../../platform/functions/kv/Client.ts"
 import type { Credentials } from "../../platform/functions/kv/Connection.ts"
 import type { Transactional } from "../../platform/functions/kv/Namespace.ts"

@@ -113,13 +113,19 @@ it("reads a delay as Effect does", async () => {
   expect((await send({ delay: "2m" })).headers.get("x-shoal-delay")).toBe("120000ms")
 })
 
+it.each(["tomorrow", "30", true, new Date(), Number.NaN, { months: 1 }, Duration.infinity, {
+  toJSON: () => undefined
+}])(
+  "runs a job at once, and warns, if its delay is %j",
+  async (delay) => {
+    const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    expect((await send({ delay })).headers.has("x-shoal-delay")).toBe(false)
+    expect(warn.mock.calls).toEqual([[expect.stringContaining("so the job runs at once")]])
+  }
+)
+
 it.each([
-  { delay: "tomorrow" },
-  { delay: "30" },
-  { delay: new Date() },
-  { delay: Number.NaN },
-  { delay: { months: 1 } },
-  { delay: Duration.infinity },
   { idempotencyKey: "" },
   { idempotencyKey: { id: 1 } },
   { idempotencyKey: Number.NaN }

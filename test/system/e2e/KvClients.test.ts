@@ -80,6 +80,12 @@ describe.each(["off", "required"])("key-value clients with isolation %s", (isola
     expect(await text("lambda")).toBe("1")
   })
 
+  it("leaves a function its own SHOAL_KV_CLIENT", async () => {
+    const code = `export default async (_, env) => new Response(env.SHOAL_KV_CLIENT + await env.OWN.increment("n"))`
+    await site.deploy("own", { "index.js": code }, "--kv=OWN", "--env=SHOAL_KV_CLIENT=redis")
+    expect(await text("own")).toBe("redis1")
+  })
+
   it("shares the example's links with a Python app and its commands", async () => {
     await site.run("deploy", Path.join(root, "examples/functions/links"))
     const post = () => site.cluster.node("n1").call("/function/links", { method: "POST", body: "https://long.test/" })

@@ -106,7 +106,7 @@ export const make = <A>(name: string, options: Options<A>): Cancellable<A> => {
       if (idempotencyKey === "") return yield* invalid("the idempotency key is empty")
       const body = yield* Effect.mapError(Schema.encodeEffect(codec)(payload), ({ message }) => invalid(message))
 
-      const hasKey = (idempotencyKey ?? null) !== null
+      const hasKey = ![undefined, null, false].includes(idempotencyKey as never)
       const traceparent = yield* Effect.withFiber((fiber) => Effect.succeed(Reporting.traceparentOf(fiber)))
       const delayMs = Duration.toMillis(Duration.fromInputUnsafe(delay))
       return yield* Effect.tryPromise({

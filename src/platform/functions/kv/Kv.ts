@@ -45,7 +45,8 @@ const openOutside = (name: string): Transactional => {
 
 /** Loads the node's client into a process or thread that has no bindings of its own. */
 const load = (name: string, credentials: Credentials, path: string | undefined): Extensions | undefined =>
-  path === undefined
+  // The function may have a variable of its own with that name.
+  path?.includes("KvClientMain") !== true
     ? undefined
     : process.getBuiltinModule("node:module").createRequire(path)(path).open(name, credentials)
 

@@ -25,13 +25,14 @@ const isCovered = (name: string, options: object): boolean => {
   const has = (own: string): boolean => isSet(Reflect.get(options, own))
   if (/^(?:EX|PX)(?:AT)?$/i.test(name)) return has("expirationTtl") || has("expiration")
   if (/^NX$/i.test(name)) return Reflect.get(options, "ifVersion") === null
-  return /^XX$/i.test(name) ? has("ifVersion") : /^KEEPTTL$/i.test(name) && has("keepTtl")
+  return /^XX$/i.test(name) && has("ifVersion")
 }
 
 /** Lists the names in an object of options. node-redis also has `{ condition: "NX", expiration: { type: "EX" } }`. */
 const namesIn = (options: object): Values =>
   Object.entries(options).flatMap(([name, value]: [string, unknown]) => {
-    if (name === "keepTtl" || !isSet(value) || isCovered(name, options)) return []
+    // `{ EX: 0 }` asks for no lifetime, and `keepTTL` changes nothing for a key without one.
+    if (!value || /^KEEPTTL$/i.test(name) || isCovered(name, options)) return []
     if (name === "condition") return isCovered(String(value), options) ? [] : [value]
     return name === "expiration" ? [Reflect.get(Object(value), "type") ?? value] : [name]
   })

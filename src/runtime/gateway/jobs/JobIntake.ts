@@ -55,7 +55,6 @@ export class JobIntake {
   readonly #clearedQueues: ReadonlyMap<string, number>
   /** Ordered by deadline. */
   readonly #pending = new Set<Pending>()
-  readonly #idPrefix = Crypto.randomBytes(6).toString("hex")
   #pendingBytes = 0
   #cancelling = 0
   #sequence = 0
@@ -130,9 +129,7 @@ export class JobIntake {
   #makeId({ exchange, manifest }: Submission): string {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined
-      ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}${
-        Crypto.randomUUID().slice(-12)
-      }`
+      ? `${Date.now().toString(36)}-${(++this.#sequence).toString(36)}${Crypto.randomUUID().slice(-12)}`
       : JobRules.idOf(manifest, key, this.#clearedQueues.get(manifest.name))
   }
 

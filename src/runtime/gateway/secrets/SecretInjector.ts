@@ -1,6 +1,7 @@
 /** Passes the current values of a version's secrets to each new instance, and replaces instances when a value changes. */
 import * as Clock from "../../../os/Clock.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Mask from "../../../platform/secrets/Mask.ts"
 import type { Unsealer } from "../Unsealer.ts"
@@ -50,6 +51,12 @@ export interface Options {
 
 const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secrets ?? {})
 
+/** A function keeps its own variable with the name of the client's, which releases before 0.11.0 left to it. */
+const toVariables = ({ env }: Link.Version, secrets: Environment, pass: Pass | undefined): Environment => {
+  const own = secrets[KvNames.clientVariable] ?? env[KvNames.clientVariable]
+  return { ...secrets, ...pass?.env, ...own !== undefined && { [KvNames.clientVariable]: own } }
+}
+
 export class SecretInjector {
   readonly #options: Options
   /** Maps catalog record names to secret names. */
@@ -87,7 +94,7 @@ export class SecretInjector {
         for (const end of [pass?.revoke, unmask]) if (end) this.#options.clock.setTimer(unmaskMs, end, { ref: false })
       }
       try {
-        const instance = await start({ ...secrets, ...pass?.env }, masked)
+        const instance = await start(toVariables(manifest, secrets, pass), masked)
         if ("call" in instance) instance.watches = pass?.watches
         void instance.exited.then(release)
         if (!isCurrent()) {
