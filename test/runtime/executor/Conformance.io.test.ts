@@ -182,3 +182,25 @@ it.each(each("worker", "process"))(
     await instance.stop("done")
   }
 )
+
+describe.each(each("worker", "process"))("A blocked handler in the %s runtime, %s isolation", (runtime, _, pool) => {
+  it.each([
+    ["", { running: 0, overdue: 0 }],
+    ["context.waitUntil(new Promise(() => {}))", undefined]
+  ])("may have tasks only if it has started one: %s", async (task, expected) => {
+    const log = Calls.lines()
+    const code = `export default (request, env, context) => {
+      ${task}
+      setTimeout(() => {
+        console.log("blocking")
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000)
+      }, 20)
+      return new Response()
+    }`
+    const instance = await pool.start({ ...runtimes[runtime](code), onLog: log.onLog })
+    await Calls.call(instance, "/")
+    await log.find("blocking")
+    assert.deepStrictEqual(await instance.countTasks?.(50), expected)
+    await instance.stop("done")
+  })
+})

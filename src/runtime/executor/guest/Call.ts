@@ -209,6 +209,7 @@ class CallContext implements Context {
     const key = {}
     backgroundWork().set(key, performance.now() + timeoutMs)
     const reporter = WorkReporter.current()
+    reporter.onTaskStarted()
     const tasks = countTasks()
     tasks.running++
     this.#call.hold()

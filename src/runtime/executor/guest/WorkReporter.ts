@@ -9,12 +9,19 @@ import * as LogCapture from "./LogCapture.ts"
 const batchMs = 250
 
 class WorkReporter {
+  #hasTasks = false
   #succeeded = 0
   #failed = 0
   #error = ""
   readonly #finished: Array<string> = []
   #sentAt = -Infinity
   #timer: NodeJS.Timeout | undefined
+
+  /** The first task sends an empty report. If it then blocks the event loop, the node still knows to wait for it. */
+  onTaskStarted(): void {
+    if (!this.#hasTasks) LogCapture.sendReport({ succeeded: 0, failed: 0, error: "", finished: [] })
+    this.#hasTasks = true
+  }
 
   onTaskSucceeded(): void {
     this.#succeeded++

@@ -324,7 +324,9 @@ export class ExecutorHost implements Host {
         return this.#failBoot(message.id, { kind: "crashed", message: message.message })
       case "Line": {
         const worker = this.#workers.get(message.id)
-        return worker === undefined ? undefined : this.#options.onLine(worker, message.line)
+        if (worker === undefined) return
+        worker.mayHaveTasks ||= message.line.work !== undefined
+        return this.#options.onLine(worker, message.line)
       }
       case "Unsaved":
         return this.runtime === "process" ? this.#workers.get(message.id)?.unsaved.resolve(message.paths) : undefined

@@ -60,6 +60,8 @@ export class ExecutorWorker {
   maxMemoryMb = Infinity
   /** The kernel's ID for a handler's thread, if known. */
   thread: number | undefined
+  /** Whether it has sent a `WorkReport`, as it does before its first `waitUntil` task. */
+  mayHaveTasks = false
   onLoad: ((payload: Uint8Array) => void) | undefined
   onReport: ((report: GroupControl.Report) => void) | undefined
   /** Called before the worker's calls fail. Until it `hasExited`, it may still start some. */
@@ -181,7 +183,8 @@ export class ExecutorWorker {
   async countTasks(withinMs: number, member?: number): Promise<Executor.Tasks | undefined> {
     const answer = await this.ask({ _tag: "CountTasks", ...member !== undefined && { member } }, withinMs)
     const counts = /^(\d{1,9}) (\d{1,9})$/.exec(answer ?? "")
-    return counts === null ? undefined : { running: Number(counts[1]), overdue: Number(counts[2]) }
+    if (counts !== null) return { running: Number(counts[1]), overdue: Number(counts[2]) }
+    return this.mayHaveTasks ? undefined : { running: 0, overdue: 0 }
   }
 
   #failCalls(reason: Executor.ExitReason): void {
