@@ -4,6 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import process from "node:process"
 import { createInterface } from "node:readline"
+import * as Tty from "node:tty"
+import * as SystemError from "../../os/SystemError.ts"
 import { Session } from "../Session.ts"
 
 /** Whether the command runs in a terminal that can answer. */
@@ -11,6 +13,26 @@ export const canAsk: Effect.Effect<boolean, never, Session> = Effect.map(
   Session,
   ({ input, terminal }) => terminal.interactive && "isTTY" in input()
 )
+
+/** Long enough for the event loop to poll the terminal. */
+const pollTime = "50 millis"
+
+/** Whether a line is already waiting in the terminal, as when a script is piped into a shell. The line stays unread: without
+ * room in its buffer, a stream only reports that there is input. */
+export const hasPendingInput: Effect.Effect<boolean, never, Session> = Effect.gen(function*() {
+  const stdin = (yield* Session).input()
+  if (!(stdin instanceof Tty.ReadStream)) return false
+
+  const onread = { buffer: Buffer.alloc(0), callback: () => true }
+  const probe = yield* Effect.acquireRelease(
+    Effect.sync(() => new Tty.ReadStream(0, { onread })),
+    (stream) => Effect.sync(() => stream.destroy())
+  )
+  const isReadable = Effect.callback<boolean>((resume) => {
+    probe.on("error", (error) => resume(Effect.succeed(SystemError.codeOf(error) === "ENOBUFS"))).resume()
+  })
+  return yield* Effect.raceFirst(isReadable, Effect.delay(Effect.succeed(false), pollTime))
+}).pipe(Effect.scoped)
 
 /** Prints the question, and returns whether the answer is yes. Returns `None` if no key is pressed within `patience`. An
  * answer that is begun but not finished in twice that time is no. */

@@ -106,8 +106,9 @@ const findUnbound = (states: States, after: Layout): ReadonlyArray<Succession> =
   return former.map((old) => ({
     old,
     heirs: next.filter((heir) => isRelated(heir, old) && isLater(states, heir, old)),
-    // This change ends the use, and it or the deploy before added the heir.
-    isRename: (heir) => isIn(live, old) && !(isIn(live, heir) && isIn(previous, heir))
+    // This change ends the use and adds the heir. If the deploy before added it, only the same name suggests a rename.
+    isRename: (heir) =>
+      isIn(live, old) && (!isIn(live, heir) || (heir.binding === old.binding && !isIn(previous, heir)))
   }))
 }
 

@@ -39,9 +39,6 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
       binding: "USERS",
       namespace: "./DATA"
     }],
-    ["a binding is added, and then the old one removed", [{ old: fn(own) }, { old: fn({ ...own, USERS: true }) }, {
-      old: fn({ USERS: true })
-    }], { to: "old", binding: "USERS" }],
     ["a binding becomes shared", [{ old: fn(own) }, { old: fn({ DATA: "all" }) }], { to: "old", binding: "DATA" }]
   ])("stops if %s", (_, steps, loss) => {
     const { body, deploy } = run(steps)
@@ -53,6 +50,9 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
   it.each<[string, Array<ProjectWorld.Functions>]>([
     ["a function is added after the prune", [{ old: fn(own), a: "1" }, { a: "1" }, { a: "1", next: fn(own) }]],
     ["a binding is added after the removal", [{ old: fn(own) }, { old: fn(undefined) }, { old: fn({ USERS: true }) }]],
+    ["a binding is added, and then another removed", [{ old: fn(own) }, { old: fn({ ...own, USERS: true }) }, {
+      old: fn({ USERS: true })
+    }]],
     ["the neighbor is older than the deploy before", [
       { old: fn(own) },
       { old: fn(own), next: fn(own) },
