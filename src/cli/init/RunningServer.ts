@@ -1,6 +1,6 @@
 /** Decides whether the server that a deploy runs without settings stays, in place of a translation's routes and site.
  *
- * It stays unless the handlers are that same app, or the user asks for them. No framework is known by name here. */
+ * It stays unless the handlers are that same app, it only stands in for the platform, or the user asks for them. No framework is known by name here. */
 import * as Path from "node:path"
 import * as Code from "../../platform/bundler/Code.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
@@ -44,6 +44,22 @@ const isSameApp = (draft: Draft, { entry = "" }: Bundled): boolean => {
   return shared.values().some((file) => file === entry || handlers.includes(file) || Frameworks.isServerSource(file))
 }
 
+/** Whether the server only serves the platform's site and functions, as for a local preview: it names the site's directory,
+ * and no URL path of its own. */
+const isStandIn = (draft: Draft, { entry = "" }: Bundled): boolean => {
+  const { static: site } = draft.fields
+  if (site === undefined || draft.routes.length === 0 || !isModule(entry)) return false
+
+  const code = Code.reachedFrom([entry]).map(({ text }) => text).join("\n")
+  const paths = [...code.matchAll(/["'`]([\w./-]+)/g)].map(([, path = ""]) => path)
+  const name = Path.basename(site)
+  const namesSite = (path: string): boolean => path.split("/").includes(name)
+  const isOwn = (path: string): boolean =>
+    /^\/\w/.test(path) && !namesSite(path) && !draft.hasFile(Path.join(site, path)) &&
+    !draft.routes.some((route) => route.path?.startsWith(path))
+  return draft.hasFile(Path.join(site, "index.html")) && (site === "." || paths.some(namesSite)) && !paths.some(isOwn)
+}
+
 export const mustKeep = (
   draft: Draft,
   { isRequested = false, plain }: { readonly isRequested?: boolean; readonly plain?: Bundled | undefined }
@@ -57,5 +73,5 @@ export const mustKeep = (
   if (plain.style === "framework" || ServerCode.findBuilds(draft.directory).length > 0) {
     return !(isRequested && hasRoutes)
   }
-  return !isRequested && isDeclared(draft, plain) && !isSameApp(draft, plain)
+  return !isRequested && isDeclared(draft, plain) && !isSameApp(draft, plain) && !isStandIn(draft, plain)
 }

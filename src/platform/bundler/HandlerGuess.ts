@@ -39,11 +39,16 @@ const entryPoint = /^(?:default|\*|handler|fetch|scheduled|[A-Z]+)$/
 /** Whether a module only exports helpers, so that a deploy finds neither a handler nor a server in it. */
 export const isHelper = (entry: string): boolean => {
   if (!Entry.sources.includes(Path.extname(entry))) return false
-  const { names, parametersOf } = Code.read(entry)
-  const mayHandle = (name: string): boolean =>
-    entryPoint.test(name) || /^_?(?:event|req)/.test(parametersOf(name)?.[0] ?? "")
-  return names.length > 0 && !names.some(mayHandle) &&
-    !Code.reachedFrom([entry]).some(({ text }) => /\b(?:listen|serve)\(/.test(text))
+  const { functionOf, names, valueOf } = Code.read(entry)
+  const mayHandle = (name: string): boolean => {
+    const source = functionOf(name)
+    if (entryPoint.test(name)) return true
+    return source === undefined ? valueOf(name) === Code.computed : HandlerSignature.takesEvent(source)
+  }
+  // Any package can start a server, or wrap a handler.
+  const mayServe = ({ packages, text }: Code.Source): boolean =>
+    packages.length > 0 || /\b(?:listen|serve)\(/.test(text)
+  return names.length > 0 && !names.some(mayHandle) && !Code.reachedFrom([entry]).some(mayServe)
 }
 
 export const describe = (entry: string): string => {

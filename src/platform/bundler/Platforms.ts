@@ -5,7 +5,6 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../os/text/TextFile.ts"
 import * as HandlerGuess from "./HandlerGuess.ts"
-import * as Packages from "./Packages.ts"
 
 export const ids = ["cloudflare", "serverless", "sam", "openfaas", "netlify", "vercel", "google"] as const
 export type Id = typeof ids[number]
@@ -147,25 +146,16 @@ const importOf = (file: string): RegExp =>
     String.raw`\b(?:from|import|require)[\s(]*["']\.[^"']*/${escapeRegExp(Path.parse(file).name)}(?:\.\w+)?["']`
   )
 
-/** Whether only a `dev` script starts a server, which does not hand `script` to browsers either. */
-const isForDevelopment = (directory: string, entry: string, script: string): boolean => {
-  const { dev = "", start } = Packages.manifestOf(directory).scripts ?? {}
-  const isStarted = dev.split(/\s+/).some((word) => Path.resolve(directory, word) === Path.resolve(entry))
-  const servesFiles = new RegExp(String.raw`["'][^"'\n]*${escapeRegExp(Path.basename(script))}["']|\bstatic\b`)
-  return isStarted && start === undefined && !Fs.existsSync(Path.join(directory, "Procfile")) &&
-    !matches(entry, servesFiles)
-}
-
 /** Whether `entry` is a program of its own, and not the Worker in `script`, its build or one of its modules. */
-const isOtherProgram = (directory: string, entry: string, script: string): boolean =>
+const isOtherProgram = (entry: string, script: string): boolean =>
   !matches(entry, /\baddEventListener\(\s*["']fetch["']/) && !matches(entry, importOf(script)) &&
-  !matches(script, importOf(entry)) && !HandlerGuess.isHelper(entry) && !isForDevelopment(directory, entry, script)
+  !matches(script, importOf(entry)) && !HandlerGuess.isHelper(entry)
 
 /** Whether a sign of Cloudflare belongs to something else: a browser's service worker, or a server's build for Pages. */
 const isIncidental = (directory: string, marker: string, { entry, isApp }: App): boolean =>
   isWorkerScript(marker)
     ? Fs.globSync("{,public/,src/}index.html", { cwd: directory }).length > 0 ||
-      (entry !== undefined && isOtherProgram(directory, entry, Path.join(directory, marker)))
+      (entry !== undefined && isOtherProgram(entry, Path.join(directory, marker)))
     : isApp && (marker === "package.json" || marker.endsWith("/_worker.js")) &&
       !matches(Path.join(directory, "package.json"), /"start"\s*:\s*"[^"]*\bwrangler\b/)
 

@@ -5,6 +5,7 @@
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import * as Code from "./Code.ts"
 import { Compiler } from "./Compiler.ts"
 import { Dependencies } from "./Dependencies.ts"
 import { listPaths } from "./Diagnostic.ts"
@@ -155,6 +156,22 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
   )
 }
 
+/** Match the first directory of a relative path: before a slash, after `../`, or as an argument of `join`. */
+const firstDirectories = [
+  /["'`](?:\$\{\w+\}\/)?([\w-]+)\//g,
+  /\.\/([\w-]+)["'`/]/g,
+  /\b(?:join|resolve)\((?:[\w.]+(?:\(\))?,\s*|["'][./]+["'],\s*)*["']([\w-]+)["']/g
+]
+
+/** Lists the workspace's directories that the server's own code names in a path. */
+const namedDirectories = (workspace: string, modules: ReadonlyArray<string>): ReadonlyArray<string> => {
+  const matches = Code.reachedFrom(modules).flatMap(({ text }) =>
+    firstDirectories.flatMap((pattern) => [...text.matchAll(pattern)])
+  )
+  const names = new Set(matches.map(([, name = ""]) => name))
+  return [...names].map((name) => Path.join(workspace, name)).filter(FileTree.isDirectory)
+}
+
 /** Withholds the variables of a workspace's other members, which need not belong to a project. */
 const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modules, tree }: Options): void => {
   const members = Packages.membersOf(workspace)
@@ -176,10 +193,17 @@ const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modul
   const others = new Set([workspace, ...members.filter((member) => !isLibrary(member)), ...unlisted]).difference(own)
 
   const shared = new Set([...envFiles, ...[...own].flatMap(VariableFiles.list)])
-  const files = [...others].flatMap((directory) => [
-    ...Neighbors.privateFilesOf(Path.join(directory, "function.json")),
-    ...VariableFiles.list(directory)
-  ])
+  const foreign = [...others].flatMap(VariableFiles.list)
+  const settings = [...others].flatMap((directory) => Neighbors.privateFilesOf(Path.join(directory, "function.json")))
+
+  // A directory that the server names, and that holds no function, has its settings or its samples, whatever else reads them.
+  const functions = [...members, ...unlisted.filter((each) => FileTree.isFile(Path.join(each, "function.json")))]
+  const contents = (foreign.length === 0 ? [] : namedDirectories(workspace, modules))
+    .filter((directory) => !functions.some((each) => FileTree.isInside(directory, each)))
+  const isContent = (file: string): boolean => contents.some((directory) => FileTree.isInside(directory, file))
+  for (const file of foreign.filter(isContent)) tree.privateFiles.delete(file)
+
+  const files = [...settings, ...foreign.filter((file) => !isContent(file))]
   for (const file of files) if (!shared.has(file)) tree.privateFiles.add(file)
 }
 

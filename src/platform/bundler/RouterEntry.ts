@@ -122,8 +122,12 @@ const guardOf = (route: Resolved, { guard, guardRoutes, independent }: Routing.R
 }
 
 const workerListener = /\baddEventListener\(\s*["'`](?:fetch|scheduled)\b/
+
 /** Also matches a listener whose event is computed, but not one for another event, such as `abort`. */
 const possibleListener = /\baddEventListener\((?!\s*["'`](?!fetch|scheduled)\w)/
+
+/** A package may add the listener, as Hono's `fire` does. */
+const mayListen = ({ packages, text }: Code.Source): boolean => packages.length > 0 || possibleListener.test(text)
 
 /** As for Wrangler, a Worker that exports no handler is in the service worker format. */
 const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): boolean => {
@@ -131,7 +135,7 @@ const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): bo
   const { hasEsExports, names, text } = Code.read(source)
   // In a bundled script, `module.exports` belongs to the modules inside it.
   const isScript = !hasEsExports && text.includes("addEventListener(")
-  if (isScript && Code.reachedFrom([source]).some((module) => possibleListener.test(module.text))) return true
+  if (isScript && Code.reachedFrom([source]).some(mayListen)) return true
   if (names.includes("default")) return false
 
   // Beside a listener, named exports are only helpers, such as a `handler` for the tests.
@@ -143,6 +147,19 @@ const hasServiceWorker = ({ blocked, export: name, source, type }: Resolved): bo
 const isEdgeFunction = ({ source, type }: Resolved): boolean =>
   type === "vercel" && source !== undefined &&
   /\bruntime["']?\s*(?::\s*\w+\s*)?[:=]\s*["'`](?:experimental-)?edge["'`]/.test(Code.read(source).text)
+
+/** Lists the classes with which the code compares a `constructor`, among those that could still be equal to one. A Worker's
+ * `Request` never is, and from emulation 3, neither is its `Response`. */
+const findCompared = (routes: ReadonlyArray<Resolved>, emulation: number): ReadonlyArray<string> => {
+  const isWorker = routes.some(({ type }) => type === "cloudflare")
+  if (isWorker && emulation >= 3) return []
+
+  const texts = Code.reachedFrom(routes.flatMap(({ source }) => source ?? [])).map(({ text }) => text)
+  return (isWorker ? ["Response"] : ["Request", "Response"]).filter((name) => {
+    const comparison = new RegExp(String.raw`(?:[=!]=\s*|\bcase\s+)${name}\b(?![.(])|\b${name}\s*[=!]=`)
+    return texts.some((text) => text.includes(".constructor") && comparison.test(text))
+  })
+}
 
 const entryCode = (
   directory: string,
@@ -167,12 +184,14 @@ const entryCode = (
   // A Worker needs no patches to Node.js.
   const isWorker = emulation >= 3 && routes.every(({ type }) => type === "cloudflare")
   const isServiceWorker = routes.some(hasServiceWorker)
+  const isEdge = !uses("cloudflare") && routes.some(isEdgeFunction)
+  const compared = isEdge || uses("cloudflare") ? findCompared(routes, emulation) : []
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [
     `import * as Router from "./${routerName}"`,
     uses("cloudflare") &&
-    `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker })})`,
-    !uses("cloudflare") && routes.some(isEdgeFunction) && "Router.prepareEdge()",
+    `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker, compared })})`,
+    isEdge && `Router.prepareEdge(${JSON.stringify({ compared })})`,
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     !isWorker && "Router.intercept()",

@@ -17,6 +17,7 @@ const configurations = [
   /^(?:serverless|vercel|(?:ecosystem|pm2|sst)\.config)\.[cm]?[jt]s$/,
   /^(?:serverless|render|apphosting|cloudbuild|(?:docker-)?compose)(?:[.-].+)?\.ya?ml$/
 ]
+const samples = /[.-](?:example|sample)\./i
 /** A template for AWS or a stack for OpenFaaS can have any name. */
 const templateNames = /\.ya?ml$|^template\.json$/
 const templateText = /AWS::(?:Serverless|Lambda)|\bname:\s*["']?(?:open)?faas\b/
@@ -64,6 +65,7 @@ const referencedBy = (text: string, directory: string): ReadonlyArray<string> =>
 /** Returns real paths. A configuration without variables is not listed. */
 export const list = (directory: string): ReadonlyArray<string> =>
   namesIn(directory).flatMap((name) => {
+    if (samples.test(name)) return []
     if (variableFiles.test(name)) return [name]
     if (name === ".chalice") return [".chalice/config.json"]
     const isKnown = configurations.some((pattern) => pattern.test(name.toLowerCase()))

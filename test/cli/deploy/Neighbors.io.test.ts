@@ -99,6 +99,10 @@ const foreign = {
 it.each<[string, string, Projects.Files]>([
   ["in a workspace", "fns/shop", { "wrangler.toml": `vars = { KEY = "PRIVATE" }` }],
   ["beside a Worker that is not a member", "fns/shop", { "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } } }],
+  ["whose code names a directory only as a word, a URL or the members' parent", "fns/shop", {
+    "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } },
+    "fns/shop/server.js": `${server}const texts = ["edge", "/edge/pay", "fns/"]`
+  }],
   ["at a workspace's root", ".", {
     "package.json": { workspaces: ["fns/*"], scripts: { start: "node fns/shop/server.js" } }
   }],
@@ -127,7 +131,18 @@ it.each<[string, string, Projects.Files]>([
 it.each<[string, Projects.Files]>([
   ["fns/shop/wrangler.toml", { "fns/shop/wrangler.toml": "[vars]" }],
   ["fns/mailer/wrangler.toml", { "fns/shop/function.json": { files: ["../mailer/wrangler.toml"] } }],
-  ["fns/mailer/vercel.json", { "fns/shop/server.js": `${server}require("fs").readFileSync("../mailer/vercel.json")` }]
+  ["fns/mailer/vercel.json", { "fns/shop/server.js": `${server}require("fs").readFileSync("../mailer/vercel.json")` }],
+  ["fns/mailer/wrangler.example.toml", { "fns/mailer/wrangler.example.toml": "[vars]" }],
+  ["config/live.yml", {
+    "fns/mailer/serverless.yml": "custom: ${file(../../config/${opt:stage}.yml)}",
+    "config/live.yml": "",
+    "fns/shop/server.js":
+      `${server}const read = (stage) => require("fs").readFileSync("../../config/" + stage + ".yml")`
+  }],
+  ["examples/hello/wrangler.toml", {
+    "examples/hello/wrangler.toml": "[vars]",
+    "fns/shop/server.js": `${server}const pathOf = (url) => require("path").join(__dirname, "../..", "examples", url)`
+  }]
 ])("gives a project's server %s, which it owns or names", async (path, files) => {
   const root = projects.write({ ...workspace, ...declare("fns/*"), ...foreign, ...files })
   expect(pathsOf(await projects.bundle(`${root}/fns/shop`))).toContain(path)

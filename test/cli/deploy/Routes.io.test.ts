@@ -139,14 +139,30 @@ describe("A project with routes", () => {
 
   it.each([
     [`new AbortController().signal.addEventListener("abort", () => {})`, "200 undefined"],
+    [`new AbortController().signal.addEventListener("abort", () => {}); require("router").fire(respond)`, "200 string"],
     [`for (const type of ["fetch"]) addEventListener(type, (event) => event.respondWith(respond()))`, "200 string"]
   ])("gives a CommonJS Worker globals only if it may listen for requests: %s", async (code, expected) => {
     const app = await start({ type: "cloudflare", env: { PASSWORD: "x" } }, {
       "index.js": `const seen = typeof PASSWORD; const respond = () => new Response(seen)
         ${code}
-        module.exports = { fetch: respond }`
+        module.exports = { fetch: respond }`,
+      "node_modules/router/index.js": `exports.fire = (f) => addEventListener("fetch", (_) => _.respondWith(f()))`
     })
     assert.strictEqual(await app.text("/"), expected)
+  })
+
+  const edge = `export const config = { runtime: "edge" }\nexport default handle`
+  it.each([
+    ["cloudflare", `export default { fetch: handle }`, "Response.json(1).constructor === Response"],
+    ["vercel", edge, "new Response().constructor === Response && Request === request.constructor"],
+    ["vercel", edge, `new Request(request, { mode: "no-cors" }).clone().mode === "no-cors"`],
+    ["vercel", edge, `new Request(request.url, { keepalive: true, method: "POST", body: "a" }).keepalive`],
+    ["vercel", edge, `new Request(new Request(request, { mode: "no-cors" }), { method: "PUT" }).method === "PUT"`]
+  ])("lets a handler for %s read what Node.js gives it: %#", async (type, exported, check) => {
+    const app = await start({ type, routes: [{ path: "/*", file: "index.js" }] }, {
+      "index.js": `const handle = (request) => new Response(String(${check}))\n${exported}`
+    })
+    assert.strictEqual(await app.text("/"), "200 true")
   })
 
   it("keeps the headers of a Lambda wrapper that was written for older versions of Node.js", async () => {

@@ -57,20 +57,16 @@ it("keeps a handler beside a browser's service worker, but not a Worker's own mo
 })
 
 const local = `require("node:http").createServer().listen(3000)`
-const dev = { dev: "node server.js" }
 
 it.each<[string, boolean, Projects.Files]>([
   ["a helper", true, { "index.js": "module.exports = { slug: (text) => text }" }],
   ["a Lambda handler", false, { "index.js": "exports.run = async (event) => ({ statusCode: 200 })" }],
-  ["a server for development", true, { "server.js": local, "package.json": { scripts: dev } }],
-  ["a server that also starts in production", false, {
-    "server.js": local,
-    "package.json": { scripts: { ...dev, start: dev.dev } }
+  ["a wrapped handler", false, { "index.js": "const wrap = (f) => f\nexports.run = wrap((event) => ({}))" }],
+  ["a server that a package starts", false, {
+    "index.js": `require("hapi").start()\nexports.slug = (text) => text`,
+    "node_modules/hapi/index.js": "exports.start = () => {}"
   }],
-  ["a server that sends it to browsers", false, {
-    "server.js": `const script = "/worker.js"\n${local}`,
-    "package.json": { scripts: dev }
-  }]
+  ["a server", false, { "server.js": local, "package.json": { scripts: { dev: "node server.js" } } }]
 ])("beside %s, deploys a lone script as a Worker: %s", async (_, isWorker, files) => {
   const { bundle } = await initAndBundle({ ...files, "worker.js": listener })
   expect(bundle.plan?.routes?.map(({ file }) => file)).toEqual(isWorker ? ["worker.js"] : undefined)

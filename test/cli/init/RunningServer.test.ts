@@ -200,6 +200,7 @@ it.each(pairs.map(([name, build, platform, configure], at) => ({ name, build, pl
 
 const vercel = { "vercel.json": {}, "api/ping.js": handler, "public/index.html": "" }
 const local = { ...starting("node server.js"), "server.js": listens }
+const preview = `${listens}\nconst fileOf = (url) => "./public" + (url === "/" ? "/index.html" : url)`
 
 it.each<[string, Projects.Files, string?]>([
   ["the user asks for them", { ...vercel, ...local }, "vercel"],
@@ -211,6 +212,12 @@ it.each<[string, Projects.Files, string?]>([
     "node_modules/express/index.js": "module.exports = () => () => {}",
     "api/ping.js": `export { default } from "../app.js"`,
     "server.js": `import app from "./app.js"\napp.listen(3000)`
+  }],
+  ["the server only previews the site", { ...vercel, ...local, "server.js": preview }],
+  ["the server loads them by their URL", {
+    ...vercel,
+    ...local,
+    "server.js": `${preview}\nconst load = (url) => url.startsWith("/api/") && import("." + url + ".js")`
   }],
   ["nothing starts the server", { ...vercel, "server.js": listens }],
   ["Vercel ignores the server", { ...vercel, ...local, ".vercelignore": "server.js" }],
@@ -272,6 +279,12 @@ it("keeps a server that shares only a helper with the handlers, and says how to 
   }))
   expect([settings.routes, settings.warnings]).toEqual([undefined, [expect.stringContaining("api/ping.js: does not")]])
   expect(printed).toContain("--force --from vercel")
+})
+
+it("keeps a server that serves the site and a path of its own", async () => {
+  const server = `${preview}\nconst isLogin = (url) => url === "/login"`
+  const { printed, settings } = await projects.init(projects.write({ ...vercel, ...local, "server.js": server }))
+  expect([settings.routes, printed]).toEqual([undefined, expect.stringContaining("`node server.js` keeps running")])
 })
 
 it("withholds an unknown framework's server from the site that the user asks for", async () => {

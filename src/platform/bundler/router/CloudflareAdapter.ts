@@ -56,7 +56,7 @@ const parseVariable = (name: string): unknown => {
   }
 }
 
-interface Settings {
+interface Settings extends LenientFetch.Settings {
   readonly emulation: number
   readonly jsonEnv?: ReadonlyArray<string>
   readonly define?: object
@@ -71,7 +71,8 @@ const defineVariables = (): void => {
 }
 
 /** Defines the globals of a Worker. They must exist before its module loads. */
-export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv = [] }: Settings): void => {
+export const prepareCloudflare = (settings: Settings): void => {
+  const { define, emulation, isServiceWorker, jsonEnv = [] } = settings
   hidesMachine = emulation >= 4
   for (const name of jsonEnv) if (name in process.env) typedVariables[name] = parseVariable(name)
   Object.assign(globalThis, define)
@@ -80,7 +81,7 @@ export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv 
     if (!listeners.has(type)) defineVariables()
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
-  LenientFetch.install(emulation)
+  LenientFetch.install(settings)
   WorkerKv.install()
   if (emulation >= 2) addExtensions()
   if (emulation >= 3) WorkerHttp.install()

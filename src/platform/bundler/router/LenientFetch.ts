@@ -69,11 +69,26 @@ const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   return isKept ? undefined : null
 }
 
-const convertRequest = (input: unknown, init: unknown): Values => {
+/** Lists the browsers' options that a `Request` can keep, so that the code reads them back. */
+const harmlessOptions = (input: unknown, init: unknown): ReadonlyArray<string> => {
+  const fieldOf = (name: string): unknown => Adapter.fieldOf(init, name) ?? Adapter.fieldOf(input, name)
+  const isSimple = /^(?:GET|HEAD|POST)$/i.test(toText(fieldOf("method") ?? "GET"))
+  return [
+    ...isSimple && fieldOf("mode") === "no-cors" ? ["mode"] : [],
+    ...fieldOf("body") instanceof ReadableStream ? [] : ["keepalive"]
+  ]
+}
+
+const convertRequest = (input: unknown, init: unknown, kept: ReadonlyArray<string> = []): Values => {
   const changes: Record<string, unknown> = {}
   for (const [name, accepted] of Object.entries(browserOptions)) {
     const value = Adapter.fieldOf(init, name)
-    if (value !== undefined && !accepted.test(toText(value))) changes[name] = undefined
+    if (value !== undefined && !accepted.test(toText(value)) && !kept.includes(name)) changes[name] = undefined
+  }
+  // These would otherwise be inherited.
+  if (input instanceof Request) {
+    if (input.mode === "no-cors" && !kept.includes("mode")) changes["mode"] = "cors"
+    if (input.keepalive && !kept.includes("keepalive")) changes["keepalive"] = false
   }
 
   const given = Adapter.fieldOf(init, "method")
@@ -132,14 +147,24 @@ const convertResponse = (body: unknown, init: unknown): Values => {
   ]
 }
 
-export const install = (emulation = 1): void => {
+export interface Settings {
+  readonly emulation?: number
+  /** The classes to leave as they are, because the code compares a `constructor` with them. A proxy would differ. */
+  readonly compared?: ReadonlyArray<"Request" | "Response">
+}
+
+export const install = ({ compared = [], emulation = 1 }: Settings): void => {
   keepsStatedLength = emulation < 4
   const { fetch, Request, Response } = globalThis
   globalThis.fetch = async (input, init) => Reflect.apply(fetch, globalThis, convertCall(input, init))
-  globalThis.Request = new Proxy(Request, {
+  const LenientRequest = new Proxy(Request, {
     construct: (target, [input, init], self) => {
       const length = lengthOf(input, init)
-      const request: Request = Reflect.construct(target, convertRequest(input, init), self)
+      const request: Request = Reflect.construct(
+        target,
+        convertRequest(input, init, harmlessOptions(input, init)),
+        self
+      )
       if (length !== undefined) lengths.set(request, length)
       return request
     }
@@ -149,5 +174,6 @@ export const install = (emulation = 1): void => {
     construct: (target, [body, init], self) =>
       Reflect.construct(target, convertResponse(body, init), self === LenientResponse ? target : self)
   })
-  globalThis.Response = LenientResponse
+  if (!compared.includes("Request")) globalThis.Request = LenientRequest
+  if (!compared.includes("Response")) globalThis.Response = LenientResponse
 }
