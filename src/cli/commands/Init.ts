@@ -61,6 +61,7 @@ interface Flags {
   readonly runtime?: string | undefined
   readonly template?: string | undefined
   readonly site?: string | undefined
+  readonly keepServer?: boolean
   readonly force?: boolean
   readonly json: boolean
 }
@@ -176,6 +177,7 @@ const translate = Effect.fnUntraced(function*(
         runtime,
         site: flags.site,
         isRequested: flags.from !== undefined,
+        keepsServer: flags.keepServer === true,
         plain
       })
   )
@@ -313,6 +315,12 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   const plain = template === undefined
     ? yield* Progress.unless(flags.json, "reading the project", DryRun.withoutSettings(directory))
     : undefined
+  if (flags.keepServer === true && (!ServerCode.isServer(plain) || flags.runtime !== undefined)) {
+    return yield* new UsageError({
+      message: "--keep-server needs a server that a deploy would run, such as a start script's, and takes no --runtime"
+    })
+  }
+
   const { contents, details, environment, name, path = "", summary, warning } = template === undefined
     ? yield* detect(directory, names, { ...flags, from, kept, plain })
     : fromTemplate(directory, template, kept)

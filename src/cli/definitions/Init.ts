@@ -34,6 +34,7 @@ export const init = Command.make("init", {
     description: "The directory that a Pages project publishes, if its configuration names none",
     default: "detected"
   }),
+  keepServer: toggle("keep-server", "Run the project's own server, instead of the platform's site and functions"),
   force: toggle("force", "Replace function.json, keeping its name, domains and lists of files"),
   json: client.json
 }, (flags) => loadAndRun(() => import("../commands/Init.ts"), (_) => _.init(flags))).pipe(

@@ -110,6 +110,8 @@ interface Choices {
   readonly site?: string | undefined
   /** Whether the user named the platform, and so asked for its handlers. */
   readonly isRequested?: boolean
+  /** Whether the server that a deploy runs without settings stays. */
+  readonly keepsServer?: boolean
   /** The bundle that a deploy would upload without any settings. */
   readonly plain?: Bundled | undefined
 }
@@ -118,7 +120,6 @@ interface Options extends Choices {
   /** The first platform's configuration, if that is a program. */
   readonly evaluated: Config.Table | undefined
   readonly stage: string | undefined
-  readonly keepsServer?: boolean
   /** Set to translate a Cloudflare project for workerd. Lists the reasons. */
   readonly workerd?: ReadonlyArray<string>
 }
@@ -155,6 +156,9 @@ const choose = (directory: string, found: Found, options: Options) => {
   if (keepsServer) {
     const remedy = `To deploy what ${platform.name} does instead, pass --force --from ${platform.id}`
     draft.note("changed", "function.json", `\`${plain?.command}\` keeps running. ${remedy}`)
+  } else if (RunningServer.isReplaced(draft, plain)) {
+    const remedy = `To run it instead of the site and the functions, pass --force --keep-server`
+    draft.note("changed", "function.json", `\`${plain?.command}\` does not run. ${remedy}`)
   }
   for (const file of platform.id === "openfaas" ? [] : Platforms.filesOf(draft.directory, platform.id)) {
     if (file !== platform.marker) draft.note("unapplied", file, `is not applied, because ${platform.marker} is`)
@@ -218,8 +222,10 @@ export const make = (
   const evaluation = ConfigProgram.isProgram(marker) ? ConfigProgram.run(Path.join(directory, marker)) : undefined
   return Promise.resolve(evaluation).then((evaluated) => {
     const options: Options = { ...choices, evaluated, stage }
+    if (choices.keepsServer === true) return choose(directory, found, options)
+
     const translated = chooseRuntime(directory, found, options, runtime)
-    const keepsServer = RunningServer.mustKeep(translated.draft, choices)
+    const keepsServer = RunningServer.mustKeep(translated.draft, translated.platform.id, choices)
     return keepsServer ? choose(directory, found, { ...options, keepsServer }) : translated
   })
 }

@@ -24,6 +24,8 @@ interface Build {
   readonly output: string
   /** The server code that a deploy does not run. Without it, a deploy runs a server. */
   readonly unused?: string
+  /** Whether the server is not part of a build, so that it stays only on request. */
+  readonly isSource?: true
 }
 
 const builds: Readonly<Record<string, Build>> = {
@@ -54,6 +56,7 @@ const builds: Readonly<Record<string, Build>> = {
     }
   },
   "a server outside the site": {
+    isSource: true,
     output: "dist",
     files: {
       ...starting("node server/entry.js", "vite"),
@@ -62,6 +65,7 @@ const builds: Readonly<Record<string, Build>> = {
     }
   },
   "a Procfile": {
+    isSource: true,
     output: "public",
     files: { Procfile: "web: node web.mjs", "web.mjs": `${listens}\n${token}`, "public/index.html": "" }
   },
@@ -173,13 +177,14 @@ const pairs = Object.entries(builds).flatMap((build) =>
 
 it.each(pairs.map(([name, build, platform, configure], at) => ({ name, build, platform, configure, at })))(
   "keeps the server of $name with $platform, or says that it does not run",
-  async ({ at, build: { files, output, unused }, configure }) => {
+  async ({ at, build: { files, isSource, output, unused }, configure, platform }) => {
     for (const seed of seeds) {
       const { pick } = Choices.make(seed * pairs.length + at)
       const all = { ...files, ...configure(pick([output, output, `${output}/client`, "public"]), pick) }
       const directory = projects.write(all)
       const before = await tryBundle(directory)
-      const { printed } = await projects.init(directory).catch((error: Error) => ({ printed: error.message }))
+      const init = (flags = {}) => projects.init(directory, flags).catch((error: Error) => ({ printed: error.message }))
+      const { printed } = await init()
       const after = await tryBundle(directory)
       const context = `seed ${seed}: ${Object.keys(all).join(" ")}\n${printed}`
 
@@ -192,7 +197,11 @@ it.each(pairs.map(([name, build, platform, configure], at) => ({ name, build, pl
         expect(/Will not work:(?:\n .*)+/.exec(printed)?.[0], context).toContain(`${unused}: the build has server code`)
       } else {
         expect(before?.command, context).toEqual(expect.any(String))
-        expect([after?.command, published], context).toEqual([before?.command, []])
+        // These platforms have no site, and run only their handlers.
+        const isOptional = isSource ?? /Serverless|SAM|OpenFaaS/.test(platform)
+        if (isOptional && printed.includes("--keep-server")) await init({ force: true, keepServer: true })
+        const kept = await tryBundle(directory)
+        expect([kept?.command, kept?.plan?.public?.files ?? []], context).toEqual([before?.command, []])
       }
     }
   }
@@ -200,27 +209,11 @@ it.each(pairs.map(([name, build, platform, configure], at) => ({ name, build, pl
 
 const vercel = { "vercel.json": {}, "api/ping.js": handler, "public/index.html": "" }
 const local = { ...starting("node server.js"), "server.js": listens }
-const preview = `${listens}\nconst fileOf = (url) => "./public" + (url === "/" ? "/index.html" : url)`
 
 it.each<[string, Projects.Files, string?]>([
   ["the user asks for them", { ...vercel, ...local }, "vercel"],
-  ["the server loads them", { ...vercel, ...local, "server.js": `import "./api/ping.js"\n${listens}` }],
-  ["both load one app", {
-    ...vercel,
-    ...local,
-    "app.js": `import express from "express"\nexport default express()`,
-    "node_modules/express/index.js": "module.exports = () => () => {}",
-    "api/ping.js": `export { default } from "../app.js"`,
-    "server.js": `import app from "./app.js"\napp.listen(3000)`
-  }],
-  ["the server only previews the site", { ...vercel, ...local, "server.js": preview }],
-  ["the server loads them by their URL", {
-    ...vercel,
-    ...local,
-    "server.js": `${preview}\nconst load = (url) => url.startsWith("/api/") && import("." + url + ".js")`
-  }],
+  ["a start script runs a server without a build", { ...vercel, ...local }],
   ["nothing starts the server", { ...vercel, "server.js": listens }],
-  ["Vercel ignores the server", { ...vercel, ...local, ".vercelignore": "server.js" }],
   ["a Worker answers every path", {
     ...local,
     ...split,
@@ -269,22 +262,27 @@ it.each<[string, Projects.Files, string | undefined]>([
   expect(printed.includes("dist/index.mjs: the build has server code")).toBe(command === undefined)
 })
 
-it("keeps a server that shares only a helper with the handlers, and says how to get those", async () => {
-  const { printed, settings } = await projects.init(projects.write({
-    ...vercel,
-    ...local,
-    "db.js": "",
-    "api/ping.js": `import "../db.js"\n${handler}`,
-    "server.js": `import "./db.js"\n${listens}`
-  }))
+it("offers to keep a server, and then says how to get the handlers", async () => {
+  const directory = projects.write({ ...vercel, ...local })
+  expect((await projects.init(directory)).printed).toMatch(/`node server.js` does not run[^]*--force\s+--keep-server/)
+
+  const { printed, settings } = await projects.init(directory, { force: true, keepServer: true })
   expect([settings.routes, settings.warnings]).toEqual([undefined, [expect.stringContaining("api/ping.js: does not")]])
   expect(printed).toContain("--force --from vercel")
 })
 
-it("keeps a server that serves the site and a path of its own", async () => {
-  const server = `${preview}\nconst isLogin = (url) => url === "/login"`
-  const { printed, settings } = await projects.init(projects.write({ ...vercel, ...local, "server.js": server }))
-  expect([settings.routes, printed]).toEqual([undefined, expect.stringContaining("`node server.js` keeps running")])
+it("cannot keep a server that the project lacks", () =>
+  expect(projects.init(projects.write(vercel), { keepServer: true })).rejects.toThrow("needs a server"))
+
+it("publishes a whole site that has a server's build beside it", async () => {
+  const files = {
+    ...builds["Vike"]?.files,
+    "dist/client/index.html": "",
+    "netlify.toml": `build.publish = "dist/client"`
+  }
+  const directory = projects.write(files)
+  expect((await projects.init(directory)).printed).toContain("--keep-server")
+  expect((await projects.bundle(directory)).plan?.public?.files).toEqual(["assets/a.js", "index.html"])
 })
 
 it("withholds an unknown framework's server from the site that the user asks for", async () => {
@@ -296,7 +294,7 @@ it("withholds an unknown framework's server from the site that the user asks for
 
 it("keeps the files that Vercel ignores from a server that stays", async () => {
   const directory = projects.write({ ...vercel, ...local, ".vercelignore": "*.csv", "public/users.csv": "" })
-  await projects.init(directory)
+  await projects.init(directory, { keepServer: true })
   const { assets, command } = await projects.bundle(directory)
   expect([command, assets?.listing.filter(({ path }) => path.startsWith("public/")).map(({ path }) => path)])
     .toEqual(["node server.js", ["public/index.html"]])
@@ -309,7 +307,8 @@ it("blocks a server that might load a restricted handler", async () => {
     provider: { name: "aws" },
     functions: { ping: { handler: "ping.handler", events } }
   }
-  const { settings } = await projects.init(projects.write({ ...local, "serverless.json": config, "ping.js": lambda }))
+  const directory = projects.write({ ...local, "serverless.json": config, "ping.js": lambda })
+  const { settings } = await projects.init(directory, { keepServer: true })
   expect(settings.blocked).toContain("ping.js is restricted")
 })
 
