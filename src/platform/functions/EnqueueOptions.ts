@@ -82,7 +82,7 @@ const toText = (key: unknown): string | undefined => {
 
   // These values convert to a constant string, so all jobs would share one key.
   const text = `${key as string}`
-  const isConstant = key === true || Number.isNaN(key) || (typeof key !== "string" && text.startsWith("[object "))
+  const isConstant = Number.isNaN(key) || (typeof key !== "string" && text.startsWith("[object "))
   if (isConstant || typeof key === "function") return invalid("the idempotency key must be a string or a number")
   return text === "" ? invalid("the idempotency key is empty; for none, pass null") : text
 }

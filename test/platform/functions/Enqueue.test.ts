@@ -72,7 +72,7 @@ it("runs a job at once if its options are switched off", async () => {
 })
 
 it("keeps a key that fits in a header, and tells any others apart", async () => {
-  for (const key of ["order 7", "null", "é", "k".repeat(255), 7, 0]) {
+  for (const key of ["order 7", "null", "é", "k".repeat(255), 7, 0, true]) {
     expect(await keyOf({ idempotencyKey: key })).toBe(String(key))
   }
   for (const idempotencyKey of ["a ", "\ta", "a\r\n"]) expect(await keyOf({ idempotencyKey })).toBe("a")
