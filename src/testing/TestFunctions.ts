@@ -111,6 +111,10 @@ const toMillis = (time: DateTime.DateTime.Input): number => DateTime.toEpochMill
 const select = <A extends object>(all: ReadonlyArray<A>, filter: Partial<A> = {}): Array<A> =>
   all.filter((each) => Object.entries(filter).every(([field, value]) => Reflect.get(each, field) === value))
 
+/** A test that looks for dead jobs does not mean the cancelled ones. */
+const isListed = ({ isCancelled }: JobRecord, filter: Partial<JobRecord>): boolean =>
+  isCancelled === filter.isCancelled || filter.id !== undefined
+
 const toHarness = (node: MemoryNode): Started => {
   const { gateway: { queue }, store, timeline } = node
   const { enqueue, kv, server } = node.platformOf()
@@ -125,7 +129,7 @@ const toHarness = (node: MemoryNode): Started => {
     },
     advance: async (duration) => timeline.advance(Duration.toMillis(Duration.fromInputUnsafe(duration))),
     settle: () => timeline.advance(0),
-    jobs: (filter) => select(queue.list(), filter),
+    jobs: (filter = {}) => select(queue.list(), filter).filter((job) => isListed(job, filter)),
     logs: (filter) => select(node.logs, filter),
     redeliver: async (id) => {
       queue.redeliver(id)

@@ -46,7 +46,7 @@ describe("bundled Effect functions", () => {
   Platform.suite({
     fetch: (path, init) => functions.fetch(path, init),
     enqueue: (name, body) => functions.enqueue(name, body),
-    job: async (id) => functions.jobs({ id })[0],
+    job: async (id) => functions.jobs({ id }).map((job) => job.isCancelled ? { ...job, state: "cancelled" } : job)[0],
     logs: async (callId) => functions.logs({ callId }),
     restart: (name) => functions.restart(name),
     sleep: (ms) => functions.advance(ms)

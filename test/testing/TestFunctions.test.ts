@@ -23,7 +23,7 @@ describe("the platform under TestFunctions", () => {
   Platform.suite({
     fetch: (path, init) => functions.fetch(path, init),
     enqueue: (name, body) => functions.enqueue(name, body),
-    job: async (id) => functions.jobs({ id })[0],
+    job: async (id) => functions.jobs({ id }).map((job) => job.isCancelled ? { ...job, state: "cancelled" } : job)[0],
     logs: async (callId) => functions.logs({ callId }),
     restart: (name) => functions.restart(name),
     sleep: (ms) => functions.advance(ms)
@@ -226,6 +226,14 @@ describe("TestFunctions.layer", () => {
       yield* TestClock.adjust("1 minute")
       expect([failure.isReached, yield* Counts.get("n")]).toEqual([true, Option.some(1)])
       expect(yield* (yield* TestFunctions.TestFunctions).jobs({ id })).toMatchObject([{ attempts: 2 }])
+    }).pipe(Effect.provide(hourly)))
+
+  it.effect("lists a cancelled job only on request", () =>
+    Effect.gen(function*() {
+      const { jobs } = yield* TestFunctions.TestFunctions
+      const id = yield* Count.enqueue("n", { delay: "1 day" })
+      yield* Count.cancel(id)
+      expect([yield* jobs({ state: "dead" }), yield* jobs({ isCancelled: true })]).toMatchObject([[], [{ id }]])
     }).pipe(Effect.provide(hourly)))
 
   it.effect("acts as one of several functions", () =>

@@ -15,12 +15,14 @@ import type { JobRecord } from "./Records.ts"
 import type { Timeline } from "./Timeline.ts"
 import type { Version } from "./Versions.ts"
 
+export type Stored = Omit<JobRecord, "state"> & { readonly state: JobRecord["state"] | "cancelled" }
+
 export interface Entry {
   readonly version: Version
   readonly request: JobLink.Request
   /** The number of jobs before it that each enqueued the next without a delay. */
   readonly depth: number
-  record: JobRecord
+  record: Stored
   expiresAt: number
 }
 
@@ -49,7 +51,11 @@ export class MemoryQueue {
   }
 
   list(): Array<JobRecord> {
-    return Array.from(this.#entries, ({ record }) => record)
+    return Array.from(
+      this.#entries,
+      ({ record: { state, ...record } }) =>
+        state === "cancelled" ? { ...record, state: "dead", isCancelled: true } : { ...record, state }
+    )
   }
 
   isPending(id: string): boolean {
@@ -83,7 +89,7 @@ export class MemoryQueue {
   }
 
   /** Returns the state of the job that has an ID, if one has, after requeuing it on request. */
-  inspect(id: string, requeuesDead: boolean): JobRecord["state"] | undefined {
+  inspect(id: string, requeuesDead: boolean): Stored["state"] | undefined {
     const entry = this.#find(id)
     if (requeuesDead && entry?.record.state === "dead") {
       entry.record = { ...entry.record, attempts: 0 }
@@ -93,7 +99,7 @@ export class MemoryQueue {
   }
 
   /** Returns the state that the job had. */
-  cancel({ name }: Version, id: string): JobRecord["state"] | null {
+  cancel({ name }: Version, id: string): Stored["state"] | null {
     const entry = this.#find(id)
     if (entry?.record.function !== name) return null
 

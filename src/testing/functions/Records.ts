@@ -47,7 +47,9 @@ export interface JobRecord {
   readonly schedule: string | undefined
   readonly path: string
   readonly body: string
-  readonly state: "waiting" | "running" | "succeeded" | "dead" | "cancelled"
+  readonly state: "waiting" | "running" | "succeeded" | "dead"
+  /** Marks a cancelled job, which counts as dead. Only a filter with this field or an `id` lists it. */
+  readonly isCancelled?: true
   readonly attempts: number
   /** When the next attempt is due, or the last one was. */
   readonly runAt: number

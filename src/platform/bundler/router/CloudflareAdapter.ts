@@ -56,7 +56,7 @@ const parseVariable = (name: string): unknown => {
   }
 }
 
-interface Settings extends LenientFetch.Settings {
+interface Settings {
   readonly emulation: number
   readonly jsonEnv?: ReadonlyArray<string>
   readonly define?: object
@@ -71,8 +71,7 @@ const defineVariables = (): void => {
 }
 
 /** Defines the globals of a Worker. They must exist before its module loads. */
-export const prepareCloudflare = (settings: Settings): void => {
-  const { define, emulation, isServiceWorker, jsonEnv = [] } = settings
+export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv = [] }: Settings): void => {
   hidesMachine = emulation >= 4
   for (const name of jsonEnv) if (name in process.env) typedVariables[name] = parseVariable(name)
   Object.assign(globalThis, define)
@@ -81,7 +80,7 @@ export const prepareCloudflare = (settings: Settings): void => {
     if (!listeners.has(type)) defineVariables()
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
-  LenientFetch.install(settings)
+  LenientFetch.install(emulation)
   WorkerKv.install()
   if (emulation >= 2) addExtensions()
   if (emulation >= 3) WorkerHttp.install()

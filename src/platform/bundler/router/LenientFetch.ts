@@ -69,26 +69,11 @@ const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   return isKept ? undefined : null
 }
 
-/** Lists the browsers' options that a `Request` can keep, so that the code reads them back. */
-const harmlessOptions = (input: unknown, init: unknown): ReadonlyArray<string> => {
-  const fieldOf = (name: string): unknown => Adapter.fieldOf(init, name) ?? Adapter.fieldOf(input, name)
-  const isSimple = /^(?:GET|HEAD|POST)$/i.test(toText(fieldOf("method") ?? "GET"))
-  return [
-    ...isSimple && fieldOf("mode") === "no-cors" ? ["mode"] : [],
-    ...fieldOf("body") instanceof ReadableStream ? [] : ["keepalive"]
-  ]
-}
-
-const convertRequest = (input: unknown, init: unknown, kept: ReadonlyArray<string> = []): Values => {
+const convertRequest = (input: unknown, init: unknown): Values => {
   const changes: Record<string, unknown> = {}
   for (const [name, accepted] of Object.entries(browserOptions)) {
     const value = Adapter.fieldOf(init, name)
-    if (value !== undefined && !accepted.test(toText(value)) && !kept.includes(name)) changes[name] = undefined
-  }
-  // These would otherwise be inherited.
-  if (input instanceof Request) {
-    if (input.mode === "no-cors" && !kept.includes("mode")) changes["mode"] = "cors"
-    if (input.keepalive && !kept.includes("keepalive")) changes["keepalive"] = false
+    if (value !== undefined && !accepted.test(toText(value))) changes[name] = undefined
   }
 
   const given = Adapter.fieldOf(init, "method")
@@ -147,24 +132,14 @@ const convertResponse = (body: unknown, init: unknown): Values => {
   ]
 }
 
-export interface Settings {
-  readonly emulation?: number
-  /** The classes to leave as they are, because the code compares a `constructor` with them. A proxy would differ. */
-  readonly compared?: ReadonlyArray<"Request" | "Response">
-}
-
-export const install = ({ compared = [], emulation = 1 }: Settings): void => {
+export const install = (emulation = 1): void => {
   keepsStatedLength = emulation < 4
   const { fetch, Request, Response } = globalThis
   globalThis.fetch = async (input, init) => Reflect.apply(fetch, globalThis, convertCall(input, init))
-  const LenientRequest = new Proxy(Request, {
+  globalThis.Request = new Proxy(Request, {
     construct: (target, [input, init], self) => {
       const length = lengthOf(input, init)
-      const request: Request = Reflect.construct(
-        target,
-        convertRequest(input, init, harmlessOptions(input, init)),
-        self
-      )
+      const request: Request = Reflect.construct(target, convertRequest(input, init), self)
       if (length !== undefined) lengths.set(request, length)
       return request
     }
@@ -174,6 +149,5 @@ export const install = ({ compared = [], emulation = 1 }: Settings): void => {
     construct: (target, [body, init], self) =>
       Reflect.construct(target, convertResponse(body, init), self === LenientResponse ? target : self)
   })
-  if (!compared.includes("Request")) globalThis.Request = LenientRequest
-  if (!compared.includes("Response")) globalThis.Response = LenientResponse
+  globalThis.Response = LenientResponse
 }

@@ -16,6 +16,7 @@ it("accepts the fakes of a program for 0.10.0", () => {
   type Others = "enqueue" | "kv" | "now" | "advance" | "close" | typeof Symbol.asyncDispose
   expectTypeOf<keyof TestFunctions.TestFunctions["Service"]>().toEqualTypeOf<Effects>()
   expectTypeOf<keyof TestFunctions.Harness>().toEqualTypeOf<Effects | Others>()
+  expectTypeOf<TestFunctions.JobRecord["state"]>().toEqualTypeOf<"waiting" | "running" | "succeeded" | "dead">()
   expectTypeOf<TestFunctions.Harness["kv"]>().returns.toEqualTypeOf<Kv.Binding>()
 })
 
