@@ -148,19 +148,6 @@ const isEdgeFunction = ({ source, type }: Resolved): boolean =>
   type === "vercel" && source !== undefined &&
   /\bruntime["']?\s*(?::\s*\w+\s*)?[:=]\s*["'`](?:experimental-)?edge["'`]/.test(Code.read(source).text)
 
-/** Lists the classes with which the code compares a `constructor`, among those that could still be equal to one. A Worker's
- * `Request` never is, and from emulation 3, neither is its `Response`. */
-const findCompared = (routes: ReadonlyArray<Resolved>, emulation: number): ReadonlyArray<string> => {
-  const isWorker = routes.some(({ type }) => type === "cloudflare")
-  if (isWorker && emulation >= 3) return []
-
-  const texts = Code.reachedFrom(routes.flatMap(({ source }) => source ?? [])).map(({ text }) => text)
-  return (isWorker ? ["Response"] : ["Request", "Response"]).filter((name) => {
-    const comparison = new RegExp(String.raw`(?:[=!]=\s*|\bcase\s+)${name}\b(?![.(])|\b${name}\s*[=!]=`)
-    return texts.some((text) => text.includes(".constructor") && comparison.test(text))
-  })
-}
-
 const entryCode = (
   directory: string,
   routes: ReadonlyArray<Resolved>,
@@ -184,14 +171,12 @@ const entryCode = (
   // A Worker needs no patches to Node.js.
   const isWorker = emulation >= 3 && routes.every(({ type }) => type === "cloudflare")
   const isServiceWorker = routes.some(hasServiceWorker)
-  const isEdge = !uses("cloudflare") && routes.some(isEdgeFunction)
-  const compared = isEdge || uses("cloudflare") ? findCompared(routes, emulation) : []
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [
     `import * as Router from "./${routerName}"`,
     uses("cloudflare") &&
-    `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker, compared })})`,
-    isEdge && `Router.prepareEdge(${JSON.stringify({ compared })})`,
+    `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker })})`,
+    !uses("cloudflare") && routes.some(isEdgeFunction) && "Router.prepareEdge()",
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     !isWorker && "Router.intercept()",

@@ -1,4 +1,6 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
+import { once } from "node:events"
+import { createServer } from "node:http"
 import * as Calls from "../../runtime/executor/Calls.ts"
 import * as Projects from "./Projects.ts"
 
@@ -155,6 +157,17 @@ describe("A project with routes", () => {
   it.each([
     ["cloudflare", `export default { fetch: handle }`, "Response.json(1).constructor === Response"],
     ["vercel", edge, "new Response().constructor === Response && Request === request.constructor"],
+    [
+      "vercel",
+      edge,
+      `[Response.redirect("http://a.test"), new Response("", { status: 204 }).clone()].every((each) => each.constructor === Response)`
+    ],
+    ["vercel", edge, `new (class Page extends Response {})().constructor.name === "Page"`],
+    [
+      "vercel",
+      edge,
+      `new Request(request.url, { method: "POST", mode: "no-cors", body: new Blob().stream() }).mode === "no-cors"`
+    ],
     ["vercel", edge, `new Request(request, { mode: "no-cors" }).clone().mode === "no-cors"`],
     ["vercel", edge, `new Request(request.url, { keepalive: true, method: "POST", body: "a" }).keepalive`],
     ["vercel", edge, `new Request(new Request(request, { mode: "no-cors" }), { method: "PUT" }).method === "PUT"`]
@@ -163,6 +176,20 @@ describe("A project with routes", () => {
       "index.js": `const handle = (request) => new Response(String(${check}))\n${exported}`
     })
     assert.strictEqual(await app.text("/"), "200 true")
+  })
+
+  it("sends the referrer of an edge function's request, and returns a Response", async () => {
+    const origin = createServer((request, response) => response.end(request.headers.referer)).listen(0, "127.0.0.1")
+    await using _ = origin
+    await once(origin, "listening")
+    const url = `http://127.0.0.1:${Object(origin.address()).port}/`
+    const app = await start({ type: "vercel", routes: [{ path: "/*", file: "index.js" }] }, {
+      "index.js": `const handle = async () => {
+        const response = await fetch(new Request("${url}", { keepalive: true, referrer: "${url}from" }))
+        return new Response(await response.text() + (response.constructor === Response))
+      }\n${edge}`
+    })
+    assert.strictEqual(await app.text("/"), `200 ${url}fromtrue`)
   })
 
   it("keeps the headers of a Lambda wrapper that was written for older versions of Node.js", async () => {

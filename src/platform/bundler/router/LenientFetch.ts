@@ -109,6 +109,11 @@ const convertCall = (input: unknown, init: unknown): Values => {
     changes["headers"] = headers
   }
 
+  // Node.js resets a request's referrer if it gets any options.
+  if (target instanceof Request && init === undefined) {
+    Object.assign(changes, { referrer: target.referrer, referrerPolicy: target.referrerPolicy })
+  }
+
   // Node.js sends a stream without asking for its reader.
   const body = Adapter.fieldOf(options, "body") ?? Adapter.fieldOf(target, "body")
   if (BodyStreams.acceptsBuffers(body) && BodyStreams.isUnused(body) && !BodyStreams.isByteStream(body)) {
@@ -132,22 +137,70 @@ const convertResponse = (body: unknown, init: unknown): Values => {
   ]
 }
 
+const factories: Values = ["json", "redirect", "error"]
+
+const define = (message: object, name: string, value: unknown): void => {
+  if (Object.isExtensible(message)) Object.defineProperty(message, name, { value, configurable: true, writable: true })
+}
+
+/** Lets the code read back the browsers' options that Node.js did not get. The last source that has one wins. */
+export const copyOptions = <A extends object>(message: A, ...sources: Values): A => {
+  if (!("method" in message)) return message
+  for (const [name, ignored] of Object.entries({ mode: "no-cors", keepalive: true })) {
+    const given = sources.map((source) => Adapter.fieldOf(source, name)).findLast((value) => value !== undefined)
+    if (given === ignored) define(message, name, given)
+  }
+  return message
+}
+
+/** Makes a proxy the `constructor` of a message and its clones. The prototype cannot, because a group shares it. */
+const adopt = <A extends object>(message: A, Class: object): A => {
+  define(message, "constructor", Class)
+  define(message, "clone", clone)
+  return message
+}
+
+function clone(this: Request | Response): unknown {
+  return adopt(copyOptions(Object.getPrototypeOf(this).clone.call(this), this), this.constructor)
+}
+
 export const install = (emulation = 1): void => {
   keepsStatedLength = emulation < 4
   const { fetch, Request, Response } = globalThis
-  globalThis.fetch = async (input, init) => Reflect.apply(fetch, globalThis, convertCall(input, init))
-  globalThis.Request = new Proxy(Request, {
+  // From level 3, `WorkerHttp` has the outermost proxies.
+  const own = <A extends object>(message: A, Class: object): A => emulation < 3 ? adopt(message, Class) : message
+
+  const LenientRequest: typeof Request = new Proxy(Request, {
     construct: (target, [input, init], self) => {
       const length = lengthOf(input, init)
-      const request: Request = Reflect.construct(target, convertRequest(input, init), self)
+      const request: Request = copyOptions(Reflect.construct(target, convertRequest(input, init), self), input, init)
       if (length !== undefined) lengths.set(request, length)
-      return request
+      return self === LenientRequest ? own(request, self) : request
     }
   })
+
+  const wrapped = new WeakMap<object, unknown>()
   const LenientResponse: typeof Response = new Proxy(Response, {
-    // Shoal's faster responses are not used for subclasses.
-    construct: (target, [body, init], self) =>
-      Reflect.construct(target, convertResponse(body, init), self === LenientResponse ? target : self)
+    construct: (target, [body, init], self) => {
+      const values = convertResponse(body, init)
+      // Shoal's faster responses are not used for subclasses.
+      return self === LenientResponse
+        ? own(Reflect.construct(target, values), self)
+        : Reflect.construct(target, values, self)
+    },
+    get: (target, name) => {
+      const value: unknown = Reflect.get(target, name)
+      if (!factories.includes(name) || !Adapter.isFunction(value)) return value
+
+      const apply = (create: Adapter.Method, _: unknown, values: Values): object =>
+        own(Object(Reflect.apply(create, target, values)), LenientResponse)
+      if (!wrapped.has(value)) wrapped.set(value, new Proxy(value, { apply }))
+      return wrapped.get(value)
+    }
   })
+
+  globalThis.Request = LenientRequest
   globalThis.Response = LenientResponse
+  globalThis.fetch = async (input, init) =>
+    own(await Reflect.apply(fetch, globalThis, convertCall(input, init)), LenientResponse)
 }

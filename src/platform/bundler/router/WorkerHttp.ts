@@ -2,6 +2,7 @@
  * response's body is compressed as its `Content-Encoding` says. */
 import * as Adapter from "./Adapter.ts"
 import * as BodyStreams from "./BodyStreams.ts"
+import * as LenientFetch from "./LenientFetch.ts"
 
 const { isUtf8 } = process.getBuiltinModule("node:buffer")
 
@@ -52,7 +53,7 @@ function clone(this: Request | Response): unknown {
   const copy: Request | Response = Object.getPrototypeOf(this).clone.call(this)
   // Both messages now have a new stream.
   for (const { body } of acceptedBuffers ? [this, copy] : []) if (body !== null) BodyStreams.acceptBuffers(body)
-  return withCf(adapt(copy), this)
+  return withCf(adapt(LenientFetch.copyOptions(copy, this)), this)
 }
 
 /** A request keeps the `cf` of its options, or of the request that it copies. */
