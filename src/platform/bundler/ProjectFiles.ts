@@ -156,21 +156,19 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
   )
 }
 
-/** Match the first directory of a relative path: before a slash, after `../`, or as an argument of `join`. */
-const firstDirectories = [
-  /["'`](?:\$\{\w+\}\/)?([\w-]+)\//g,
-  /\.\/([\w-]+)["'`/]/g,
-  /\b(?:join|resolve)\((?:[\w.]+(?:\(\))?,\s*|["'][./]+["'],\s*)*["']([\w-]+)["']/g
+/** Match the fixed start of a path to a directory: a relative literal that ends in a slash, or the literals in a `join`. */
+const directoryPaths = [
+  /["'`](?:\$\{(?:__dirname|import\.meta\.dirname)\}\/)?([\w.-][\w./-]*\/)(?:["'`]|\$\{)/g,
+  /\b(?:join|resolve)\((?:[\w.]+(?:\(\))?,\s*)?((?:["'][\w.-][\w./-]*["'][,\s]*)+)/g
 ]
 
-/** Lists the workspace's directories that the server's own code names in a path. */
-const namedDirectories = (workspace: string, modules: ReadonlyArray<string>): ReadonlyArray<string> => {
-  const matches = Code.reachedFrom(modules).flatMap(({ text }) =>
-    firstDirectories.flatMap((pattern) => [...text.matchAll(pattern)])
+/** Lists the paths that the server's own code names as directories, from its modules or its working directory. */
+const namedDirectories = (cwd: string, modules: ReadonlyArray<string>): ReadonlyArray<string> =>
+  Code.reachedFrom(modules).flatMap(({ file, text }) =>
+    directoryPaths.flatMap((pattern) => [...text.matchAll(pattern)]).flatMap(([, path = ""]) =>
+      [cwd, Path.dirname(file)].map((base) => Path.resolve(base, ...path.split(/["',\s]+/)))
+    )
   )
-  const names = new Set(matches.map(([, name = ""]) => name))
-  return [...names].map((name) => Path.join(workspace, name)).filter(FileTree.isDirectory)
-}
 
 /** Withholds the variables of a workspace's other members, which need not belong to a project. */
 const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modules, tree }: Options): void => {
@@ -198,7 +196,7 @@ const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modul
 
   // A directory that the server names, and that holds no function, has its settings or its samples, whatever else reads them.
   const functions = [...members, ...unlisted.filter((each) => FileTree.isFile(Path.join(each, "function.json")))]
-  const contents = (foreign.length === 0 ? [] : namedDirectories(workspace, modules))
+  const contents = (foreign.length === 0 ? [] : namedDirectories(cwd, modules))
     .filter((directory) => !functions.some((each) => FileTree.isInside(directory, each)))
   const isContent = (file: string): boolean => contents.some((directory) => FileTree.isInside(directory, file))
   for (const file of foreign.filter(isContent)) tree.privateFiles.delete(file)

@@ -99,9 +99,10 @@ const foreign = {
 it.each<[string, string, Projects.Files]>([
   ["in a workspace", "fns/shop", { "wrangler.toml": `vars = { KEY = "PRIVATE" }` }],
   ["beside a Worker that is not a member", "fns/shop", { "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } } }],
-  ["whose code names a directory only as a word, a URL or the members' parent", "fns/shop", {
+  ["whose code has a directory's name in other paths", "fns/shop", {
     "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } },
-    "fns/shop/server.js": `${server}const texts = ["edge", "/edge/pay", "fns/"]`
+    "fns/shop/server.js":
+      `${server}const texts = ["edge", "/edge/", "./edge/a.js", "edge/", "../", \`\${URL}/edge/\${1}\`]`
   }],
   ["at a workspace's root", ".", {
     "package.json": { workspaces: ["fns/*"], scripts: { start: "node fns/shop/server.js" } }
