@@ -129,7 +129,7 @@ const confirmRemoval = Effect.fnUntraced(function*(server: URL, { json, yes }: R
   if (found === undefined || found.functions.length === 0) return
   if (owner.preview !== undefined && found.isEnvironment !== true) return
   // The next line of a script is not an answer, and its shell still needs it.
-  if (yield* Question.hasPendingInput) return
+  if ((yield* Question.isInBackground) || (yield* Question.hasPendingInput)) return
 
   const functions = `${pluralize(found.functions.length, "function")} (${abridge(found.functions, 5)})`
   yield* printError(

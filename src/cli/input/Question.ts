@@ -2,6 +2,7 @@
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import { readFileSync } from "node:fs"
 import process from "node:process"
 import { createInterface } from "node:readline"
 import * as Tty from "node:tty"
@@ -13,6 +14,12 @@ export const canAsk: Effect.Effect<boolean, never, Session> = Effect.map(
   Session,
   ({ input, terminal }) => terminal.interactive && "isTTY" in input()
 )
+
+/** Whether the command runs in the background of its terminal, where reading would suspend it. Only Linux tells. */
+export const isInBackground: Effect.Effect<boolean> = Effect.try(() => {
+  const [, , group, , , foreground] = readFileSync("/proc/self/stat", "utf8").replace(/.*\) /s, "").split(" ")
+  return Number(foreground) > 0 && foreground !== group
+}).pipe(Effect.orElseSucceed(() => false))
 
 /** Long enough for the event loop to poll the terminal. */
 const pollTime = "50 millis"

@@ -25,3 +25,17 @@ it.each([["", false], ["echo next\n", true]])("leaves the input %j unread: %s", 
   const printed = execFileSync("python3", command, { cwd: import.meta.dirname, encoding: "utf8" })
   expect(JSON.parse(printed)).toEqual([isPending, typed])
 })
+
+/** Runs a shell with job control in a terminal of its own. */
+const inShell = `import pty, sys; pty.spawn(["bash", "-mc", *sys.argv[1:]])`
+
+it.runIf(process.platform === "linux").each([["", false], ["& wait", true]])(
+  "knows whether %j is in the background",
+  (suffix, expected) => {
+    const code = `import * as Effect from "effect/Effect"
+    console.log("background:" + Effect.runSync((await import(${urlOf("input/Question.ts")})).isInBackground))`
+    const command = ["-c", inShell, `"$0" --input-type=module -e "$1" ${suffix}; true`, process.execPath, code]
+    expect(execFileSync("python3", command, { cwd: import.meta.dirname, encoding: "utf8", timeout: 60_000 }))
+      .toContain(`background:${expected}`)
+  }
+)

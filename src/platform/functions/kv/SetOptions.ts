@@ -32,7 +32,8 @@ const isCovered = (name: string, options: object): boolean => {
 const namesIn = (options: object): Values =>
   Object.entries(options).flatMap(([name, value]: [string, unknown]) => {
     // `{ EX: 0 }` asks for no lifetime, and `keepTTL` changes nothing for a key without one.
-    if (!value || /^KEEPTTL$/i.test(name) || isCovered(name, options)) return []
+    const isAsked = /^IF/i.test(name) ? isSet(value) : Boolean(value)
+    if (!isAsked || /^KEEPTTL$/i.test(name) || isCovered(name, options)) return []
     if (name === "condition") return isCovered(String(value), options) ? [] : [value]
     return name === "expiration" ? [Reflect.get(Object(value), "type") ?? value] : [name]
   })

@@ -182,6 +182,7 @@ it.each<[ReadonlyArray<unknown>, string]>([
   [[{ EXAT: 1 }], "for EXAT, use { expiration: seconds }"],
   [[{ pxat: 1 }], "for PXAT, use { expiration: milliseconds / 1000 }"],
   [["KEEPTTL"], "for KEEPTTL, use { keepTtl: true }"],
+  [[{ IFEQ: "" }], "for IFEQ, use update()"],
   [[{ GET: true }], "for GET, use update()"],
   [[{ condition: "NX" }], "for NX,"],
   [[{ expiration: { type: "PX", value: 60 } }], "for PX,"],
