@@ -5,7 +5,6 @@
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import * as Code from "./Code.ts"
 import { Compiler } from "./Compiler.ts"
 import { Dependencies } from "./Dependencies.ts"
 import { listPaths } from "./Diagnostic.ts"
@@ -156,27 +155,20 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
   )
 }
 
-/** Match the fixed start of a path to a directory: a relative literal that ends in a slash, or the literals in a `join`. */
-const directoryPaths = [
-  /["'`](?:\$\{(?:__dirname|import\.meta\.dirname)\}\/)?([\w.-][\w./-]*\/)(?:["'`]|\$\{)/g,
-  /\b(?:join|resolve)\((?:[\w.]+(?:\(\))?,\s*)?((?:["'][\w.-][\w./-]*["'][,\s]*)+)/g
-]
+/** A function among the files that a server publishes, or among its examples, is only a sample. */
+const contentDirectories = /^(?:node_modules|public|static|assets|www|docs|(?:example|sample|template|fixture|demo)s?)$/
 
-/** Lists the paths that the server's own code names as directories, from its modules or its working directory. */
-const namedDirectories = (cwd: string, modules: ReadonlyArray<string>): ReadonlyArray<string> =>
-  Code.reachedFrom(modules).flatMap(({ file, text }) =>
-    directoryPaths.flatMap((pattern) => [...text.matchAll(pattern)]).flatMap(([, path = ""]) =>
-      [cwd, Path.dirname(file)].map((base) => Path.resolve(base, ...path.split(/["',\s]+/)))
-    )
-  )
-
-/** Withholds the variables of a workspace's other members, which need not belong to a project. */
-const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modules, tree }: Options): void => {
+/** Withholds the variables of a workspace's other members, which need not belong to a project. Returns the
+ * files from which those read variables, but which are in no function's directory, so that the app may need them too. */
+const protectMembers = (
+  workspace: string,
+  { commands, cwd, envFiles = [], modules, tree }: Options
+): ReadonlyArray<string> => {
   const members = Packages.membersOf(workspace)
-  if (members.length === 0) return
+  if (members.length === 0) return []
 
-  // A function needs no package.json. One among the files that a server publishes is only a sample.
-  const exclude = (path: string): boolean => /^(?:node_modules|public|static|assets|www)$/.test(Path.basename(path))
+  // A function needs no package.json.
+  const exclude = (path: string): boolean => contentDirectories.test(Path.basename(path))
   const unlisted = Fs.globSync(`{*,*/*}/${VariableFiles.markers}`, { cwd: workspace, exclude })
     .map((file) => Path.join(workspace, file, ".."))
     .filter((directory) => cwd === workspace || !FileTree.isInside(cwd, directory))
@@ -190,19 +182,20 @@ const protectMembers = (workspace: string, { commands, cwd, envFiles = [], modul
     used.has(String(Packages.manifestOf(member).name)) && VariableFiles.isLibrary(member)
   const others = new Set([workspace, ...members.filter((member) => !isLibrary(member)), ...unlisted]).difference(own)
 
-  const shared = new Set([...envFiles, ...[...own].flatMap(VariableFiles.list)])
-  const foreign = [...others].flatMap(VariableFiles.list)
-  const settings = [...others].flatMap((directory) => Neighbors.privateFilesOf(Path.join(directory, "function.json")))
+  const mine = new Set([...envFiles, ...[...own].flatMap(VariableFiles.list)])
+  const evident = [...others].flatMap((directory) => [
+    ...Neighbors.privateFilesOf(Path.join(directory, "function.json")),
+    ...VariableFiles.listEvident(directory)
+  ])
+  const all = new Set([...evident, ...[...others].flatMap(VariableFiles.list)]).difference(mine)
+  const isOwned = (file: string): boolean =>
+    evident.includes(file) || [...others].some((each) => each !== workspace && FileTree.isInside(each, file))
 
-  // A directory that the server names, and that holds no function, has its settings or its samples, whatever else reads them.
-  const functions = [...members, ...unlisted.filter((each) => FileTree.isFile(Path.join(each, "function.json")))]
-  const contents = (foreign.length === 0 ? [] : namedDirectories(cwd, modules))
-    .filter((directory) => !functions.some((each) => FileTree.isInside(directory, each)))
-  const isContent = (file: string): boolean => contents.some((directory) => FileTree.isInside(directory, file))
-  for (const file of foreign.filter(isContent)) tree.privateFiles.delete(file)
-
-  const files = [...settings, ...foreign.filter((file) => !isContent(file))]
-  for (const file of files) if (!shared.has(file)) tree.privateFiles.add(file)
+  for (const file of all) {
+    if (isOwned(file)) tree.privateFiles.add(file)
+    else tree.privateFiles.delete(file)
+  }
+  return [...all].filter((file) => !isOwned(file))
 }
 
 /** Adds the workspace's documents that the app may read. Call it once the app's modules and packages are in the tree. */
@@ -227,7 +220,7 @@ export const select = async (options: Options): Promise<Selection> => {
   const notices: Array<string> = []
   // An app in a workspace may use the files of the other members, such as a front end's build.
   const workspace = isProject && !isHandler ? Packages.workspaceOf(cwd) ?? cwd : cwd
-  if (isProject && !isHandler) protectMembers(workspace, options)
+  const shared = isProject && !isHandler ? protectMembers(workspace, options) : []
   const optional = new Set(workspace === cwd ? [] : WorkspaceDocuments.list(workspace))
   const roots = isProject ? new Set([workspace, cwd]) : []
   const root = [...roots].find((one) => tree.attempt(() => addProject(tree, one, optional)))
@@ -255,6 +248,13 @@ export const select = async (options: Options): Promise<Selection> => {
       volumes: options.volumes
     })
   )
+  const exposed = shared.filter((file) => tree.has(file))
+  if (exposed.length > 0) {
+    notices.push(
+      `the deploy includes files from which another function reads its variables: ${listPaths(exposed)}. ` +
+        `Unless this one needs them, move them into that function's directory, or exclude them with "files"`
+    )
+  }
   const python = commands === undefined ? undefined : VirtualEnv.add(tree, cwd)
   notices.push(...python?.notices ?? [])
   if (missing.length > 0) {

@@ -62,20 +62,37 @@ const referencedBy = (text: string, directory: string): ReadonlyArray<string> =>
     .flatMap((glob) => Fs.globSync(glob, { cwd: directory }))
     .filter((name) => !/^(?:package(?:-lock)?|tsconfig)\.json$/.test(Path.basename(name)))
 
-/** Returns real paths. A configuration without variables is not listed. */
-export const list = (directory: string): ReadonlyArray<string> =>
-  namesIn(directory).flatMap((name) => {
-    if (samples.test(name)) return []
-    if (variableFiles.test(name)) return [name]
-    if (name === ".chalice") return [".chalice/config.json"]
-    const isKnown = configurations.some((pattern) => pattern.test(name.toLowerCase()))
-    if (!isKnown && !templateNames.test(name) && !scripts.test(name)) return []
+interface Found {
+  readonly name: string
+  /** Whether only another file's reference shows that it holds variables. */
+  readonly isReferenced?: true
+}
 
-    const text = textOf(Path.join(directory, name))
-    if (scripts.test(name)) return referencedBy(text, directory)
-    if (!isKnown && !templateText.test(text)) return []
-    return [...variableSection.test(text) ? [name] : [], ...referencedBy(text, directory)]
-  }).map((name) => Path.resolve(directory, name)).filter(FileTree.isFile).map((file) => Fs.realpathSync(file))
+const findBy = (name: string, directory: string): ReadonlyArray<Found> => {
+  if (samples.test(name)) return []
+  if (variableFiles.test(name)) return [{ name }]
+  if (name === ".chalice") return [{ name: ".chalice/config.json" }]
+  const isKnown = configurations.some((pattern) => pattern.test(name.toLowerCase()))
+  if (!isKnown && !templateNames.test(name) && !scripts.test(name)) return []
+
+  const text = textOf(Path.join(directory, name))
+  const isConfiguration = isKnown || (!scripts.test(name) && templateText.test(text))
+  if (!isConfiguration && !scripts.test(name)) return []
+
+  const referenced = referencedBy(text, directory).map((each): Found => ({ name: each, isReferenced: true }))
+  return isConfiguration && variableSection.test(text) ? [{ name }, ...referenced] : referenced
+}
+
+const find = (directory: string, isWanted: (found: Found) => boolean): ReadonlyArray<string> =>
+  namesIn(directory).flatMap((name) => findBy(name, directory)).filter(isWanted)
+    .map(({ name }) => Path.resolve(directory, name)).filter(FileTree.isFile).map((file) => Fs.realpathSync(file))
+
+/** Returns real paths. A configuration without variables is not listed. */
+export const list = (directory: string): ReadonlyArray<string> => find(directory, () => true)
+
+/** Lists only the files that hold variables by their own name or content. */
+export const listEvident = (directory: string): ReadonlyArray<string> =>
+  find(directory, ({ isReferenced }) => isReferenced !== true)
 
 /** Whether nothing shows that a package is deployed itself. A library may have an `app.json` as its data. */
 export const isLibrary = (directory: string): boolean =>

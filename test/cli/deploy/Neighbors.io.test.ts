@@ -99,11 +99,6 @@ const foreign = {
 it.each<[string, string, Projects.Files]>([
   ["in a workspace", "fns/shop", { "wrangler.toml": `vars = { KEY = "PRIVATE" }` }],
   ["beside a Worker that is not a member", "fns/shop", { "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } } }],
-  ["whose code has a directory's name in other paths", "fns/shop", {
-    "edge/pay/wrangler.json": { vars: { KEY: "PRIVATE" } },
-    "fns/shop/server.js":
-      `${server}const texts = ["edge", "/edge/", "./edge/a.js", "edge/", "../", \`\${URL}/edge/\${1}\`]`
-  }],
   ["at a workspace's root", ".", {
     "package.json": { workspaces: ["fns/*"], scripts: { start: "node fns/shop/server.js" } }
   }],
@@ -134,19 +129,17 @@ it.each<[string, Projects.Files]>([
   ["fns/mailer/wrangler.toml", { "fns/shop/function.json": { files: ["../mailer/wrangler.toml"] } }],
   ["fns/mailer/vercel.json", { "fns/shop/server.js": `${server}require("fs").readFileSync("../mailer/vercel.json")` }],
   ["fns/mailer/wrangler.example.toml", { "fns/mailer/wrangler.example.toml": "[vars]" }],
-  ["config/live.yml", {
-    "fns/mailer/serverless.yml": "custom: ${file(../../config/${opt:stage}.yml)}",
-    "config/live.yml": "",
-    "fns/shop/server.js":
-      `${server}const read = (stage) => require("fs").readFileSync("../../config/" + stage + ".yml")`
-  }],
-  ["examples/hello/wrangler.toml", {
-    "examples/hello/wrangler.toml": "[vars]",
-    "fns/shop/server.js": `${server}const pathOf = (url) => require("path").join(__dirname, "../..", "examples", url)`
-  }]
+  ["examples/hello/wrangler.toml", { "examples/hello/wrangler.toml": "[vars]" }]
 ])("gives a project's server %s, which it owns or names", async (path, files) => {
   const root = projects.write({ ...workspace, ...declare("fns/*"), ...foreign, ...files })
   expect(pathsOf(await projects.bundle(`${root}/fns/shop`))).toContain(path)
+})
+
+it("gives a server a file that belongs to no function, and says that a neighbor reads it", async () => {
+  const files = { "fns/mailer/serverless.yml": "custom: ${file(../../config/${opt:stage}.yml)}", "config/live.yml": "" }
+  const bundle = await projects.bundle(`${projects.write({ ...workspace, ...declare("fns/*"), ...files })}/fns/shop`)
+  expect(pathsOf(bundle)).toContain("config/live.yml")
+  expect(bundle.notices?.join()).toMatch(/another function reads its variables: \S*live.yml/)
 })
 
 it.each<[boolean, Projects.Files]>([
