@@ -35,7 +35,7 @@ export const mustKeep = (
 ): boolean => {
   if (!isReplaced(draft, plain) || (isRequested && draft.routes.length > 0)) return false
 
-  const builds = ServerCode.findBuilds(draft.directory).map((path) => draft.path(path))
+  const builds = ServerCode.findBuilds(draft.directory, plain).map((path) => draft.path(path))
   if (plain?.style !== "framework" && builds.length === 0) return false
 
   // Only these platforms run a framework beside the functions.

@@ -42,15 +42,26 @@ const partsOf = (output: string): ReadonlyArray<string> => {
   ]
 }
 
+/** Lists the builds' directories for server code from which the running server loads a module, whatever is beside them. */
+const findLoaded = (directory: string, plain: Bundled | undefined): ReadonlyArray<string> => {
+  const { entry = "" } = plain ?? {}
+  const candidates = existing(directory, outputs.flatMap((output) => [`${output}/server`, `${output}/ssr`]))
+  if (!isServer(plain) || candidates.length === 0 || !Entry.sources.includes(Path.extname(entry))) return []
+
+  const loaded = Code.reachedFrom([entry])
+  return candidates.filter((path) => loaded.some(({ file }) => FileTree.isInside(Path.join(directory, path), file)))
+}
+
 /** Lists the directories and files of the builds that are meant for a server of the project's own. */
-export const findBuilds = (directory: string): ReadonlyArray<string> => {
+export const findBuilds = (directory: string, plain?: Bundled): ReadonlyArray<string> => {
   // Some tools give each app a directory of its own.
   const apps = existing(directory, ["build", "dist"]).flatMap((output) =>
     Fs.readdirSync(Path.join(directory, output)).filter((name) => !browserDirectories.includes(name)).sort()
       .map((name) => `${output}/${name}`)
   )
-  return existing(directory, [...outputs, ...apps])
+  const byLayout = existing(directory, [...outputs, ...apps])
     .flatMap((output) => partsOf(Path.join(directory, output)).map((part) => `${output}/${part}`))
+  return [...new Set([...byLayout, ...findLoaded(directory, plain)])]
 }
 
 /** Vercel's CLI also builds the functions in `api`, which get routes from their sources. */
@@ -92,12 +103,15 @@ const siteServerOf = (draft: Draft, builds: ReadonlyArray<string>): ReadonlyArra
   return builds.map((path) => draft.path(path)).filter((file) => file === entry)
 }
 
+export const runsFromSite = (draft: Draft, plain: Bundled | undefined): boolean =>
+  plain?.entry !== undefined && siteServerOf(draft, [Path.relative(draft.directory, plain.entry)]).length > 0
+
 /** Withholds a build's server code from the translated site, and names it unless something runs it. */
 export const report = (draft: Draft, plain: Bundled | undefined): void => {
   const { static: site } = draft.fields
   if (isServer(plain) && site === undefined && draft.routes.length === 0) return
 
-  const builds = findBuilds(draft.directory)
+  const builds = findBuilds(draft.directory, plain)
   if (site !== undefined) draft.hide(builds.filter((path) => FileTree.isInside(draft.path(site), draft.path(path))))
   if (hasAdapter(draft)) return
 

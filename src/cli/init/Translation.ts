@@ -120,13 +120,15 @@ interface Options extends Choices {
   /** The first platform's configuration, if that is a program. */
   readonly evaluated: Config.Table | undefined
   readonly stage: string | undefined
+  /** Whether a server that stays takes the place of handlers, which `--from` would translate. */
+  readonly hasHandlers?: boolean
   /** Set to translate a Cloudflare project for workerd. Lists the reasons. */
   readonly workerd?: ReadonlyArray<string>
 }
 
 /** Uses the first of the `found` platforms that has handlers, or else the first one. */
 const choose = (directory: string, found: Found, options: Options) => {
-  const { evaluated, keepsServer = false, plain, site, stage, workerd } = options
+  const { evaluated, hasHandlers = false, keepsServer = false, plain, site, stage, workerd } = options
   const translate = (platform: Platforms.Found, name = stage, ledger = new Ledger()) => {
     const draft = new Draft(directory, ledger, name)
     draft.site = site
@@ -154,9 +156,11 @@ const choose = (directory: string, found: Found, options: Options) => {
     )
   }
   if (keepsServer) {
-    const remedy = `To deploy what ${platform.name} does instead, pass --force --from ${platform.id}`
-    draft.note("changed", "function.json", `\`${plain?.command}\` keeps running. ${remedy}`)
-  } else if (RunningServer.isReplaced(draft, plain)) {
+    const remedy = hasHandlers
+      ? `. To deploy what ${platform.name} does instead, pass --force --from ${platform.id}`
+      : ""
+    draft.note("changed", "function.json", `\`${plain?.command}\` keeps running${remedy}`)
+  } else if (RunningServer.isReplaced(draft, plain) && !ServerCode.runsFromSite(draft, plain)) {
     const remedy = `To run it instead of the site and the functions, pass --force --keep-server`
     draft.note("changed", "function.json", `\`${plain?.command}\` does not run. ${remedy}`)
   }
@@ -226,6 +230,7 @@ export const make = (
 
     const translated = chooseRuntime(directory, found, options, runtime)
     const keepsServer = RunningServer.mustKeep(translated.draft, translated.platform.id, choices)
-    return keepsServer ? choose(directory, found, { ...options, keepsServer }) : translated
+    const hasHandlers = translated.draft.routes.length > 0
+    return keepsServer ? choose(directory, found, { ...options, hasHandlers, keepsServer }) : translated
   })
 }

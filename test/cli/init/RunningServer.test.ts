@@ -37,6 +37,15 @@ const builds: Readonly<Record<string, Build>> = {
       "server.js": `import "./dist/server/entry.mjs"\n${listens}`
     }
   },
+  "a server's build inside the site": {
+    output: "dist",
+    files: {
+      ...starting("node server.js", "vite"),
+      "dist/index.html": "",
+      "dist/server/entry.mjs": token,
+      "server.js": `await import("./dist/server/entry.mjs")\n${listens}`
+    }
+  },
   "a framework with its own command": {
     output: "dist",
     files: {
@@ -262,13 +271,28 @@ it.each<[string, Projects.Files, string | undefined]>([
   expect(printed.includes("dist/index.mjs: the build has server code")).toBe(command === undefined)
 })
 
-it("offers to keep a server, and then says how to get the handlers", async () => {
+it("offers to keep a server, and then names the handlers that do not run", async () => {
   const directory = projects.write({ ...vercel, ...local })
   expect((await projects.init(directory)).printed).toMatch(/`node server.js` does not run[^]*--force\s+--keep-server/)
 
   const { printed, settings } = await projects.init(directory, { force: true, keepServer: true })
   expect([settings.routes, settings.warnings]).toEqual([undefined, [expect.stringContaining("api/ping.js: does not")]])
-  expect(printed).toContain("--force --from vercel")
+  expect(printed).toContain("`node server.js` keeps running")
+})
+
+it.each([[{}, false], [{ "api/ping.js": handler }, true]])(
+  "offers --from only for handlers: %j",
+  async (files, isOffered) => {
+    const { printed } = await projects.init(projects.write({ ...builds["Vike"]?.files, "vercel.json": {}, ...files }))
+    expect(/--force\s+--from\s+vercel/.test(printed)).toBe(isOffered)
+  }
+)
+
+it("does not say that a server stops if the site's directory runs it", async () => {
+  const files = { ...starting("node dist/server.mjs"), "dist/server.mjs": listens, "dist/index.html": "" }
+  const directory = projects.write({ ...files, "netlify.toml": `build.publish = "dist"` })
+  expect((await projects.init(directory)).printed).not.toContain("does not run")
+  expect((await projects.bundle(directory)).command).toContain("server.mjs")
 })
 
 it("cannot keep a server that the project lacks", () =>
