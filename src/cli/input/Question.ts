@@ -38,7 +38,7 @@ export const hasPendingInput: Effect.Effect<boolean, never, Session> = Effect.ge
   const isReadable = Effect.callback<boolean>((resume) => {
     probe.on("error", (error) => resume(Effect.succeed(SystemError.codeOf(error) === "ENOBUFS"))).resume()
   })
-  return yield* Effect.raceFirst(isReadable, Effect.delay(Effect.succeed(false), pollTime))
+  return yield* Effect.timeoutOrElse(isReadable, { duration: pollTime, orElse: () => Effect.succeed(false) })
 }).pipe(Effect.scoped)
 
 /** Prints the question, and returns whether the answer is yes. Returns `None` if no key is pressed within `patience`. An

@@ -162,6 +162,7 @@ describe("A project with routes", () => {
       edge,
       `[Response.redirect("http://a.test"), new Response("", { status: 204 }).clone()].every((each) => each.constructor === Response)`
     ],
+    ["vercel", edge, `(Response.error = handle) === Response.error`],
     ["vercel", edge, `new (class Page extends Response {})().constructor.name === "Page"`],
     [
       "vercel",
@@ -185,7 +186,7 @@ describe("A project with routes", () => {
     const url = `http://127.0.0.1:${Object(origin.address()).port}/`
     const app = await start({ type: "vercel", routes: [{ path: "/*", file: "index.js" }] }, {
       "index.js": `const handle = async () => {
-        const response = await fetch(new Request("${url}", { keepalive: true, referrer: "${url}from" }))
+        const response = await fetch(new Request("${url}", { keepalive: true, referrer: "${url}from" }), {})
         return new Response(await response.text() + (response.constructor === Response))
       }\n${edge}`
     })

@@ -110,7 +110,7 @@ const convertCall = (input: unknown, init: unknown): Values => {
   }
 
   // Node.js resets a request's referrer if it gets any options.
-  if (target instanceof Request && init === undefined) {
+  if (target instanceof Request && optionNames.every((name) => Adapter.fieldOf(init, name) === undefined)) {
     Object.assign(changes, { referrer: target.referrer, referrerPolicy: target.referrerPolicy })
   }
 
@@ -144,7 +144,7 @@ const define = (message: object, name: string, value: unknown): void => {
 }
 
 /** Lets the code read back the browsers' options that Node.js did not get. The last source that has one wins. */
-export const copyOptions = <A extends object>(message: A, ...sources: Values): A => {
+const copyOptions = <A extends object>(message: A, ...sources: Values): A => {
   if (!("method" in message)) return message
   for (const [name, ignored] of Object.entries({ mode: "no-cors", keepalive: true })) {
     const given = sources.map((source) => Adapter.fieldOf(source, name)).findLast((value) => value !== undefined)
@@ -160,8 +160,20 @@ const adopt = <A extends object>(message: A, Class: object): A => {
   return message
 }
 
+/** Clones a message together with what is known of its body and its options. */
+export const copy = <A extends Request | Response>(message: A): A => {
+  const acceptedBuffers = BodyStreams.acceptsBuffers(message.body)
+  const result: A = Object.getPrototypeOf(message).clone.call(message)
+  // Both messages now have a new stream.
+  for (const { body } of acceptedBuffers ? [message, result] : []) if (body !== null) BodyStreams.acceptBuffers(body)
+
+  const length = lengths.get(message)
+  if (length !== undefined) lengths.set(result, length)
+  return copyOptions(result, message)
+}
+
 function clone(this: Request | Response): unknown {
-  return adopt(copyOptions(Object.getPrototypeOf(this).clone.call(this), this), this.constructor)
+  return adopt(copy(this), this.constructor)
 }
 
 export const install = (emulation = 1): void => {
@@ -190,12 +202,17 @@ export const install = (emulation = 1): void => {
     },
     get: (target, name) => {
       const value: unknown = Reflect.get(target, name)
-      if (!factories.includes(name) || !Adapter.isFunction(value)) return value
+      if (emulation >= 3 || !factories.includes(name) || !Adapter.isFunction(value)) return value
 
       const apply = (create: Adapter.Method, _: unknown, values: Values): object =>
         own(Object(Reflect.apply(create, target, values)), LenientResponse)
       if (!wrapped.has(value)) wrapped.set(value, new Proxy(value, { apply }))
       return wrapped.get(value)
+    },
+    set: (target, name, value) => {
+      // The code's own replacement stays as it is.
+      if (Adapter.isFunction(value)) wrapped.set(value, value)
+      return Reflect.set(target, name, value)
     }
   })
 

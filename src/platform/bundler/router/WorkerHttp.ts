@@ -1,7 +1,6 @@
 /** Gives the Fetch classes three behaviors of Cloudflare's: header values are UTF-8, a request keeps its `cf`, and a
  * response's body is compressed as its `Content-Encoding` says. */
 import * as Adapter from "./Adapter.ts"
-import * as BodyStreams from "./BodyStreams.ts"
 import * as LenientFetch from "./LenientFetch.ts"
 
 const { isUtf8 } = process.getBuiltinModule("node:buffer")
@@ -49,11 +48,7 @@ const withUtf8 = (headers: Headers): Headers => {
 }
 
 function clone(this: Request | Response): unknown {
-  const acceptedBuffers = BodyStreams.acceptsBuffers(this.body)
-  const copy: Request | Response = Object.getPrototypeOf(this).clone.call(this)
-  // Both messages now have a new stream.
-  for (const { body } of acceptedBuffers ? [this, copy] : []) if (body !== null) BodyStreams.acceptBuffers(body)
-  return withCf(adapt(LenientFetch.copyOptions(copy, this)), this)
+  return withCf(adapt(LenientFetch.copy(this)), this)
 }
 
 /** A request keeps the `cf` of its options, or of the request that it copies. */

@@ -44,6 +44,8 @@ export default {
   "fetch: shorter body": ({ echo, request }) => echo({ method: "POST", headers: request.headers, body: "hi" }),
   "fetch: longer body in a Request": ({ echo, origin, request }) =>
     echo(undefined, new Request(`${origin}/echo`, { method: "PUT", headers: request.headers, body: "hello world" })),
+  "fetch: shorter body in a clone": ({ echo, origin, request }) =>
+    echo(undefined, new Request(`${origin}/echo`, { method: "PUT", headers: request.headers, body: "hi" }).clone()),
   "fetch: replaced body of a Request": ({ echo, origin, request }) =>
     echo({ body: "hello world" }, new Request(`${origin}/echo`, request)),
   "fetch: transformed body": ({ echo, request }) => {
