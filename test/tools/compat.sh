@@ -7,6 +7,13 @@ shift
 # Only a hang reaches the scripts' timeouts.
 export SHOAL_COMPAT_PATIENCE=10
 
+if [ "$release" = 0.11.0 ]; then
+  # A cluster only upgrades to a higher version, so the script packs 0.11.0 again under another.
+  grep -q '"version": "0\.11\.0"' package.json ||
+    export SHOAL_COMPAT_PACKAGE=${SHOAL_TEST_INSTALLATION:+$SHOAL_TEST_INSTALLATION/shoal.tgz}
+  exec bash "$root/test/compat/$release/all.sh" "$1"
+fi
+
 if [ "$release" != 0.1.0 ]; then
   SHOAL_COMPAT_PACKAGE=${SHOAL_TEST_INSTALLATION:+$SHOAL_TEST_INSTALLATION/shoal.tgz}
   # The runner of 0.2.0 takes no arguments, so this calls each release's library.

@@ -45,6 +45,6 @@ export const always: ReadonlyArray<string> = [
   "test",
   "test/system/e2e/Features.test.ts",
   "test/system/e2e/PausedMaster.test.ts",
-  "compat-0.10.0:data",
-  "upgrade-0.10.0"
+  "compat-0.11.0:data/stored",
+  "upgrade-0.11.0"
 ]

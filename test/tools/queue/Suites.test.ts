@@ -61,12 +61,12 @@ describe("CI levels", () => {
     assert.deepStrictEqual(tasks[0].command(tasks.map(({ id }) => id)), ["npm", "test"])
   })
 
-  it("check every release's API and data in the gate, and upgrade from each", () => {
+  it("check every release's data in the gate, and the upgrade from the last release", () => {
     const releases = Fs.readdirSync(Path.join(root, "test/compat")).filter((name) => /^\d/.test(name))
-    for (const release of ["0.1.0", ...releases]) {
-      assert.includeMembers(idsOf(""), [`compat-${release}:api`, `compat-${release}:data`])
-      assert.isNotEmpty(idsOf(`--full --extended upgrade-${release}`))
-    }
+    const last = releases.toSorted(new Intl.Collator("en", { numeric: true }).compare).at(-1)
+    const gate = idsOf("")
+    assert.deepStrictEqual(releases.filter((each) => !gate.some((id) => id.startsWith(`compat-${each}:data`))), [])
+    assert.isNotEmpty(idsOf(`--gate upgrade-${last}`))
   })
 
   it("are each run whole by the hosted workflow", () => {

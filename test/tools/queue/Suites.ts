@@ -213,7 +213,10 @@ const compatibility = [
   compat("compat-0.8.0", "workerd", { ...full, ...online }),
   compat("compat-0.9.0", "api data", gate),
   compat("compat-0.9.0", "cli functions backup", full),
-  compat("compat-0.10.0", "api cli data", gate),
+  compat("compat-0.10.0", "api data", gate),
+  compat("compat-0.10.0", "cli", full),
+  compat("compat-0.11.0", "data/stored", gate),
+  compat("compat-0.11.0", "data/redeployed data/backup programs", full),
 
   compat("upgrade-0.1.0", "old-node", extended),
   compat("upgrade-0.2.0", "upgrade/processes upgrade/in-place", extended),
@@ -225,7 +228,8 @@ const compatibility = [
   // Unlike the checks of later releases, this one has the cluster upgrade itself.
   compat("upgrade-0.8.0", "upgrade", full),
   compat("upgrade-0.9.0", "upgrade", full),
-  compat("upgrade-0.10.0", "upgrade", gate)
+  compat("upgrade-0.10.0", "upgrade", full),
+  compat("upgrade-0.11.0", "upgrade", gate)
 ]
 
 const sweep = { ...extended, needs: [] }
