@@ -65,17 +65,17 @@ export * as Catalog from "./platform/catalog/Catalog.ts"
 /** A node's configuration. */
 export * as NodeConfig from "./platform/config/NodeConfig.ts"
 /** Typed background jobs. */
-export * as Job from "./platform/functions/effect/Job.ts"
+export * as Job from "./sdk/effect/Job.ts"
 /** Typed values and counters in the key-value store. */
-export * as KvNamespace from "./platform/functions/effect/KvNamespace.ts"
+export * as KvNamespace from "./sdk/effect/KvNamespace.ts"
 /** Runs a layer as a function, and calls functions with a typed client. */
-export * as Functions from "./platform/functions/Functions.ts"
+export * as Functions from "./sdk/Functions.ts"
 /** The types of a plain handler. */
-export * as Handler from "./platform/functions/Handler.ts"
+export * as Handler from "./sdk/Handler.ts"
 /** Effect's `KeyValueStore` on a function's key-value binding. */
-export * as KvStore from "./platform/functions/kv/KvStore.ts"
+export * as KvStore from "./sdk/kv/KvStore.ts"
 /** An immutable function version. */
-export * as Manifest from "./platform/functions/Manifest.ts"
+export * as Manifest from "./contract/Manifest.ts"
 
 // The protocol
 

@@ -15,7 +15,7 @@ import { ClusterActor } from "../src/library/cluster/ClusterActor.ts"
 import * as Peers from "../src/library/peers/Peers.ts"
 import { CatalogNode } from "../src/platform/catalog/CatalogNode.ts"
 import * as Deploying from "../src/platform/deploy/index.ts"
-import { Triggers } from "../src/platform/functions/effect/Triggers.ts"
+import { Triggers } from "../src/sdk/effect/Triggers.ts"
 import * as Testing from "../src/testing/index.ts"
 
 const { Catalog, Handover, Leader, LeaderCron, Mailbox, NodeMember, NodeTransport, PeerRpc } = Shoal

@@ -17,7 +17,7 @@ const root = Path.resolve(import.meta.dirname, "..")
 const entries = {
   shoal: "index.d.ts",
   "shoal/deploy": "deploy/index.d.ts",
-  "shoal/kv": "functions/kv/index.d.ts",
+  "shoal/kv": "sdk/kv/index.d.ts",
   "shoal/testing": "testing/index.d.ts"
 }
 const patience = 600_000

@@ -42,7 +42,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/library/cluster/Leader.ts": `import "../replicated/Table.ts"` },
       { "src/library/swim/Swim.ts": `import * as Packet from "../wire/Packet.ts"` },
       { "src/library/wire/Packet.ts": `export type { Node } from "../../node/Node.ts"` },
-      { "src/library/cluster/Role.ts": `type Route = import("../../platform/functions/Router.ts").Route` },
+      { "src/library/cluster/Role.ts": `type Route = import("../../contract/Router.ts").Route` },
       { "src/platform/rollout/RolloutRecord.ts": `const node = () => import("../../node/Node.ts")` },
       { "src/runtime/executor/Call.ts": `import "../../library/cluster/Store.ts"` },
       { "src/runtime/gateway/Gateway.ts": `import "../../platform/catalog/Catalog.ts"` },
@@ -320,17 +320,16 @@ const examples: ReadonlyArray<Example> = [
         "src/node/A.ts": `class Store extends Context.Service<Store, {}>()("shoal/node/Store") {}`,
         "src/node/B.ts": `class Store extends Context.Service<Store, {}>()("shoal/node/Store") {}`
       },
-      { "src/platform/functions/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/Router") {}` },
+      { "src/contract/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/Router") {}` },
       {
         "src/library/cluster/Role.ts": `const Role = Context.Reference<number>("shoal/Role", { defaultValue: () => 1 })`
       }
     ],
     good: [
       {
-        "src/platform/functions/Router.ts":
-          `class Router extends Context.Service<Router, {}>()("shoal/functions/Router") {}`
+        "src/contract/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/functions/Router") {}`
       },
-      { "src/platform/functions/Router.ts": `class Lost extends Schema.TaggedError<Lost>()("Lost", {}) {}` }
+      { "src/contract/Router.ts": `class Lost extends Schema.TaggedError<Lost>()("Lost", {}) {}` }
     ]
   }
 ]

@@ -13,7 +13,7 @@ export const command: Uses = {
   first: ["runtime/gateway/GatewayWorker.ts"],
   command: ["cli/Program.ts"],
   client: ["cli/Program.ts", "cli/Root.ts", "cli/client/Client.ts"],
-  deploy: ["cli/Program.ts", "cli/commands/Deploy.ts", "platform/bundler/Bundler.ts"],
+  deploy: ["cli/Program.ts", "cli/commands/Deploy.ts", "bundler/Bundler.ts"],
   node: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts"],
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]
 }
@@ -26,9 +26,9 @@ export const embedded: Uses = { node: ["node/Node.ts"] }
 
 /** The parts of the library that programs use without running a node. None may pull in the rest of a node. */
 export const parts: Uses = {
-  functions: ["platform/functions/Functions.ts", "platform/functions/effect/KvNamespace.ts"],
-  kv: ["platform/functions/kv/Kv.ts"],
-  workflows: ["platform/functions/workflow/Engine.ts"],
+  functions: ["sdk/Functions.ts", "sdk/effect/KvNamespace.ts"],
+  kv: ["sdk/kv/Kv.ts"],
+  workflows: ["sdk/workflow/Engine.ts"],
   adminApi: ["platform/api/AdminApi.ts"],
   membership: ["library/membership/Membership.ts"],
   member: ["library/member/NodeMember.ts"],

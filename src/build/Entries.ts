@@ -4,7 +4,7 @@
 export const library = [
   "src/index.ts",
   "src/platform/deploy/index.ts",
-  "src/platform/functions/kv/index.ts",
+  "src/sdk/kv/index.ts",
   "src/testing/index.ts"
 ]
 
@@ -32,10 +32,10 @@ export const instanceRuntime = /[\\/](?:HandlerRuntime|SandboxedHandler|ChildPro
 export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
 /** The code that a deploy compiles into a project with routes. */
-export const router = ["src/platform/bundler/router/RouterMain.ts"]
+export const router = ["src/bundler/router/RouterMain.ts"]
 /** The program that compiles a project for workerd, and the code that it adds. */
 export const workerd = ["CompileMain", "gate/GateMain", "launcher/LauncherMain"]
-  .map((name) => `src/platform/bundler/workerd/${name}.ts`)
+  .map((name) => `src/bundler/workerd/${name}.ts`)
 export const jobs = ["src/platform/jobs/database/DatabaseMain.ts"]
 export const kvThread = ["src/platform/kv/database/KvMain.ts"]
 export const backups = ["src/platform/backup/offsite/FolderMain.ts"]

@@ -3,9 +3,9 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
+import type { AssetPack } from "../bundler/AssetPack.ts"
+import type * as Bundler from "../bundler/Bundler.ts"
 import type { Ready } from "../node/Node.ts"
-import type { AssetPack } from "../platform/bundler/AssetPack.ts"
-import type * as Bundler from "../platform/bundler/Bundler.ts"
 import type { UpConfig } from "../platform/config/NodeSettings.ts"
 
 export type { Ready }

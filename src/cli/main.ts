@@ -25,7 +25,7 @@ run({
   args,
   entry: fileURLToPath(import.meta.url),
   loadNode: (dataDir) => import("../node/NodeProgram.ts").then(({ load }) => load(dataDir, gateway)),
-  loadBundler: () => import("../platform/bundler/Bundler.ts")
+  loadBundler: () => import("../bundler/Bundler.ts")
 })
 
 export {}

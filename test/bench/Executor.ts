@@ -2,8 +2,8 @@
  * separate process. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
-import type * as Executor from "../../src/platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../src/platform/functions/protocol/HeaderBlock.ts"
+import type * as Executor from "../../src/contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../src/contract/protocol/HeaderBlock.ts"
 import * as ExecutorPool from "../../src/runtime/executor/pool/ExecutorPool.ts"
 import { load } from "./Load.ts"
 import { median, type Row, row } from "./Row.ts"

@@ -6,7 +6,7 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
 import * as Path from "node:path"
-import * as Project from "../platform/bundler/Project.ts"
+import * as Project from "../bundler/Project.ts"
 import { LocalCluster, shoal } from "../system/e2e/LocalCluster.ts"
 import { type Row, row } from "./Row.ts"
 

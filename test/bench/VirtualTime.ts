@@ -11,7 +11,7 @@ import { TestFunctions } from "shoal/testing"
 import reminders from "../../examples/reminders/index.ts"
 import * as EffectTemplate from "../../src/cli/init/EffectTemplate.ts"
 import * as ProjectTemplate from "../../src/cli/init/ProjectTemplate.ts"
-import * as Project from "../platform/bundler/Project.ts"
+import * as Project from "../bundler/Project.ts"
 import * as Installed from "../tools/Installed.ts"
 import { type Row, row } from "./Row.ts"
 

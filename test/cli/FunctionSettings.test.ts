@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as FunctionSettings from "../../src/cli/deploy/FunctionSettings.ts"
-import * as Project from "../platform/bundler/Project.ts"
+import * as Project from "../bundler/Project.ts"
 
 const settingsOf = (text: string | Uint8Array, more: Record<string, string> = {}) =>
   Effect.flatMap(

@@ -2,9 +2,9 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
+import type { AssetPack } from "../../src/bundler/AssetPack.ts"
 import * as Upload from "../../src/cli/deploy/Upload.ts"
 import { Session } from "../../src/cli/Session.ts"
-import type { AssetPack } from "../../src/platform/bundler/AssetPack.ts"
 import * as Sessions from "./fixtures/Sessions.ts"
 
 const code = Buffer.from("code")

@@ -1,6 +1,6 @@
 /** The behavior that every handler style must provide. */
 import { assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../src/contract/protocol/Executor.ts"
 import * as Calls from "../runtime/executor/Calls.ts"
 
 export interface Shape {

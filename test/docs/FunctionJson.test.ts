@@ -10,7 +10,7 @@ import * as FunctionSettings from "../../src/cli/deploy/FunctionSettings.ts"
 import { flagName } from "../../src/cli/options/DeployOption.ts"
 import * as OptionFlags from "../../src/cli/options/OptionFlags.ts"
 import * as JobPolicy from "../../src/platform/jobs/JobPolicy.ts"
-import * as Project from "../platform/bundler/Project.ts"
+import * as Project from "../bundler/Project.ts"
 
 const page = read("docs/reference/function-json.md")
 const published = JSON.parse(read("docs/function.schema.json"))

@@ -10,9 +10,9 @@ import { text } from "node:stream/consumers"
 import { promisify } from "node:util"
 import { gzipSync } from "node:zlib"
 import { TestFunctions } from "shoal/testing"
+import * as Project from "../bundler/Project.ts"
 import * as Bundles from "../conformance/Bundles.ts"
 import * as Platform from "../conformance/Platform.ts"
-import * as Project from "../platform/bundler/Project.ts"
 
 const root = Fs.mkdtempSync(Path.join(Os.tmpdir(), "bundles-"))
 afterAll(() => Fs.rmSync(root, { recursive: true }))

@@ -18,10 +18,11 @@ const group = (name: string, members: string): ReadonlyArray<string> =>
 export const layout = [
   "os",
   ...group("library", "swim wire actor membership peers events cluster replicated stores hooks settings member"),
-  ...group("platform", "lazy functions catalog secrets tokens domains certificates placement volumes telemetry"),
+  ..."contract sdk bundler".split(" "),
+  ...group("platform", "lazy catalog secrets tokens domains certificates placement volumes telemetry"),
   ...group(
     "platform",
-    "rollout config jobs kv upgrade api workflows bundler deploy declaration projects backup health admin dashboard"
+    "rollout config jobs kv upgrade api workflows deploy declaration projects backup health admin dashboard"
   ),
   ...group("runtime", "mux executor gateway"),
   ..."testing node cli build".split(" ")
@@ -31,13 +32,13 @@ const folders = layout.map(withoutGroup)
 /** Keeps code that runs in its own thread or process from loading the control plane. */
 const isIsolatedFrom = (from: string, to: string): boolean =>
   from === "mux" || from === "executor" || from === "bundler"
-    ? to !== "os" && to !== "functions" && to !== "mux"
+    ? to !== "os" && to !== "contract" && to !== "sdk" && to !== "mux"
     : from === "gateway" && (to === "cluster" || to === "catalog")
 
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders = [
   "os hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
-  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build functions/kv testing/functions"
+  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build sdk/kv testing/functions"
 ].join(" ").split(" ")
 
 /** The public modules that add replicated state to the cluster manager. */
@@ -164,7 +165,7 @@ export const platform: Rule = eachImport(({ file, specifier }) => {
       ? undefined
       : `node:* is limited to ${platformFolders.join(", ")}`
   }
-  const mayLoadPlatform = /^(node|member|functions\/effect|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
+  const mayLoadPlatform = /^(node|member|sdk\/effect|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
   return specifier.startsWith("@effect/platform-node") && !mayLoadPlatform ? `not allowed in ${folder}` : undefined
 })
 
@@ -181,7 +182,7 @@ const pureRooms = [
   "src/library/swim/",
   "src/library/wire/",
   "src/library/cluster/state/",
-  "src/platform/functions/protocol/"
+  "src/contract/protocol/"
 ]
 
 const isPure = (file: string, text: string): boolean =>
@@ -378,8 +379,8 @@ const unsupervisedForks: Readonly<Record<string, number>> = {
   "src/platform/catalog/Delivery.ts": 1,
   "src/platform/catalog/MasterCatchUp.ts": 2,
   "src/platform/certificates/acme/RenewalLoop.ts": 1,
-  "src/platform/functions/workflow/Replay.ts": 3,
-  "src/platform/functions/workflow/Steps.ts": 2,
+  "src/sdk/workflow/Replay.ts": 3,
+  "src/sdk/workflow/Steps.ts": 2,
   "src/platform/jobs/JobRunner.ts": 2,
   "src/platform/jobs/Stalls.ts": 1,
   "src/platform/jobs/database/NodeJobStore.ts": 1,
@@ -390,15 +391,17 @@ const unsupervisedForks: Readonly<Record<string, number>> = {
 
 /** A fiber that outlives its parent ends silently on a defect, unless `Background` runs it. */
 export const supervision: Rule = (files) =>
-  inSrc(files).filter(([file]) => /^src\/(?:platform|node)\//.test(file)).flatMap(([file, text]) => {
-    const { lineOf, nodes } = parse(text)
-    const forks = nodes.filter(({ property, type }) =>
-      type === "MemberExpression" && isNode(property) && /^fork(?:Scoped|In|Detach)$/.test(String(property["name"]))
-    )
-    return forks.length > (unsupervisedForks[file] ?? 0)
-      ? [`${file}: line ${forks.map(lineOf).join(", ")}: use Background.fork for a loop, or Background.once`]
-      : []
-  })
+  inSrc(files).filter(([file]) => /^src\/(?:contract|sdk|bundler|platform|node)\//.test(file)).flatMap(
+    ([file, text]) => {
+      const { lineOf, nodes } = parse(text)
+      const forks = nodes.filter(({ property, type }) =>
+        type === "MemberExpression" && isNode(property) && /^fork(?:Scoped|In|Detach)$/.test(String(property["name"]))
+      )
+      return forks.length > (unsupervisedForks[file] ?? 0)
+        ? [`${file}: line ${forks.map(lineOf).join(", ")}: use Background.fork for a loop, or Background.once`]
+        : []
+    }
+  )
 
 /** The oldest supported Node version lacks `using` and its classes, which share their typings with `Symbol.dispose`. */
 export const oldestNode: Rule = eachNode(

@@ -3,12 +3,12 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { Readable } from "node:stream"
+import * as ShippedCode from "../../bundler/ShippedCode.ts"
+import * as Config from "../../bundler/workerd/Config.ts"
+import { endOfSql, planFile, script } from "../../contract/protocol/WorkerdLink.ts"
+import { quote } from "../../contract/Scripts.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as TaskSchemas from "../../platform/api/TaskSchemas.ts"
-import * as ShippedCode from "../../platform/bundler/ShippedCode.ts"
-import * as Config from "../../platform/bundler/workerd/Config.ts"
-import { endOfSql, planFile, script } from "../../platform/functions/protocol/WorkerdLink.ts"
-import { quote } from "../../platform/functions/Scripts.ts"
 import { CommandError } from "../Failure.ts"
 import * as RunInput from "../input/RunInput.ts"
 import * as ProgressStream from "./ProgressStream.ts"
@@ -47,7 +47,7 @@ function* inputOf(launcher: string, { onRead, sql }: Request): Generator<string>
 export const stream = Effect.fnUntraced(
   function*(target: Target, request: Request, write: (chunk: Buffer) => Effect.Effect<void, CommandError>) {
     const { name, server } = target
-    const main = new URL("../../platform/bundler/workerd/launcher/LauncherMain.ts", import.meta.url)
+    const main = new URL("../../bundler/workerd/launcher/LauncherMain.ts", import.meta.url)
     const input = inputOf(yield* Effect.promise(() => ShippedCode.of(main)), request)
     const opened = yield* Deferred.make<{ readonly node: string; readonly id: string }>()
     const errors: Array<Buffer> = []

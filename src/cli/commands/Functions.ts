@@ -1,8 +1,8 @@
 /** `shoal functions`: lists the functions with their recent calls, or shows one function. */
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as ActivityOrder from "../../platform/api/ActivityOrder.ts"
-import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { usage } from "../Failure.ts"
 import * as ActivityReport from "../output/ActivityReport.ts"

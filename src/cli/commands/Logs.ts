@@ -2,7 +2,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as Line from "../../platform/telemetry/logs/Line.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
 import * as AdminClient from "../client/AdminClient.ts"

@@ -1,8 +1,8 @@
 /** `shoal machine remove` and `shoal machine list`. Removal never deletes a node's data: it is only moved aside, and
  * only after the remaining members have confirmed that they do not need it. */
 import * as Effect from "effect/Effect"
+import { machineOf } from "../../contract/protocol/Twins.ts"
 import * as NodeCipher from "../../library/member/NodeCipher.ts"
-import { machineOf } from "../../platform/functions/protocol/Twins.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as LastCopy from "../client/LastCopy.ts"

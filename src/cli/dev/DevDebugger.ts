@@ -1,6 +1,6 @@
 /** Keeps a function's instance alive while it is paused in a debugger, for `shoal dev --inspect`. */
 import * as Effect from "effect/Effect"
-import * as Manifest from "../../platform/functions/Manifest.ts"
+import * as Manifest from "../../contract/Manifest.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
 import { Session } from "../Session.ts"
 

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
 import { join } from "node:path"
-import { isFile } from "../../platform/bundler/FileTree.ts"
+import { isFile } from "../../bundler/FileTree.ts"
 import * as Secret from "../commands/Secret.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"

@@ -1,6 +1,6 @@
 /** Translates Lambda handlers behind API Gateway, for both SAM and the Serverless Framework. */
 import * as Path from "node:path"
-import * as Routing from "../../platform/bundler/Routing.ts"
+import * as Routing from "../../bundler/Routing.ts"
 import * as Access from "./Access.ts"
 import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"

@@ -1,9 +1,9 @@
 /** Translates the Functions of a Cloudflare Pages project. */
 import * as Path from "node:path"
-import * as Code from "../../platform/bundler/Code.ts"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
-import * as Routing from "../../platform/bundler/Routing.ts"
-import * as Secrets from "../../platform/functions/options/Secrets.ts"
+import * as Code from "../../bundler/Code.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as Routing from "../../bundler/Routing.ts"
+import * as Secrets from "../../contract/options/Secrets.ts"
 import type { Draft } from "./Draft.ts"
 import * as WranglerScripts from "./WranglerScripts.ts"
 

@@ -2,10 +2,10 @@
 import * as Predicate from "effect/Predicate"
 import * as Fs from "node:fs"
 import * as Yaml from "yaml"
+import * as ConfigText from "../../bundler/ConfigText.ts"
+import { fileError } from "../../bundler/Diagnostic.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
-import * as ConfigText from "../../platform/bundler/ConfigText.ts"
-import { fileError } from "../../platform/bundler/Diagnostic.ts"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
 
 export type Table = Readonly<Record<string, unknown>>
 

@@ -3,10 +3,10 @@
  * Nothing here contacts a cluster or runs a project's scripts. That rules out compiling a Worker for workerd. */
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
+import * as Procfile from "../../bundler/Procfile.ts"
+import { quote } from "../../contract/Scripts.ts"
 import { abridge } from "../../os/text/Phrase.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
-import * as Procfile from "../../platform/bundler/Procfile.ts"
-import { quote } from "../../platform/functions/Scripts.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as EntryFallback from "../deploy/EntryFallback.ts"

@@ -1,7 +1,7 @@
 /** Finds a project's `gcloud functions deploy` commands, and reads their flags as settings. */
 import * as Path from "node:path"
-import * as Packages from "../../platform/bundler/Packages.ts"
-import * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Packages from "../../bundler/Packages.ts"
+import * as Platforms from "../../bundler/Platforms.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"

@@ -1,8 +1,8 @@
 /** Translates a project for Google's Functions Framework. */
-import * as Code from "../../platform/bundler/Code.ts"
-import * as Entry from "../../platform/bundler/Entry.ts"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
-import * as Packages from "../../platform/bundler/Packages.ts"
+import * as Code from "../../bundler/Code.ts"
+import * as Entry from "../../bundler/Entry.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as Packages from "../../bundler/Packages.ts"
 import type { Draft } from "./Draft.ts"
 import * as Gcloud from "./Gcloud.ts"
 

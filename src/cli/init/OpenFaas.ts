@@ -1,6 +1,6 @@
 /** Translates an OpenFaaS stack file. */
-import * as Code from "../../platform/bundler/Code.ts"
-import * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Code from "../../bundler/Code.ts"
+import * as Platforms from "../../bundler/Platforms.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 import { asServer } from "./Notes.ts"

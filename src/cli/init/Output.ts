@@ -1,6 +1,6 @@
 /** Turns the translations of a project's stages into the text of one `function.json`. */
 import * as Formatter from "effect/Formatter"
-import * as Manifest from "../../platform/functions/Manifest.ts"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 import * as Notes from "./Notes.ts"

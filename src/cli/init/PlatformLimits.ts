@@ -1,12 +1,12 @@
 /** Translates the limits that a platform gives a function without being asked, and checks a translation against Shoal's. */
 import * as Result from "effect/Result"
 import { type Codec, decodeUnknownResult } from "effect/Schema"
-import type * as Platforms from "../../platform/bundler/Platforms.ts"
-import * as Routing from "../../platform/bundler/Routing.ts"
-import * as Manifest from "../../platform/functions/Manifest.ts"
-import { KvBindings } from "../../platform/functions/options/KvBindings.ts"
-import { Schedules } from "../../platform/functions/options/Schedules.ts"
-import { Secrets } from "../../platform/functions/options/Secrets.ts"
+import type * as Platforms from "../../bundler/Platforms.ts"
+import * as Routing from "../../bundler/Routing.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import { KvBindings } from "../../contract/options/KvBindings.ts"
+import { Schedules } from "../../contract/options/Schedules.ts"
+import { Secrets } from "../../contract/options/Secrets.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 

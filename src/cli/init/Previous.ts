@@ -2,9 +2,9 @@
 import * as Predicate from "effect/Predicate"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as ConfigText from "../../bundler/ConfigText.ts"
+import { fileError } from "../../bundler/Diagnostic.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
-import * as ConfigText from "../../platform/bundler/ConfigText.ts"
-import { fileError } from "../../platform/bundler/Diagnostic.ts"
 
 export type Fields = Readonly<Record<string, unknown>>
 

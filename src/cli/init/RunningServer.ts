@@ -3,10 +3,10 @@
  * By default, only the server of a build stays, unless the platform has a whole site without it. Any other server is often
  * for development, and the platform does not run it either. No framework is known by name here. */
 import * as Path from "node:path"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
-import * as Frameworks from "../../platform/bundler/Frameworks.ts"
-import type * as Platforms from "../../platform/bundler/Platforms.ts"
-import * as Procfile from "../../platform/bundler/Procfile.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as Frameworks from "../../bundler/Frameworks.ts"
+import type * as Platforms from "../../bundler/Platforms.ts"
+import * as Procfile from "../../bundler/Procfile.ts"
 import type { Bundled } from "../Session.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"

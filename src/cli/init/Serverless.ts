@@ -1,5 +1,5 @@
 /** Translates the configuration of the Serverless Framework. */
-import * as Packages from "../../platform/bundler/Packages.ts"
+import * as Packages from "../../bundler/Packages.ts"
 import * as Access from "./Access.ts"
 import * as Aws from "./Aws.ts"
 import * as Config from "./Config.ts"

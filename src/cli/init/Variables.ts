@@ -1,7 +1,7 @@
 /** The variables of a translation. On most platforms each function has its own, but routes share theirs. */
 import { is } from "effect/Schema"
-import * as Manifest from "../../platform/functions/Manifest.ts"
-import * as Secrets from "../../platform/functions/options/Secrets.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as Secrets from "../../contract/options/Secrets.ts"
 import type { Note } from "./Notes.ts"
 
 const isEnvironment = is(Manifest.Environment)

@@ -2,9 +2,9 @@
 import ignore from "ignore"
 import * as Fs from "node:fs"
 import * as Path from "node:path/posix"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as VirtualEnv from "../../bundler/VirtualEnv.ts"
 import * as Phrase from "../../os/text/Phrase.ts"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
-import * as VirtualEnv from "../../platform/bundler/VirtualEnv.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 
 /** The rules that Vercel's client adds, apart from those for files that Shoal never publishes. */

@@ -1,6 +1,6 @@
 /** Translates a Cloudflare project that runs on workerd. Each deploy reads Wrangler's configuration, so only the
  * settings that concern the cluster go into `function.json`. */
-import * as Project from "../../platform/bundler/workerd/Project.ts"
+import * as Project from "../../bundler/workerd/Project.ts"
 import * as CloudflarePages from "./CloudflarePages.ts"
 import * as Cron from "./Cron.ts"
 import type { Draft } from "./Draft.ts"

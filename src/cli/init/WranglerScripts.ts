@@ -1,7 +1,7 @@
 /** Reads a project's `wrangler` commands, which show what its configuration leaves out. */
 import * as Path from "node:path"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
-import * as Scripts from "../../platform/functions/Scripts.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as Scripts from "../../contract/Scripts.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 

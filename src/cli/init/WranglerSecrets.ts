@@ -1,6 +1,6 @@
 /** Finds the names of a Worker's secrets in the files that `wrangler dev` would read. No value leaves this module. */
 import * as Result from "effect/Result"
-import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"

@@ -2,8 +2,8 @@
  * text, so each one may use only its parameters and JavaScript's globals. */
 /* oxlint-disable effecttsgo/global-timers, effecttsgo/new-promise */
 import type Process from "node:process"
+import { quote } from "../../contract/Scripts.ts"
 import type { Endpoint } from "../../library/settings/Endpoint.ts"
-import { quote } from "../../platform/functions/Scripts.ts"
 import { configFile } from "../service/SystemdUnits.ts"
 
 type RemoteFunction<Input> = (input: Input, process: typeof Process) => void

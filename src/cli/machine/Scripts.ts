@@ -1,6 +1,6 @@
 /** The shell scripts that `shoal machine` runs as root on a machine. Each one can be repeated after an interruption.
  * PURE. */
-import { quote } from "../../platform/functions/Scripts.ts"
+import { quote } from "../../contract/Scripts.ts"
 import { configFile, keyFile, service } from "../service/SystemdUnits.ts"
 
 export const root = "/opt/shoal"

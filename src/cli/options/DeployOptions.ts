@@ -1,8 +1,8 @@
 /** Derives the `options` of a deploy request from flags, `function.json` and the Procfile. */
 import * as Effect from "effect/Effect"
-import type { Procfile } from "../../platform/bundler/Procfile.ts"
+import type { Procfile } from "../../bundler/Procfile.ts"
+import type { Options } from "../../contract/options/Options.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
-import type { Options } from "../../platform/functions/options/Options.ts"
 import * as DeployOption from "./DeployOption.ts"
 import * as KvOption from "./KvOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"

@@ -1,8 +1,8 @@
 /** Reads key-value bindings from `--kv` and `function.json`. */
 import * as Effect from "effect/Effect"
+import { KvBindings } from "../../contract/options/KvBindings.ts"
+import type * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
-import { KvBindings } from "../../platform/functions/options/KvBindings.ts"
-import type * as KvNames from "../../platform/functions/protocol/KvNames.ts"
 import type { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"

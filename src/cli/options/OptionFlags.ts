@@ -1,7 +1,7 @@
 /** The flags of `shoal deploy` and `shoal update` that set limits and options. Each key is its flag's name in camel case.
  *
  * Every command loads this file at startup, so it contains only the help. `FunctionJson` links each flag to a field. */
-import { connections, jobs } from "../../platform/functions/options/OptionDefaults.ts"
+import { connections, jobs } from "../../contract/options/OptionDefaults.ts"
 import { type Flag, type FlagText, text, texts, toggle } from "../parser/Cli.ts"
 
 /** `usage` is a flag's name and the placeholder for its value. */

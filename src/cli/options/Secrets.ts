@@ -1,7 +1,7 @@
 /** Reads secret references from `--secret` and `function.json`. */
 import * as Effect from "effect/Effect"
+import { isName, nameRule, Secrets } from "../../contract/options/Secrets.ts"
 import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
-import { isName, nameRule, Secrets } from "../../platform/functions/options/Secrets.ts"
 import { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"

@@ -1,7 +1,7 @@
 /** Adapts the options for an app's static files to a cluster that has older nodes. */
 import * as Effect from "effect/Effect"
+import type { Options } from "../../contract/options/Options.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import type { Options } from "../../platform/functions/options/Options.ts"
 import * as OldNodes from "../client/OldNodes.ts"
 
 /** Fails if a node cannot serve the static directory. Drops `hashedAssets` instead, because it is a default. */

@@ -1,10 +1,10 @@
 /** Reads the release command and background processes of a deploy from flags, `function.json` and the Procfile. */
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
-import type { Procfile } from "../../platform/bundler/Procfile.ts"
+import type { Procfile } from "../../bundler/Procfile.ts"
+import type { Options } from "../../contract/options/Options.ts"
+import * as Tasks from "../../contract/options/Tasks.ts"
 import type * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
-import type { Options } from "../../platform/functions/options/Options.ts"
-import * as Tasks from "../../platform/functions/options/Tasks.ts"
 import { UsageError } from "../Failure.ts"
 import { decodeFlag, decodeMs } from "./DeployOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"

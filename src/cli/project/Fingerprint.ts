@@ -8,10 +8,10 @@ import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import { createRequire } from "node:module"
 import * as Path from "node:path"
+import { isInside } from "../../bundler/FileTree.ts"
+import { cacheDirectory } from "../../bundler/HashCache.ts"
+import * as Packages from "../../bundler/Packages.ts"
 import * as JsonText from "../../os/text/JsonText.ts"
-import { isInside } from "../../platform/bundler/FileTree.ts"
-import { cacheDirectory } from "../../platform/bundler/HashCache.ts"
-import * as Packages from "../../platform/bundler/Packages.ts"
 
 export interface Fingerprint {
   readonly layout: string

@@ -3,11 +3,11 @@
  * The copy uses an environment, so it inherits no domains, variables or secrets. Unless that environment sets
  * them, it also has no schedules, and its group and shared namespaces are the preview's own. */
 import * as Record from "effect/Record"
+import { FunctionName } from "../../contract/Manifest.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import type * as Project from "../../platform/declaration/Project.ts"
-import { FunctionName } from "../../platform/functions/Manifest.ts"
-import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
-import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
 import type { Target } from "./Target.ts"
 

@@ -1,10 +1,10 @@
 /** Decides which copy of a project a deploy changes: its production, an environment or a preview. */
 import * as Effect from "effect/Effect"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import { abridge } from "../../os/text/Phrase.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Project from "../../platform/declaration/Project.ts"
-import * as KvNames from "../../platform/functions/protocol/KvNames.ts"
-import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import type { Bundle } from "../deploy/DeployBundle.ts"
 import { usage, type UsageError } from "../Failure.ts"
 import * as ProjectOption from "./ProjectOption.ts"

@@ -7,9 +7,9 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Stream from "effect/Stream"
+import type { ControlApi } from "../../contract/LinkApi.ts"
 import type * as Channel from "../../os/Channel.ts"
 import type * as AdminHandler from "../../platform/api/AdminHandler.ts"
-import type { ControlApi } from "../../platform/functions/LinkApi.ts"
 
 /** The maximum number of unacknowledged bytes. */
 export const window = 256 * 1024

@@ -4,10 +4,10 @@
  * writable, so it can be updated in place. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as Volume from "../../contract/protocol/Volume.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as Directory from "../../os/Directory.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import { toPath } from "../../runtime/executor/scan/ScanNames.ts"
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = Fs.constants

@@ -1,6 +1,7 @@
 /** The admin routes for certificates. No response contains a private key. */
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
+import * as Grant from "../../contract/protocol/Grant.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
 import type { Handlers } from "../api/AdminRouter.ts"
@@ -9,7 +10,6 @@ import type { Catalog } from "../catalog/Catalog.ts"
 import type { Certificates } from "../certificates/Certificates.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
-import * as Grant from "../functions/protocol/Grant.ts"
 
 export const make = (certificates: Certificates["Service"]): Handlers<Catalog | ClusterManager> => ({
   "certificates.list": Effect.fnUntraced(function*({ grant, query }) {

@@ -1,6 +1,7 @@
 /** The admin routes for domains. */
 import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
+import * as Grant from "../../contract/protocol/Grant.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { notFound } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
@@ -13,7 +14,6 @@ import { Catalog } from "../catalog/Catalog.ts"
 import { authorize, conflict, parse } from "../deploy/DomainDeploy.ts"
 import * as AdminDomain from "../domains/AdminDomain.ts"
 import * as Domains from "../domains/Domains.ts"
-import * as Grant from "../functions/protocol/Grant.ts"
 
 const toListed = ({ conflicts, domain, function: name, since }: Domains.Domain): DomainSchemas.Domain => ({
   domain,

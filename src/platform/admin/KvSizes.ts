@@ -1,7 +1,7 @@
 /** Reads the namespaces' sizes for the admin routes. */
 import * as Effect from "effect/Effect"
-import * as Grant from "../functions/protocol/Grant.ts"
-import type * as KvLink from "../functions/protocol/KvLink.ts"
+import * as Grant from "../../contract/protocol/Grant.ts"
+import type * as KvLink from "../../contract/protocol/KvLink.ts"
 import type { Kv } from "../kv/Kv.ts"
 
 interface Size {

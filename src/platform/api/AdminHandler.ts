@@ -3,8 +3,8 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
-import type { Grant } from "../functions/protocol/Grant.ts"
-import type { Starter } from "../functions/StartupCheck.ts"
+import type { Grant } from "../../contract/protocol/Grant.ts"
+import type { Starter } from "../../contract/StartupCheck.ts"
 
 export interface Request {
   readonly method: string

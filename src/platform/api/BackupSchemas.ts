@@ -1,7 +1,7 @@
 /** Request and response bodies of the restore routes. PURE. */
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as Snapshot from "../catalog/Snapshot.ts"
-import * as Manifest from "../functions/Manifest.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import { Settings } from "../volumes/VolumeSettings.ts"
 

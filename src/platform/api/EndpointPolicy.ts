@@ -1,7 +1,7 @@
 /** The rules that `AdminApi` declares for an endpoint and the router enforces. They are not part of the OpenAPI
  * document. */
 import * as Context from "effect/Context"
-import type { Scope } from "../functions/protocol/Grant.ts"
+import type { Scope } from "../../contract/protocol/Grant.ts"
 
 /** How to check a token that is limited to certain functions or secrets. With `inHandler`, the handler must call
  * `Permissions.require` for each resource that the request names, and omit the others from lists. */

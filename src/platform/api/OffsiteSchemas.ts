@@ -1,7 +1,7 @@
 /** Request and response bodies of the routes for off-site backups. Times are in ISO 8601 format. PURE. */
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
-import { Schedule } from "../functions/options/Schedules.ts"
+import { Schedule } from "../../contract/options/Schedules.ts"
 import { PassphraseKey } from "../secrets/SecretSchemas.ts"
 
 const matching = (pattern: RegExp, expected: string) =>

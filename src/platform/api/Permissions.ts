@@ -1,8 +1,8 @@
 /** Checks an access token against an endpoint's policy, and against the resources that a request names. */
 import * as Effect from "effect/Effect"
+import * as Grant from "../../contract/protocol/Grant.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import { Author } from "../catalog/Author.ts"
-import * as Grant from "../functions/protocol/Grant.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as AdminError from "./AdminError.ts"
 import type { Limit, Policy } from "./EndpointPolicy.ts"
 

@@ -10,7 +10,7 @@ import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
-import type * as TaskLink from "../functions/protocol/TaskLink.ts"
+import type * as TaskLink from "../../contract/protocol/TaskLink.ts"
 import type { Reply, Request } from "./AdminHandler.ts"
 import type { Progress } from "./TaskSchemas.ts"
 

@@ -1,6 +1,6 @@
 /** The parameters `project` and `preview`, which select the functions of one environment. PURE. */
 import * as Schema from "effect/Schema"
-import type { Owner } from "../functions/protocol/ProjectNames.ts"
+import type { Owner } from "../../contract/protocol/ProjectNames.ts"
 
 export const parameters = {
   /** Without `preview`, it selects the project's production. An empty name selects the functions of no project. */

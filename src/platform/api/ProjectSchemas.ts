@@ -1,10 +1,10 @@
 /** The formats that the admin API uses for projects. */
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
+import * as Manifest from "../../contract/Manifest.ts"
+import { ProjectName } from "../../contract/options/Options.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import { pluralize } from "../../os/text/Phrase.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import { ProjectName } from "../functions/options/Options.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as Schemas from "./Schemas.ts"
 
 export const maxLifetimeMs = 365 * 86_400_000

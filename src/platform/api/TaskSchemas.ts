@@ -1,7 +1,7 @@
 /** The requests and responses for updating, restarting and running commands of a function. */
 import * as Schema from "effect/Schema"
-import * as Manifest from "../functions/Manifest.ts"
-import * as Tasks from "../functions/options/Tasks.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as Tasks from "../../contract/options/Tasks.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 
 /** Changes to the live version. Objects in `options` are merged, and all other values are replaced. */

@@ -1,7 +1,7 @@
 /** Request and response bodies of the volume routes. Times are in ISO 8601 format. PURE. */
 import * as Schema from "effect/Schema"
-import * as Manifest from "../functions/Manifest.ts"
-import { Volumes } from "../functions/options/Options.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import { Volumes } from "../../contract/options/Options.ts"
 import { Settings } from "../volumes/VolumeSettings.ts"
 
 export { Settings }

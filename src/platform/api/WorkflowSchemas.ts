@@ -1,7 +1,7 @@
 /** Request and response bodies of the workflow routes. They have no payload or result, because those may have secrets.
  * Times are in ISO 8601 format. PURE. */
 import * as Schema from "effect/Schema"
-import { finalStates, openStates } from "../functions/workflow/Execution.ts"
+import { finalStates, openStates } from "../../sdk/workflow/Execution.ts"
 
 export const State = Schema.Literals([...openStates, ...finalStates])
 export type State = typeof State.Type

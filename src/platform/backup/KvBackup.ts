@@ -5,10 +5,10 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
+import type * as KvLink from "../../contract/protocol/KvLink.ts"
+import type { Entry } from "../../sdk/kv/BulkJson.ts"
+import * as Wire from "../../sdk/kv/Wire.ts"
 import { allNamespaces, type SavedNamespace } from "../api/BackupSchemas.ts"
-import type { Entry } from "../functions/kv/BulkJson.ts"
-import * as Wire from "../functions/kv/Wire.ts"
-import type * as KvLink from "../functions/protocol/KvLink.ts"
 import { Kv } from "../kv/Kv.ts"
 import type { KvItem } from "./Archive.ts"
 

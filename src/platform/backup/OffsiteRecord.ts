@@ -3,12 +3,12 @@
  * The latest write wins. Older nodes replicate these values without reading them. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as Timetable from "../../library/cluster/Timetable.ts"
 import { isActive } from "../../library/swim/Member.ts"
 import * as OffsiteSchemas from "../api/OffsiteSchemas.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
 
 export const name = Manifest.FunctionName.make("cluster")
 

@@ -3,7 +3,7 @@
  * Each alias has a bounded history of moves, and the move with the highest stamp is current. When two moves are
  * concurrent, the loser stays in the history. */
 import * as Schema from "effect/Schema"
-import * as Manifest from "../functions/Manifest.ts"
+import * as Manifest from "../../contract/Manifest.ts"
 import { compare as compareStamps, isSameWrite, isTimed, marker, Stamp } from "./Stamp.ts"
 
 export { compareStamps, Stamp }

@@ -2,8 +2,8 @@
  * crash. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
+import type * as AssetIndex from "../../contract/AssetIndex.ts"
 import type { StoreError } from "../../library/cluster/Store.ts"
-import type * as AssetIndex from "../functions/AssetIndex.ts"
 
 /** Reads an asset part and verifies its digest. */
 export type ReadPart<E> = (digest: string) => Effect.Effect<Uint8Array, E>

@@ -9,7 +9,7 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type * as Link from "../functions/protocol/Link.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
 import * as CatalogState from "./CatalogState.ts"
 
 export const batchSize = 256

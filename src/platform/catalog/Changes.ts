@@ -3,7 +3,7 @@
  * In a merge, the higher stamp always wins, so this module controls the outcome of conflicts by choosing stamps.
  * Removals and automatic promotions are backdated so that they lose to newer deploys. If the retention limit would drop
  * the rollback target, that version is given a newer stamp to keep it. */
-import * as Manifest from "../functions/Manifest.ts"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Conflicts from "./Conflicts.ts"

@@ -2,8 +2,8 @@
  * server reads, and does not know the live version. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Documents from "../functions/Documents.ts"
-import type * as Manifest from "../functions/Manifest.ts"
+import * as Documents from "../../contract/Documents.ts"
+import type * as Manifest from "../../contract/Manifest.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogState from "./CatalogState.ts"
 import { type Dependencies, expand } from "./ExtractedAssets.ts"

@@ -5,7 +5,7 @@
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import type * as Link from "../functions/protocol/Link.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
 import * as Aliases from "./Aliases.ts"
 
 /** Maximum length of an encoded value, in characters. */

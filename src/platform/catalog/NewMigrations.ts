@@ -1,8 +1,8 @@
 /** Finds the D1 migrations that a version has, and the live one lacks. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type * as Manifest from "../functions/Manifest.ts"
-import { planFile } from "../functions/protocol/WorkerdLink.ts"
+import type * as Manifest from "../../contract/Manifest.ts"
+import { planFile } from "../../contract/protocol/WorkerdLink.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogState from "./CatalogState.ts"
 import { type Dependencies, expand, readText } from "./ExtractedAssets.ts"

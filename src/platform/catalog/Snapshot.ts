@@ -3,7 +3,7 @@
  * A snapshot contains no stamps, because stamps are only meaningful within one cluster. A restore is a new write
  * with new stamps, so it can also bring back a function that was removed. */
 import * as Schema from "effect/Schema"
-import * as Manifest from "../functions/Manifest.ts"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 

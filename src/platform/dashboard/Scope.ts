@@ -1,6 +1,6 @@
 /** The project and environment that the page shows. A cluster without projects has no choice, and shows everything. */
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type { Listed } from "../api/ProjectSchemas.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import * as Address from "./Address.ts"
 import * as Client from "./Client.ts"
 import { type Child, type Element, h } from "./Dom.ts"

@@ -1,7 +1,7 @@
 /** One workflow execution: its steps, their logs, and its cancellation. */
+import { isFinal } from "../../sdk/workflow/Execution.ts"
 import type * as Endpoints from "../api/Endpoints.ts"
 import type * as WorkflowSchemas from "../api/WorkflowSchemas.ts"
-import { isFinal } from "../functions/workflow/Execution.ts"
 import * as Address from "./Address.ts"
 import { withCode } from "./Checkup.ts"
 import * as Client from "./Client.ts"

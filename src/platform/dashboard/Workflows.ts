@@ -1,6 +1,6 @@
 /** The panel for workflows: their counts, and the executions of one. It is hidden until a workflow has run. */
+import { finalStates, openStates } from "../../sdk/workflow/Execution.ts"
 import type * as WorkflowSchemas from "../api/WorkflowSchemas.ts"
-import { finalStates, openStates } from "../functions/workflow/Execution.ts"
 import * as Address from "./Address.ts"
 import { action, type Child, type Element, h, remark, small } from "./Dom.ts"
 import * as Scope from "./Scope.ts"

@@ -1,6 +1,6 @@
 /** The message in which the CLI sends a project's bundles to `TestFunctions`. Both ends come from one release. */
+import type { Recipe } from "../../bundler/AssetPack.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
-import type { Recipe } from "../bundler/AssetPack.ts"
 
 export type Files = Pick<Recipe, "entry" | "files">
 

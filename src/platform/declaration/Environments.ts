@@ -1,8 +1,8 @@
 /** Applies one of the `environments` in `function.json` to the file's other fields. */
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as SettingChanges from "../deploy/SettingChanges.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import * as KvNames from "../functions/protocol/KvNames.ts"
 import * as FunctionJson from "./FunctionJson.ts"
 
 type Fields = FunctionJson.Decoded

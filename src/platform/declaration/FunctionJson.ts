@@ -4,15 +4,15 @@
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import * as Routing from "../bundler/Routing.ts"
+import * as Routing from "../../bundler/Routing.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as OptionDefaults from "../../contract/options/OptionDefaults.ts"
+import { Options } from "../../contract/options/Options.ts"
+import * as Schedules from "../../contract/options/Schedules.ts"
+import { isName, nameRule } from "../../contract/options/Secrets.ts"
+import * as Tasks from "../../contract/options/Tasks.ts"
+import type * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import * as OptionDefaults from "../functions/options/OptionDefaults.ts"
-import { Options } from "../functions/options/Options.ts"
-import * as Schedules from "../functions/options/Schedules.ts"
-import { isName, nameRule } from "../functions/options/Secrets.ts"
-import * as Tasks from "../functions/options/Tasks.ts"
-import type * as KvNames from "../functions/protocol/KvNames.ts"
 
 /** Declares a field, the flag that overrides it, and its default. `{ text }` describes a default that varies. */
 export const field = <S extends Schema.Top>(

@@ -2,8 +2,8 @@
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Entry from "../../bundler/Entry.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import * as Entry from "../bundler/Entry.ts"
 import * as Project from "./Project.ts"
 import * as SettingsFile from "./SettingsFile.ts"
 

@@ -6,11 +6,11 @@
 import * as Result from "effect/Result"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as JsonText from "../../os/text/JsonText.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
-import * as FileTree from "../bundler/FileTree.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import { FunctionJson } from "./FunctionJson.ts"
 
 export const name = "shoal.json"

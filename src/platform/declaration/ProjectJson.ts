@@ -1,7 +1,7 @@
 /** Declares every field of `shoal.json`. The JSON Schema for editors is generated from it. */
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import { field, FunctionJson } from "./FunctionJson.ts"
 
 export const Previews = Schema.Struct({

@@ -4,10 +4,10 @@
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as JsonText from "../../os/text/JsonText.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
-import * as Manifest from "../functions/Manifest.ts"
 import * as Environments from "./Environments.ts"
 import * as FunctionJson from "./FunctionJson.ts"
 

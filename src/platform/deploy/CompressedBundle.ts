@@ -2,9 +2,9 @@
  * otherwise be most of the upload when only a few files have changed. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import { maxBundleBytes } from "../../contract/Manifest.ts"
 import * as HttpBody from "../../os/net/HttpBody.ts"
 import { type AdminError, badRequest } from "../api/AdminError.ts"
-import { maxBundleBytes } from "../functions/Manifest.ts"
 
 /** Decompresses `bundle` if it starts with gzip's magic number, and otherwise returns it unchanged. The check is safe
  * because no JavaScript module starts with those bytes. */

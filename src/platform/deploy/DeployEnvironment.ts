@@ -4,10 +4,10 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
 import { badRequest } from "../api/AdminError.ts"
 import { Catalog, type Deployment, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
-import * as Manifest from "../functions/Manifest.ts"
 import * as SettingChanges from "./SettingChanges.ts"
 
 export type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly over?: Stamp }

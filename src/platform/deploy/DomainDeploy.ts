@@ -1,5 +1,6 @@
 /** Assigns domains to a function when it is deployed or restored. */
 import * as Effect from "effect/Effect"
+import * as Grant from "../../contract/protocol/Grant.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
@@ -7,7 +8,6 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as AdminDomain from "../domains/AdminDomain.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
-import * as Grant from "../functions/protocol/Grant.ts"
 
 export const parse = (text: string): Effect.Effect<string, AdminError.AdminError> =>
   Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)

@@ -1,10 +1,10 @@
 /** Compares and edits the limits and options of a version, without knowing the individual settings. PURE. */
 import * as Predicate from "effect/Predicate"
 import * as Struct from "effect/Struct"
-import * as Manifest from "../functions/Manifest.ts"
-import * as Options from "../functions/options/Options.ts"
-import * as WorkerdLink from "../functions/protocol/WorkerdLink.ts"
-import * as Publication from "../functions/Publication.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as Options from "../../contract/options/Options.ts"
+import * as WorkerdLink from "../../contract/protocol/WorkerdLink.ts"
+import * as Publication from "../../contract/Publication.ts"
 
 type Tree = Readonly<Record<string, unknown>>
 type Settings = Pick<Manifest.Manifest, "limits" | "options">

@@ -1,5 +1,5 @@
 /** Extracts a message, a source location and a suggested fix from a function's startup failure. PURE. */
-import type * as Manifest from "../functions/Manifest.ts"
+import type * as Manifest from "../../contract/Manifest.ts"
 
 export interface SourceLocation {
   readonly file: string

@@ -1,8 +1,8 @@
 /** Sums a function's records into the figures of the admin API. PURE. */
+import * as CallHistogram from "../../contract/protocol/CallHistogram.ts"
+import * as CallSample from "../../contract/protocol/CallSample.ts"
 import type * as ActivitySchemas from "../api/ActivitySchemas.ts"
 import { iso } from "../api/RolloutView.ts"
-import * as CallHistogram from "../functions/protocol/CallHistogram.ts"
-import * as CallSample from "../functions/protocol/CallSample.ts"
 import type { Reading } from "./activity/Ledger.ts"
 import * as Minutes from "./activity/Minutes.ts"
 import * as VersionRecord from "./activity/VersionRecord.ts"

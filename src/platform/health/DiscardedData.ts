@@ -2,12 +2,12 @@
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
+import type { ControlApi } from "../../contract/LinkApi.ts"
+import type * as Manifest from "../../contract/Manifest.ts"
+import * as Volume from "../../contract/protocol/Volume.ts"
+import * as UnsavedData from "../../contract/UnsavedData.ts"
 import * as Background from "../../library/actor/Background.ts"
 import * as Problems from "../../library/actor/Problems.ts"
-import type { ControlApi } from "../functions/LinkApi.ts"
-import type * as Manifest from "../functions/Manifest.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
-import * as UnsavedData from "../functions/UnsavedData.ts"
 
 export type Recorder = (discarded: ControlApi["discarded"]["input"]) => Effect.Effect<unknown>
 

@@ -5,10 +5,10 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
 
 const kept = 100
 

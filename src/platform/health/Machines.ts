@@ -4,12 +4,12 @@
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as Manifest from "../../contract/Manifest.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { isActive } from "../../library/swim/Member.ts"
 import { Machine } from "../api/MachineSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
 
 const kind = Kind.make({ name: "machine", schema: Machine })
 

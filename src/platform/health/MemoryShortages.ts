@@ -2,13 +2,13 @@
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import type * as Scope from "effect/Scope"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as Sharing from "../../contract/options/Sharing.ts"
+import type { Shortage } from "../../contract/protocol/Executor.ts"
+import type { Thrashing } from "../../contract/protocol/Link.ts"
 import * as Problems from "../../library/actor/Problems.ts"
 import type { FunctionRecord } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import * as Sharing from "../functions/options/Sharing.ts"
-import type { Shortage } from "../functions/protocol/Executor.ts"
-import type { Thrashing } from "../functions/protocol/Link.ts"
 
 const lastsMs = 300_000
 

@@ -13,7 +13,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import { Concurrency } from "../functions/options/Jobs.ts"
+import { Concurrency } from "../../contract/options/Jobs.ts"
 
 export interface Limit {
   /** The function's name. */

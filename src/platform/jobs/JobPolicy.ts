@@ -1,10 +1,10 @@
 /** Decides how many jobs run at once, when a job is retried, and where its result may be sent. PURE. */
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
-import type { Manifest } from "../functions/Manifest.ts"
-import * as OptionDefaults from "../functions/options/OptionDefaults.ts"
-import type { Outcome } from "../functions/protocol/JobLink.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
+import type { Manifest } from "../../contract/Manifest.ts"
+import * as OptionDefaults from "../../contract/options/OptionDefaults.ts"
+import type { Outcome } from "../../contract/protocol/JobLink.ts"
+import * as Volume from "../../contract/protocol/Volume.ts"
 
 export const defaults = OptionDefaults.jobs
 

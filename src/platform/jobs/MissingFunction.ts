@@ -1,9 +1,9 @@
 /** Decides whether a job's function was removed, or is only unknown to this node. The node may be cut off from the
  * cluster while it still reaches the database, or its catalog may not have been restored yet. PURE. */
+import type * as JobLink from "../../contract/protocol/JobLink.ts"
 import * as Aliases from "../catalog/Aliases.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Stamp from "../catalog/Stamp.ts"
-import type * as JobLink from "../functions/protocol/JobLink.ts"
 
 /** Takes this node's record of a function that does not resolve. The record is evidence of a removal only if it has
  * changed since the job's version was deployed. */

@@ -1,9 +1,9 @@
 /** Reports the key-value store's health as metrics, and as problems for `shoal doctor` and alerts. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
+import type * as KvLink from "../../contract/protocol/KvLink.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as Problems from "../../library/actor/Problems.ts"
-import type * as KvLink from "../functions/protocol/KvLink.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type { Client } from "./Client.ts"
 import type { Engines } from "./engine/Engines.ts"
 import type { Status } from "./KvSchemas.ts"

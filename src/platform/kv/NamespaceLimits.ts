@@ -1,6 +1,6 @@
 /** Reads and sets the size limits of namespaces, which the store keeps in a namespace of its own. */
 import * as Effect from "effect/Effect"
-import * as KvLink from "../functions/protocol/KvLink.ts"
+import * as KvLink from "../../contract/protocol/KvLink.ts"
 import type { Kv } from "./Kv.ts"
 import * as Paths from "./Paths.ts"
 

@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
-import * as KvLink from "../functions/protocol/KvLink.ts"
+import * as KvLink from "../../contract/protocol/KvLink.ts"
 import type { Engine, Reading, Route, Subscription } from "./engine/Engine.ts"
 import type * as S from "./KvSchemas.ts"
 import * as Paths from "./Paths.ts"

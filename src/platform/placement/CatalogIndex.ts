@@ -1,11 +1,11 @@
 /** Indexes the parts of the catalog that placement depends on. It follows the same updates as the node's gateway. */
 import * as Latch from "effect/Latch"
+import * as Manifest from "../../contract/Manifest.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
+import * as Twins from "../../contract/protocol/Twins.ts"
+import type * as Volume from "../../contract/protocol/Volume.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import { isActive } from "../../library/swim/Member.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import type * as Link from "../functions/protocol/Link.ts"
-import * as Twins from "../functions/protocol/Twins.ts"
-import type * as Volume from "../functions/protocol/Volume.ts"
 
 export class CatalogIndex {
   /** The live versions that set `minInstances`, by function name. */

@@ -4,9 +4,9 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import type * as Scope from "effect/Scope"
-import { maxGraceMs } from "../functions/Lifecycle.ts"
-import type { GatewayLink } from "../functions/LinkApi.ts"
-import * as TaskLink from "../functions/protocol/TaskLink.ts"
+import { maxGraceMs } from "../../contract/Lifecycle.ts"
+import type { GatewayLink } from "../../contract/LinkApi.ts"
+import * as TaskLink from "../../contract/protocol/TaskLink.ts"
 import type { Copy, Restarted, Status } from "./TaskStatus.ts"
 
 /** An event with the function that acknowledges it, or the end of the task. */

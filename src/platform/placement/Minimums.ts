@@ -4,10 +4,10 @@
  * from then on only the nodes that hold reservations and enough others to spread them over. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import type * as Link from "../../contract/protocol/Link.ts"
 import * as Problems from "../../library/actor/Problems.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Relay from "../../library/cluster/Relay.ts"
-import type * as Link from "../functions/protocol/Link.ts"
 import type { Connection } from "./LocalGateway.ts"
 import * as Placement from "./Placement.ts"
 import * as Survey from "./Survey.ts"

@@ -3,10 +3,10 @@
  * The most valuable functions get the room first. A plan counts only on memory that no other function needs, and two
  * nodes on one machine share theirs. A move for the sake of balance narrows the gap between two nodes without reversing
  * it, and a function makes at most one for each node that joins, so the cluster settles. */
+import type * as Link from "../../contract/protocol/Link.ts"
+import { machineOf } from "../../contract/protocol/Twins.ts"
+import type * as Warm from "../../contract/protocol/Warm.ts"
 import { hash } from "../../library/swim/TextHash.ts"
-import type * as Link from "../functions/protocol/Link.ts"
-import { machineOf } from "../functions/protocol/Twins.ts"
-import type * as Warm from "../functions/protocol/Warm.ts"
 import * as Placement from "./Placement.ts"
 
 /** A node's role in an upgrade. An `outgoing` node will be replaced, and most calls avoid an `avoided` one. */

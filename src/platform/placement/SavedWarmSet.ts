@@ -4,8 +4,8 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Warm from "../../contract/protocol/Warm.ts"
 import * as Store from "../../library/cluster/Store.ts"
-import * as Warm from "../functions/protocol/Warm.ts"
 
 export const path = "warm-set"
 

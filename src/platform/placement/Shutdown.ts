@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
-import type * as Manifest from "../functions/Manifest.ts"
+import type * as Manifest from "../../contract/Manifest.ts"
 import type { Placer } from "./Placer.ts"
 
 /** Covers the default time for connections to close and for processes to exit. */

@@ -2,8 +2,8 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import type * as Manifest from "../../contract/Manifest.ts"
 import { Catalog } from "../catalog/Catalog.ts"
-import type * as Manifest from "../functions/Manifest.ts"
 import * as Maintenance from "./Maintenance.ts"
 
 /** Stops a function if there is a `message` for its visitors, and otherwise starts it. */

@@ -1,10 +1,10 @@
 /** Runs a function's commands on the node that has its volume, or else on this node. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import type * as Link from "../../contract/protocol/Link.ts"
+import * as TaskLink from "../../contract/protocol/TaskLink.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
-import type * as Link from "../functions/protocol/Link.ts"
-import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import { LocalGateway } from "./LocalGateway.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
 

@@ -1,8 +1,8 @@
 /** Describes a project at one moment: each function's version, and the owner of each domain. A version includes its
  * variables and names its data. Deploys and rollbacks both go from one description to another. */
+import * as Manifest from "../../contract/Manifest.ts"
+import * as Options from "../../contract/options/Options.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import * as Options from "../functions/options/Options.ts"
 import type { Undo } from "./ProjectRecord.ts"
 
 export interface Entry {

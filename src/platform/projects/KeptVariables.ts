@@ -3,9 +3,9 @@
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
+import type * as Manifest from "../../contract/Manifest.ts"
+import * as Options from "../../contract/options/Options.ts"
 import * as CatalogWriter from "../catalog/CatalogWriter.ts"
-import type * as Manifest from "../functions/Manifest.ts"
-import * as Options from "../functions/options/Options.ts"
 import * as Description from "./Description.ts"
 
 type Version = Manifest.Manifest

@@ -1,7 +1,7 @@
 /** Limits a preview's share of the key-value store, by dividing it among the preview's own namespaces. */
 import * as Effect from "effect/Effect"
+import type * as KvLink from "../../contract/protocol/KvLink.ts"
 import * as AdminError from "../api/AdminError.ts"
-import type * as KvLink from "../functions/protocol/KvLink.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
 import * as ProjectGrant from "../tokens/ProjectGrant.ts"

@@ -1,8 +1,8 @@
 /** Finds the data that a change to a project leaves behind. Data belongs to a function's name, so it does not follow a
  * renamed directory. */
 import * as Effect from "effect/Effect"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import type { LeftData } from "../api/ProjectSchemas.ts"
-import * as KvNames from "../functions/protocol/KvNames.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"

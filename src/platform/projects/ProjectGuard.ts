@@ -2,10 +2,10 @@
  * unfinished workflows, and keys whose place an empty namespace takes. A deploy stops at them, unless it may be no rename at
  * all. A rollback only warns. */
 import * as Effect from "effect/Effect"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { describeData, type LeftData } from "../api/ProjectSchemas.ts"
-import * as KvNames from "../functions/protocol/KvNames.ts"
 import * as Owners from "../workflows/Owners.ts"
 import * as Description from "./Description.ts"
 import * as ProjectData from "./ProjectData.ts"

@@ -3,11 +3,11 @@ import * as Array from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Manifest from "../../contract/Manifest.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import { type Page, pageKind, type ProjectRecord, stored, type Undo } from "./ProjectRecord.ts"
 
 type Log = ReadonlyArray<Undo>

@@ -1,14 +1,14 @@
 /** The order in which a deploy or a rollback changes a project: start every version, make them live, and then remove. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
+import type * as Manifest from "../../contract/Manifest.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import type * as StartupCheck from "../../contract/StartupCheck.ts"
 import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
-import type * as Manifest from "../functions/Manifest.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
-import type * as StartupCheck from "../functions/StartupCheck.ts"
 import * as Projects from "./Projects.ts"
 
 type Failure = AdminError.Failure | StartupCheck.NotStarted

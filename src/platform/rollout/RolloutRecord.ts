@@ -1,10 +1,10 @@
 /** Stores a function's rollout in the catalog. Gateways derive the traffic split from the stored value. PURE. */
+import * as Manifest from "../../contract/Manifest.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
 import * as Aliases from "../catalog/Aliases.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Kind from "../catalog/Kind.ts"
 import * as Stamp from "../catalog/Stamp.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import type * as Link from "../functions/protocol/Link.ts"
 import * as RolloutState from "./RolloutState.ts"
 
 /** The alias of the latest canary. It lets clients call the canary directly, even after the rollout has ended. */

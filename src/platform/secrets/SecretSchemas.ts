@@ -1,7 +1,7 @@
 /** The formats that the admin API and backups use for secrets. PURE. */
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
 
 /** A version that has not started on a node since one of its secrets changed. */
 const Outdated = Schema.Struct({

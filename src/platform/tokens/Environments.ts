@@ -1,10 +1,10 @@
 /** Keeps a token for previews away from the environments that are deployed as previews. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import { Owner } from "../../contract/options/Options.ts"
+import type { Grant } from "../../contract/protocol/Grant.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
-import { Owner } from "../functions/options/Options.ts"
-import type { Grant } from "../functions/protocol/Grant.ts"
 
 /** Reads two fields of a `ProjectRecord`, which belongs to a higher layer. Never write with it. */
 const view = Kind.make({

@@ -3,11 +3,11 @@
  * Members can read each other's memory, so a token needs access to every member and to the secrets and namespaces
  * that they use in the group. Any retained version can be called, so a function is a member for as long as it retains a
  * version in the group. */
+import type { Options } from "../../contract/options/Options.ts"
+import * as Grant from "../../contract/protocol/Grant.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type { FunctionRecord } from "../catalog/CatalogState.ts"
-import type { Options } from "../functions/options/Options.ts"
-import * as Grant from "../functions/protocol/Grant.ts"
-import * as KvNames from "../functions/protocol/KvNames.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 import type { Listed } from "./TokenSchemas.ts"
 
 /** A group's members, and the secrets and namespaces that they use. */

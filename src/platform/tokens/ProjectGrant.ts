@@ -1,9 +1,9 @@
 /** Turns a project's token into a list of functions and namespaces, so that every rule for limited tokens applies. PURE. */
+import type { Options } from "../../contract/options/Options.ts"
+import * as Grant from "../../contract/protocol/Grant.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
-import type { Options } from "../functions/options/Options.ts"
-import * as Grant from "../functions/protocol/Grant.ts"
-import * as KvNames from "../functions/protocol/KvNames.ts"
-import * as ProjectNames from "../functions/protocol/ProjectNames.ts"
 
 export interface Version {
   readonly name: string

@@ -3,9 +3,9 @@
  * After it is created, a record can only be revoked or retired. A merge never undoes either change. Invariants: R4 (an
  * acknowledged write survives a crash of all nodes). */
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
+import { scopes } from "../../contract/protocol/Grant.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import { scopes } from "../functions/protocol/Grant.ts"
 
 const Limit = Schema.optionalKey(Schema.Array(Schema.String))
 

@@ -1,9 +1,9 @@
 /** The formats that the admin API uses for access tokens. PURE. */
 import * as Schema from "effect/Schema"
-import * as Manifest from "../functions/Manifest.ts"
-import { ProjectName } from "../functions/options/Options.ts"
-import * as Secrets from "../functions/options/Secrets.ts"
-import * as KvNames from "../functions/protocol/KvNames.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import { ProjectName } from "../../contract/options/Options.ts"
+import * as Secrets from "../../contract/options/Secrets.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { Grant, TokenRecord } from "./TokenRecord.ts"
 import * as TokenText from "./TokenText.ts"
 

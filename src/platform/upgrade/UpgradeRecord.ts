@@ -1,8 +1,8 @@
 /** The catalog value that holds the cluster's upgrade state. PURE. */
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import type * as Link from "../functions/protocol/Link.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import { Release } from "./Release.ts"
 import * as Upgrade from "./Upgrade.ts"

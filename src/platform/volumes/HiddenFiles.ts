@@ -1,9 +1,9 @@
 /** Finds the files of a deploy that its app will not see, because a volume has its own content at their paths. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import type * as Manifest from "../../contract/Manifest.ts"
 import { abridge } from "../../os/text/Phrase.ts"
 import { Catalog } from "../catalog/Catalog.ts"
-import type * as Manifest from "../functions/Manifest.ts"
 import * as Snapshots from "./Snapshots.ts"
 import type { Disk } from "./Volumes.ts"
 

@@ -3,9 +3,9 @@
  * Invariants: R4 (the merge picks the maximum of a total order), V1 (only the copy with the record's `id` is used). */
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../contract/Manifest.ts"
+import type * as Volume from "../../contract/protocol/Volume.ts"
 import * as Kind from "../catalog/Kind.ts"
-import * as Manifest from "../functions/Manifest.ts"
-import type * as Volume from "../functions/protocol/Volume.ts"
 import { Settings } from "./VolumeSettings.ts"
 
 export const Reason = Schema.Literals(["hourly", "release", "manual", "move", "replaced", "import"])

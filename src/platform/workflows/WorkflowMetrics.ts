@@ -1,7 +1,7 @@
 /** Workflow metrics. Every node reports the cluster's totals, so take their maximum. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import type { Count } from "../functions/workflow/Overview.ts"
+import type { Count } from "../../sdk/workflow/Overview.ts"
 
 export const executions = Metric.gauge("shoal_workflow_executions", {
   description:

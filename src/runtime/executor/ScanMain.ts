@@ -5,8 +5,8 @@
  * JSON. */
 import process from "node:process"
 import { createInterface } from "node:readline"
+import type * as Volume from "../../contract/protocol/Volume.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import type * as Volume from "../../platform/functions/protocol/Volume.ts"
 import type { Input, Output } from "./scan/ScanMessages.ts"
 import { Scanner } from "./scan/Scanner.ts"
 

@@ -1,7 +1,7 @@
 /** The entry point behind the stand-ins for `npm` and similar tools. It prints a shell program for the stand-in to run,
  * and then exits, so that it does not stay in memory alongside the app. */
 import process from "node:process"
-import * as Scripts from "../../platform/functions/Scripts.ts"
+import * as Scripts from "../../contract/Scripts.ts"
 import * as ScriptRunner from "./process/ScriptRunner.ts"
 
 const [root = "", nodePath = "", ...words] = process.argv.slice(2)

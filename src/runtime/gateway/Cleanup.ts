@@ -1,7 +1,7 @@
 /** Frees what the gateway keeps for functions and versions that have left the catalog and stopped running. Each feature
  * compares its state with what remains, which also covers removals that happened while the node was down. */
+import type * as Link from "../../contract/protocol/Link.ts"
 import type * as Clock from "../../os/Clock.ts"
-import type * as Link from "../../platform/functions/protocol/Link.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 
 export interface Remaining {

@@ -8,8 +8,8 @@
  * volumes. Such a node first winds down: it keeps serving while its slow work ends, and stops at a `QuietMoment`.
  *
  * Invariants: F3 (no accepted call is lost), M5 (every wait is bounded). */
+import * as Lifecycle from "../../contract/Lifecycle.ts"
 import * as Clock from "../../os/Clock.ts"
-import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import type { Call } from "./dispatch/Call.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"

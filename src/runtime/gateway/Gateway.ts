@@ -4,14 +4,14 @@
  *
  * Invariants: F1 (every accepted call ends exactly once), F3 (`drain` loses no accepted call), M5 (queues, tables and
  * timers are bounded). */
+import type { ControlLink, GatewayApi } from "../../contract/LinkApi.ts"
+import type * as Executor from "../../contract/protocol/Executor.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
 import { LogThrottle } from "../../library/actor/LogThrottle.ts"
 import * as Hello from "../../library/peers/Hello.ts"
 import type * as Channel from "../../os/Channel.ts"
 import * as Clock from "../../os/Clock.ts"
 import * as Tcp from "../../os/net/Tcp.ts"
-import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
-import type * as Executor from "../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../platform/functions/protocol/Link.ts"
 import { Cleanup } from "./Cleanup.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"

@@ -5,12 +5,12 @@
  *
  * Invariants: F2 (gateway load never blocks the event loop that runs gossip). */
 import type { Worker } from "node:worker_threads"
+import type { GatewayLink } from "../../contract/LinkApi.ts"
+import type * as Executor from "../../contract/protocol/Executor.ts"
+import type { Isolation } from "../../contract/protocol/Isolation.ts"
 import type { Ring } from "../../library/membership/Keyring.ts"
 import { Channel } from "../../os/Channel.ts"
 import type * as Tcp from "../../os/net/Tcp.ts"
-import type { GatewayLink } from "../../platform/functions/LinkApi.ts"
-import type * as Executor from "../../platform/functions/protocol/Executor.ts"
-import type { Isolation } from "../../platform/functions/protocol/Isolation.ts"
 import type * as Line from "../../platform/telemetry/logs/Line.ts"
 import type * as Gateway from "./Gateway.ts"
 import * as GatewayWorker from "./GatewayWorker.ts"

@@ -2,10 +2,10 @@
  * read until its route is known.
  *
  * Invariants: F1 (every accepted call ends exactly once: it is either rejected here or handed on). */
+import * as HeaderBlock from "../../contract/protocol/HeaderBlock.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
-import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
-import * as ProjectNames from "../../platform/functions/protocol/ProjectNames.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"

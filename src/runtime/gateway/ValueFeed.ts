@@ -2,7 +2,7 @@
  *
  * A node is not ready until the initial values have arrived. After a change, `Catalog.follow` waits until the
  * subscribers have seen it. The type parameter `A` is the return type of the kind's `toGateway`. */
-import type * as Link from "../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../contract/protocol/Link.ts"
 
 /** Receives a new or changed value, or undefined if the value was withdrawn. Must not throw. */
 type Subscriber<A> = (name: string, value: A | undefined) => void

@@ -8,8 +8,8 @@
  * handles sockets and timeouts.
  *
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
+import type { MuxStream, StreamOwner, TextMessage } from "../../contract/protocol/MuxStream.ts"
 import type { Allocator, Release } from "../../os/net/BufferLease.ts"
-import type { MuxStream, StreamOwner, TextMessage } from "../../platform/functions/protocol/MuxStream.ts"
 import * as Frame from "./Frame.ts"
 import type { SendScheduler } from "./SendScheduler.ts"
 import { type Role, Stream, type StreamError, WholeChars } from "./Stream.ts"
@@ -17,7 +17,7 @@ import { StreamTable } from "./StreamTable.ts"
 import type { WindowTuner } from "./WindowTuner.ts"
 
 export type { Release }
-export { makeNullStream, type MuxStream, type StreamOwner } from "../../platform/functions/protocol/MuxStream.ts"
+export { makeNullStream, type MuxStream, type StreamOwner } from "../../contract/protocol/MuxStream.ts"
 export { type Role, Window } from "./Stream.ts"
 
 /** Default limit on concurrent streams per connection. */

@@ -1,6 +1,6 @@
 /** One stream of a `Mux`: the order of its frames, and its flow control. PURE. */
+import type { MuxStream, StreamOwner, TextMessage } from "../../contract/protocol/MuxStream.ts"
 import type { Release } from "../../os/net/BufferLease.ts"
-import type { MuxStream, StreamOwner, TextMessage } from "../../platform/functions/protocol/MuxStream.ts"
 import * as Frame from "./Frame.ts"
 import { quantum, type SendScheduler } from "./SendScheduler.ts"
 import { maxWindow, type WindowTuner } from "./WindowTuner.ts"

@@ -3,7 +3,7 @@
 import { AsyncLocalStorage } from "node:async_hooks"
 import process from "node:process"
 import { format } from "node:util"
-import * as RouterLink from "../../platform/functions/protocol/RouterLink.ts"
+import * as RouterLink from "../../contract/protocol/RouterLink.ts"
 import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
 import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
 import type { Realm } from "./bundle/Realm.ts"

@@ -1,8 +1,8 @@
 /** Serves `/function/NAME`, `/async-function/NAME` and domains without a socket, by the gateway's own rules. */
+import * as HeaderBlock from "../../contract/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../contract/protocol/JobHeaders.ts"
+import * as Target from "../../contract/protocol/Target.ts"
 import { NodeHttp } from "../../os/net/NodeHttp.ts"
-import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
-import * as JobHeaders from "../../platform/functions/protocol/JobHeaders.ts"
-import * as Target from "../../platform/functions/protocol/Target.ts"
 import * as CallDepth from "../../runtime/executor/guest/CallDepth.ts"
 import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"

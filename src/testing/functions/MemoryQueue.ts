@@ -2,9 +2,9 @@
  *
  * Invariants: M5 (the records, and the attempts in one advance, are bounded). */
 import * as Duration from "effect/Duration"
-import type * as JobLink from "../../platform/functions/protocol/JobLink.ts"
-import * as ScheduledCall from "../../platform/functions/protocol/ScheduledCall.ts"
-import * as TypedJobs from "../../platform/functions/protocol/TypedJobs.ts"
+import type * as JobLink from "../../contract/protocol/JobLink.ts"
+import * as ScheduledCall from "../../contract/protocol/ScheduledCall.ts"
+import * as TypedJobs from "../../contract/protocol/TypedJobs.ts"
 import * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import { isFinished } from "../../platform/jobs/store/Job.ts"
 import { retention } from "../../platform/jobs/store/StoreRules.ts"

@@ -1,6 +1,6 @@
 /** Enqueues a function's scheduled runs in virtual time. `ScheduleState` decides which, as it does on a master. */
+import * as Schedules from "../../contract/options/Schedules.ts"
 import * as Timetable from "../../library/cluster/Timetable.ts"
-import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import * as LiveSchedules from "../../platform/jobs/schedule/LiveSchedules.ts"
 import * as ScheduleRecord from "../../platform/jobs/schedule/ScheduleRecord.ts"
 import * as ScheduleState from "../../platform/jobs/schedule/ScheduleState.ts"

@@ -1,10 +1,10 @@
 /** Answers the requests of watches in virtual time. */
-import type * as Watch from "../../platform/functions/kv/Watch.ts"
-import * as KvLink from "../../platform/functions/protocol/KvLink.ts"
+import * as KvLink from "../../contract/protocol/KvLink.ts"
 import * as Rows from "../../platform/kv/database/Rows.ts"
 import type { Row } from "../../platform/kv/KvSchemas.ts"
 import * as Paths from "../../platform/kv/Paths.ts"
 import { tooLarge } from "../../platform/kv/Waiters.ts"
+import type * as Watch from "../../sdk/kv/Watch.ts"
 import type { StoreFault } from "./Records.ts"
 import type { Timeline } from "./Timeline.ts"
 

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
+import * as Bundler from "../../../src/bundler/Bundler.ts"
 import * as Corpus from "../../system/packages/Corpus.ts"
 import * as Fleet from "./Fleet.ts"
 

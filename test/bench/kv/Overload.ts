@@ -1,7 +1,7 @@
 /** Measures a listing behind deleted keys, calls at ten times the store's capacity, and the memory for large values. */
 import { setTimeout as sleep } from "node:timers/promises"
+import { maxValueBytes } from "../../../src/contract/protocol/KvLink.ts"
 import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
-import { maxValueBytes } from "../../../src/platform/functions/protocol/KvLink.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"

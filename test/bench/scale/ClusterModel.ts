@@ -1,8 +1,8 @@
 /** A queueing model of a cluster, driven by the real `Placement` and `ScalingPolicy` modules.
  *
  * The model has no network: load reports and failure detection are instant, and only instance limits bound CPU use. */
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import * as MovePlanner from "../../../src/platform/placement/MovePlanner.ts"
 import * as Mover from "../../../src/platform/placement/Mover.ts"
 import * as Placement from "../../../src/platform/placement/Placement.ts"

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { parseArgs } from "node:util"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import { LocalCluster, shoal } from "../../system/e2e/LocalCluster.ts"
 import * as Installed from "../../tools/Installed.ts"
 

@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Update from "../../../src/cli/commands/Update.ts"
 import * as Failure from "../../../src/cli/Failure.ts"
 import { Session } from "../../../src/cli/Session.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import { answering } from "../fixtures/Answering.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 

@@ -3,9 +3,9 @@ import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import { vi } from "vitest"
+import * as Bundler from "../../../src/bundler/Bundler.ts"
 import * as BundleCache from "../../../src/cli/project/BundleCache.ts"
-import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
-import { filesOf, write } from "../../platform/bundler/Project.ts"
+import { filesOf, write } from "../../bundler/Project.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const root = Fs.mkdtempSync(`${Os.tmpdir()}/shoal-bundles-`)

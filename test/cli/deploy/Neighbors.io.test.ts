@@ -1,5 +1,5 @@
 import { afterAll, expect, it } from "@effect/vitest"
-import { filesOf, pathsOf, write } from "../../platform/bundler/Project.ts"
+import { filesOf, pathsOf, write } from "../../bundler/Project.ts"
 import * as Projects from "./Projects.ts"
 
 const projects = Projects.make()

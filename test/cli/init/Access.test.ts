@@ -1,7 +1,7 @@
 /** The notes and blocks that keep a translation from losing an access check or an app. */
 import { afterAll, expect, it } from "@effect/vitest"
 import * as Path from "node:path"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()

@@ -2,8 +2,8 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Toml from "smol-toml"
+import type * as Platforms from "../../../src/bundler/Platforms.ts"
 import * as Translation from "../../../src/cli/init/Translation.ts"
-import type * as Platforms from "../../../src/platform/bundler/Platforms.ts"
 
 export interface Sample {
   readonly id: Platforms.Id

@@ -3,11 +3,11 @@ import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { expect } from "vitest"
+import * as Bundler from "../../../src/bundler/Bundler.ts"
 import * as Init from "../../../src/cli/commands/Init.ts"
 import * as DeployBundle from "../../../src/cli/deploy/DeployBundle.ts"
 import * as Previous from "../../../src/cli/init/Previous.ts"
 import { Session } from "../../../src/cli/Session.ts"
-import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 
 export type Flags = Partial<Parameters<typeof Init.init>[0]>

@@ -2,10 +2,10 @@ import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Routing from "../../../src/bundler/Routing.ts"
 import * as FunctionSettings from "../../../src/cli/deploy/FunctionSettings.ts"
 import * as Cron from "../../../src/cli/init/Cron.ts"
 import * as Translation from "../../../src/cli/init/Translation.ts"
-import * as Routing from "../../../src/platform/bundler/Routing.ts"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()

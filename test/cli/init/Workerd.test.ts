@@ -1,6 +1,6 @@
 import { afterAll, expect, it } from "@effect/vitest"
+import * as Platforms from "../../../src/bundler/Platforms.ts"
 import * as Translation from "../../../src/cli/init/Translation.ts"
-import * as Platforms from "../../../src/platform/bundler/Platforms.ts"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process"
 import { expect, it } from "vitest"
 import * as SshText from "../../../src/cli/machine/SshText.ts"
-import { quote } from "../../../src/platform/functions/Scripts.ts"
+import { quote } from "../../../src/contract/Scripts.ts"
 
 const remote = (input: string) => spawnSync("sh", ["-c", SshText.scriptCommand(true)], { input, encoding: "utf8" })
 

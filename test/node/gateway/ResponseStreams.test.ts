@@ -4,9 +4,9 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
+import type { ControlApi, GatewayApi } from "../../../src/contract/LinkApi.ts"
 import * as ResponseStreams from "../../../src/node/gateway/ResponseStreams.ts"
 import * as Channel from "../../../src/os/Channel.ts"
-import type { ControlApi, GatewayApi } from "../../../src/platform/functions/LinkApi.ts"
 
 const head = { status: 200, contentType: "text/plain" }
 

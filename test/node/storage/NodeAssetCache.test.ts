@@ -4,10 +4,10 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import { onTestFinished, vi } from "vitest"
+import type * as AssetIndex from "../../../src/contract/AssetIndex.ts"
 import * as CacheDirectory from "../../../src/node/storage/CacheDirectory.ts"
 import * as NodeAssetCache from "../../../src/node/storage/NodeAssetCache.ts"
 import { AssetCache } from "../../../src/platform/catalog/AssetCache.ts"
-import type * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const parts: Readonly<Record<string, Uint8Array>> = { one: Buffer.from("hello world"), two: Buffer.from("!") }

@@ -2,11 +2,11 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Path from "node:path"
+import * as Launch from "../../../src/contract/Launch.ts"
+import * as Volume from "../../../src/contract/protocol/Volume.ts"
 import * as NodeVolumes from "../../../src/node/volumes/NodeVolumes.ts"
-import * as Launch from "../../../src/platform/functions/Launch.ts"
-import * as Volume from "../../../src/platform/functions/protocol/Volume.ts"
 import { failed } from "../../../src/platform/volumes/VolumeRpc.ts"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 
 const makeDisk = Effect.map(
   Project.of({}),

@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import { createCipheriv, hash } from "node:crypto"
 import * as Fs from "node:fs"
-import { chunkBytes } from "../../../src/platform/functions/protocol/Volume.ts"
+import { chunkBytes } from "../../../src/contract/protocol/Volume.ts"
 import * as VolumeDisk from "./VolumeDisk.ts"
 
 /** Paths are in Latin-1, so that each character is one byte. */

@@ -1,9 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import type { Grant } from "../../../src/contract/protocol/Grant.ts"
 import * as AdminError from "../../../src/platform/api/AdminError.ts"
 import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 import type * as Schemas from "../../../src/platform/api/Schemas.ts"
-import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import { started } from "../admin/AdminWorld.ts"
 import { routes } from "./RouteScopes.ts"
 

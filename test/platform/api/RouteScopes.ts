@@ -1,8 +1,8 @@
 /** The access that each admin route should require, written independently of `Permissions`. Routes come from
  * `AdminApi`, and any route that is not listed here must require the `admin` scope. */
 import * as HttpApi from "effect/http-api/HttpApi"
+import type { Scope } from "../../../src/contract/protocol/Grant.ts"
 import { Api } from "../../../src/platform/api/AdminApi.ts"
-import type { Scope } from "../../../src/platform/functions/protocol/Grant.ts"
 
 /** Whether a token that is limited to some functions gets past the router: for any request, only if the URL names its
  * own function or secret, or never. */

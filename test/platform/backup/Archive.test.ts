@@ -7,10 +7,10 @@ import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import { hash } from "node:crypto"
+import * as AssetIndex from "../../../src/contract/AssetIndex.ts"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import type { SavedFunction } from "../../../src/platform/api/BackupSchemas.ts"
 import * as Archive from "../../../src/platform/backup/Archive.ts"
-import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 
 const sha = (content: string | Uint8Array): string => hash("sha256", content)
 const name = Manifest.FunctionName.make("site")

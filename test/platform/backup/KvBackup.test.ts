@@ -7,10 +7,10 @@ import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { Inventory } from "../../../src/cli/input/BackupFile.ts"
 import * as RestoreKeys from "../../../src/cli/restore/RestoreKeys.ts"
+import * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import * as Archive from "../../../src/platform/backup/Archive.ts"
 import * as KvBackup from "../../../src/platform/backup/KvBackup.ts"
 import * as BackupPlan from "../../../src/platform/backup/offsite/BackupPlan.ts"
-import * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
 
 const down = KvLink.failure("unavailable", "its holder is down")

@@ -1,9 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { createHash } from "node:crypto"
+import * as AssetIndex from "../../../src/contract/AssetIndex.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
 import { maxWaiting } from "../../../src/platform/catalog/Assets.ts"
-import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")

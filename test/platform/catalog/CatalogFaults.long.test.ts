@@ -3,8 +3,8 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
+import type * as Manifest from "../../../src/contract/Manifest.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
-import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const ids = ["a", "b", "c", "d", "e"]

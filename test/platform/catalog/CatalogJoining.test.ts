@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 /** Two nodes with a function, and a third that was away when it was deployed. */

@@ -1,9 +1,9 @@
 /** Counts the disk reads and sync messages that a large catalog needs. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const size = 1000

@@ -2,12 +2,12 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as Aliases from "../../../src/platform/catalog/Aliases.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Changes from "../../../src/platform/catalog/Changes.ts"
 import * as Conflicts from "../../../src/platform/catalog/Conflicts.ts"
 import * as Snapshot from "../../../src/platform/catalog/Snapshot.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 
 const name = Manifest.FunctionName.make("hello")
 const digestOf = (n: number): string => n.toString(16).padStart(64, "0")

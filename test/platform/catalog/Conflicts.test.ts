@@ -2,12 +2,12 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Changes from "../../../src/platform/catalog/Changes.ts"
 import * as Conflicts from "../../../src/platform/catalog/Conflicts.ts"
 import * as EpochOrder from "../../../src/platform/catalog/EpochOrder.ts"
 import * as Stamp from "../../../src/platform/catalog/Stamp.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import * as ConflictCheck from "../../../src/platform/health/doctor/ConflictCheck.ts"
 import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 

@@ -1,8 +1,8 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as AssetPack from "../../../src/platform/bundler/AssetPack.ts"
-import * as Launch from "../../../src/platform/functions/Launch.ts"
-import * as Publication from "../../../src/platform/functions/Publication.ts"
+import * as AssetPack from "../../../src/bundler/AssetPack.ts"
+import * as Launch from "../../../src/contract/Launch.ts"
+import * as Publication from "../../../src/contract/Publication.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 /** Deploys a server with static files, and returns what it reports before the switch. */

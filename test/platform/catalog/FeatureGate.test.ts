@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as FeatureGate from "../../../src/platform/catalog/FeatureGate.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 describe("FeatureGate", () => {

@@ -4,11 +4,11 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Kind from "../../../src/platform/catalog/Kind.ts"
 import { RecordStore } from "../../../src/platform/catalog/RecordStore.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const Counted = Schema.Struct({ count: Schema.Finite, by: Schema.String })

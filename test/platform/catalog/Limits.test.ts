@@ -1,6 +1,6 @@
 /** Tests which limits a deploy stores. */
 import { assert, describe, it } from "@effect/vitest"
-import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
+import type * as Manifest from "../../../src/contract/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const deploy = (limits: Manifest.PartialLimits, old: ReadonlyArray<string> = []): Manifest.Limits => {

@@ -1,10 +1,10 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { FunctionName } from "../../../src/contract/Manifest.ts"
 import * as Problems from "../../../src/library/actor/Problems.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import { RecordStore } from "../../../src/platform/catalog/RecordStore.ts"
-import { FunctionName } from "../../../src/platform/functions/Manifest.ts"
 
 const record = CatalogState.valueChange("note", FunctionName.make("a"), {
   stamp: { epoch: 1, sequence: 1, master: "n1" },

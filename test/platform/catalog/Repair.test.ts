@@ -3,10 +3,10 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { createHash } from "node:crypto"
+import * as AssetIndex from "../../../src/contract/AssetIndex.ts"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
 import * as LegacyCopy from "../../../src/platform/catalog/LegacyCopy.ts"
-import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const old = ["a", "b", "c"]

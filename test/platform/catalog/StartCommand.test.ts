@@ -1,10 +1,10 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as AssetPack from "../../../src/platform/bundler/AssetPack.ts"
+import * as AssetPack from "../../../src/bundler/AssetPack.ts"
+import * as Launch from "../../../src/contract/Launch.ts"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as FeatureGate from "../../../src/platform/catalog/FeatureGate.ts"
-import * as Launch from "../../../src/platform/functions/Launch.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const start = (): CatalogCluster => {

@@ -4,7 +4,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Project from "../../../src/platform/declaration/Project.ts"
-import { write } from "../bundler/Project.ts"
+import { write } from "../../bundler/Project.ts"
 
 const root = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-project-"))
 afterAll(() => Fs.rmSync(root, { recursive: true }))

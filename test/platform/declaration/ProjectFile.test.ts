@@ -7,7 +7,7 @@ import * as FunctionSettings from "../../../src/cli/deploy/FunctionSettings.ts"
 import * as DevProject from "../../../src/cli/dev/DevProject.ts"
 import * as Members from "../../../src/platform/declaration/Members.ts"
 import * as TestFunctions from "../../../src/testing/TestFunctions.ts"
-import { write } from "../bundler/Project.ts"
+import { write } from "../../bundler/Project.ts"
 
 const root = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-project-file-"))
 afterAll(() => Fs.rmSync(root, { recursive: true }))

@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { gzipSync } from "node:zlib"
+import { maxBundleBytes } from "../../../src/contract/Manifest.ts"
 import { decompress } from "../../../src/platform/deploy/CompressedBundle.ts"
-import { maxBundleBytes } from "../../../src/platform/functions/Manifest.ts"
 
 describe("CompressedBundle", () => {
   const code = Buffer.from("export default () => 1")

@@ -32,9 +32,7 @@ const echo = `import { Effect, Schema } from ${
 import { Rpc, RpcGroup } from ${
   JSON.stringify(Path.resolve(import.meta.dirname, "../../../node_modules/effect/dist/rpc/index.js"))
 }
-import { serve } from ${
-  JSON.stringify(Path.resolve(import.meta.dirname, "../../../src/platform/functions/Functions.ts"))
-}
+import { serve } from ${JSON.stringify(Path.resolve(import.meta.dirname, "../../../src/sdk/Functions.ts"))}
 const Echo = RpcGroup.make(Rpc.make("Echo", { success: Schema.String }))
 export default serve(Echo, Echo.toLayer({ Echo: () => Effect.succeed("echo") }))`
 

@@ -1,8 +1,8 @@
 /** Tests which settings a deploy reports as lost. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Manifest from "../../../src/contract/Manifest.ts"
+import type { Options } from "../../../src/contract/options/Options.ts"
 import * as SettingChanges from "../../../src/platform/deploy/SettingChanges.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
-import type { Options } from "../../../src/platform/functions/options/Options.ts"
 
 const version = (limits: Partial<Manifest.Limits>, options: Options = {}) => ({
   limits: { ...Manifest.defaults, ...limits },

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as StartupError from "../../../src/platform/deploy/StartupError.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 
 const bundle = `file:///data/n1/bundles/${"3d".repeat(32)}`
 const loader =

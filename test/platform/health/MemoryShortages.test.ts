@@ -1,9 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Manifest from "../../../src/contract/Manifest.ts"
+import type { Options } from "../../../src/contract/options/Options.ts"
 import * as Problems from "../../../src/library/actor/Problems.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
-import type { Options } from "../../../src/platform/functions/options/Options.ts"
 import * as MemoryShortages from "../../../src/platform/health/MemoryShortages.ts"
 
 const toRecord = (options: Options, at: number) => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
-import type { Jobs } from "../../../src/platform/functions/options/Jobs.ts"
+import * as Manifest from "../../../src/contract/Manifest.ts"
+import type { Jobs } from "../../../src/contract/options/Jobs.ts"
 import * as JobPolicy from "../../../src/platform/jobs/JobPolicy.ts"
 
 const settings = (jobs: Jobs, limits: Manifest.PartialLimits = {}) => ({

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
+import type * as Warm from "../../../src/contract/protocol/Warm.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
-import type * as Warm from "../../../src/platform/functions/protocol/Warm.ts"
 import * as MovePlanner from "../../../src/platform/placement/MovePlanner.ts"
 import { idleLoad, manifestOf, warmOf } from "../../runtime/gateway/Fakes.ts"
 

@@ -1,10 +1,10 @@
 /** Deploys projects through the admin API of a simulated cluster. A function's code is any text. */
 import * as Effect from "effect/Effect"
 import { hash } from "node:crypto"
+import type { Grant } from "../../../src/contract/protocol/Grant.ts"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Domains from "../../../src/platform/domains/Domains.ts"
-import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import * as AdminWorld from "../admin/AdminWorld.ts"
 
 export type Functions = Readonly<

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import type { Grant } from "../../../src/contract/protocol/Grant.ts"
 import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
-import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import * as GroupCheck from "../../../src/platform/health/doctor/GroupCheck.ts"
 import * as Environments from "../../../src/platform/tokens/Environments.ts"
 import type { Listed } from "../../../src/platform/tokens/TokenSchemas.ts"

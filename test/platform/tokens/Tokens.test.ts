@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
+import type { FunctionName } from "../../../src/contract/Manifest.ts"
 import * as Kind from "../../../src/platform/catalog/Kind.ts"
-import type { FunctionName } from "../../../src/platform/functions/Manifest.ts"
 import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 import * as TokenCheck from "../../../src/platform/health/doctor/TokenCheck.ts"
 import { kind, type TokenRecord } from "../../../src/platform/tokens/TokenRecord.ts"

@@ -3,7 +3,7 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { createCipheriv, hash } from "node:crypto"
-import * as Volume from "../../../src/platform/functions/protocol/Volume.ts"
+import * as Volume from "../../../src/contract/protocol/Volume.ts"
 import * as Snapshots from "../../../src/platform/volumes/Snapshots.ts"
 import * as SnapshotWriter from "../../../src/platform/volumes/SnapshotWriter.ts"
 

@@ -2,8 +2,8 @@
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Launch from "../../../src/platform/functions/Launch.ts"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import * as Launch from "../../../src/contract/Launch.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as Calls from "./Calls.ts"
 
 export const write = (

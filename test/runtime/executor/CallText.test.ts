@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as CallText from "../../../src/runtime/executor/channel/CallText.ts"
 
 const head: Executor.CallHead = {

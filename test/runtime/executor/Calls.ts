@@ -2,8 +2,8 @@
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../src/contract/protocol/HeaderBlock.ts"
 import type * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Grouping from "../../tools/Grouping.ts"
 

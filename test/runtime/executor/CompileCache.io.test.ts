@@ -1,7 +1,7 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import { CompileCache } from "../../../src/runtime/executor/pool/CompileCache.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Sandboxes from "../../../src/runtime/executor/sandbox/Sandboxes.ts"

@@ -1,6 +1,6 @@
 /** The behavior that the gateway relies on, checked against every way of running a function. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Sandboxes from "../../../src/runtime/executor/sandbox/Sandboxes.ts"
 import { waitUntil } from "../../tools/Waiting.ts"

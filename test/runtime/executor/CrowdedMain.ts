@@ -4,7 +4,7 @@ import type { ChildProcess } from "node:child_process"
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 import * as Fs from "node:fs"
 import process from "node:process"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 

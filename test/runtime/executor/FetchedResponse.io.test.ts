@@ -1,7 +1,7 @@
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
 import * as Zlib from "node:zlib"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 

@@ -1,6 +1,6 @@
 /** Checks when an instance reports that it is idle and can be evicted. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Calls from "./Calls.ts"

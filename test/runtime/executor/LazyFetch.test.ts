@@ -1,8 +1,8 @@
 /** Differential tests: lazy requests, responses and headers must match the native classes for any sequence of operations. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import { inspect } from "node:util"
+import * as HeaderBlock from "../../../src/contract/protocol/HeaderBlock.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
-import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
 import * as AbortSignals from "../../../src/runtime/executor/guest/AbortSignals.ts"
 import { Call } from "../../../src/runtime/executor/guest/Call.ts"
 import * as LazyHeaders from "../../../src/runtime/executor/guest/LazyHeaders.ts"

@@ -1,5 +1,5 @@
 import { afterAll, describe, expect, it } from "@effect/vitest"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Apps from "./Apps.ts"
 import * as Calls from "./Calls.ts"

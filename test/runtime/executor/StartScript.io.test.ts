@@ -1,6 +1,6 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import type { Launch } from "../../../src/platform/functions/Launch.ts"
-import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import type { Launch } from "../../../src/contract/Launch.ts"
+import type * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Apps from "./Apps.ts"
 import * as Calls from "./Calls.ts"

@@ -1,9 +1,9 @@
 /** Traffic splitting during an upgrade. `n1` and `n2` run the baseline release. */
 import { assert, describe, it } from "@effect/vitest"
+import * as CallHistogram from "../../../src/contract/protocol/CallHistogram.ts"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as Clock from "../../../src/os/Clock.ts"
-import * as CallHistogram from "../../../src/platform/functions/protocol/CallHistogram.ts"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 

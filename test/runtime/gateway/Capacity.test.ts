@@ -1,6 +1,6 @@
 /** Eviction and overflow at a node's instance limit. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
 import type * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"

@@ -1,12 +1,12 @@
 /** In-memory fakes for the control plane and the executor. Fake instances use the real `Mux`. */
+import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../../src/contract/LinkApi.ts"
+import * as Manifest from "../../../src/contract/Manifest.ts"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../src/contract/protocol/HeaderBlock.ts"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
+import type * as Warm from "../../../src/contract/protocol/Warm.ts"
 import * as Channel from "../../../src/os/Channel.ts"
 import * as Clock from "../../../src/os/Clock.ts"
-import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../../src/platform/functions/LinkApi.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
-import type * as Warm from "../../../src/platform/functions/protocol/Warm.ts"
 import * as Mux from "../../../src/runtime/mux/Mux.ts"
 
 const encoder = new TextEncoder()

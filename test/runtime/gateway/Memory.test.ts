@@ -1,6 +1,6 @@
 /** Nodes with less memory than their functions could use. */
 import { assert, describe, it } from "@effect/vitest"
-import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
+import type * as Manifest from "../../../src/contract/Manifest.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 import * as SmallMachine from "./SmallMachine.ts"

@@ -1,8 +1,8 @@
 /** Runs gateways with fake backends, on loopback sockets or in memory, and provides an HTTP test client. */
 import * as Http from "node:http"
 import * as Net from "node:net"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as FeatureLevel from "../../../src/library/cluster/state/FeatureLevel.ts"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import * as Gateway from "../../../src/runtime/gateway/Gateway.ts"
 import type { Log } from "../../../src/runtime/gateway/Log.ts"
 import * as SimulatedClock from "../../tools/SimulatedClock.ts"

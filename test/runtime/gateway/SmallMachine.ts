@@ -1,8 +1,8 @@
 /** Gives a simulated node a machine with little memory: instances grow as they start, the production `MemoryBudget`
  * decides what runs, and a kernel kills the largest instance when memory runs out. */
 import assert from "node:assert"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as Clock from "../../../src/os/Clock.ts"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import { MemoryBudget } from "../../../src/runtime/executor/pool/MemoryBudget.ts"
 import type * as Fakes from "./Fakes.ts"
 

@@ -2,10 +2,10 @@ import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Manifest from "../../../src/contract/Manifest.ts"
 import { CatalogFeed } from "../../../src/platform/catalog/CatalogFeed.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Kind from "../../../src/platform/catalog/Kind.ts"
-import * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import { ValueFeed } from "../../../src/runtime/gateway/ValueFeed.ts"
 
 const shared = Kind.make({ name: "shared", schema: Schema.String, toGateway: (text) => text || undefined })

@@ -1,9 +1,9 @@
 /** A gateway router with in-memory sockets and stub functions. */
 import * as Net from "node:net"
+import type { ControlApi, ControlLink, GatewayApi } from "../../../src/contract/LinkApi.ts"
 import * as Channel from "../../../src/os/Channel.ts"
 import * as Clock from "../../../src/os/Clock.ts"
 import * as Tcp from "../../../src/os/net/Tcp.ts"
-import type { ControlApi, ControlLink, GatewayApi } from "../../../src/platform/functions/LinkApi.ts"
 import type { Call } from "../../../src/runtime/gateway/dispatch/Call.ts"
 import { Dispatcher } from "../../../src/runtime/gateway/dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../../../src/runtime/gateway/dispatch/FunctionIndex.ts"

@@ -1,7 +1,7 @@
 /** Checks a history of key-value calls against the guarantees in the manual. It knows nothing about the replication.
  *
  * Every put has a unique value, and increments add 1. */
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 
 export interface Call {
   /** Whether pauses had left its node without any other holder. */

@@ -1,8 +1,8 @@
 /** Runs real bindings against simulated nodes, with 32 callers that keep moving money between the same two keys. */
 import { afterEach, describe, expect, it, vi } from "@effect/vitest"
-import type { Run } from "../../../src/platform/functions/kv/Client.ts"
-import * as Commits from "../../../src/platform/functions/kv/Commits.ts"
-import * as TestBinding from "../../platform/functions/kv/TestBinding.ts"
+import type { Run } from "../../../src/sdk/kv/Client.ts"
+import * as Commits from "../../../src/sdk/kv/Commits.ts"
+import * as TestBinding from "../../sdk/kv/TestBinding.ts"
 import { KvCluster, namespace } from "./KvCluster.ts"
 import * as Microtasks from "./Microtasks.ts"
 

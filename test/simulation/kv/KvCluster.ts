@@ -1,11 +1,11 @@
 /** Simulated nodes with a key-value store, and the faults that they can suffer. Machines are numbered from 1. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Operations from "../../../src/platform/functions/kv/Operations.ts"
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
 import type { Review, Status } from "../../../src/platform/kv/KvSchemas.ts"
+import * as Operations from "../../../src/sdk/kv/Operations.ts"
 import { Fleet } from "../fleet/Fleet.ts"
 import { addressesOf, type SimMachine } from "../lifecycle/SimMachine.ts"
 

@@ -2,7 +2,7 @@
  *
  * The check needs the result of every write, even if its caller got none. A commit therefore writes a key of its own, its
  * marker, and a single write is repeated with its idempotency key once the faults have ended. */
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import * as Layout from "../../../src/platform/kv/Layout.ts"
 import { decode, encode, type KvCluster, namespace, selectState } from "./KvCluster.ts"

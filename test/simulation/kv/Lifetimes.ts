@@ -1,5 +1,5 @@
 /** Writes a key that expires during the run, renews it, and checks that it lasts as long as it should. */
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import { encode, type KvCluster } from "./KvCluster.ts"
 

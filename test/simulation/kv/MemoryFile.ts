@@ -1,8 +1,8 @@
 /** A copy's file in memory, with real SQLite, and a disk that runs its commands in virtual time. */
 import * as Layer from "effect/Layer"
 import { DatabaseSync } from "node:sqlite"
-import type { ControlLink } from "../../../src/platform/functions/LinkApi.ts"
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type { ControlLink } from "../../../src/contract/LinkApi.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import * as CommandRunner from "../../../src/platform/kv/database/CommandRunner.ts"
 import { KvDisk } from "../../../src/platform/kv/KvDisk.ts"
 import { KvRouter } from "../../../src/runtime/gateway/kv/KvRouter.ts"

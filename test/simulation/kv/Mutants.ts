@@ -120,7 +120,11 @@ export const all: ReadonlyArray<Mutant> = [
     "isCovered = hasVerified &&",
     "isCovered = complete > 0 &&"
   ]),
-  mutant("reads-unverified-copy", "damaged-return", 3, "fresh", ["Watch", "verification !== undefined &&", "false &&"]),
+  mutant("reads-unverified-copy", "damaged-return", 3, "fresh", [
+    "HolderPings",
+    "verification !== undefined &&",
+    "false &&"
+  ]),
   mutant("writes-uncounted", "lone-damage", 2, "atomic", [
     "Voucher",
     `yield* this.#local.countRows("countOnce")`,
@@ -132,8 +136,12 @@ export const all: ReadonlyArray<Mutant> = [
     "!this.#isVerified && !this.#isCounted",
     "false"
   ]),
-  mutant("merge-stops-reads", "long-merge", 2, "available", ["Watch", "mergeWaitMs = 2000", "mergeWaitMs = 2e6"]),
-  mutant("merge-hides-own-writes", "long-merge", 2, "fresh", ["Watch", "this.#divergedTerm(store.known)", "undefined"]),
+  mutant("merge-stops-reads", "long-merge", 2, "available", ["HolderPings", "mergeWaitMs = 2000", "mergeWaitMs = 2e6"]),
+  mutant("merge-hides-own-writes", "long-merge", 2, "fresh", [
+    "HolderPings",
+    "this.#divergedTerm(store.known)",
+    "undefined"
+  ]),
   mutant("tombstones-listed", "listings", 1, "listing", ["database/Copy", "table.indexLiveRows(room)", ""]),
   mutant("retry-behind-itself", "busy-disk", 1, "overload", ["engine/Embedded", "own.serverOf(kind)", "undefined"]),
   mutant("deadline-while-moving", "flood", 3, "overload", ["Client", "since, progressAt)", "since)"]),
@@ -145,16 +153,20 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("no-backoff", "sick-disk", 3, "pause", ["DiskPace", "this.isResting = true", ""]),
   mutant("probe-ignored", "sick-disk", 3, "pause", ["DiskPace", " && tookMs < probeMs", ""]),
   mutant("spare-keeps-seat", "spare-node", 4, "recovery", ["Planner", "costOf(other) >= costOf(peer)", "true"]),
-  mutant("silence-outlives-return", "silent-holder", 4, "recovery", ["Watch", ", ...this.#returning(layout)", ""]),
+  mutant("silence-outlives-return", "silent-holder", 4, "recovery", [
+    "HolderPings",
+    ", ...this.#returning(layout)",
+    ""
+  ]),
   mutant("needs-twice-the-room", "uneven-disks", 3, "converges", ["Footprint", "Math.min(atMost, measured)", "atMost"]),
   // Calls
   mutant("update-unconfirmed", "minority", 3, "strict", [
-    "../functions/kv/Updater",
+    "../../sdk/kv/Updater",
     "await confirmation.read(key)",
     "await read(key)"
   ]),
   mutant("update-not-read-again", "minority", 3, "strict", [
-    "../functions/kv/Updater",
+    "../../sdk/kv/Updater",
     "confirmation.isSame(confirmed[0], draft.stored)",
     "true"
   ]),
@@ -193,11 +205,15 @@ export const all: ReadonlyArray<Mutant> = [
     "0"
   ]),
   mutant("lease-unchecked", "freeze", 3, "fresh", ["database/Copy", "at >= lease.until", "false"]),
-  mutant("lease-overstated", "freeze", 3, "fresh", ["Watch", "layout.id, until,", "layout.id, until: until + 60_000,"]),
+  mutant("lease-overstated", "freeze", 3, "fresh", [
+    "HolderPings",
+    "layout.id, until,",
+    "layout.id, until: until + 60_000,"
+  ]),
   mutant("writes-overtake", "pipeline", 3, "order", ["Primary", "isNext && ", ""]),
   mutant("one-receipt-in-flight", "pipeline", 3, "order", ["Pipeline", "lane === 0 ?", "true ?"]),
   mutant("own-clock", "wrong-clock", 3, "durable", [
-    "Watch",
+    "HolderPings",
     "this.#store.now() + (this.contacts.offset ?? 0)",
     "this.#store.wallTime()"
   ]),

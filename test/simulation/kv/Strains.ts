@@ -1,5 +1,5 @@
 /** The steps in which the store is large, busy or on a slow disk. A costly row stands in for many rows. */
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import type { CopyState } from "../../../src/platform/kv/CopyState.ts"
 import { encode, type KvCluster, selectState } from "./KvCluster.ts"

@@ -1,6 +1,6 @@
 /** Watches the workload's busy keys through random nodes, and checks what each watcher saw. */
 import * as Effect from "effect/Effect"
-import type * as KvLink from "../../../src/platform/functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
 import type { Call } from "./Checker.ts"
 import { decode, type KvCluster, namespace } from "./KvCluster.ts"

@@ -1,7 +1,7 @@
 /** Every mutant, and the recorded seed that detects it. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Workflow from "../../platform/functions/workflow/Mutants.ts"
+import * as Workflow from "../../sdk/workflow/Mutants.ts"
 import * as Election from "../election/Mutants.ts"
 import * as Kv from "../kv/Mutants.ts"
 import * as Lifecycle from "../lifecycle/Mutants.ts"

@@ -35,7 +35,7 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
     return failure === undefined ? [] : [`[${failure.violation.property}] ${failure.violation.message}`]
   }
   if (simulation === "workflow") {
-    const run = (await import("../../platform/functions/workflow/Shop.ts")).scenarios[only]
+    const run = (await import("../../sdk/workflow/Shop.ts")).scenarios[only]
     if (run === undefined) throw new Error(`unknown scenario: ${only}`)
     return run().then(() => [], (error: unknown) => [`[continues] ${String(error)}`])
   }

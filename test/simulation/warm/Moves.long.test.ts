@@ -1,7 +1,7 @@
 /** Stops, restarts and new nodes, one at a time and under bad conditions. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as SavedWarmSet from "../../../src/platform/placement/SavedWarmSet.ts"
 import * as Fakes from "../../runtime/gateway/Fakes.ts"
 import { type Options, WarmCluster } from "./WarmCluster.ts"

@@ -1,6 +1,6 @@
 /** The starts and stops that no visitor asks for: they run no code that should stay stopped, and end no work. */
 import { describe, expect, it } from "@effect/vitest"
-import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
+import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as Fakes from "../../runtime/gateway/Fakes.ts"
 import { type Options, WarmCluster } from "./WarmCluster.ts"
 

@@ -1,6 +1,6 @@
 /** Secret rotations on a node with many functions. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../src/contract/protocol/Executor.ts"
 import * as Fakes from "../../runtime/gateway/Fakes.ts"
 import { WarmCluster } from "./WarmCluster.ts"
 

@@ -2,8 +2,8 @@
 import { expect, it, onTestFinished } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
+import { write } from "../../bundler/Project.ts"
 import * as Spawned from "../../cli/fixtures/Spawned.ts"
-import { write } from "../../platform/bundler/Project.ts"
 import { Browser } from "./Browser.ts"
 
 const answer = (code: string): string => `export default async (request) => new Response(${code})`

@@ -9,7 +9,7 @@ import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { write } from "../../platform/bundler/Project.ts"
+import { write } from "../../bundler/Project.ts"
 import { type Answer, ended, LocalCluster, type Node, request, type Run, shoal, waitUntil } from "./LocalCluster.ts"
 import { Trial } from "./UpgradeTrial.ts"
 

@@ -1,8 +1,8 @@
 /** Deploys an app to the process runtime through the admin API. */
 import { createHash } from "node:crypto"
-import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
-import * as Launch from "../../../src/platform/functions/Launch.ts"
-import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
+import * as AssetIndex from "../../../src/contract/AssetIndex.ts"
+import * as Launch from "../../../src/contract/Launch.ts"
+import type * as Manifest from "../../../src/contract/Manifest.ts"
 import type { Answer, Node } from "./LocalCluster.ts"
 
 export interface App {

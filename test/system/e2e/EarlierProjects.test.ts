@@ -3,7 +3,7 @@ import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import { ended, LocalCluster, shoal } from "./LocalCluster.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")

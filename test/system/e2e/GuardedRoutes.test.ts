@@ -1,7 +1,7 @@
 /** Deploys a translated project whose routes are independent. */
 import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import * as Path from "node:path"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import { LocalCluster, shoal } from "./LocalCluster.ts"
 
 let cluster: LocalCluster

@@ -51,7 +51,7 @@ describe.each(["off", "required"])("key-value clients with isolation %s", (isola
     const folder = site.write("worker", { "index.js": worker, "function.json": `{"type":"cloudflare","kv":["OWN"]}` })
     // The process runtime would upload the whole of a linked checkout.
     site.write("worker/node_modules/shoal", { "package.json": `{ "exports": { "./kv": "./kv.mjs" } }` })
-    const input = Path.join(root, "src/platform/functions/kv/index.ts")
+    const input = Path.join(root, "src/sdk/kv/index.ts")
     await build({ input, platform: "node", output: { file: Path.join(folder, "node_modules/shoal/kv.mjs") } })
     const member = worker.replace(/.*/, `const env = { OWN: Kv.open("OWN") }`)
     for (const [index, flag] of ["--runtime=worker", "--runtime=process", "--group=g"].entries()) {

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import { hash, randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { maxValueBytes } from "../../../src/platform/functions/protocol/KvLink.ts"
+import { maxValueBytes } from "../../../src/contract/protocol/KvLink.ts"
 import * as Site from "./Site.ts"
 
 const handler = `export default { fetch: async (_, env) => new Response(await env.OWN.get("greeting")) }`

@@ -4,7 +4,7 @@ import { createHash, randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import * as Ledger from "./Ledger.ts"
 import { LocalCluster, request, shoal } from "./LocalCluster.ts"
 

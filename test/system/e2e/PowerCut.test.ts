@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import * as Leftovers from "../../tools/Leftovers.ts"
 import { ended, LocalCluster, shoal } from "./LocalCluster.ts"
 

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { setTimeout } from "node:timers/promises"
-import { write } from "../../platform/bundler/Project.ts"
+import { write } from "../../bundler/Project.ts"
 import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 let cluster: LocalCluster

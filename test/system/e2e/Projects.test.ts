@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { write } from "../../platform/bundler/Project.ts"
+import { write } from "../../bundler/Project.ts"
 import { adminHeaders, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 const guide = Fs.readFileSync(Path.join(import.meta.dirname, "../../../docs/functions/projects.md"), "utf8")

@@ -3,9 +3,9 @@
 import * as Path from "node:path"
 import process from "node:process"
 import { afterAll, expect, it } from "vitest"
-import type * as Platforms from "../../../src/platform/bundler/Platforms.ts"
+import type * as Platforms from "../../../src/bundler/Platforms.ts"
+import * as Project from "../../bundler/Project.ts"
 import * as Choices from "../../cli/init/Choices.ts"
-import * as Project from "../../platform/bundler/Project.ts"
 import { LocalCluster, shoal } from "./LocalCluster.ts"
 
 type Files = Record<string, string>

@@ -3,8 +3,8 @@ import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import { vi } from "vitest"
-import { cacheDirectory } from "../../../src/platform/bundler/HashCache.ts"
-import * as ProjectNames from "../../../src/platform/functions/protocol/ProjectNames.ts"
+import { cacheDirectory } from "../../../src/bundler/HashCache.ts"
+import * as ProjectNames from "../../../src/contract/protocol/ProjectNames.ts"
 import * as Site from "./Site.ts"
 
 const date = `compatibility_date = "2026-01-01"\n`

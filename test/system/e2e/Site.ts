@@ -9,7 +9,7 @@ import * as Https from "node:https"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
 import { expect } from "vitest"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import * as TestCertificates from "../../platform/certificates/TestCertificates.ts"
 import {
   adminHeaders,

@@ -1,6 +1,6 @@
 /** Deploys a small static site named `site` through the admin API. */
 import { hash } from "node:crypto"
-import * as AssetIndex from "../../../src/platform/functions/AssetIndex.ts"
+import * as AssetIndex from "../../../src/contract/AssetIndex.ts"
 import { type Node } from "./LocalCluster.ts"
 
 export const deploySite = async (node: Node, files: Readonly<Record<string, string>>, more: object): Promise<void> => {

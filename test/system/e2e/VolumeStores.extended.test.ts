@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
-import * as Project from "../../platform/bundler/Project.ts"
+import * as Project from "../../bundler/Project.ts"
 import { adminHeaders, LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 import * as Stores from "./stores/Stores.ts"
 

@@ -79,7 +79,7 @@ it("keeps the watch that a project's function begins before it goes live", async
       site.write("shop", {
         "shoal.json": JSON.stringify({ name: "shop", functions: ["cache"] }),
         "cache/function.json": JSON.stringify({ kv: ["DATA"] }),
-        "cache/index.js": `import { Kv } from ${JSON.stringify(Path.join(root, "src/platform/functions/kv/index.ts"))}
+        "cache/index.js": `import { Kv } from ${JSON.stringify(Path.join(root, "src/sdk/kv/index.ts"))}
         const kv = Kv.open("DATA")
         let latest
         void (async () => { for await (latest of kv.watch("key")); })()
@@ -115,7 +115,7 @@ it("gives a command transactions and watches through shoal/kv", async () => {
     "source.js": command
   })
   const { build } = await import("rolldown")
-  const alias = { "shoal/kv": Path.join(root, "src/platform/functions/kv/index.ts") }
+  const alias = { "shoal/kv": Path.join(root, "src/sdk/kv/index.ts") }
   await build({
     input: `${folder}/source.js`,
     platform: "node",

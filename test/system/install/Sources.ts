@@ -10,7 +10,7 @@ import * as Installed from "../../tools/Installed.ts"
 /** A mistake with each entry point, and a source file that its trace must name. */
 const mistakes = {
   "library/swim/Member.ts": `import { Member } from "shoal"; Member.compareRun()`,
-  "platform/functions/kv/Kv.ts": `import { Kv } from "shoal/kv"; await Kv.open("DATA").get("key")`,
+  "sdk/kv/Kv.ts": `import { Kv } from "shoal/kv"; await Kv.open("DATA").get("key")`,
   "platform/deploy/Deploy.ts": `import { Effect } from "effect"; import { Deploy } from "shoal/deploy"
     await Effect.runPromise(Deploy.file(undefined, null))`,
   "testing/functions/Versions.ts": `import { TestFunctions } from "shoal/testing"

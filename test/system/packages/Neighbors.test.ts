@@ -3,7 +3,7 @@
 import { assert, it, onTestFinished } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as WorkerBundle from "../../../src/platform/bundler/WorkerBundle.ts"
+import * as WorkerBundle from "../../../src/bundler/WorkerBundle.ts"
 import * as Calls from "../../runtime/executor/Calls.ts"
 import { makeFixture } from "../../runtime/executor/group/Members.ts"
 import * as Corpus from "./Corpus.ts"

@@ -145,9 +145,10 @@ const packageVariant = { ...full, ...online, command: vitest("-t", "^(?!differs 
 
 /** The tests of the code that runs on a program's own Effect, rather than the bundled one. */
 const libraryFiles = (["unit", "slow", "io"] as const).flatMap(Projects.filesOf)
-  .filter((file) => /^test\/(?:library|testing|node|platform\/(?:functions|jobs))\//.test(file))
+  .filter((file) => /^test\/(?:library|testing|node|contract|sdk|platform\/jobs)\//.test(file))
 /** Those that depend most on Effect's scheduling and on its unstable modules. */
-const isSensitive = (file: string) => /\/(?:Callers\.test|actor\/|member\/|peers\/|stores\/|functions\/)/.test(file)
+const isSensitive = (file: string) =>
+  /\/(?:Callers\.test|actor\/|member\/|peers\/|stores\/|contract\/|sdk\/|functions\/)/.test(file)
 const oldestEffect = { env: { SHOAL_TEST_EFFECT: "oldest" } }
 
 const lifecycle = { ...compute, entry: "test/simulation/lifecycle/main.ts" }
@@ -279,7 +280,7 @@ const slowest = [
 
 const releaseFiles = ["test/system/e2e/Releases.shared.test.ts", "test/system/e2e/Upgrade.test.ts"]
 const bundlerFiles = [...Projects.filesOf("unit"), ...Projects.filesOf("io")]
-  .filter((file) => /^test\/(?:platform\/bundler|cli\/deploy)\//.test(file))
+  .filter((file) => /^test\/(?:bundler|cli\/deploy)\//.test(file))
 const allApps = { ...onRequest, ...needing("chromium") }
 
 const longerForms = [

@@ -1,9 +1,9 @@
 /** Builds a backup's summary from the events of its archive. */
 import * as DateTime from "effect/DateTime"
+import * as Manifest from "../../../contract/Manifest.ts"
 import type { SavedVolume } from "../../api/BackupSchemas.ts"
 import type { Gap } from "../../api/OffsiteSchemas.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 import type * as Archive from "../Archive.ts"
 import type { Summary } from "./Summary.ts"
 

@@ -2,10 +2,10 @@
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
-import { maxFunctions } from "../../functions/protocol/CallHistogram.ts"
-import { maxLastCalls } from "../../functions/protocol/CallSample.ts"
-import { maxCauses } from "../../functions/protocol/Causes.ts"
-import { maxKinds } from "../../functions/protocol/Work.ts"
+import { maxFunctions } from "../../../contract/protocol/CallHistogram.ts"
+import { maxLastCalls } from "../../../contract/protocol/CallSample.ts"
+import { maxCauses } from "../../../contract/protocol/Causes.ts"
+import { maxKinds } from "../../../contract/protocol/Work.ts"
 
 const Buckets = Schema.Struct({ first: Schema.Int, counts: Schema.Array(Schema.Finite) })
 const LastCalls = Schema.Array(Schema.Tuple([Schema.Finite, Schema.Finite, Schema.String])).check(

@@ -3,9 +3,9 @@
  * shifts a record. PURE.
  *
  * Invariants: M5 (the functions and their versions are bounded, and the least recently used are dropped). */
+import { maxFunctions } from "../../../contract/protocol/CallHistogram.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
 import * as Bounded from "../../../os/Bounded.ts"
-import { maxFunctions } from "../../functions/protocol/CallHistogram.ts"
-import * as CallSample from "../../functions/protocol/CallSample.ts"
 import * as Minutes from "./Minutes.ts"
 import * as Slowdown from "./Slowdown.ts"
 import * as VersionRecord from "./VersionRecord.ts"

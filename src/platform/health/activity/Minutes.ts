@@ -1,6 +1,6 @@
 /** A version's figures for each minute of the last hour in which it was used. They are packed into one array, because
  * a master holds them for thousands of functions. PURE. */
-import * as CallSample from "../../functions/protocol/CallSample.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
 
 export const minuteMs = 60_000
 export const kept = 60

@@ -1,8 +1,8 @@
 /** Sums the samples that wait for a node's next health report: its own, and on a replica those of its workers. PURE.
  *
  * Invariants: M5 (one sample for each version, and a bounded number of versions). */
-import { maxFunctions } from "../../functions/protocol/CallHistogram.ts"
-import * as CallSample from "../../functions/protocol/CallSample.ts"
+import { maxFunctions } from "../../../contract/protocol/CallHistogram.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
 
 /** The calls since the previous batch, with times relative to the moment of sending. A batch is sent at most once, and
  * `hasGap` means that an earlier one may have been lost. */

@@ -1,9 +1,9 @@
 /** The record of how one version of a function is doing: its last hour, and its last calls however old. Times are on the
  * ledger's clock. PURE. */
-import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
-import * as CallSample from "../../functions/protocol/CallSample.ts"
-import * as Causes from "../../functions/protocol/Causes.ts"
-import type * as Work from "../../functions/protocol/Work.ts"
+import * as CallHistogram from "../../../contract/protocol/CallHistogram.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
+import * as Causes from "../../../contract/protocol/Causes.ts"
+import type * as Work from "../../../contract/protocol/Work.ts"
 import * as Minutes from "./Minutes.ts"
 import * as Slowdown from "./Slowdown.ts"
 import * as WorkRecord from "./WorkRecord.ts"

@@ -1,5 +1,5 @@
 /** The record of one kind of a version's work: its tally since the record began, and its recent minutes. PURE. */
-import * as Work from "../../functions/protocol/Work.ts"
+import * as Work from "../../../contract/protocol/Work.ts"
 import * as Minutes from "./Minutes.ts"
 
 type Minute = Work.Counts & { readonly minute: number }

@@ -2,9 +2,9 @@
  *
  * The latest write wins. Older nodes replicate these values without reading them. */
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../../contract/Manifest.ts"
 import { Format } from "../../api/AlertSchemas.ts"
 import * as Kind from "../../catalog/Kind.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 import { Announced } from "./Announced.ts"
 
 export const name = Manifest.FunctionName.make("cluster")

@@ -2,9 +2,9 @@
  * is taken for a replacement. PURE.
  *
  * Invariants: M5 (only the members of the view are tracked). */
+import { machineOf } from "../../../contract/protocol/Twins.ts"
 import type { MemberView } from "../../../library/cluster/state/ClusterView.ts"
 import { isActive } from "../../../library/swim/Member.ts"
-import { machineOf } from "../../functions/protocol/Twins.ts"
 import * as Check from "./Check.ts"
 
 const graceMs = 60_000

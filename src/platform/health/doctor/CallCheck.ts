@@ -1,7 +1,7 @@
 /** Judges a version's record: whether its calls fail, hang or have become slow. PURE. */
-import * as Manifest from "../../functions/Manifest.ts"
-import * as CallSample from "../../functions/protocol/CallSample.ts"
-import * as Causes from "../../functions/protocol/Causes.ts"
+import * as Manifest from "../../../contract/Manifest.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
+import * as Causes from "../../../contract/protocol/Causes.ts"
 import type { Ledger } from "../activity/Ledger.ts"
 import * as Minutes from "../activity/Minutes.ts"
 import * as Slowdown from "../activity/Slowdown.ts"

@@ -1,8 +1,8 @@
 /** Reports deploys and removals that were overridden by a concurrent deploy. */
 import * as Effect from "effect/Effect"
+import * as Manifest from "../../../contract/Manifest.ts"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
 import * as Conflicts from "../../catalog/Conflicts.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 import * as Check from "./Check.ts"
 
 type Conflict = Conflicts.Conflict & { readonly name: string }

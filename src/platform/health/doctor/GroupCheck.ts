@@ -1,9 +1,9 @@
 /** Reports the members that run outside their group, and the tokens that cover only part of a group. PURE.
  *
  * A separated member keeps serving, so a result is at most a warning. Invariants: M5 (the results are bounded). */
+import * as Group from "../../../contract/protocol/Group.ts"
 import { formatList } from "../../api/NameList.ts"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
-import * as Group from "../../functions/protocol/Group.ts"
 import * as GroupTrust from "../../tokens/GroupTrust.ts"
 import * as ProjectGrant from "../../tokens/ProjectGrant.ts"
 import type { Listed } from "../../tokens/TokenSchemas.ts"

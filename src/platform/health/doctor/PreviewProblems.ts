@@ -1,10 +1,10 @@
 /** Separates the problems of previews from those of the cluster. A preview is expected to break, so its problems are
  * only warnings, and are never sent as alerts. */
 import * as Effect from "effect/Effect"
+import * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Domains from "../../domains/Domains.ts"
-import * as ProjectNames from "../../functions/protocol/ProjectNames.ts"
 import * as Check from "./Check.ts"
 
 /** Returns the preview that a problem is about, if it concerns nothing else. */

@@ -1,8 +1,8 @@
 /** Finds the versions whose problems matter. A node may remember a version after it has been replaced. */
 import * as Effect from "effect/Effect"
+import * as Manifest from "../../../contract/Manifest.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 import * as Maintenance from "../../placement/Maintenance.ts"
 import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"

@@ -1,7 +1,7 @@
 /** Reports the workflow executions that cannot continue, or should have by now. */
 import * as Effect from "effect/Effect"
 import { pluralize } from "../../../os/text/Phrase.ts"
-import * as Overview from "../../functions/workflow/Overview.ts"
+import * as Overview from "../../../sdk/workflow/Overview.ts"
 import * as Owners from "../../workflows/Owners.ts"
 import * as WorkflowMetrics from "../../workflows/WorkflowMetrics.ts"
 import * as Check from "./Check.ts"

@@ -3,13 +3,13 @@
 import * as DateTime from "effect/DateTime"
 import * as Base64 from "effect/encoding/Base64"
 import type * as Result from "effect/Result"
+import * as Manifest from "../../../contract/Manifest.ts"
+import * as Schedules from "../../../contract/options/Schedules.ts"
+import type * as JobLink from "../../../contract/protocol/JobLink.ts"
+import * as ScheduledCall from "../../../contract/protocol/ScheduledCall.ts"
 import * as Timetable from "../../../library/cluster/Timetable.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Stamp from "../../catalog/Stamp.ts"
-import * as Manifest from "../../functions/Manifest.ts"
-import * as Schedules from "../../functions/options/Schedules.ts"
-import type * as JobLink from "../../functions/protocol/JobLink.ts"
-import * as ScheduledCall from "../../functions/protocol/ScheduledCall.ts"
 import * as ScheduleRecord from "./ScheduleRecord.ts"
 
 export interface LiveSchedule extends Schedules.Resolved {

@@ -1,7 +1,7 @@
 /** Validates schedules at deploy time. PURE. */
 import * as Result from "effect/Result"
+import { identity, type Schedule } from "../../../contract/options/Schedules.ts"
 import * as Timetable from "../../../library/cluster/Timetable.ts"
-import { identity, type Schedule } from "../../functions/options/Schedules.ts"
 
 /** Validates the schedules of one version, and pairs each with its timetable. */
 export const parseAll = (

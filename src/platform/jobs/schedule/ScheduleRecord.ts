@@ -6,10 +6,10 @@
 import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
+import * as Manifest from "../../../contract/Manifest.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Kind from "../../catalog/Kind.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 
 /** Consecutive scheduled times that were skipped for the same reason. */
 const Skip = Schema.Struct({

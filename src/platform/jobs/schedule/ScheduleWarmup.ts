@@ -2,10 +2,10 @@
  * are due on the hour do not all start at once. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as Manifest from "../../../contract/Manifest.ts"
 import * as Timetable from "../../../library/cluster/Timetable.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
-import * as Manifest from "../../functions/Manifest.ts"
 import { LocalGateway } from "../../placement/LocalGateway.ts"
 import * as LiveSchedules from "./LiveSchedules.ts"
 

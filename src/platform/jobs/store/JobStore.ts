@@ -9,7 +9,7 @@ import type * as Option from "effect/Option"
 import type * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
-import type { Shortfall } from "../../functions/protocol/JobLink.ts"
+import type { Shortfall } from "../../../contract/protocol/JobLink.ts"
 import type * as Job from "./Job.ts"
 
 /** The store refused or failed a request. After `Unavailable`, the change may still take effect, so a retry is safe

@@ -4,7 +4,7 @@
  * Invariants: K1 (a write is synced before it is acknowledged, and is applied once), K2 (a term starts only after a
  * majority of the last term's holders have stopped accepting its writes). */
 import type { DatabaseSync } from "node:sqlite"
-import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type { CopyState, History } from "../CopyState.ts"
 import * as Gate from "../engine/Gate.ts"
 import type { Payload } from "../KvRpc.ts"

@@ -2,9 +2,9 @@
  *
  * Invariants: K6 (a commit applies all of its writes or none). */
 import { hash } from "node:crypto"
+import { failure } from "../../../contract/protocol/KvLink.ts"
 import * as HybridClock from "../../../library/cluster/state/HybridClock.ts"
-import { addTo, fingerprint } from "../../functions/kv/Operations.ts"
-import { failure } from "../../functions/protocol/KvLink.ts"
+import { addTo, fingerprint } from "../../../sdk/kv/Operations.ts"
 import * as Gate from "../engine/Gate.ts"
 import type { Batch, Commit, Result, Row, Single, Submission, Write } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"

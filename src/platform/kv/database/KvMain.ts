@@ -1,9 +1,9 @@
 /** The key-value store's database thread. */
 import process from "node:process"
 import { type MessagePort, parentPort, workerData } from "node:worker_threads"
+import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import { Channel } from "../../../os/Channel.ts"
 import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
-import type * as KvLink from "../../functions/protocol/KvLink.ts"
 import { partBytes } from "../Paths.ts"
 import * as CommandRunner from "./CommandRunner.ts"
 import type { ThreadApi } from "./KvThread.ts"

@@ -1,5 +1,5 @@
 /** Reads the pages of listings. Deleted keys cost them nothing, but expired ones do until they have been swept. */
-import * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import * as Paths from "../Paths.ts"
 import * as Rows from "./Rows.ts"
 import type { Table } from "./Table.ts"

@@ -1,7 +1,7 @@
 /** Creates and verifies rows. A row keeps its checksums from the primary to every disk, so damage never spreads. */
 import { crc32 } from "node:zlib"
+import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type { Dot } from "../../../library/cluster/state/Version.ts"
-import type * as KvLink from "../../functions/protocol/KvLink.ts"
 import type { Blob, Item, Part, Result, Row } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 

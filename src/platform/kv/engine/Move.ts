@@ -5,7 +5,7 @@
  * source retired). */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import { Digest } from "../database/Digest.ts"
 import * as Paths from "../Paths.ts"
 import type { Entry } from "./Engine.ts"

@@ -1,7 +1,7 @@
 /** Watches keys on the embedded engine. Only the primary serves this, because it applies each batch last. Another holder
  * could show a write that a failover then undoes. */
 import * as Effect from "effect/Effect"
-import type * as KvLink from "../../functions/protocol/KvLink.ts"
+import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import { stale } from "../KvSchemas.ts"
 import type { Request, StoreView } from "../StoreView.ts"
 import { type Refusal, type Subscription, unavailable } from "./Engine.ts"

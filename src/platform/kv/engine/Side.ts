@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Stream from "effect/Stream"
-import * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import * as Client from "../Client.ts"
 import type { Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"

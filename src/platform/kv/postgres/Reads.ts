@@ -1,6 +1,6 @@
 /** Reads keys, listings and snapshots from PostgreSQL. */
 import * as Effect from "effect/Effect"
-import * as KvLink from "../../functions/protocol/KvLink.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import * as Listing from "../database/Listing.ts"
 import * as Rows from "../database/Rows.ts"
 import { closed } from "../engine/Engine.ts"

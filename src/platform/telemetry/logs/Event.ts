@@ -1,7 +1,7 @@
 /** The events in a log stream. Clients read them as JSON lines, and later releases may add fields and event types.
  * PURE. */
 import * as Schema from "effect/Schema"
-import * as Executor from "../../functions/protocol/Executor.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Line from "./Line.ts"
 import * as Since from "./Since.ts"
 

@@ -6,7 +6,7 @@ import * as Formatter from "effect/Formatter"
 import * as Logger from "effect/Logger"
 import type { LogLevel } from "effect/LogLevel"
 import * as References from "effect/References"
-import * as Executor from "../../functions/protocol/Executor.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Line from "./Line.ts"
 import type { LogStore } from "./LogStore.ts"
 

@@ -1,6 +1,6 @@
 /** Translates between calls and the HTTP/1.1 that an app's server speaks. PURE. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 
 export const lastChunk = "0\r\n\r\n"
 export const truncated = "the app closed the connection before sending a complete response"

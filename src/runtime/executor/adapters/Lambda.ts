@@ -1,8 +1,8 @@
 /** Runs AWS Lambda handlers whose type is not declared. Request and response bodies are buffered. */
 import { Buffer } from "node:buffer"
-import * as LambdaPayload from "../../../platform/functions/LambdaPayload.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
+import * as LambdaPayload from "../../../contract/LambdaPayload.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
 import type * as Control from "../channel/Control.ts"
 import * as Bindings from "../guest/Bindings.ts"
 import type { Call } from "../guest/Call.ts"

@@ -1,7 +1,7 @@
 /** Parses one HTTP response from an app (RFC 9112, section 6.3). The input is untrusted. PURE.
  *
  * Invariants: M5 (heads and trailers total at most `maxHead` bytes, and bodies are never buffered). */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 
 export interface Head extends Executor.ReplyHead {
   /** The size of the body in bytes, or what marks its end. NaN if `Content-Length` is invalid. */

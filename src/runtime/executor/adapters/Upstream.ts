@@ -4,8 +4,8 @@
  *
  * Invariants: F1 (every call ends exactly once), M5 (there are never more idle connections than there were concurrent
  * calls). */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import { StreamTable } from "../../mux/StreamTable.ts"
 import { AppSocket } from "./AppSocket.ts"

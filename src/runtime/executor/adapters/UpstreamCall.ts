@@ -3,10 +3,10 @@
  * A connection is reused only if the whole request was sent and the response ended exactly where it said it would.
  *
  * Invariants: F1 (every call ends exactly once), M5 (each direction buffers about one flow control window). */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type { Lease } from "../../../os/net/BufferLease.ts"
 import * as BufferPool from "../../../os/net/BufferPool.ts"
 import * as SocketBatch from "../../../os/net/SocketBatch.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../mux/Mux.ts"
 import type { StreamTable } from "../../mux/StreamTable.ts"
 import type { AppSocket } from "./AppSocket.ts"

@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http"
 import * as QueryString from "node:querystring"
 import { buffer } from "node:stream/consumers"
-import * as HandlerSignature from "../../../platform/functions/HandlerSignature.ts"
+import * as HandlerSignature from "../../../contract/HandlerSignature.ts"
 
 type Listener = (request: IncomingMessage, response: ServerResponse) => unknown
 

@@ -2,7 +2,7 @@
  *
  * The encoder and decoder always run the same Shoal release. HTTP forbids newlines in these fields, but a call
  * forwarded by another node could still contain them. The encoder replaces any newlines with spaces. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 
 const line = (text: string): string => text.includes("\n") ? text.replaceAll("\n", " ") : text
 

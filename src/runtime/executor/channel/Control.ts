@@ -3,9 +3,9 @@
  *
  * Messages from a worker must be validated, because user code can post to the worker's message port too. */
 import * as Path from "node:path"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
-import type { Mount } from "../../../platform/functions/protocol/Volume.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as TaskLink from "../../../contract/protocol/TaskLink.ts"
+import type { Mount } from "../../../contract/protocol/Volume.ts"
 import type * as GroupControl from "./GroupControl.ts"
 
 /** Log lines are truncated to this many characters. */

@@ -2,7 +2,7 @@
  *
  * Invariants: F1 (every call ends exactly once, and is handed back only if it has not started), M5 (everything is
  * bounded: the members by the node's memory, and the queued loads by the connection's stream limit). */
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as GroupControl from "../channel/GroupControl.ts"

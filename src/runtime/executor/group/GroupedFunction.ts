@@ -4,7 +4,7 @@
 import { EventEmitter } from "node:events"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import type * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"

@@ -1,8 +1,8 @@
 /** Adds a function's key-value bindings to its `env`. A function that has none never loads the client. */
 import process from "node:process"
-import type { Run, Shared } from "../../../platform/functions/kv/Client.ts"
-import { bindingsVariable, tokenVariable, urlVariable } from "../../../platform/functions/protocol/KvNames.ts"
-import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
+import { bindingsVariable, tokenVariable, urlVariable } from "../../../contract/protocol/KvNames.ts"
+import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
+import type { Run, Shared } from "../../../sdk/kv/Client.ts"
 import type * as Control from "../channel/Control.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 import * as LogCapture from "./LogCapture.ts"
@@ -38,9 +38,9 @@ export const open = async ({ env }: Control.StartHead): Promise<void> => {
   // A module that loaded in a member's scope would belong to that member.
   const [NodeBinding, { Client, makeShared }, { WatchClient }] = await FunctionScope.run(undefined, () =>
     Promise.all([
-      import("../../../platform/functions/kv/NodeBinding.ts"),
-      import("../../../platform/functions/kv/Client.ts"),
-      import("../../../platform/functions/kv/WatchClient.ts")
+      import("../../../sdk/kv/NodeBinding.ts"),
+      import("../../../sdk/kv/Client.ts"),
+      import("../../../sdk/kv/WatchClient.ts")
     ]))
 
   const scope = FunctionScope.current()

@@ -1,9 +1,9 @@
 /** The state of one call inside a worker thread. Invariants: F1 (the stream is closed by `end` or `fail`, whichever
  * is called first). */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import { young } from "../../../os/v8/Closures.ts"
-import * as Enqueue from "../../../platform/functions/Enqueue.ts"
-import type { Context } from "../../../platform/functions/Handler.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Enqueue from "../../../sdk/Enqueue.ts"
+import type { Context } from "../../../sdk/Handler.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import * as HttpText from "../adapters/HttpText.ts"
 import * as StackTraces from "../StackTraces.ts"

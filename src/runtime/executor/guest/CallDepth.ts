@@ -4,8 +4,8 @@
  * whose path looks like a function call. Requests over raw sockets do not get the headers, so only timeouts and
  * concurrency limits can stop their recursion. */
 import * as DiagnosticsChannel from "node:diagnostics_channel"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import * as Target from "../../../platform/functions/protocol/Target.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as Target from "../../../contract/protocol/Target.ts"
 import * as LogCapture from "./LogCapture.ts"
 
 export const header = "x-shoal-depth"

@@ -1,6 +1,6 @@
 /** Releases a function's Effect layers when its instance stops. */
 import process from "node:process"
-import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
+import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 import * as Shutdown from "./Shutdown.ts"
 

@@ -1,6 +1,6 @@
 /** Runs a function's handler for each call. Errors are logged and never sent to the client. Invariants: F1 (every
  * stream ends or fails). */
-import type { Context } from "../../../platform/functions/Handler.ts"
+import type { Context } from "../../../sdk/Handler.ts"
 import * as Mux from "../../mux/Mux.ts"
 import { Call } from "./Call.ts"
 import * as LazyRequest from "./LazyRequest.ts"

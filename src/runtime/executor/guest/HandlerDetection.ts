@@ -1,8 +1,8 @@
 /** Detects a function's handler style from its exports. Fetch handlers are tried first, and other adapters load on
  * demand. */
 import { readFileSync } from "node:fs"
-import * as HandlerSignature from "../../../platform/functions/HandlerSignature.ts"
-import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
+import * as HandlerSignature from "../../../contract/HandlerSignature.ts"
+import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Bindings from "./Bindings.ts"

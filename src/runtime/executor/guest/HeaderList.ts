@@ -2,7 +2,7 @@
  *
  * It accepts only names and values that need no conversion. An operation declines anything else and changes nothing, so
  * that the native class can normalize or reject it. */
-import type { Pair } from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type { Pair } from "../../../contract/protocol/HeaderBlock.ts"
 
 interface Field {
   /** The name in lowercase. */

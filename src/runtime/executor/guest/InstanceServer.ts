@@ -3,7 +3,7 @@
  * A `Load` request loads the function, and later streams carry its calls. See `Requests`.
  *
  * Invariants: F1 (every call ends exactly once, so one that arrives before the function has loaded is failed). */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import type * as Control from "../channel/Control.ts"

@@ -2,7 +2,7 @@
  *
  * It switches to a native object for good when it is printed, when it gets an argument that `HeaderList` declines, or
  * when its request or response becomes real. */
-import type { Pair } from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type { Pair } from "../../../contract/protocol/HeaderBlock.ts"
 import * as FetchClasses from "./FetchClasses.ts"
 import { HeaderList, keyOf } from "./HeaderList.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"

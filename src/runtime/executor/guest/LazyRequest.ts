@@ -2,7 +2,7 @@
  *
  * It implements the method, URL, headers, signal and buffered body reads. Using any other member creates a real request
  * on demand. */
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
 import * as FetchClasses from "./FetchClasses.ts"

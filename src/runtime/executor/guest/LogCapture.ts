@@ -7,7 +7,7 @@
 import { AsyncLocalStorage } from "node:async_hooks"
 import { Console } from "node:console"
 import process from "node:process"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import * as FunctionScope from "./FunctionScope.ts"
 import * as StdioCapture from "./StdioCapture.ts"

@@ -1,5 +1,5 @@
 /** Answers the node's queries, for a separate instance and for a group alike. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Requests from "../channel/Requests.ts"
 import * as LocalServer from "./LocalServer.ts"
 

@@ -2,8 +2,8 @@
  *
  * Response-like values, such as plain objects or responses from node-fetch or another copy of undici, are first
  * converted to a native `Response`. */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import { young } from "../../../os/v8/Closures.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as StackTraces from "../StackTraces.ts"
 import type { Call } from "./Call.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"

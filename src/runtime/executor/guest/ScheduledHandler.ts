@@ -1,7 +1,7 @@
 /** Sends scheduled runs to a function's `scheduled` export, with the arguments that Cloudflare Workers passes. */
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import * as ScheduledCall from "../../../platform/functions/protocol/ScheduledCall.ts"
-import * as ScheduledRun from "../../../platform/functions/ScheduledRun.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as ScheduledCall from "../../../contract/protocol/ScheduledCall.ts"
+import * as ScheduledRun from "../../../contract/ScheduledRun.ts"
 import type * as Control from "../channel/Control.ts"
 import * as Bindings from "./Bindings.ts"
 import type { Call } from "./Call.ts"

@@ -10,8 +10,8 @@ import { createHash } from "node:crypto"
 import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 
 /** A smaller bundle is parsed in less time than it takes to use the cache. */

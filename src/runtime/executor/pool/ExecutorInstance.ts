@@ -2,7 +2,7 @@
  * their calls reach it.
  *
  * Invariants: F1 (every call ends exactly once, so calling a stopped instance fails the stream instead of throwing). */
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Mux from "../../mux/Mux.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"
 import type { CpuWatch } from "./CpuWatch.ts"

@@ -7,13 +7,13 @@
  * Invariants: F1 (every call ends exactly once), F2 (a function has only a bounded effect on its node and on other
  * functions), M5 (instances and waiting starts are bounded). */
 import * as Os from "node:os"
+import * as Launch from "../../../contract/Launch.ts"
+import * as Lifecycle from "../../../contract/Lifecycle.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Group from "../../../contract/protocol/Group.ts"
 import * as Clock from "../../../os/Clock.ts"
 import type { CpuClock } from "../../../os/process/CpuClock.ts"
 import * as Memory from "../../../os/process/Memory.ts"
-import * as Launch from "../../../platform/functions/Launch.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Group from "../../../platform/functions/protocol/Group.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import { CompileCache } from "./CompileCache.ts"

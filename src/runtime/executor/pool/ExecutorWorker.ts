@@ -3,10 +3,10 @@
  * Invariants: F1 (every call ends exactly once, even if its worker exits), F2 (a worker that does not exit is killed
  * with its host). */
 import type * as Net from "node:net"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Clock from "../../../os/Clock.ts"
 import * as BufferPool from "../../../os/net/BufferPool.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../mux/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"
 import * as Control from "../channel/Control.ts"

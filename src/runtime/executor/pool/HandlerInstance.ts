@@ -1,5 +1,5 @@
 /** An instance whose calls cross its worker's connection to an `InstanceServer`: a handler, or a Node.js app. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"

@@ -1,10 +1,10 @@
 /** Calls an instance's health path, first to admit the instance and then to watch it.
  *
  * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
+import * as Lifecycle from "../../../contract/Lifecycle.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 
 const timeoutMs = 5000
 const retryMs = 250

@@ -1,7 +1,7 @@
 /** Determines the environment variables for a function's host process, omitting any that cannot take effect on this
  * machine. */
 import * as Fs from "node:fs"
-import * as ProcessVariables from "../../../platform/functions/ProcessVariables.ts"
+import * as ProcessVariables from "../../../contract/ProcessVariables.ts"
 
 type Environment = Readonly<Record<string, string>>
 

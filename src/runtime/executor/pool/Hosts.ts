@@ -4,8 +4,8 @@
  * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import * as Os from "node:os"
 import process from "node:process"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as DevMode from "../../../os/DevMode.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"

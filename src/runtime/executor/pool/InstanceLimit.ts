@@ -2,10 +2,10 @@
  * `MemoryBudget` accounts for memory.
  *
  * Tasks are measured, because an instance may be one thread or many processes, and other programs share the limits. */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import * as OpenFiles from "../../../os/process/OpenFiles.ts"
 import * as TaskLimits from "../../../os/process/TaskLimits.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 
 export interface System {
   readonly openFiles: number

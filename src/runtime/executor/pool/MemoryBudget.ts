@@ -6,10 +6,10 @@
  *
  * Invariants: F2 (functions cannot take the memory that their node needs), M5 (the table of sizes and every wait are
  * bounded). */
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import type * as Memory from "../../../os/process/Memory.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import { demandOf, type Request } from "./StartQueue.ts"
 
 /** With less memory than this, the kernel drops running code from its cache and the whole node stalls. */

@@ -1,9 +1,9 @@
 /** Remembers the versions that may have crashed their host, so that they get a dedicated one.
  *
  * Invariants: F2 (a version cannot keep crashing other functions), M5 (the table of suspects is bounded). */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 
 const MaxSuspects = 256
 const QuarantineMs = 5 * 60_000

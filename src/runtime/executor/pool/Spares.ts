@@ -1,8 +1,8 @@
 /** Boots workers in advance, so that starting a handler only requires importing its bundle.
  *
  * Booting a worker also shows whether the executor works. Invariants: M5 (spares and retries are bounded). */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
 
 /** The extra spare worker is stopped once no instance has started for this long. */

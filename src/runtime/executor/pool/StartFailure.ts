@@ -1,7 +1,7 @@
 /** Describes why an instance failed to start. */
 import * as Path from "node:path"
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 

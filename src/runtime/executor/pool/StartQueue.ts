@@ -4,8 +4,8 @@
  * and admitting more of them would make it busier.
  *
  * Invariants: F2 (starts cannot starve the node or its running functions), M5 (the queue is bounded). */
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type { Activity } from "../process/ProcessGroup.ts"
 import { closedError, startError } from "./StartFailure.ts"
 

@@ -1,8 +1,8 @@
 /** An instance whose calls go over HTTP to the port of its own server. That server runs none of Shoal's code, so it
  * cannot be asked anything. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import * as WorkerdLink from "../../../platform/functions/protocol/WorkerdLink.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as WorkerdLink from "../../../contract/protocol/WorkerdLink.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"

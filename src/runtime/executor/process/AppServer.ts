@@ -3,9 +3,9 @@
  *
  * Invariants: F2 (a function has only a bounded effect on its node and on other functions). */
 import process from "node:process"
-import type { Launch } from "../../../platform/functions/Launch.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import * as RouterLink from "../../../platform/functions/protocol/RouterLink.ts"
+import type { Launch } from "../../../contract/Launch.ts"
+import * as Lifecycle from "../../../contract/Lifecycle.ts"
+import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
 import type * as Control from "../channel/Control.ts"
 import * as Bindings from "../guest/Bindings.ts"
 import * as Call from "../guest/Call.ts"

@@ -1,7 +1,7 @@
 /** Reads an app's launch file, and rejects paths that lead outside the app's directory. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Launch from "../../../platform/functions/Launch.ts"
+import * as Launch from "../../../contract/Launch.ts"
 
 export const read = (root: string): Launch.Launch => {
   const launch: Launch.Launch = JSON.parse(Fs.readFileSync(Path.join(root, Launch.fileName), "utf8"))

@@ -5,7 +5,7 @@ import * as Module from "node:module"
 import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
-import type { Launch } from "../../../platform/functions/Launch.ts"
+import type { Launch } from "../../../contract/Launch.ts"
 
 const withoutQuery = (url: string): string => url.replace(/[?#].*/, "")
 

@@ -2,7 +2,7 @@
  *
  * Invariants: F2 (excessive output slows only the app that writes it), M5 (buffered output is bounded). */
 import type { Readable } from "node:stream"
-import { warningPrefix } from "../../../platform/functions/protocol/LogLines.ts"
+import { warningPrefix } from "../../../contract/protocol/LogLines.ts"
 import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
 import * as LogCapture from "../guest/LogCapture.ts"

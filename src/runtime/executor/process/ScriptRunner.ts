@@ -1,7 +1,7 @@
 /** Turns a package manager command into a shell program that runs the same scripts. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Scripts from "../../../platform/functions/Scripts.ts"
+import * as Scripts from "../../../contract/Scripts.ts"
 
 const orElse = <A>(read: () => A, missing: A): A => {
   try {

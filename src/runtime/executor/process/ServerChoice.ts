@@ -4,9 +4,9 @@
  * `script` nor `readsPort` keep the first candidate that they offer. */
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import type { Launch } from "../../../contract/Launch.ts"
+import { warningPrefix } from "../../../contract/protocol/LogLines.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
-import type { Launch } from "../../../platform/functions/Launch.ts"
-import { warningPrefix } from "../../../platform/functions/protocol/LogLines.ts"
 import type * as Control from "../channel/Control.ts"
 import * as AbortSignals from "../guest/AbortSignals.ts"
 import type { Handler } from "../guest/Handler.ts"

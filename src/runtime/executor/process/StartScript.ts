@@ -2,7 +2,7 @@
 import { once } from "node:events"
 import * as Net from "node:net"
 import * as Path from "node:path"
-import * as Scripts from "../../../platform/functions/Scripts.ts"
+import * as Scripts from "../../../contract/Scripts.ts"
 import type * as Control from "../channel/Control.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as Ports from "./Ports.ts"

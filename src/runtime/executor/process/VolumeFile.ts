@@ -5,8 +5,8 @@
 import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as DataDirectory from "../../../os/DataDirectory.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as AppDirectory from "./AppDirectory.ts"
 
 const { O_NOFOLLOW, O_NONBLOCK } = Fs.constants

@@ -4,8 +4,8 @@ import * as Fs from "node:fs/promises"
 import type * as Http from "node:http"
 import * as Path from "node:path"
 import process from "node:process"
+import * as WorkerdLink from "../../../contract/protocol/WorkerdLink.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as WorkerdLink from "../../../platform/functions/protocol/WorkerdLink.ts"
 
 type Environment = Readonly<Record<string, string>>
 

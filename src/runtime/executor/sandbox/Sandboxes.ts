@@ -1,7 +1,7 @@
 /** Creates the sandboxes in which `ExecutorPool` runs functions. Only a node with isolation loads this directory. */
 import process from "node:process"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type { Isolation } from "../../../platform/functions/protocol/Isolation.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type { Isolation } from "../../../contract/protocol/Isolation.ts"
 import * as Launcher from "../pool/Launcher.ts"
 import type { SocketDirectory } from "../pool/SocketDirectory.ts"
 import * as Bubblewrap from "./Bubblewrap.ts"

@@ -7,8 +7,8 @@ import * as Fs from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Url from "node:url"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 
 export interface Source {
   readonly file: string

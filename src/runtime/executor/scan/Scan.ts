@@ -1,8 +1,8 @@
 /** Lists and reads a tree of files without following links. Sockets, pipes and devices are left out. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as DatabaseCopy from "./DatabaseCopy.ts"
 import { toPath, toText } from "./ScanNames.ts"
 

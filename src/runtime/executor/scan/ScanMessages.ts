@@ -1,5 +1,5 @@
 /** The messages between a node and the process that reads a volume. */
-import type * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import type * as Volume from "../../../contract/protocol/Volume.ts"
 import type { Request } from "./Scanner.ts"
 
 export type Input =

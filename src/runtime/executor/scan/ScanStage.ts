@@ -4,7 +4,7 @@
  * database only what is also in the log, so the log at the pause and the database after it give the state at the pause. */
 import * as Fs from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as DatabaseCopy from "./DatabaseCopy.ts"
 import * as Scan from "./Scan.ts"
 import { toPath } from "./ScanNames.ts"

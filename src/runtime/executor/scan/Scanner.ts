@@ -6,8 +6,8 @@
  * a damaged database leaves it unchanged, and later passes read it and its journals as they are. */
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import { Damaged } from "./DatabaseCopy.ts"
 import * as Scan from "./Scan.ts"
 import { toPath } from "./ScanNames.ts"

@@ -1,8 +1,8 @@
 /** The node's handle to a task that the supervisor runs (see `TaskRun`).
  *
  * Invariants: F2 (a task has only a bounded effect on its node and on other functions). */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import * as TaskLink from "../../../contract/protocol/TaskLink.ts"
 import * as Control from "../channel/Control.ts"
 import { type ExecutorHost, killedByKernel } from "../pool/ExecutorHost.ts"
 import type { MemoryBudget } from "../pool/MemoryBudget.ts"

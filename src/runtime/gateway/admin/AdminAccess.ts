@@ -5,8 +5,8 @@
  * the node runs with `--admin-auth required`. */
 import * as Crypto from "node:crypto"
 import type { Socket } from "node:net"
+import * as Grant from "../../../contract/protocol/Grant.ts"
 import * as LocalToken from "../../../platform/config/LocalToken.ts"
-import * as Grant from "../../../platform/functions/protocol/Grant.ts"
 import type { Credential } from "../../../platform/tokens/TokenRecord.ts"
 import * as TokenText from "../../../platform/tokens/TokenText.ts"
 import type { Exchange } from "../http/Exchange.ts"

@@ -1,12 +1,12 @@
 /** Relays `/metrics` and authenticated `/system/*` requests to the control plane.
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
+import * as Lifecycle from "../../../contract/Lifecycle.ts"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import type { Grant } from "../../../contract/protocol/Grant.ts"
+import { maxValueBytes } from "../../../contract/protocol/KvLink.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import type { Grant } from "../../../platform/functions/protocol/Grant.ts"
-import { maxValueBytes } from "../../../platform/functions/protocol/KvLink.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as DispatchState from "../dispatch/DispatchState.ts"
 import type * as Exchange from "../http/Exchange.ts"
 import { AdminAccess, type Options as AccessOptions } from "./AdminAccess.ts"

@@ -4,9 +4,9 @@
  * The node sends the request to itself, then returns the status and headers as one line of JSON, followed by the body.
  * Wrapping the response stops the browser from acting on it, for example by following a redirect and sending the token
  * along. The function never sees the token. */
+import * as Grant from "../../../contract/protocol/Grant.ts"
+import * as Target from "../../../contract/protocol/Target.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
-import * as Grant from "../../../platform/functions/protocol/Grant.ts"
-import * as Target from "../../../platform/functions/protocol/Target.ts"
 import type * as Exchange from "../http/Exchange.ts"
 
 export const path = "/system/call"

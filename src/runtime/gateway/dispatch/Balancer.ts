@@ -5,7 +5,7 @@
  * decisions.
  *
  * Invariants: M5 (only one scale-out runs at a time, and old load reports and start attempts are discarded). */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Hop from "../forward/Hop.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
 import * as ScalingPolicy from "../instances/ScalingPolicy.ts"

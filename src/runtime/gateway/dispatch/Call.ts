@@ -4,8 +4,8 @@
  * the attempt.
  *
  * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
-import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type { HeaderBlock } from "../../../contract/protocol/HeaderBlock.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import type * as Hop from "../forward/Hop.ts"
 import type { InstancePool } from "../instances/InstancePool.ts"

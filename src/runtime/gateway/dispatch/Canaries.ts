@@ -1,8 +1,8 @@
 /** Decides which calls go to canary nodes during a Shoal upgrade. PURE.
  *
  * Invariants: D5 (once an affinity key is routed to the canaries, it stays there as their traffic share grows). */
+import type * as Link from "../../../contract/protocol/Link.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Local } from "./DispatchState.ts"
 
 export interface Canaries {

@@ -12,7 +12,7 @@
  *
  * Invariants: F1 (every event produces an action, and each call has a limited number of forwarding attempts and
  * lookups). */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as CallError from "./CallError.ts"
 
 export const maxHops = 2

@@ -1,8 +1,8 @@
 /** The gateway's in-memory index of the catalog. It can lag behind the catalog, so the router checks with the control
  * plane before returning 404. PURE. */
+import type * as Manifest from "../../../contract/Manifest.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
-import type * as Manifest from "../../../platform/functions/Manifest.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 /** Duplicated so that the gateway thread does not have to load `Manifest`. */
 const live: typeof Manifest.live = "live"

@@ -9,8 +9,8 @@
  * Time spent waiting for the client never counts toward the timeout. `Pace` limits it instead.
  *
  * Invariants: M5 (every phase has a time limit). */
-import * as OptionDefaults from "../../../platform/functions/options/OptionDefaults.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as OptionDefaults from "../../../contract/options/OptionDefaults.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Pace from "./Pace.ts"
 
 export type Phase = "waiting" | "responding" | "streaming" | "flushing"

@@ -1,8 +1,8 @@
 /** Counts WebSockets and long-lived streams. Once open, they have their own limit instead of the concurrency limit.
  *
  * Invariants: M5 (connections are limited per version and per node). */
-import * as OptionDefaults from "../../../platform/functions/options/OptionDefaults.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as OptionDefaults from "../../../contract/options/OptionDefaults.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 

@@ -2,7 +2,7 @@
  * is assumed to have room until it refuses.
  *
  * Invariants: M5 (one entry per peer, until it expires). */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
 import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
 import type * as RouteCache from "./RouteCache.ts"

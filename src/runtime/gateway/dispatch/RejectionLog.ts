@@ -1,6 +1,6 @@
 /** Writes to a function's log when the gateway ends a call because of a limit, which the function cannot report itself. */
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { Call } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type * as Lifetime from "./Lifetime.ts"

@@ -4,8 +4,8 @@
  * `freshMs` stays in use while it is being refreshed.
  *
  * Invariants: M5 (at most `capacity` versions with `maxNodes` nodes each). */
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Bounded from "../../../os/Bounded.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 export const maxNodes = 64
 /** A lookup costs more than a call, and a few calls lose little on a route that could be better. */

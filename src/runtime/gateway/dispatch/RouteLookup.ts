@@ -1,8 +1,8 @@
 /** Asks the control plane which nodes run a version, requests start leases, and fills the route cache. Concurrent
  * calls to the same version share one lookup. */
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"

@@ -3,9 +3,9 @@
  * The client sends the tag with each request, so any node can route the session without shared state. The tag is either
  * stored in a cookie or prefixed to the session ID that the function issued. The prefix is removed before the function
  * sees the ID. */
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 export interface Tag {
   readonly node: string

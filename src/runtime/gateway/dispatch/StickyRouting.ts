@@ -5,10 +5,10 @@
  * agree on that node without coordination, and adding a node does not move the instance.
  *
  * Invariants: F1 (a waiting call keeps its deadline), M5 (queues and buckets are bounded). */
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Twins from "../../../contract/protocol/Twins.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Twins from "../../../platform/functions/protocol/Twins.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
 import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
 import type { Slot } from "../instances/Slot.ts"

@@ -1,11 +1,11 @@
 /** Records the work that a call's status does not cover, and the errors behind failures. See `Work.Kind`.
  *
  * Invariants: M5 (the abandoned calls that it follows are bounded, and each has a deadline). */
-import * as CallSample from "../../../platform/functions/protocol/CallSample.ts"
-import * as Causes from "../../../platform/functions/protocol/Causes.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
-import * as Work from "../../../platform/functions/protocol/Work.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
+import * as Causes from "../../../contract/protocol/Causes.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as JobLink from "../../../contract/protocol/JobLink.ts"
+import * as Work from "../../../contract/protocol/Work.ts"
 import type { CallSampler, Mask, MeasuredPool, Version } from "../metrics/CallSampler.ts"
 import type { Outcome } from "../metrics/Outcomes.ts"
 import type { Call } from "./Call.ts"

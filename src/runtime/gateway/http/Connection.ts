@@ -6,8 +6,8 @@
  * Invariants: F1 (every accepted call ends exactly once), M5 (every open connection has either a response in progress
  * or a timeout). */
 import type * as Net from "node:net"
+import type * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
-import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
 import type { ClientConnection, Exchange, Ingress, ResponseSink } from "./Exchange.ts"

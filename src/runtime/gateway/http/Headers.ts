@@ -2,8 +2,8 @@
  *
  * Hop-by-hop headers (RFC 9110 7.6.1) are dropped in both directions, and functions cannot set `X-Shoal-*` or
  * `X-Call-Id`. The HTTP server checks for invalid characters. */
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import { hopByHop, listedIn } from "../../../platform/functions/protocol/TransportHeaders.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import { hopByHop, listedIn } from "../../../contract/protocol/TransportHeaders.ts"
 
 const longestCallId = 128
 const callIdOf = /^[A-Za-z0-9._:+/=-]+$/

@@ -4,8 +4,8 @@
  *
  * The local listener serves the same routes to the node's own instances, and closes only with the gateway. */
 import * as Net from "node:net"
+import * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import { Connection } from "./Connection.ts"
 import * as HttpServer from "./HttpServer.ts"
 

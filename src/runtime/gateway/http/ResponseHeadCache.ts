@@ -1,7 +1,7 @@
 /** Caches parsed response heads, since most of a function's responses have the same status and headers. PURE.
  *
  * Invariants: M5 (at most `maxKnown` heads of `maxBytes` each). */
-import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
+import * as JobHeaders from "../../../contract/protocol/JobHeaders.ts"
 import type * as Lifetime from "../dispatch/Lifetime.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Headers from "./Headers.ts"

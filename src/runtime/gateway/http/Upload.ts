@@ -1,8 +1,8 @@
 /** Reads a request body that did not arrive with its head. The body is buffered until `Uploads` releases it, and
  * streamed from then on. */
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as BufferPool from "../../../os/net/BufferPool.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import { Body } from "../dispatch/Body.ts"
 import { Pace } from "../dispatch/Pace.ts"
 import type * as Exchange from "./Exchange.ts"

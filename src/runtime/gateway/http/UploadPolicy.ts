@@ -4,7 +4,7 @@
  * empty. An event loop needs neither, so it gets bodies as they arrive, for as long as it has the memory to hold them.
  * Any other server gets a body early only if buffering would break the exchange: the client can resume the upload, or
  * is waiting for the response before it finishes. */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { Pace } from "../dispatch/Pace.ts"
 import * as ScalingPolicy from "../instances/ScalingPolicy.ts"
 import type { Received } from "./Headers.ts"

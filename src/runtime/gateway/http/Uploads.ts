@@ -2,7 +2,7 @@
  * before the next sweep, and need no decision.
  *
  * Invariants: M5 (`Pace` limits how long a body is awaited). */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { Call, Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as Pace from "../dispatch/Pace.ts"

@@ -3,7 +3,7 @@
  *
  * Invariants: M5 (each direction buffers at most one flow control window). */
 import type * as Net from "node:net"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import { Body } from "../dispatch/Body.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as Hop from "../forward/Hop.ts"

@@ -2,7 +2,7 @@
 import Negotiator from "negotiator"
 import type * as Http from "node:http"
 import { combineRanges, parse as parseRange } from "range-parser"
-import * as MediaType from "../../../platform/functions/MediaType.ts"
+import * as MediaType from "../../../contract/MediaType.ts"
 import type { Content, Site } from "./SiteFiles.ts"
 
 const encodings = [["br", ".br"], ["zstd", ".zst"], ["gzip", ".gz"]] as const

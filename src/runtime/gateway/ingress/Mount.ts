@@ -1,6 +1,6 @@
 /** Tells a function the public URL at which it is mounted, through `context.base` and forwarding headers. PURE. */
-import type { Options } from "../../../platform/functions/options/Options.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type { Options } from "../../../contract/options/Options.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { Match } from "./RouteTable.ts"
 

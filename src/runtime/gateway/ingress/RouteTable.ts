@@ -6,9 +6,9 @@
  *
  * A domain's path is normalized before it is matched. Under `/function/NAME`, only the rest of the path is normalized,
  * because a proxy that publishes one such prefix must not expose other functions or the node's own routes. */
+import * as Target from "../../../contract/protocol/Target.ts"
 import * as DomainPattern from "../../../platform/domains/DomainPattern.ts"
 import type { Route } from "../../../platform/domains/DomainRecord.ts"
-import * as Target from "../../../platform/functions/protocol/Target.ts"
 import * as RequestPath from "./RequestPath.ts"
 
 export interface Match extends Target.Target {

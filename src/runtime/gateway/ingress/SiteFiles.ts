@@ -5,11 +5,11 @@ import * as Crypto from "node:crypto"
 import { createReadStream } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as HashedAsset from "../../../contract/HashedAsset.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as SiteIndex from "../../../contract/SiteIndex.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import * as HashedAsset from "../../../platform/functions/HashedAsset.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as SiteIndex from "../../../platform/functions/SiteIndex.ts"
 
 const maxSites = 256
 const maxCachedBytes = 32 * 1024 * 1024

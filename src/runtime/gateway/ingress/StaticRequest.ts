@@ -1,5 +1,5 @@
 /** Decides which requests the static file server sees, so that other functions never load it. */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { Exchange } from "../http/Exchange.ts"
 
 interface Asked extends Pick<Exchange, "hasBody" | "url"> {

@@ -4,11 +4,11 @@
  * Invariants: F1 (every accepted request ends exactly once), M5 (pending requests and open files are limited, and a
  * client that stops reading is disconnected). */
 import * as Fs from "node:fs/promises"
-import * as HashedAsset from "../../../platform/functions/HashedAsset.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as SiteHeaders from "../../../platform/functions/SiteHeaders.ts"
-import * as SiteIndex from "../../../platform/functions/SiteIndex.ts"
-import * as SiteRedirects from "../../../platform/functions/SiteRedirects.ts"
+import * as HashedAsset from "../../../contract/HashedAsset.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as SiteHeaders from "../../../contract/SiteHeaders.ts"
+import * as SiteIndex from "../../../contract/SiteIndex.ts"
+import * as SiteRedirects from "../../../contract/SiteRedirects.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as CallReport from "../dispatch/CallReport.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"

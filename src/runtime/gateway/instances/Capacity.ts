@@ -1,9 +1,9 @@
 /** Measures the node's load for placement decisions, and keeps instances running to cover this node's part of each
  * function's `minInstances`. */
 import * as Os from "node:os"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import * as NativeTarget from "../../../os/NativeTarget.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 

@@ -3,8 +3,8 @@
  * Visitors wait from the moment that the old instance stops taking calls, so it keeps serving while any slow call is in
  * progress. Once there is none, new calls are held back briefly, and are let in again if the rest do not finish either.
  * Subscriptions never finish, so they are closed, and their clients reconnect. */
+import * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type { Call } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import type { Owner } from "./InstancePool.ts"

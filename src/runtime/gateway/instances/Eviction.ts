@@ -5,13 +5,13 @@
  *
  * Invariants: M5 (the histories, the waiting starts and their waits are bounded). */
 import process from "node:process"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Warm from "../../../contract/protocol/Warm.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { Overflow } from "../dispatch/Overflow.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"

@@ -1,5 +1,5 @@
 /** Logs the members that leave their group, and the failures of a group's process. */
-import * as Group from "../../../platform/functions/protocol/Group.ts"
+import * as Group from "../../../contract/protocol/Group.ts"
 import type { Owner } from "./InstanceSet.ts"
 
 export const make = (log: Owner["log"]): Group.Listener => ({

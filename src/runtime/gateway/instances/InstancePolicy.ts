@@ -2,7 +2,7 @@
  *
  * A start that no one asked for never runs code that should stay stopped, and an optional stop never ends work. Room and
  * backoff are separate questions, which `Eviction` and `InstanceSet` answer. */
-import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
+import type * as Warm from "../../../contract/protocol/Warm.ts"
 import type { Stage } from "../dispatch/FunctionIndex.ts"
 import { lingerMs } from "./KeepWarm.ts"
 

@@ -5,8 +5,8 @@
  *
  * Invariants: M5 (the queue and instances are bounded), F1 (every queued call is run or handed back to the pool's
  * `Owner`). */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import { Balancer, type Options as BalancerOptions } from "../dispatch/Balancer.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"

@@ -2,11 +2,11 @@
  *
  * `InstancePool` extends this class instead of holding an instance of it, so that the call path reads one object. */
 import { availableParallelism } from "node:os"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { Stage } from "../dispatch/FunctionIndex.ts"
 import { workMs } from "./IdlePolicy.ts"
 import * as InstancePolicy from "./InstancePolicy.ts"

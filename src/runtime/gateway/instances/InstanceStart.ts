@@ -1,10 +1,10 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import type * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import * as Clock from "../../../os/Clock.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import type { Route } from "../../../platform/domains/DomainRecord.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import type * as ProjectNames from "../../../platform/functions/protocol/ProjectNames.ts"
 import type { SecretInjector } from "../secrets/SecretInjector.ts"
 
 /** Lets a deploy read a starting instance's logs and cancel its startup. */

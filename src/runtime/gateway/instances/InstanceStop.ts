@@ -2,9 +2,9 @@
  * through `finish`, whether it ends one instance or the whole node.
  *
  * Invariants: F3 (accepted work finishes, or is logged and counted), M5 (the wait lasts at most one call timeout). */
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 
 const pollMs = 20

@@ -3,7 +3,7 @@
  * An instance's value is the start time that it saves, per MiB and per unit of time until its expected next call. The
  * least valuable one is evicted first. A function's history outlives its instances, so a busy function that was evicted
  * or redeployed does not have to prove itself again. */
-import { busyPriority } from "../../../platform/functions/protocol/Warm.ts"
+import { busyPriority } from "../../../contract/protocol/Warm.ts"
 
 /** Calls this close together count as one use, because a single start would serve them all. */
 const burstMs = 1000

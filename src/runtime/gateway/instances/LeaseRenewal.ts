@@ -4,8 +4,8 @@
  * first. Another node may then start one of the others too, which is harmless.
  *
  * Invariants: M5 (at most `maxRenewals` per interval). */
+import type { ControlLink } from "../../../contract/LinkApi.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import type { RoomRequest } from "./InstanceStart.ts"
 
 const renewMs = 100

@@ -5,8 +5,8 @@
  * instance. Thresholds scale with the event loop time per call, so they work for both short and long calls.
  *
  * Invariants: M5 (each scaling step is bounded, and no step is taken while an instance is starting). */
+import type { Limits } from "../../../contract/Manifest.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
-import type { Limits } from "../../../platform/functions/Manifest.ts"
 
 /** A pool may grow when its utilization exceeds this value. */
 const highUtilization = 0.7

@@ -7,7 +7,7 @@
  *
  * A member of a group is never considered stuck. Another copy would start on the same event loop, and the group's own
  * watchdog finds the member that is blocking it. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type { Activity, StartReason } from "./InstancePolicy.ts"
 
 /** A busy instance that has been silent this long is pinged before its next call. */

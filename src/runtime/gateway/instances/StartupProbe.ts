@@ -5,14 +5,14 @@
  *
  * Invariants: F2 (a function has only a bounded effect on others), M5 (concurrent checks of workers are limited so
  * that hanging functions cannot starve cold starts, and each check keeps at most `maxLines` log lines). */
+import type { GatewayApi } from "../../../contract/LinkApi.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import * as Group from "../../../contract/protocol/Group.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import { warningPrefix } from "../../../contract/protocol/LogLines.ts"
+import * as Stability from "../../../contract/Stability.ts"
 import type * as Channel from "../../../os/Channel.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type { GatewayApi } from "../../../platform/functions/LinkApi.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as Group from "../../../platform/functions/protocol/Group.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import { warningPrefix } from "../../../platform/functions/protocol/LogLines.ts"
-import * as Stability from "../../../platform/functions/Stability.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"

@@ -2,7 +2,7 @@
  * PURE.
  *
  * Invariants: M5 (at most `maxEvictions` are remembered). */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 
 const windowMs = 300_000
 /** This many cold starts within `windowMs`, each caused by an eviction, are thrashing. */

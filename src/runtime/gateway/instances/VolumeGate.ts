@@ -4,13 +4,13 @@
  * apps keep their data in memory or lock their files. Calls wait in the meantime; see `Cutover`.
  * Invariants: V1 (an app uses only the copy that the volume's record names, and only while it is complete, up to date
  * and not handed to another node). */
+import * as Lifecycle from "../../../contract/Lifecycle.ts"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Twins from "../../../contract/protocol/Twins.ts"
+import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Twins from "../../../platform/functions/protocol/Twins.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import { Cutover, type Options as CutoverOptions } from "./Cutover.ts"

@@ -2,9 +2,9 @@
  *
  * Redirects are never followed, because they could lead to a host that the function does not allow. */
 import { setTimeout as sleep } from "node:timers/promises"
+import type * as JobLink from "../../../contract/protocol/JobLink.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import { headerOf } from "../http/ResponseHeadCache.ts"

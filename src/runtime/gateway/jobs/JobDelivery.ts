@@ -6,14 +6,14 @@
  *
  * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency limit bounds the number of waiting
  * jobs). */
-import type { ControlLink, GatewayApi } from "../../../platform/functions/LinkApi.ts"
-import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
-import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
-import * as ScheduledCall from "../../../platform/functions/protocol/ScheduledCall.ts"
-import * as Target from "../../../platform/functions/protocol/Target.ts"
-import * as Work from "../../../platform/functions/protocol/Work.ts"
-import * as WorkflowJob from "../../../platform/functions/protocol/WorkflowJob.ts"
+import type { ControlLink, GatewayApi } from "../../../contract/LinkApi.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../../contract/protocol/JobHeaders.ts"
+import * as JobLink from "../../../contract/protocol/JobLink.ts"
+import * as ScheduledCall from "../../../contract/protocol/ScheduledCall.ts"
+import * as Target from "../../../contract/protocol/Target.ts"
+import * as Work from "../../../contract/protocol/Work.ts"
+import * as WorkflowJob from "../../../contract/protocol/WorkflowJob.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as Canaries from "../dispatch/Canaries.ts"

@@ -4,12 +4,12 @@
  * Invariants: F1 (every accepted request ends exactly once), M5 (the number, total size and age of unanswered
  * requests are bounded). */
 import * as Crypto from "node:crypto"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import type * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
-import * as JobHeaders from "../../../platform/functions/protocol/JobHeaders.ts"
-import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import type * as Target from "../../../platform/functions/protocol/Target.ts"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import type * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../../contract/protocol/JobHeaders.ts"
+import * as JobLink from "../../../contract/protocol/JobLink.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import type * as Target from "../../../contract/protocol/Target.ts"
 import type { Caller } from "../http/Caller.ts"
 import type * as Exchange from "../http/Exchange.ts"
 import * as JobRules from "./JobRules.ts"

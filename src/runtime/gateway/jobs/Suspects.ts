@@ -2,7 +2,7 @@
  *
  * A crash fails every job in the instance, and Shoal cannot tell which one caused it. All of them become suspects. A
  * suspect's last attempt never overlaps with the attempts of the function's other suspects on this node. */
-import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
+import type * as JobLink from "../../../contract/protocol/JobLink.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 
 const maxSuspects = 10_000

@@ -1,7 +1,7 @@
 /** The gateway's port to the database thread. It opens on demand, and carries one request at a time. */
 import { MessageChannel, type MessagePort } from "node:worker_threads"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import type * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type { ReadCopy } from "./KvRouter.ts"
 
 export const make = (link: ControlLink): ReadCopy => {

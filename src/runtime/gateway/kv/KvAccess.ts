@@ -1,6 +1,6 @@
 /** Opens the `KvServer` when the first instance with a binding starts, and keeps it until the gateway closes. */
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as KvNames from "../../../contract/protocol/KvNames.ts"
 import type { Pass } from "../secrets/SecretInjector.ts"
 import type { KvServer, Options } from "./KvServer.ts"
 

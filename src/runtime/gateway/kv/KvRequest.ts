@@ -1,14 +1,7 @@
 /** Translates a request of the key-value HTTP API into an operation. Invalid input throws `KvError`. */
 import { isUtf8 } from "node:buffer"
 import type * as Http from "node:http"
-import {
-  checkJson,
-  type Fields,
-  invalid,
-  lifetime,
-  list,
-  noVersion
-} from "../../../platform/functions/kv/Operations.ts"
+import { checkJson, type Fields, invalid, lifetime, list, noVersion } from "../../../sdk/kv/Operations.ts"
 
 type Request = Pick<Http.IncomingMessage, "headers" | "method" | "url">
 

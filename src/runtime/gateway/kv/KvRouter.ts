@@ -3,10 +3,10 @@
  *
  * Invariants: K4 (the copy is read directly only under a lease), M5 (one batch is in flight, and the functions' shares
  * bound the queue). */
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import * as Operations from "../../../platform/functions/kv/Operations.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import * as Operations from "../../../sdk/kv/Operations.ts"
 
 /** Calls `done` exactly once. */
 export type ReadCopy = (request: KvLink.LeasedRead, done: (results: KvLink.LeasedResults) => void) => void

@@ -2,11 +2,11 @@
  *
  * Invariants: M5 (an operation holds its share from before its value is read until its response has been written). */
 import type * as Net from "node:net"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import * as Commits from "../../../platform/functions/kv/Commits.ts"
-import { KvError } from "../../../platform/functions/kv/KvError.ts"
-import * as Operations from "../../../platform/functions/kv/Operations.ts"
-import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import * as Commits from "../../../sdk/kv/Commits.ts"
+import { KvError } from "../../../sdk/kv/KvError.ts"
+import * as Operations from "../../../sdk/kv/Operations.ts"
 import type { KvRouter } from "./KvRouter.ts"
 import type { KvWatches } from "./KvWatches.ts"
 import { Quota, type Release } from "./Quota.ts"

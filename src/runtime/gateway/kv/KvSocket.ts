@@ -3,13 +3,13 @@
  * The members of a group share connections, and send their own token with each operation. One that has to wait is parked
  * instead, so that it does not hold up the neighbors. */
 import type * as Net from "node:net"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import { KvError } from "../../../platform/functions/kv/KvError.ts"
-import * as Operations from "../../../platform/functions/kv/Operations.ts"
-import type * as Watch from "../../../platform/functions/kv/Watch.ts"
-import * as Wire from "../../../platform/functions/kv/Wire.ts"
-import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import { KvError } from "../../../sdk/kv/KvError.ts"
+import * as Operations from "../../../sdk/kv/Operations.ts"
+import type * as Watch from "../../../sdk/kv/Watch.ts"
+import * as Wire from "../../../sdk/kv/Wire.ts"
 import { type KvSession, maxOperations, unauthorized } from "./KvSession.ts"
 import type { Release } from "./Quota.ts"
 

@@ -1,11 +1,11 @@
 /** One instance's requests that wait for a key to change. They have their own quota, and end when the instance drains.
  *
  * Invariants: M5 (the requests are bounded for each function, and for the node). */
-import * as Operations from "../../../platform/functions/kv/Operations.ts"
-import type * as Watch from "../../../platform/functions/kv/Watch.ts"
-import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as KvLink from "../../../platform/functions/protocol/KvLink.ts"
+import type { ControlLink } from "../../../contract/LinkApi.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
+import * as Operations from "../../../sdk/kv/Operations.ts"
+import type * as Watch from "../../../sdk/kv/Watch.ts"
 
 /** The units that are in use. A binding's request is one unit. */
 export interface Usage {

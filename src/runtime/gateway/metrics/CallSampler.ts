@@ -2,10 +2,10 @@
  * the metrics. It also tallies other work, and the causes of failures. Counting a successful call allocates nothing.
  *
  * Invariants: M5 (the versions between two reports, and the functions with their own metrics, are bounded). */
-import * as CallHistogram from "../../../platform/functions/protocol/CallHistogram.ts"
-import * as CallSample from "../../../platform/functions/protocol/CallSample.ts"
-import type * as Causes from "../../../platform/functions/protocol/Causes.ts"
-import * as Work from "../../../platform/functions/protocol/Work.ts"
+import * as CallHistogram from "../../../contract/protocol/CallHistogram.ts"
+import * as CallSample from "../../../contract/protocol/CallSample.ts"
+import type * as Causes from "../../../contract/protocol/Causes.ts"
+import * as Work from "../../../contract/protocol/Work.ts"
 import { CauseCounter } from "./CauseCounter.ts"
 
 /** Further functions share the series whose `function` label is empty. */

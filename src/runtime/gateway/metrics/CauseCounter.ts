@@ -1,7 +1,7 @@
 /** Counts the causes of one version's failures between two samples. PURE.
  *
  * Invariants: M5 (once a field has `maxTexts`, a new text cancels one occurrence of each, so that frequent ones stay). */
-import * as Causes from "../../../platform/functions/protocol/Causes.ts"
+import * as Causes from "../../../contract/protocol/Causes.ts"
 
 const maxTexts = 8
 

@@ -1,9 +1,9 @@
 /** Collects gateway metrics and renders them in the Prometheus text format. Updates do not allocate, and all labels
  * come from fixed sets or deployed functions. */
 
-import * as CallHistogram from "../../../platform/functions/protocol/CallHistogram.ts"
-import type { PoolLoad } from "../../../platform/functions/protocol/Link.ts"
-import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
+import * as CallHistogram from "../../../contract/protocol/CallHistogram.ts"
+import type { PoolLoad } from "../../../contract/protocol/Link.ts"
+import type * as Warm from "../../../contract/protocol/Warm.ts"
 import { CallSampler, type Details, maxLabeled, type MeasuredPool, type Totals, type Version } from "./CallSampler.ts"
 import * as Outcomes from "./Outcomes.ts"
 

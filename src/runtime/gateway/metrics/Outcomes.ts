@@ -1,5 +1,5 @@
 /** Says how each outcome of a call counts in each figure. PURE. */
-import type * as CallSample from "../../../platform/functions/protocol/CallSample.ts"
+import type * as CallSample from "../../../contract/protocol/CallSample.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 
 export type Outcome = "ok" | "aborted" | "refused" | CallError.Reason

@@ -2,7 +2,7 @@
  * until the copy is ready, so that no visitor waits for a canary's cold start.
  *
  * Invariants: M5 (each pool has one request at a time, and pauses after a refusal). */
-import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
+import type * as Warm from "../../../contract/protocol/Warm.ts"
 import type { Call, Pool } from "../dispatch/Call.ts"
 import type { Options, Request } from "./Warmer.ts"
 import * as WarmSet from "./WarmSet.ts"

@@ -5,7 +5,7 @@
  * all of them give way at once, the next call or review brings one back without a cold start.
  *
  * Invariants: M5 (a sweep begins at most `maxLookups` lookups, and a function without calls needs none). */
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"
 import * as Sweeper from "../dispatch/Sweeper.ts"

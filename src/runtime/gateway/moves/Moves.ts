@@ -2,11 +2,11 @@
  * The control plane's `Mover` decides what moves where, and the target's `Warmer` decides when it starts.
  *
  * Invariants: F3 (an old instance finishes its calls), M5 (every wait is bounded). */
+import * as Lifecycle from "../../../contract/Lifecycle.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Twins from "../../../contract/protocol/Twins.ts"
+import type * as Warm from "../../../contract/protocol/Warm.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Twins from "../../../platform/functions/protocol/Twins.ts"
-import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import * as RouteCache from "../dispatch/RouteCache.ts"

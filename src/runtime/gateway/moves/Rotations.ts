@@ -6,10 +6,10 @@
  *
  * Invariants: F3 (replacing an instance drops no call), M5 (one entry per version in the catalog, and a limited
  * number of retries). */
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Volume from "../../../contract/protocol/Volume.ts"
+import * as Warm from "../../../contract/protocol/Warm.ts"
 import * as Clock from "../../../os/Clock.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Volume from "../../../platform/functions/protocol/Volume.ts"
-import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import type { Slot } from "../instances/Slot.ts"

@@ -1,6 +1,6 @@
 /** Converts between a pool's state and the description that travels with a move. */
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Warm from "../../../contract/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as InstancePolicy from "../instances/InstancePolicy.ts"
 import * as KeepWarm from "../instances/KeepWarm.ts"

@@ -4,10 +4,10 @@
  * request is carried out even if the node that sent it has exited in the meantime.
  *
  * Invariants: M5 (the queue, the concurrent starts and every wait are bounded). */
+import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Twins from "../../../contract/protocol/Twins.ts"
+import * as Warm from "../../../contract/protocol/Warm.ts"
 import type * as Clock from "../../../os/Clock.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as Twins from "../../../platform/functions/protocol/Twins.ts"
-import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import type { Forwarder } from "../dispatch/Forwarder.ts"

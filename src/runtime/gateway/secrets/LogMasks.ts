@@ -3,8 +3,8 @@
  * A function's output is checked against the secrets that its own instances received, and those of its group. This
  * includes old values that a draining instance still holds. For any other function, the only cost is one map lookup per
  * line. */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Mask from "../../../platform/secrets/Mask.ts"
 import type { Log } from "../Log.ts"
 import { FormSet } from "./FormSet.ts"

@@ -1,8 +1,8 @@
 /** Passes the current values of a version's secrets to each new instance, and replaces instances when a value changes. */
+import * as Executor from "../../../contract/protocol/Executor.ts"
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Clock from "../../../os/Clock.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as KvNames from "../../../platform/functions/protocol/KvNames.ts"
-import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Mask from "../../../platform/secrets/Mask.ts"
 import type { Unsealer } from "../Unsealer.ts"
 import type { ValueFeed } from "../ValueFeed.ts"

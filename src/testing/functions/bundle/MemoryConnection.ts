@@ -3,8 +3,8 @@ import type * as Http from "node:http"
 import { type Duplex, duplexPair } from "node:stream"
 import { buffer } from "node:stream/consumers"
 import { pipeline } from "node:stream/promises"
+import * as TransportHeaders from "../../../contract/protocol/TransportHeaders.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
-import * as TransportHeaders from "../../../platform/functions/protocol/TransportHeaders.ts"
 
 export type Send = (request: Request) => Promise<Response>
 

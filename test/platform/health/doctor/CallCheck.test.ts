@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import * as Manifest from "../../../../src/platform/functions/Manifest.ts"
+import * as Manifest from "../../../../src/contract/Manifest.ts"
 import { Ledger } from "../../../../src/platform/health/activity/Ledger.ts"
 import { Outbox } from "../../../../src/platform/health/activity/Outbox.ts"
 import * as CallCheck from "../../../../src/platform/health/doctor/CallCheck.ts"

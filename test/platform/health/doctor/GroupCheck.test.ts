@@ -1,5 +1,5 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as Group from "../../../../src/platform/functions/protocol/Group.ts"
+import * as Group from "../../../../src/contract/protocol/Group.ts"
 import * as Findings from "../../../../src/platform/health/doctor/Findings.ts"
 import * as GroupCheck from "../../../../src/platform/health/doctor/GroupCheck.ts"
 import type { Listed } from "../../../../src/platform/tokens/TokenSchemas.ts"

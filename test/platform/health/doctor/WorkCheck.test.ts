@@ -1,6 +1,6 @@
 import { expect, it } from "vitest"
-import * as Manifest from "../../../../src/platform/functions/Manifest.ts"
-import * as CallSample from "../../../../src/platform/functions/protocol/CallSample.ts"
+import * as Manifest from "../../../../src/contract/Manifest.ts"
+import * as CallSample from "../../../../src/contract/protocol/CallSample.ts"
 import { Ledger } from "../../../../src/platform/health/activity/Ledger.ts"
 import * as Check from "../../../../src/platform/health/doctor/Check.ts"
 import * as WorkCheck from "../../../../src/platform/health/doctor/WorkCheck.ts"

@@ -1,10 +1,10 @@
 /** Runs the pure scheduler for a year, under masters that fail between any two steps, and checks the outcome against
  * `Oracle`. */
 import * as Result from "effect/Result"
+import * as Manifest from "../../../../src/contract/Manifest.ts"
+import * as Schedules from "../../../../src/contract/options/Schedules.ts"
 import * as Timetable from "../../../../src/library/cluster/Timetable.ts"
 import * as Prng from "../../../../src/library/swim/Prng.ts"
-import * as Manifest from "../../../../src/platform/functions/Manifest.ts"
-import * as Schedules from "../../../../src/platform/functions/options/Schedules.ts"
 import type { LiveSchedule } from "../../../../src/platform/jobs/schedule/LiveSchedules.ts"
 import * as ScheduleRecord from "../../../../src/platform/jobs/schedule/ScheduleRecord.ts"
 import type * as ScheduleState from "../../../../src/platform/jobs/schedule/ScheduleState.ts"

@@ -1,6 +1,6 @@
 /** A member gets neither its neighbor's secrets nor its neighbor's changes by accident. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import { waitUntil } from "../../../tools/Waiting.ts"
 import { evaluate, evaluator, makeFixture, modes, send } from "./Members.ts"
 

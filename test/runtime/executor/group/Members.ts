@@ -1,7 +1,7 @@
 /** Starts the members of a group on an executor of their own, with and without isolation. */
 import { afterAll, onTestFinished } from "@effect/vitest"
-import type * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
-import type * as Group from "../../../../src/platform/functions/protocol/Group.ts"
+import type * as Executor from "../../../../src/contract/protocol/Executor.ts"
+import type * as Group from "../../../../src/contract/protocol/Group.ts"
 import * as ExecutorPool from "../../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Sandboxes from "../../../../src/runtime/executor/sandbox/Sandboxes.ts"
 import * as Calls from "../Calls.ts"

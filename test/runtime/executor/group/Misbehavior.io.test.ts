@@ -4,7 +4,7 @@
 import { once } from "node:events"
 import * as Net from "node:net"
 import { assert, beforeEach, describe, it, onTestFinished, vi } from "vitest"
-import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import { GroupHost } from "../../../../src/runtime/executor/pool/groups/GroupHost.ts"
 import { waitUntil } from "../../../tools/Waiting.ts"
 import { evaluate, evaluator, makeFixture, modes, send } from "./Members.ts"

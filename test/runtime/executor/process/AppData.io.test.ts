@@ -4,11 +4,11 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Launch from "../../../../src/platform/functions/Launch.ts"
-import * as Volume from "../../../../src/platform/functions/protocol/Volume.ts"
+import * as Launch from "../../../../src/contract/Launch.ts"
+import * as Volume from "../../../../src/contract/protocol/Volume.ts"
 import { AppData } from "../../../../src/runtime/executor/process/AppData.ts"
 import * as AppDirectory from "../../../../src/runtime/executor/process/AppDirectory.ts"
-import * as Project from "../../../platform/bundler/Project.ts"
+import * as Project from "../../../bundler/Project.ts"
 
 const folders: Array<string> = []
 const makeFolder = (parent = tmpdir()): string => {

@@ -2,11 +2,11 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Launch from "../../../../src/contract/Launch.ts"
 import * as NodeAssetCache from "../../../../src/node/storage/NodeAssetCache.ts"
 import { AssetCache } from "../../../../src/platform/catalog/AssetCache.ts"
-import * as Launch from "../../../../src/platform/functions/Launch.ts"
 import { WorkDirectories } from "../../../../src/runtime/executor/process/WorkDirectories.ts"
-import * as Project from "../../../platform/bundler/Project.ts"
+import * as Project from "../../../bundler/Project.ts"
 
 const launch = JSON.stringify({ entry: "main.js", links: { "lib/link": "lib/kept.js" }, directories: ["lib/tmp"] })
 

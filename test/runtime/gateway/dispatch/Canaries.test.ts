@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
+import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as Canaries from "../../../../src/runtime/gateway/dispatch/Canaries.ts"
 
 const told: Link.Canaries = {

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import * as Gateway from "../../../../src/runtime/gateway/Gateway.ts"
 import * as ScalingPolicy from "../../../../src/runtime/gateway/instances/ScalingPolicy.ts"
 import * as Slot from "../../../../src/runtime/gateway/instances/Slot.ts"

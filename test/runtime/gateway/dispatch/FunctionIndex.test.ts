@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Manifest from "../../../../src/platform/functions/Manifest.ts"
-import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
+import * as Manifest from "../../../../src/contract/Manifest.ts"
+import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as FunctionIndex from "../../../../src/runtime/gateway/dispatch/FunctionIndex.ts"
 
 const manifest = (version: string): Link.Version => ({

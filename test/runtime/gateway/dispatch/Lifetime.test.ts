@@ -1,6 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
-import type * as Manifest from "../../../../src/platform/functions/Manifest.ts"
-import type { Options } from "../../../../src/platform/functions/options/Options.ts"
+import type * as Manifest from "../../../../src/contract/Manifest.ts"
+import type { Options } from "../../../../src/contract/options/Options.ts"
 import * as Lifetime from "../../../../src/runtime/gateway/dispatch/Lifetime.ts"
 import * as Fakes from "../Fakes.ts"
 

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as HeaderBlock from "../../../../src/platform/functions/protocol/HeaderBlock.ts"
+import * as HeaderBlock from "../../../../src/contract/protocol/HeaderBlock.ts"
 import * as SessionTag from "../../../../src/runtime/gateway/dispatch/SessionTag.ts"
 import * as Fakes from "../Fakes.ts"
 

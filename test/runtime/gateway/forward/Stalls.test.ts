@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
-import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
+import * as Executor from "../../../../src/contract/protocol/Executor.ts"
+import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as HeaderBlock from "../../../../src/platform/functions/protocol/HeaderBlock.ts"
+import * as HeaderBlock from "../../../../src/contract/protocol/HeaderBlock.ts"
 import * as Headers from "../../../../src/runtime/gateway/http/Headers.ts"
 
 const peer = { address: "192.0.2.1", trusted: false }

@@ -1,10 +1,10 @@
 import { describe, expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import type * as Http from "node:http"
+import type * as Manifest from "../../../../src/contract/Manifest.ts"
+import type { Options } from "../../../../src/contract/options/Options.ts"
 import * as FeatureLevel from "../../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Clock from "../../../../src/os/Clock.ts"
-import type * as Manifest from "../../../../src/platform/functions/Manifest.ts"
-import type { Options } from "../../../../src/platform/functions/options/Options.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

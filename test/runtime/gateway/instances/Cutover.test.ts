@@ -1,6 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
+import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as Clock from "../../../../src/os/Clock.ts"
-import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

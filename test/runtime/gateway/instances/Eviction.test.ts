@@ -1,6 +1,6 @@
 /** Which handlers stay warm on nodes that have room for twelve. */
 import { assert, describe, it } from "@effect/vitest"
-import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
+import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 import * as SmallMachine from "../SmallMachine.ts"

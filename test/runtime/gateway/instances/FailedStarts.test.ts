@@ -1,7 +1,7 @@
 /** A start that fails or is canceled must not fail a call that another instance can serve. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import * as Clock from "../../../../src/os/Clock.ts"
-import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
+import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 

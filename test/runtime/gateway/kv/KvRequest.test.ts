@@ -1,9 +1,9 @@
 import { expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import { KvError } from "../../../../src/platform/functions/kv/KvError.ts"
-import * as Operations from "../../../../src/platform/functions/kv/Operations.ts"
 import * as KvRequest from "../../../../src/runtime/gateway/kv/KvRequest.ts"
+import { KvError } from "../../../../src/sdk/kv/KvError.ts"
+import * as Operations from "../../../../src/sdk/kv/Operations.ts"
 
 const Method = Schema.Literals(["GET", "PUT", "POST", "DELETE", "PATCH"])
 const pieces = "/ .. ? & % %ff %00 + 1 1e999 limit= cursor= increment= expirationTtl= \0 \uFEFF 😀 \ud800 \" \\".split(

@@ -1,8 +1,8 @@
 import { expect, it } from "@effect/vitest"
+import type { ControlApi, GatewayApi } from "../../../../src/contract/LinkApi.ts"
 import * as Channel from "../../../../src/os/Channel.ts"
-import { smallBytes } from "../../../../src/platform/functions/kv/Operations.ts"
-import type { ControlApi, GatewayApi } from "../../../../src/platform/functions/LinkApi.ts"
 import { KvRouter, type ReadCopy } from "../../../../src/runtime/gateway/kv/KvRouter.ts"
+import { smallBytes } from "../../../../src/sdk/kv/Operations.ts"
 import { World } from "../../../../src/testing/World.ts"
 
 const lease = { term: "1", pass: "", until: 3000, offset: 0 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as Kv from "../../../../src/platform/functions/kv/Kv.ts"
 import { maxConnections } from "../../../../src/runtime/gateway/kv/KvSession.ts"
 import { httpUnits, maxWatches } from "../../../../src/runtime/gateway/kv/KvWatches.ts"
+import * as Kv from "../../../../src/sdk/kv/Kv.ts"
 import * as KvWorld from "./KvWorld.ts"
 
 const done = { done: true, value: undefined }

@@ -1,10 +1,10 @@
 /** The real listener and link, in front of a store in memory whose responses a test can hold back. */
+import type { ControlApi, GatewayApi } from "../../../../src/contract/LinkApi.ts"
+import * as KvLink from "../../../../src/contract/protocol/KvLink.ts"
+import type * as KvNames from "../../../../src/contract/protocol/KvNames.ts"
 import * as Channel from "../../../../src/os/Channel.ts"
-import * as Kv from "../../../../src/platform/functions/kv/Kv.ts"
-import type { ControlApi, GatewayApi } from "../../../../src/platform/functions/LinkApi.ts"
-import * as KvLink from "../../../../src/platform/functions/protocol/KvLink.ts"
-import type * as KvNames from "../../../../src/platform/functions/protocol/KvNames.ts"
 import { KvAccess } from "../../../../src/runtime/gateway/kv/KvAccess.ts"
+import * as Kv from "../../../../src/sdk/kv/Kv.ts"
 import * as SimulatedClock from "../../../tools/SimulatedClock.ts"
 
 const makeStore = () => {

@@ -1,7 +1,7 @@
 import * as Schema from "effect/Schema"
 import { describe, expect, it } from "vitest"
-import * as CallHistogram from "../../../../src/platform/functions/protocol/CallHistogram.ts"
-import * as Causes from "../../../../src/platform/functions/protocol/Causes.ts"
+import * as CallHistogram from "../../../../src/contract/protocol/CallHistogram.ts"
+import * as Causes from "../../../../src/contract/protocol/Causes.ts"
 import { Batch } from "../../../../src/platform/health/activity/ActivityRpc.ts"
 import { type Finished, GatewayMetrics } from "../../../../src/runtime/gateway/metrics/GatewayMetrics.ts"
 

@@ -2,7 +2,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import * as Http from "node:http"
-import type * as Link from "../../../../src/platform/functions/protocol/Link.ts"
+import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 import * as Site from "./Site.ts"

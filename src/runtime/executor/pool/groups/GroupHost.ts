@@ -6,10 +6,10 @@
  * Invariants: F1 (every call ends exactly once, even if the process fails), F2 (a member has only a bounded effect on
  * its neighbors). */
 import * as Fs from "node:fs"
+import type * as Executor from "../../../../contract/protocol/Executor.ts"
+import type * as Group from "../../../../contract/protocol/Group.ts"
 import * as Bounded from "../../../../os/Bounded.ts"
 import * as Clock from "../../../../os/Clock.ts"
-import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
-import type * as Group from "../../../../platform/functions/protocol/Group.ts"
 import type * as Control from "../../channel/Control.ts"
 import * as GroupControl from "../../channel/GroupControl.ts"
 import { stallMs } from "../../group/StallDetector.ts"

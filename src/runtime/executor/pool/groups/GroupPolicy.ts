@@ -1,5 +1,5 @@
 /** Decides how large a group's process may grow, and which members leave it when it is busy or full. PURE. */
-import type * as Group from "../../../../platform/functions/protocol/Group.ts"
+import type * as Group from "../../../../contract/protocol/Group.ts"
 import { slackMb } from "../../channel/GroupControl.ts"
 
 /** The memory of a group's process without members, and of a member that has never been loaded. */

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process"
 import { rm } from "node:fs/promises"
 import process from "node:process"
-import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../../contract/protocol/Executor.ts"
 import type * as Control from "../../channel/Control.ts"
 import * as GroupControl from "../../channel/GroupControl.ts"
 import * as Autogroup from "../../host/Autogroup.ts"

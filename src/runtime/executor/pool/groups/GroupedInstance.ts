@@ -2,8 +2,8 @@
  *
  * Invariants: F1 (every call ends exactly once, and is reported as `unread` only if the process will never start
  * it). */
+import * as Executor from "../../../../contract/protocol/Executor.ts"
 import * as Clock from "../../../../os/Clock.ts"
-import * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../mux/Mux.ts"
 import * as CallText from "../../channel/CallText.ts"
 import * as GroupControl from "../../channel/GroupControl.ts"

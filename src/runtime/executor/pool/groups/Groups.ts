@@ -6,11 +6,11 @@
  * Invariants: F2 (a version that harms its neighbors runs alone), M5 (the tables and the attempts to start are
  * bounded). */
 import { availableParallelism } from "node:os"
+import type * as Executor from "../../../../contract/protocol/Executor.ts"
+import * as Group from "../../../../contract/protocol/Group.ts"
+import { warningPrefix } from "../../../../contract/protocol/LogLines.ts"
 import * as Bounded from "../../../../os/Bounded.ts"
 import * as Clock from "../../../../os/Clock.ts"
-import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
-import * as Group from "../../../../platform/functions/protocol/Group.ts"
-import { warningPrefix } from "../../../../platform/functions/protocol/LogLines.ts"
 import * as Control from "../../channel/Control.ts"
 import * as LoadTimeout from "../../group/LoadTimeout.ts"
 import type { ExecutorWorker } from "../ExecutorWorker.ts"

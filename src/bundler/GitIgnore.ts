@@ -1,0 +1,57 @@
+/** Checks paths against `.gitignore` files. It does not need Git, or even a repository. */
+import ignore from "ignore"
+import { existsSync } from "node:fs"
+import * as Path from "node:path"
+import * as TextFile from "../os/text/TextFile.ts"
+import * as FileTree from "./FileTree.ts"
+
+/** Whether one file's rules ignore a path or exempt it. Undefined if none of them matches. */
+type Rules = (path: string) => boolean | undefined
+
+/** Git would take indentation and braces literally, but existing projects have their build directory chosen by them. */
+const loosen = (line: string): ReadonlyArray<string> => {
+  const rule = line.trim().replace(/\\$/, "\\ ")
+  const [, start, choices, end] = /^([^{]*)\{([^{},]*,[^{}]*)\}(.*)$/.exec(rule) ?? []
+  return choices?.split(",").map((choice) => `${start}${choice}${end}`) ?? [rule]
+}
+
+const rulesIn = (folder: string): ReadonlyArray<Rules> => {
+  const text = TextFile.readSync(Path.join(folder, ".gitignore"))
+  if (text === undefined) return []
+
+  const rules = ignore({ ignorecase: false }).add(text.split("\n").flatMap(loosen))
+  const byDepth = new Map<number, typeof rules>()
+  return [(path) => {
+    const name = FileTree.relativeTo(folder, path)
+    // The caller has decided the directories above, which another file may have exempted.
+    const depth = name.split("/").length - 1
+    const own = byDepth.get(depth) ?? ignore({ ignorecase: false, allowRelativePaths: true }).add(rules)
+      .add(Array.from({ length: depth }, (_, at) => `!/${"*/".repeat(at + 1)}`))
+    byDepth.set(depth, own)
+
+    const { ignored, unignored } = own.test(FileTree.isDirectory(path) ? `${name}/` : name)
+    return ignored || unignored ? ignored : undefined
+  }]
+}
+
+/** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. */
+export const make = (): (path: string, root?: string) => string | undefined => {
+  const rules = new Map<string, ReadonlyArray<Rules>>()
+  const found = new Map<string, string | undefined>()
+  const rulesFor = (folder: string): ReadonlyArray<Rules> => {
+    const all = rules.get(folder) ?? [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder)]
+    rules.set(folder, all)
+    return all
+  }
+  const find = (path: string, root?: string): string | undefined => {
+    if (found.has(path) || path === root || isTop(path)) return found.get(path)
+    const folder = Path.dirname(path)
+    const isMatch = () => rulesFor(folder).flatMap((test) => test(path) ?? []).at(-1) === true
+    return found.set(path, find(folder, root) ?? (isMatch() ? path : undefined)).get(path)
+  }
+  return find
+}
+
+const isTop = (path: string): boolean => Path.dirname(path) === path || existsSync(Path.join(path, ".git"))
+
+export const isIgnored = (path: string): boolean => make()(path) !== undefined

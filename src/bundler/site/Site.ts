@@ -1,0 +1,246 @@
+/** Packs a static site. Its `_redirects` and `_headers` files are checked, and stored as settings instead of as pages. */
+import * as Path from "node:path"
+import * as SiteIndex from "../../contract/SiteIndex.ts"
+import * as SitePattern from "../../contract/SitePattern.ts"
+import * as SiteRedirects from "../../contract/SiteRedirects.ts"
+import * as TextFile from "../../os/text/TextFile.ts"
+import * as AssetPack from "../AssetPack.ts"
+import { displayPath, fileError, listPaths } from "../Diagnostic.ts"
+import * as PackedFile from "../PackedFile.ts"
+import * as Routing from "../Routing.ts"
+import type { PublicTree } from "./PublicTree.ts"
+
+const maxRulesBytes = 8 * 1024 * 1024
+const maxWarnings = 10
+/** Browsers give up after this many redirects. */
+const maxHops = 20
+
+/** Follows the redirects that start at a rule, and returns the paths that were visited if they never end. */
+const findLoop = (
+  site: SiteIndex.Site,
+  { pattern }: SiteRedirects.Redirect,
+  isRouted: (path: string) => boolean
+): ReadonlyArray<string> | undefined => {
+  const paths = [pattern.text.replace(/\*|(?<=\/):[a-z]\w*/gi, "example")]
+  for (let path = paths[0]; path !== undefined; path = paths.at(-1)) {
+    if (paths.length > maxHops || paths.indexOf(path) < paths.length - 1) return paths
+    const url = SiteIndex.encodePath(path)
+    const hasSlash = path.endsWith("/")
+    if (isRouted(url) && site.settings?.redirects.match(path).some(([rule]) => rule.isForced) !== true) return undefined
+    const found = SiteIndex.resolve(site, { path, url, hasSlash, acceptsHtml: true, spa: false })
+    const next = found._tag === "AddSlash" ? `${path}/` : found._tag === "Redirect" ? found.target : ""
+    const decoded = next.startsWith("/") ? SiteIndex.pathOf(next.replace(/#.*/, "")) : undefined
+    if (decoded === undefined) return undefined
+    paths.push(decoded)
+  }
+  return undefined
+}
+
+const describeLoop = (loop: ReadonlyArray<string>): string =>
+  [...loop.slice(0, 4), ...(loop.length > 4 ? ["..."] : [])].join(" -> ")
+
+/** Finds what was meant as a placeholder, but only matches its own text. */
+const findLiteral = ({ pattern: { names, text }, target }: SiteRedirects.Redirect): string | undefined =>
+  // In `/wiki/Help:Contents /docs/Help:Contents`, both colons are text. `chooseSyntax` reports `/:name.html`.
+  [...text.replace(/\/:\w+(?:\.\w+)+(?=\/|$)/g, "/").matchAll(/(\w*)(:[a-z]\w*)/gi)].find((
+    [word, prefix, token = ""]
+  ) => !names.includes(token.slice(1)) && (prefix === "" || (target.includes(token) && !target.includes(word))))?.[2]
+
+/** Rejects redirect loops, and returns the rules that never apply, because their target is missing or a file shadows them. */
+const checkRedirects = (
+  site: SiteIndex.Site,
+  locate: (line: number) => readonly [file: string, place: string],
+  isRouted: (path: string) => boolean
+): ReadonlyArray<SitePattern.Problem> =>
+  (site.settings?.redirects.rules ?? []).flatMap((rule) => {
+    const { isForced, line, pattern, status, target } = rule
+    const literal = findLiteral(rule)
+    if (literal !== undefined) {
+      return [{
+        line,
+        message: `${literal} is not a placeholder there. Use a whole segment, as in /:name or /:name.html`
+      }]
+    }
+    const loop = SiteRedirects.isRedirect(status) ? findLoop(site, rule, isRouted) : undefined
+    if (loop !== undefined) {
+      const [file, place] = locate(line)
+      throw fileError(
+        file,
+        `has a redirect loop that starts ${place}: ${describeLoop(loop)}. Change or remove the rule`
+      )
+    }
+    const found = SiteIndex.find(site.files, SiteIndex.pathOf(target))
+    const shadow = isForced || pattern.names.length > 0 ? undefined : SiteIndex.find(site.files, pattern.text)
+    if (shadow !== undefined && shadow !== found) {
+      return [{ line, message: `${shadow} takes precedence. Delete the file, or end the rule with ${status}!` }]
+    }
+    const isFixed = !SiteRedirects.isRedirect(status) && !pattern.names.some((name) => target.includes(`:${name}`))
+    return isFixed && found === undefined && !isRouted(target.replace(/\?.*/, ""))
+      ? [{ line, message: `${target} does not exist` }]
+      : []
+  })
+
+/** Returns a test for the files that the ignored lines of `_redirects` were meant to hide, under any of their URLs. */
+const isProtectedBy = (text: string, problems: ReadonlyArray<SitePattern.Problem>) => {
+  const ignored = new Set(problems.map(({ line }) => line))
+  const table = new SitePattern.Table()
+  for (const [line, each] of SitePattern.linesOf(text)) {
+    const pattern = ignored.has(line) ? SiteRedirects.protectedBy(each) : undefined
+    if (pattern !== undefined) table.add({ line, pattern })
+  }
+  return (path: string): boolean => {
+    const url = `/${path}`.normalize()
+    return [url, url.replace(/(?:(?<=\/)index)?\.html$/, "")].some((each) => table.match(each).length > 0)
+  }
+}
+
+const describe = (file: string, problems: ReadonlyArray<SitePattern.Problem>): ReadonlyArray<string> => [
+  ...problems.slice(0, maxWarnings).map(({ line, message }) => `${displayPath(file)}:${line} is ignored: ${message}`),
+  ...(problems.length > maxWarnings
+    ? [`${displayPath(file)} has ${problems.length - maxWarnings} more ignored lines`]
+    : [])
+]
+
+/** Describes the problems in a field of `function.json`, whose entries became `lines`. */
+export const describeDeclared = (
+  directory: string,
+  field: string,
+  lines: ReadonlyArray<string>,
+  problems: ReadonlyArray<SitePattern.Problem>
+): ReadonlyArray<string> =>
+  problems.slice(0, maxWarnings).map(({ line, message }) => {
+    const file = displayPath(Path.join(directory, "function.json"))
+    return `"${lines[line - 1]}" under "${field}" in ${file} is ignored: ${message}`
+  })
+
+interface Content {
+  readonly output: string
+  /** The text of the site's own `_redirects` and `_headers`. */
+  readonly own: Readonly<Record<"redirects" | "headers", string>>
+  readonly paths: ReadonlyArray<string>
+  /** Whether a handler answers a path. */
+  readonly isRouted: (path: string) => boolean
+}
+
+/** The rules of the `function.json` in `directory`. They follow those in the site's files. */
+export interface Declared {
+  readonly directory: string
+  readonly rules: Routing.Rules
+}
+
+/** Turns on placeholders before an extension if the rules have one. Earlier releases deployed such rules as plain text,
+ * so a loop that they cause must not fail the deploy. */
+const chooseSyntax = (plain: SiteIndex.SettingsFile, files: SiteIndex.Files, isRouted: (path: string) => boolean) => {
+  if (!/\/:[a-z]\w*\.\w/i.test(`${plain.redirects}\n${plain.headers}`)) return { texts: plain }
+  const texts: SiteIndex.SettingsFile = { ...plain, extensions: true }
+  const settings = SiteIndex.parseSettings(texts)
+  const [loop] = settings.redirects.rules.values().filter(({ status }) => SiteRedirects.isRedirect(status))
+    .map((rule) => findLoop({ files, settings }, rule, isRouted)).filter((paths) => paths !== undefined)
+  if (loop === undefined) return { texts }
+
+  const cause = `they would make a redirect loop: ${describeLoop(loop)}`
+  return {
+    texts: plain,
+    notice: `placeholders such as /:name.html are taken for plain text, because ${cause}`
+  }
+}
+
+/** Combines and checks a site's rules. `hidden` holds the files that must not be published. */
+export const checkRules = ({ isRouted, output, own, paths }: Content, { directory, rules }: Declared) => {
+  const added = { redirects: rules.redirects ?? [], headers: Routing.headerLines(rules) }
+  const withStatus = (text: string): string =>
+    rules.redirectStatus === undefined ? text : SiteRedirects.withDefaultStatus(text, rules.redirectStatus)
+  const join = (kind: keyof typeof own): string => [own[kind], ...added[kind]].join("\n")
+  const files = new Set(paths.map((path) => `/${path}`.normalize()))
+  const { notice, texts } = chooseSyntax(
+    { redirects: withStatus(join("redirects")), headers: join("headers") },
+    files,
+    isRouted
+  )
+  const lengthOf = (kind: keyof typeof own): number => own[kind].split(/\r\n|[\r\n]/).length
+  const redirectsFile = Path.join(output, "_redirects")
+  const ownRedirects = lengthOf("redirects")
+  const locate = (line: number) =>
+    line <= ownRedirects
+      ? [redirectsFile, `on line ${line}`] as const
+      : [Path.join(directory, "function.json"), `at "${added.redirects[line - ownRedirects - 1]}"`] as const
+  const settings = SiteIndex.parseSettings(texts)
+  const redirects = [...settings.problems.redirects, ...checkRedirects({ files, settings }, locate, isRouted)]
+  const report = (kind: keyof typeof own, problems: ReadonlyArray<SitePattern.Problem>): ReadonlyArray<string> => {
+    const length = lengthOf(kind)
+    const declared = problems.filter(({ line }) => line > length).map((each) => ({ ...each, line: each.line - length }))
+    return [
+      ...describe(Path.join(output, `_${kind}`), problems.filter(({ line }) => line <= length)),
+      ...describeDeclared(directory, kind, added[kind], declared)
+    ]
+  }
+  const notices = [
+    ...notice === undefined ? [] : [notice],
+    ...report("redirects", redirects),
+    ...report("headers", settings.problems.headers)
+  ]
+  const hidden = new Set(paths.filter(isProtectedBy(texts.redirects, redirects)))
+  if (hidden.size > 0) {
+    const where = added.redirects.length === 0 ? ` in ${displayPath(redirectsFile)}` : ""
+    notices.push(
+      `these files were not published, because an ignored rule${where} protects them: ` +
+        `${listPaths([...hidden].map((path) => Path.join(output, path)))}. To make them public, remove the rule`
+    )
+  }
+  return { texts, hidden, notices, hasRules: settings.redirects.rules.length + settings.headers.rules.length > 0 }
+}
+
+/** Packs the files of the directory `output`. Also returns warnings, as complete sentences. */
+export const pack = (
+  output: string,
+  inputs: ReadonlyArray<AssetPack.Input>,
+  declared: Declared = { directory: output, rules: {} },
+  record?: PublicTree["record"]
+): {
+  readonly assets: AssetPack.AssetPack
+  readonly hidden: ReadonlySet<string>
+  readonly notices: ReadonlyArray<string>
+} => {
+  const notices: Array<string> = []
+  const redirectsFile = Path.join(output, "_redirects")
+  const headersFile = Path.join(output, "_headers")
+  const read = (path: string): string => {
+    const input = inputs.find((each) => each.path === Path.basename(path))
+    if (input === undefined) return ""
+    const file = PackedFile.make(input)
+    const isTooLarge = file.size > maxRulesBytes
+    const text = isTooLarge ? undefined : PackedFile.open(file, (read) => TextFile.decode(read(0, file.size)))
+    if (text !== undefined && !text.includes("\0")) return text
+    notices.push(`${displayPath(path)} is ignored: ${isTooLarge ? "it is larger than 8 MiB" : "save it as UTF-8 text"}`)
+    return ""
+  }
+  const own = { redirects: read(redirectsFile), headers: read(headersFile) }
+  const pages = inputs.filter(({ path }) => path !== "_redirects" && path !== "_headers")
+  const content = { output, own, paths: pages.map(({ path }) => path), isRouted: () => false }
+  const { hasRules, hidden, texts, ...checked } = checkRules(content, declared)
+  notices.push(...checked.notices)
+  const published = pages.filter(({ path }) => !hidden.has(path))
+  const assets = AssetPack.pack({
+    source: output,
+    entry: published.some(({ path }) => path === "index.html") ? "index.html" : SiteIndex.settingsFile,
+    files: [...published, {
+      path: SiteIndex.settingsFile,
+      bytes: Buffer.from(JSON.stringify({ ...texts, ...record?.(published.map(({ path }) => path)) })),
+      executable: false
+    }]
+  })
+  const listing = assets.listing.filter(({ path }) => path !== SiteIndex.settingsFile)
+  const bytes = listing.reduce((sum, file) => sum + file.bytes, 0)
+  return {
+    assets: {
+      ...assets,
+      listing,
+      files: listing.length,
+      bytes,
+      ...(hasRules && { optionalFeature: "applying _redirects and _headers" }),
+      ...(texts.extensions === true && { hasExtensionRules: true })
+    },
+    hidden,
+    notices
+  }
+}

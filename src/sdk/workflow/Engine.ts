@@ -1,0 +1,294 @@
+/** Effect's `WorkflowEngine` on one key-value binding and the job queue. */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import { identity } from "effect/Function"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Scope from "effect/Scope"
+import * as Tracer from "effect/Tracer"
+import * as Version from "effect/Version"
+import * as DurableClock from "effect/workflow/DurableClock"
+import * as Workflow from "effect/workflow/Workflow"
+import * as WorkflowEngine from "effect/workflow/WorkflowEngine"
+import * as RouterLink from "../../contract/protocol/RouterLink.ts"
+import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
+import { Call } from "../effect/Call.ts"
+import * as Defaults from "../effect/Defaults.ts"
+import { Platform } from "../effect/Platform.ts"
+import * as Triggers from "../effect/Triggers.ts"
+import { KvError } from "../kv/KvError.ts"
+import type { Transactional } from "../kv/Namespace.ts"
+import * as Delivery from "./Delivery.ts"
+import type * as Execution from "./Execution.ts"
+import { checkAddress, Executions } from "./Executions.ts"
+import * as Messages from "./Messages.ts"
+import * as Outcomes from "./Outcomes.ts"
+import { parse } from "./Records.ts"
+import { type Handler, watchAfterMs } from "./Replay.ts"
+import { attempt, CurrentRun, type Run } from "./Run.ts"
+import * as Steps from "./Steps.ts"
+
+type Result = Workflow.Result<unknown, unknown>
+type Handlers = Map<string, Handler>
+
+/** A longer sleep suspends the workflow. Effect's default of a minute would outlast a call. */
+const inMemoryMs = 1000
+/** How long a function's start waits for the store, which it does not need yet. */
+const startupMs = 1000
+const drainingPauseMs = 250
+
+const withRun = <A, R>(use: (run: Run) => Effect.Effect<A, never, R>): Effect.Effect<A, never, R> =>
+  CurrentRun.use((run) =>
+    run === undefined
+      ? Effect.die(new Error("this step must run inside a workflow"))
+      : Steps.whenAllowed(run, () => use(run))
+  )
+
+/** Runs a step that Effect does not count as running. Another branch would otherwise suspend meanwhile, and so interrupt it. */
+const withHold = <A>(use: (run: Run) => Effect.Effect<A>): Effect.Effect<A> =>
+  withRun((run) =>
+    Effect.flatMap(Effect.serviceOption(WorkflowEngine.WorkflowInstance), (instance) =>
+      Effect.provideService(
+        Workflow.wrapActivityResult(use(run), () => false),
+        WorkflowEngine.WorkflowInstance,
+        Option.getOrElse(instance, () => run.options.instance)
+      ))
+  )
+
+/** Effect's interface has no errors, so outside a workflow, a failure is a defect. */
+const perform = <A>(operation: () => Promise<A>): Effect.Effect<A> =>
+  CurrentRun.use((run) => run === undefined ? Effect.promise(operation) : withHold(() => run.guard(operation)))
+
+const addressOf = (workflow: string, id: string): Execution.Address => {
+  checkAddress({ workflow, id })
+  return { workflow, id }
+}
+
+const resultOf = /* @__PURE__ */ Effect.fnUntraced(function*(
+  executions: Executions,
+  workflow: Workflow.Any,
+  execution: Execution.Execution | undefined
+): Effect.fn.Return<Option.Option<Result>> {
+  const ending = execution?.end && (yield* perform(() => executions.readEnding(execution)))
+  if (ending !== undefined) {
+    return Option.some(
+      new Workflow.Complete({ exit: yield* Effect.orDie(Outcomes.decodeResult(workflow, ending.result)) })
+    )
+  }
+
+  if (execution?.state === "waiting") return Option.some(new Workflow.Suspended({}))
+  if (execution?.state !== "suspended") return Option.none()
+  const exit = execution.cause && Outcomes.toExit(execution.cause)
+  const cause = exit !== undefined && Exit.isFailure(exit) ? exit.cause as Workflow.Suspended["cause"] : undefined
+  return Option.some(new Workflow.Suspended({ failed: true, cause }))
+})
+
+/** Watches an execution until it is `isWanted`, or until it has expired. A call may outlast a drain, so this does too. */
+const awaitState = /* @__PURE__ */ Effect.fnUntraced(function*(
+  executions: Executions,
+  address: Execution.Address,
+  isWanted: (execution: Execution.Execution) => boolean
+) {
+  const signal = yield* Effect.abortSignal
+  const follow = async (): Promise<Option.Option<Execution.Execution>> => {
+    for await (const text of executions.kv.watch(executions.keys.execution(address), { signal })) {
+      // The watch may be behind the read that found the execution.
+      const execution = parse(text) ?? await executions.confirm(address)
+      if (execution === undefined) throw new Error(`the execution ${address.id} has been deleted`)
+      if (isWanted(execution)) return Option.some(execution)
+    }
+    return Option.none()
+  }
+
+  while (true) {
+    const found = yield* Effect.promise(follow)
+    if (Option.isSome(found)) return found.value
+    yield* Effect.sleep(drainingPauseMs)
+  }
+}, Effect.scoped)
+
+/** A watch costs more than a short workflow's step, so it begins only if the job does not end soon, and here. */
+const awaitBriefly = <A>(concluded: Promise<A>): Effect.Effect<A | undefined> =>
+  Effect.timeoutOrElse(Effect.promise(() => concluded), { duration: watchAfterMs, orElse: () => Effect.undefined })
+
+const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
+  executions: Executions,
+  workflow: Workflow.Any,
+  options: Parameters<WorkflowEngine.Encoded["execute"]>[1]
+): Effect.fn.Return<Result | undefined> {
+  const address = addressOf(workflow._tag, options.executionId)
+  const encoded = yield* Effect.orDie(Schema.encodeEffect(Outcomes.codecsOf(workflow).payload)(options.payload))
+  const payload = JSON.stringify(encoded)
+  const { detached, discard, parent } = options
+  if (parent !== undefined) {
+    const child = { workflow, address, payload, parent, isAwaited: !discard, isDetached: detached === true }
+    return yield* withRun((run) => Steps.runChild(run, child))
+  }
+
+  const { concluded, execution: started } = yield* Effect.promise(() => executions.start(address, payload))
+  if (discard) return undefined
+
+  // Effect asks again on a schedule after each suspension, so only a workflow with its own schedule hears of one.
+  const hasSchedule = Reflect.get(workflow, "suspendedRetrySchedule") !== undefined
+  const isWanted = ({ end, state }: Execution.Execution): boolean =>
+    end !== undefined || (hasSchedule && state !== "running")
+  const latest = concluded === undefined ? started : yield* awaitBriefly(concluded)
+  const execution = latest !== undefined && isWanted(latest) ? latest : yield* awaitState(executions, address, isWanted)
+  return Option.getOrElse(yield* resultOf(executions, workflow, execution), () => new Workflow.Suspended({}))
+})
+
+const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded["register"]) =>
+  WorkflowEngine.makeUnsafe({
+    register,
+    execute: ((workflow, options) => execute(executions, workflow, options)) as WorkflowEngine.Encoded["execute"],
+    poll: (workflow, id) =>
+      Effect.suspend(() => {
+        const address = addressOf(workflow._tag, id)
+        return Effect.flatMap(perform(() => executions.readResult(address)), (found) =>
+          resultOf(executions, workflow, found))
+      }),
+    awaitComplete: ({ _tag }, id) =>
+      Effect.asVoid(awaitState(executions, { workflow: _tag, id }, ({ end }) => end !== undefined)),
+    interrupt: ({ _tag }, id) => withAddress(_tag, id, (address) => executions.interrupt(address, "safe")),
+    interruptUnsafe: ({ _tag }, id) => withAddress(_tag, id, (address) => executions.interrupt(address, "unsafe")),
+    resume: ({ _tag }, id) =>
+      withAddress(_tag, id, (address) => executions.send({ ...address, event: { _tag: "Resume" } })),
+    activityExecute: (activity, attempt) => withRun((run) => Steps.runActivity(run, activity, attempt)),
+    deferredResult: (deferred) => withRun((run) => Steps.readDeferred(run, deferred)),
+    scheduleClock: (_, { clock }) => withHold((run) => Steps.startTimer(run, clock)),
+    deferredDone: ({ deferredName: name, executionId: id, exit, workflowName: workflow }) =>
+      CurrentRun.use((run) => {
+        const own = run?.options.address
+        if (run !== undefined && own?.workflow === workflow && own.id === id) {
+          return withHold(() => Steps.completeDeferred(run, name, exit))
+        }
+
+        const event = { _tag: "Signal", name, outcome: Outcomes.fromExit(exit, identity) } as const
+        const message = { ...addressOf(workflow, id), event }
+        return run === undefined
+          ? Effect.promise(() => executions.send(message))
+          : withHold(() => Steps.sendSignal(run, message))
+      })
+  })
+
+/** Effect links a child's interruption to its parent's with a finalizer, which misses the children of races and
+ * activities, and hits those of compensations. It gets a scope that never closes, and `BodyEnd` interrupts them. */
+const makeEngine = (
+  executions: Executions,
+  register: WorkflowEngine.Encoded["register"]
+): WorkflowEngine.WorkflowEngine["Service"] => {
+  const engine = makeBareEngine(executions, register)
+  return {
+    ...engine,
+    execute: (workflow, options) => Scope.provide(engine.execute(workflow, options), Scope.makeUnsafe())
+  }
+}
+
+const withAddress = (
+  workflow: string,
+  id: string,
+  use: (address: Execution.Address) => Promise<void>
+): Effect.Effect<void> =>
+  Effect.flatMap(Effect.sync(() => addressOf(workflow, id)), (address) => perform(() => use(address)))
+
+const layerDelivery = (executions: Executions, handlers: Handlers): Layer.Layer<never, never, Triggers.Triggers> =>
+  Triggers.layer(
+    Triggers.jobKey(WorkflowJob.name),
+    Effect.fnUntraced(function*(request) {
+      const message = Messages.decode(yield* Effect.orDie(request.text))
+      const { callId: id, deadline } = yield* Call
+      if (message === undefined) yield* Effect.logError("dropped a workflow job that is malformed")
+      else yield* Delivery.handle({ executions, handlers, message, id, deadline })
+      return HttpServerResponse.empty({ headers: { [WorkflowJob.handledHeader]: "1" } })
+    })
+  )
+
+const makeRegister = (
+  executions: Executions,
+  handlers: Handlers,
+  engine: () => WorkflowEngine.WorkflowEngine["Service"]
+): WorkflowEngine.Encoded["register"] => {
+  const instance: RouterLink.Instance | undefined = Reflect.get(process, RouterLink.instance)?.()
+  // Effect 4.1 lacks this reference, so a static access would fail its users' builds.
+  const threshold: Context.Reference<Duration.Duration> = Reflect.get(DurableClock, "InMemoryThreshold")
+
+  return Effect.fnUntraced(function*(workflow, execute) {
+    const name = addressOf(workflow._tag, "id").workflow
+    if (handlers.has(name)) return yield* Effect.die(new Error(`the workflow ${name} has two handlers: remove one`))
+
+    const body: Handler["body"] = (payload, id) =>
+      execute(payload, id).pipe(
+        Effect.provideService(WorkflowEngine.WorkflowEngine, engine()),
+        Effect.provideService(threshold, Duration.millis(inMemoryMs))
+      )
+    const services = Defaults.omit(Context.omit(Scope.Scope, Tracer.ParentSpan)(yield* Effect.context()))
+    handlers.set(name, { workflow, body, services })
+
+    const version = instance?.version
+    if (version === undefined) return
+    yield* attempt(() => executions.register(version, name)).pipe(
+      Effect.timeout(startupMs),
+      Effect.catch((error) => Effect.logDebug("cannot record the version's workflows", error))
+    )
+  })
+}
+
+/** A mistake in the function's settings fails its start, and so its deploy. */
+const checkBinding = ({ keys, kv }: Executions): Effect.Effect<void> =>
+  attempt(() => kv.transaction((tx) => tx.get(keys.handlers))).pipe(
+    Effect.timeoutOption(startupMs),
+    Effect.asVoid,
+    Effect.catch(({ cause }) =>
+      cause instanceof KvError && (cause.code === "invalid" || cause.code === "unbound")
+        ? Effect.die(new Error(`Functions.layerWorkflows cannot use its binding: ${cause.message}`))
+        : Effect.logDebug("cannot reach the workflows' store", cause)
+    )
+  )
+
+const findProblem = ({ name }: Platform["Service"], kv: object): string | undefined => {
+  const version = Version.getCurrentVersion()
+  if (version.localeCompare("4.2.2", "en", { numeric: true }) < 0) {
+    return `Effect 4.2.2 or later, not ${version}: update effect`
+  }
+  if (!("transaction" in kv)) return "Shoal 0.11.0 on every node"
+  return name === undefined ? "a function to run the workflows: provide Functions.layerAs" : undefined
+}
+
+export const layer = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngine, never, Platform> =>
+  Layer.effect(WorkflowEngine.WorkflowEngine)(Effect.gen(function*() {
+    const platform = yield* Platform
+    const kv = platform.kv(binding) as Transactional
+    const problem = findProblem(platform, kv)
+    if (problem !== undefined) return yield* Effect.die(new Error(`Functions.layerWorkflows needs ${problem}`))
+
+    const clock = yield* Clock.Clock
+    const now = (): number => Math.floor(clock.currentTimeMillisUnsafe())
+    const executions = new Executions({
+      name: platform.name ?? "",
+      kv,
+      enqueue: platform.enqueue,
+      cancel: platform.cancel,
+      now
+    })
+    const triggers = yield* Effect.serviceOption(Triggers.Triggers)
+    if (Option.isNone(triggers)) {
+      const advice = "needs Functions.run. A host app or a test can start and signal the workflows of a function"
+      return makeEngine(executions, ({ _tag }) => Effect.die(new Error(`${_tag}.toLayer() ${advice}`)))
+    }
+
+    const handlers: Handlers = new Map()
+    yield* checkBinding(executions)
+    yield* Layer.build(
+      Layer.provide(layerDelivery(executions, handlers), Layer.succeed(Triggers.Triggers, triggers.value))
+    )
+    const engine: WorkflowEngine.WorkflowEngine["Service"] = makeEngine(
+      executions,
+      makeRegister(executions, handlers, () => engine)
+    )
+    return engine
+  }))

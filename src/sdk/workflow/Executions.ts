@@ -1,0 +1,257 @@
+/** Applies events to a function's executions, and finishes them. It runs none of their code, so a node uses it too.
+ *
+ * The queue and the store cannot commit together. Each event is therefore enqueued first, and its job applies it, which
+ * is safe to repeat. Its sender applies it too, because a backup has no jobs. */
+import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
+import type { Cancel, Enqueue } from "../Handler.ts"
+import { KvError } from "../kv/KvError.ts"
+import type { Transaction, Transactional } from "../kv/Namespace.ts"
+import * as Execution from "./Execution.ts"
+import * as History from "./History.ts"
+import { checkSize, type Loaded, Records } from "./Records.ts"
+import { Reservations } from "./Reservations.ts"
+import { isValidName, maxNameBytes } from "./WorkflowKeys.ts"
+
+type Stored = Execution.Execution | undefined
+type Signal = Extract<Execution.Event, { readonly _tag: "Signal" }>
+
+export interface Options {
+  /** The function's name. */
+  readonly name: string
+  readonly kv: Transactional
+  readonly enqueue: Enqueue
+  readonly cancel?: Cancel | undefined
+  /** In Unix milliseconds. */
+  readonly now: () => number
+}
+
+export interface Started {
+  readonly execution: Stored
+  /** Set if its job may run in this instance. See `Reservation`. */
+  readonly concluded?: Promise<Stored> | undefined
+}
+
+const maxDelayMs = 30 * 86_400_000
+/** Each step reads the record, so it keeps only small values. */
+const maxInlinePayload = 2048
+const maxInlineEnding = 6000
+/** Leaves room for a commit's other writes. */
+const maxDeletions = 900
+
+export const checkAddress = ({ id, workflow }: Execution.Address): void => {
+  if (isValidName(workflow) && isValidName(id)) return
+  throw new KvError("invalid", `a workflow's name and an execution's ID must each have 1 to ${maxNameBytes} bytes`)
+}
+
+/** Throws for an event that could never be stored. */
+export const checkEvent = (event: Execution.Event): void => {
+  if (event._tag === "Start") JSON.parse(checkSize("a workflow's payload", event.payload))
+  if (event._tag !== "Signal") return
+
+  checkSize("a deferred's name", event.name)
+  checkSize("a deferred's result", JSON.stringify(event.outcome))
+}
+
+const hasStarted = (execution: Stored): boolean => execution !== undefined && execution.state !== "unstarted"
+
+const attach = (execution: Execution.Execution, parent: Execution.Reference): Execution.Execution => {
+  const { end, parents } = execution
+  if (end !== undefined || parents.some(({ incarnation }) => incarnation === parent.incarnation)) return execution
+  if (parents.length < Execution.maxParents) return { ...execution, parents: [...parents, parent] }
+  throw new KvError("too-large", `at most ${Execution.maxParents} workflows can wait for one execution`)
+}
+
+export class Executions extends Records {
+  readonly now: () => number
+  readonly reservations: Reservations = new Reservations()
+  readonly #options: Options
+
+  constructor(options: Options) {
+    super(options.kv, options.name)
+    this.now = options.now
+    this.#options = options
+  }
+
+  /** Delivers an event at the time `at`, or earlier if that is too far off for the queue. */
+  async enqueue({ event, id, workflow }: Execution.Message, at = 0, idempotencyKey?: string): Promise<string> {
+    const delayMs = Math.max(0, Math.min(maxDelayMs, at - this.now()))
+    const options = { path: WorkflowJob.path, delayMs, idempotencyKey }
+    return await this.#options.enqueue(this.#options.name, { workflow, id, event }, options)
+  }
+
+  /** Returns the job's ID. It is safe to repeat. */
+  arm({ id, workflow }: Execution.Address, { at, key }: Execution.Alarm): Promise<string> {
+    return this.enqueue({ workflow, id, event: { _tag: "Alarm", at } }, at, key && `alarm/${key}`)
+  }
+
+  /** Removes the job of a timer that has lost its race, which could otherwise wait for a month. */
+  async disarm(address: Execution.Address, alarm: Execution.Alarm): Promise<void> {
+    await this.#options.cancel?.(this.#options.name, await this.arm(address, alarm))
+  }
+
+  async apply(old: Stored, event: Execution.Event, tx: Transaction): Promise<Stored> {
+    const now = this.now()
+    if (event._tag === "Start") return this.#start(old, event.payload, tx)
+    if (event._tag === "Signal") return this.#signal(old, event, tx)
+    if (old === undefined) return undefined
+
+    switch (event._tag) {
+      case "Interrupt":
+        return event.incarnation === old.incarnation ? Execution.interrupt(old, event.mode, now) : old
+      case "Resume":
+        return Execution.resume(old, now)
+      case "Alarm":
+        return Execution.ring(old, event.at, now)
+      case "Recover":
+        return Execution.recover(old)
+      case "Continue":
+        return old
+    }
+  }
+
+  #create(): Execution.Execution {
+    return Execution.create(crypto.randomUUID().replaceAll("-", ""), this.now())
+  }
+
+  #start(old: Stored, payload: string, tx: Transaction): Execution.Execution {
+    const execution = old ?? this.#create()
+    if (execution.state !== "unstarted") return execution
+    if (payload.length <= maxInlinePayload) return Execution.start(execution, payload, this.now())
+
+    const outcome = { value: JSON.parse(payload) }
+    this.putEntry(tx, execution.incarnation, { kind: "payload", name: "", at: this.now(), outcome })
+    return Execution.start(execution, undefined, this.now())
+  }
+
+  async #signal(old: Stored, { incarnation, name, outcome }: Signal, tx: Transaction): Promise<Stored> {
+    const isForAnother = incarnation !== undefined && incarnation !== old?.incarnation
+    if (isForAnother || old?.end !== undefined) return old
+
+    const execution = old ?? this.#create()
+    const entry: History.Entry = { kind: "signal", name, at: this.now(), outcome }
+    if (await this.hasEntry(tx, execution.incarnation, History.idOf(entry))) return old
+    if (execution.state === "unstarted" && execution.signals >= Execution.maxEarlySignals) {
+      throw new KvError("overloaded", `an execution takes ${Execution.maxEarlySignals} signals before its start`)
+    }
+
+    this.putEntry(tx, execution.incarnation, entry)
+    return Execution.signal(execution, this.now())
+  }
+
+  /** Resolves once the event is in a job, and in the store. A resume must apply only once, so its job alone does that. */
+  async send(message: Execution.Message): Promise<void> {
+    const { event } = message
+    checkAddress(message)
+    checkEvent(event)
+
+    await this.enqueue(message)
+    if (event._tag !== "Resume") await this.update(message, (old, tx) => this.apply(old, event, tx))
+  }
+
+  /** Starts an execution unless it has started already. A `parent` will get its result as a signal. */
+  async start(address: Execution.Address, payload: string, parent?: Execution.Reference): Promise<Started> {
+    checkAddress(address)
+    checkEvent({ _tag: "Start", payload })
+    const join = (old: Stored, tx: Transaction): Execution.Execution => {
+      const started = this.#start(old, payload, tx)
+      return parent === undefined ? started : attach(started, parent)
+    }
+
+    const known = await this.readResult(address)
+    if (hasStarted(known)) {
+      return { execution: parent === undefined || known?.end !== undefined ? known : await this.update(address, join) }
+    }
+
+    const reservation = this.reservations.open()
+    try {
+      const job = await this.enqueue({ ...address, event: { _tag: "Start", payload, reservation: reservation?.token } })
+      const execution = await this.update(address, (old, tx) => {
+        const started = join(old, tx)
+        if (reservation === undefined || hasStarted(old)) return started
+        return Execution.reserve(started, reservation.lockFor(job, this.now()), this.now())
+      })
+      const isReserved = reservation !== undefined && execution?.lock?.token === reservation.token
+      reservation?.stored.resolve(isReserved)
+      return { execution, concluded: isReserved ? reservation.concluded.promise : undefined }
+    } finally {
+      reservation?.stored.resolve(false)
+    }
+  }
+
+  /** Does nothing for an execution that has not started, or has ended. */
+  async interrupt(address: Execution.Address, mode: "safe" | "unsafe"): Promise<void> {
+    checkAddress(address)
+    const known = await this.read(address)
+    if (known === undefined || known.state === "unstarted" || known.end !== undefined) return
+    await this.send({ ...address, event: { _tag: "Interrupt", mode, incarnation: known.incarnation } })
+  }
+
+  /** Records a result in `tx`. If nothing else is left to do, this also closes the execution. Otherwise, call `close`.
+   * `isComplete` says whether `loaded` has all of its entries. */
+  end(
+    old: Execution.Execution,
+    tx: Transaction,
+    { isComplete, loaded, result }: {
+      readonly result: Execution.Outcome
+      readonly loaded: Loaded
+      readonly isComplete: boolean
+    }
+  ): Execution.Execution {
+    const text = JSON.stringify({ result, ...History.toTimeline(loaded.entries) } satisfies History.Ending)
+    const isInline = text.length <= maxInlineEnding
+    const closes = isComplete && old.parents.length === 0 && loaded.keys.length <= maxDeletions
+    if (!isInline) this.putEnding(tx, old.incarnation, text, closes)
+
+    const ended = Execution.end(old, Execution.stateOf(result), isInline ? text : undefined)
+    if (!closes) return ended
+    for (const key of loaded.keys) tx.delete(key)
+    return Execution.close(ended, this.now())
+  }
+
+  /** Sends an ended execution's result to its parents, deletes its entries, and lets it expire. It is safe to repeat. */
+  async close(address: Execution.Address, execution: Execution.Execution): Promise<void> {
+    const { end, incarnation, parents } = execution
+    const ending = await this.readEnding(execution)
+    if (ending === undefined || Execution.isFinal(execution.state)) return
+
+    for (const { id, incarnation, workflow } of parents) {
+      const name = History.nameOfChild(address)
+      await this.send({ workflow, id, event: { _tag: "Signal", name, outcome: ending.result, incarnation } })
+    }
+    for (let isEmpty = false; !isEmpty;) {
+      const page = await this.kv.list({ prefix: this.keys.entries(incarnation), limit: maxDeletions, consistent: true })
+      await this.kv.transaction((tx) => page.keys.forEach(({ name }) => tx.delete(name)))
+      isEmpty = page.list_complete
+    }
+    await this.update(address, (old, tx) => {
+      if (old?.incarnation !== incarnation || Execution.isFinal(old.state)) return old
+      if (end?.text === undefined) this.putEnding(tx, incarnation, JSON.stringify(ending), true)
+      return Execution.close(old, this.now())
+    })
+  }
+
+  /** Deletes an execution that has had signals, but no start. One that has changed meanwhile is kept, and returned. */
+  async discard(address: Execution.Address, { incarnation, signals }: Execution.Execution): Promise<Stored> {
+    const { keys } = await this.load(incarnation)
+    return this.update(address, (old, tx) => {
+      if (old?.incarnation !== incarnation || old.state !== "unstarted" || old.signals !== signals) return old
+      for (const key of keys) tx.delete(key)
+      return undefined
+    })
+  }
+
+  /** Ends an execution as cancelled, without running its compensations. */
+  async terminate(address: Execution.Address): Promise<void> {
+    const known = await this.read(address)
+    if (known === undefined) return
+    if (known.state === "unstarted") return void await this.discard(address, known)
+
+    const loaded = await this.load(known.incarnation)
+    const result: Execution.Outcome = { reasons: [{ interrupted: true }] }
+    const ended = await this.update(address, (old, tx) => {
+      if (old?.incarnation !== known.incarnation || old.end !== undefined) return old
+      return this.end(Execution.resume(old, this.now()), tx, { result, loaded, isComplete: false })
+    })
+    if (ended !== undefined) await this.close(address, ended)
+  }
+}

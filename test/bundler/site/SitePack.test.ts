@@ -1,0 +1,93 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Site from "../../../src/bundler/site/Site.ts"
+import * as Project from "../Project.ts"
+
+const pack = (files: Readonly<Record<string, string | Uint8Array>>) =>
+  Site.pack(
+    "site",
+    Object.entries(files).map(([path, bytes]) => ({ path, bytes: Buffer.from(bytes), executable: false }))
+  )
+
+const withRules = (rules: string | Uint8Array) => pack({ "index.html": "", "docs/index.html": "", _redirects: rules })
+
+describe("packing a site", () => {
+  it("does not publish the rule files", () => {
+    const { notices, assets } = pack({ "index.html": "", _redirects: "/a /b", _headers: "/*\n X-A: 1" })
+    assert.deepStrictEqual([Object.keys(Project.filesOf({ assets })), assets.files, notices], [
+      [".shoal-site.json", "index.html"],
+      1,
+      []
+    ])
+    assert.isUndefined(assets.newFeature)
+  })
+
+  it("reads UTF-8 and UTF-16 with a BOM, and names an unreadable file", () => {
+    const text = "/a /é\r\n"
+    const { index } = withRules(text).assets
+    for (const encoding of ["utf8", "utf16le"] as const) {
+      assert.deepStrictEqual(withRules(Buffer.from(`\ufeff${text}`, encoding)).assets.index, index)
+    }
+    assert.match(withRules(Buffer.from(text, "latin1")).notices.join(), /_redirects is ignored: save it as UTF-8/)
+  })
+
+  it("warns about unsupported lines and missing targets", () => {
+    assert.deepStrictEqual(withRules("\n/api/* https://a.test/:splat 200\n/* /app.html 200").notices, [
+      "site/_redirects:2 is ignored: proxying to another server is not supported",
+      "site/_redirects:3 is ignored: /app.html does not exist"
+    ])
+  })
+
+  it("warns about a plain rule that a file shadows", () => {
+    assert.deepStrictEqual(withRules("/docs /manual 302\n/docs /manual 302!").notices, [
+      "site/_redirects:1 is ignored: /docs/index.html takes precedence. Delete the file, or end the rule with 302!"
+    ])
+  })
+
+  it.each([
+    ["/docs/* 200! Role=admin", ["index.html"]],
+    ["/docs/* /docs/:splat 200! Country=de Role=admin,editor", ["index.html"]],
+    ["/docs/* /login 401!", ["index.html"]],
+    ["/docs /404 404! # drafts", ["index.html"]],
+    ["/* /login 403!", []],
+    ["/docs/* /index.html 404!", ["docs/index.html", "index.html"]],
+    ["/docs/* /login 401", ["docs/index.html", "index.html"]],
+    ["/* /blocked 451! Country=de", ["docs/index.html", "index.html"]],
+    ["/ /docs 302! Role=user", ["docs/index.html", "index.html"]]
+  ])("withholds only the pages that an ignored rule protects: %j", (rules, published) => {
+    const { assets, notices } = withRules(rules)
+    assert.sameMembers(Object.keys(Project.filesOf({ assets })), [".shoal-site.json", ...published])
+    assert.strictEqual(/were not published.*docs\/index\.html/.test(notices.join()), published.length < 2)
+  })
+
+  it.each([
+    ["/x /y\n/a /b\n/b /a", /line 2: \/a -> \/b -> \/a\./],
+    ["/a /a", /line 1: \/a -> \/a\./],
+    ["/* /en/:splat", /line 1: \/example -> \/en\/example -> \/en\/en\/example/],
+    ["/docs/ /docs 301!", /line 1: \/docs\/ -> \/docs -> \/docs\//]
+  ])("rejects the loop in %j", (rules, message) => {
+    assert.throws(() => withRules(rules), message)
+  })
+
+  it("marks the rules that have a placeholder before an extension, unless they would loop", () => {
+    const settingsOf = (rules: string) => {
+      const { assets, notices } = withRules(rules)
+      const { extensions } = JSON.parse(String(Project.filesOf({ assets })[".shoal-site.json"]))
+      return [extensions, assets.hasExtensionRules, notices.join("\n") || undefined]
+    }
+    assert.deepStrictEqual(settingsOf("/:slug /docs/ 302"), [undefined, undefined, undefined])
+    assert.deepStrictEqual(settingsOf("/posts/:slug.html /docs/ 302"), [true, true, undefined])
+    const [extensions, , notice] = settingsOf("/:slug.html /gone.html")
+    assert.isUndefined(extensions)
+    assert.match(notice, /^.*would make a redirect loop: \/example\.html -> \/gone\.html -> \/gone\.html$/)
+  })
+
+  it("accepts rules that end at a file", () => {
+    for (const rules of ["/* /", "/docs /docs/ 301!", "/* /docs 302", "/a /a/"]) {
+      assert.isEmpty(withRules(rules).notices, rules)
+    }
+  })
+
+  it("needs feature level 2 for a site without an index.html", () => {
+    assert.match(pack({ "logo.svg": "" }).assets.newFeature ?? "", /without an index\.html/)
+  })
+})
