@@ -10,7 +10,10 @@ import * as Selection from "./Selection.ts"
 import * as Suites from "./Suites.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
-const files = Fs.globSync("{src,test}/**/*.test.{ts,js,mjs}", { cwd: root, exclude: ["**/node_modules"] })
+const files = Fs.globSync("{src,test}/**/*.test.{ts,js,mjs}", {
+  cwd: root,
+  exclude: ["**/node_modules", "test/compat"]
+})
 
 const tasksOf = (args: string, history = {}) =>
   Selection.select(args.split(" ").filter(Boolean), history).jobs.flatMap(({ tasks }) => tasks)
