@@ -34,12 +34,6 @@ export interface AssetPack {
   readonly listing: ReadonlyArray<{ readonly path: string; readonly bytes: number }>
   readonly files: number
   readonly bytes: number
-  /** Names the feature that makes the pack need feature level 2, if there is one. */
-  readonly newFeature?: string | undefined
-  /** Names a feature that nodes below feature level 2 ignore, although they can run the pack. */
-  readonly optionalFeature?: string | undefined
-  /** Whether the rules have a placeholder before an extension, which nodes below feature level 4 take for text. */
-  readonly hasExtensionRules?: boolean | undefined
 }
 
 /** A small file, or a section of a large one. */
@@ -218,7 +212,7 @@ export const pack = (options: Recipe): AssetPack => {
   const build = ({ fields, parts }: Layout) => {
     const listed = parts.map((chunks) => ({ digest: digestOf(chunks, cache), size: sizeOf(chunks), chunks }))
     const stored = { entry, parts: listed, ...fields, ...(platforms === undefined ? {} : { platforms }) }
-    return { listed, index: AssetIndex.encode(stored), newFeature: AssetIndex.newFeatureOf(stored) }
+    return { listed, index: AssetIndex.encode(stored) }
   }
   // Prefer the inline format, which every release accepts.
   const inline = files.length <= AssetIndex.inline.files && bytes <= AssetIndex.inline.bytes
@@ -226,7 +220,7 @@ export const pack = (options: Recipe): AssetPack => {
     : undefined
   const fits = inline !== undefined && inline.listed.length <= AssetIndex.inline.parts &&
     inline.index.length <= AssetIndex.maxIndexBytes
-  const { index, listed, newFeature } = fits
+  const { index, listed } = fits
     ? inline
     : build(withListInParts(source, files, partition(groups, AssetIndex.maxParts - maxListParts)))
   cache.save()
@@ -242,8 +236,7 @@ export const pack = (options: Recipe): AssetPack => {
     sizes: new Map(listed.map(({ digest, size }) => [digest, size])),
     listing: files.map(({ path, size }) => ({ path, bytes: size })),
     files: files.length,
-    bytes,
-    newFeature
+    bytes
   }
 }
 

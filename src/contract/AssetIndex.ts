@@ -13,7 +13,6 @@
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Digest } from "./Manifest.ts"
-import { settingsFile } from "./SiteIndex.ts"
 
 export const maxPartBytes = 4 * 1024 * 1024
 /** Maximum combined size of a function's files. */
@@ -103,12 +102,6 @@ export const listOf = ({ listParts = 0, parts }: Stored): Index["parts"] => part
 
 /** Returns the total size of the parts that hold file data. */
 export const dataBytes = ({ listParts = 0, parts }: Stored): number => total(parts.slice(listParts))
-
-export const largeFeature = `deploying more than ${inline.files} files or ${inline.bytes / 2 ** 20} MiB`
-
-/** Names the feature that makes an index need feature level 2, if there is one. */
-export const newFeatureOf = ({ entry, listParts }: Stored): string | undefined =>
-  listParts !== undefined ? largeFeature : entry === settingsFile ? "deploying a site without an index.html" : undefined
 
 const total = (parts: Index["parts"]): number => parts.reduce((sum, { size }) => sum + size, 0)
 

@@ -236,9 +236,7 @@ export const pack = (
       ...assets,
       listing,
       files: listing.length,
-      bytes,
-      ...(hasRules && { optionalFeature: "applying _redirects and _headers" }),
-      ...(texts.extensions === true && { hasExtensionRules: true })
+      bytes
     },
     hidden,
     notices
