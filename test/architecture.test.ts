@@ -200,7 +200,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/library/swim/Swim.ts": lines(600) },
       { "src/library/swim/Swim.ts": lines(600, "/** Why,\n * and é. */\nx() // how\n") },
       { "src/library/swim/Swim.ts": `const step = () => {\n${lines(67, "// Why\nx()\n")}}` },
-      { "test/compat/api.ts": lines(601) },
+      { "test/compat/0.11.0/shop/flows/index.ts": lines(601) },
       { "src/library/swim/Swim.ts": `const step = () => {\n${lines(67)}}` },
       { "src/library/swim/Swim.ts": `const step = () => {\n${lines(40)}const inner = () => {\n${lines(60)}}\n}` },
       { "test/library/swim/Swim.test.ts": `const suite = () => {\n${lines(100)}}` }

@@ -1,6 +1,6 @@
-/** Compares crash detection and its traffic with an earlier release, in virtual time.
+/** Compares crash detection and its traffic with the previous release, in virtual time.
  *
- * Usage: npm run bench -- detection [--against 0.10.0] [--seeds 200] [--sizes 9,30,100]
+ * Usage: npm run bench -- detection [--seeds 200] [--sizes 9,30,100]
  *
  * A killed member's machine refuses connections, and a vanished one is silent. The time lasts until every survivor has
  * reported every failure. Bytes are the datagrams and streams that a survivor sends in the minute after the crash. */
@@ -11,12 +11,12 @@ import * as Plan from "../../src/testing/simulator/Plan.ts"
 import * as Scenarios from "../../src/testing/simulator/Scenarios.ts"
 import { type Observer, Simulation } from "../../src/testing/simulator/Simulation.ts"
 import * as Releases from "../simulation/network/Releases.ts"
+import * as PreviousRelease from "../tools/PreviousRelease.ts"
 import * as Goal from "./Goal.ts"
 import { median } from "./Row.ts"
 
 const { values } = parseArgs({
   options: {
-    against: { type: "string", default: "0.10.0" },
     seeds: { type: "string", default: "200" },
     sizes: { type: "string", default: "9,30,100" }
   }
@@ -65,7 +65,7 @@ const measure = (release: Releases.Release, crash: Case, seed: number) => {
     unreported--
     lastReportAt = simulation.now
   }
-  const step = Releases.stepOf(release)
+  const step = release.Swim.step
   const simulation: Simulation = new Simulation({ plan, params: Params.lan, step, observers: [{ onEvent }] })
   const sent = () => simulation.nodes.reduce((sum, { bytes, streamBytes }) => sum + bytes + streamBytes, 0)
 
@@ -91,9 +91,9 @@ const cases = values.sizes.split(",").map(Number).flatMap((size): ReadonlyArray<
   ...[1, Math.floor(size / 2)].flatMap((lost) => (["killed", "vanished"] as const).map((how) => ({ size, lost, how })))
 ])
 
-const previous = await Releases.load(values.against)
+const previous = await Releases.load(PreviousRelease.version)
 let isMet = true
-console.log(`Medians of ${seeds.length} runs, for this checkout and then ${values.against}`)
+console.log(`Medians of ${seeds.length} runs, for this checkout and then ${PreviousRelease.version}`)
 for (const crash of cases) {
   const now = summarize(Releases.current, crash)
   const then = summarize(previous, crash)
@@ -103,4 +103,4 @@ for (const crash of cases) {
       `${now.bytes.toFixed(0)} and ${then.bytes.toFixed(0)} bytes per member and second`
   )
 }
-Goal.report(`time and bytes within 5% of ${values.against}`, isMet)
+Goal.report(`time and bytes within 5% of ${PreviousRelease.version}`, isMet)

@@ -1,11 +1,12 @@
 /** Measures `shoal deploy` of a single handler to three nodes: the time until the command exits, and the CPU time of the
  * command and the nodes together.
  *
- * The control is release 0.3.0 on a cluster of its own. The two take turns, so that noise affects them equally. */
+ * The control is the previous release on a cluster of its own. The two take turns, so that noise affects them equally. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { LocalCluster, shoal } from "../system/e2e/LocalCluster.ts"
+import * as PreviousRelease from "../tools/PreviousRelease.ts"
 import * as Builds from "./Builds.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
 import { median, type Row, row } from "./Row.ts"
@@ -38,7 +39,7 @@ export const run = async (
   const [own, old] = [new Array<Sample>(), new Array<Sample>()]
   const sides = []
   try {
-    for (const [entry, samples] of [[Builds.current(), own], [Builds.recorded("0.3.0"), old]] as const) {
+    for (const [entry, samples] of [[Builds.current(), own], [Builds.recorded(), old]] as const) {
       sides.push({ entry, samples, cluster: await LocalCluster.start(3, { entry }) })
     }
     for (let round = -warmUps; round < runs; round++) {
@@ -46,11 +47,11 @@ export const run = async (
         const sample = await deploy(cluster, entry, `edit ${round}`)
         if (round >= 0) samples.push(sample)
       }
-      if (round >= 0) progress(`${own[round]?.ms.toFixed(0)} ms; 0.3.0 took ${old[round]?.ms.toFixed(0)} ms`)
+      if (round >= 0) progress(`${own[round]?.ms.toFixed(0)} ms; the control took ${old[round]?.ms.toFixed(0)} ms`)
     }
     return ([["time", "ms"], ["cpu-time", "cpuMs"]] as const).map(([name, key]) =>
       row(`handler-deploy.${name}`, "ms", own.map((sample) => sample[key]), {
-        name: "0.3.0",
+        name: PreviousRelease.version,
         p50: median(old.map((sample) => sample[key]))
       })
     )

@@ -1,13 +1,11 @@
-/** Measures each node's CPU usage in an idle five-node cluster. The control is release 0.1.0.
+/** Measures each node's CPU usage in an idle five-node cluster. The control is the previous release.
  *
  * V8 is still compiling and releasing memory during the first minute. `--part settled` skips that period. */
-import * as Fs from "node:fs"
-import * as Os from "node:os"
-import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { LocalCluster } from "../system/e2e/LocalCluster.ts"
+import * as PreviousRelease from "../tools/PreviousRelease.ts"
+import * as Builds from "./Builds.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
-import { entries } from "./Many.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const size = 5
@@ -39,18 +37,14 @@ export const run = async (
   progress: (line: string) => void,
   { part, runs = 3 }: { readonly runs?: number; readonly part?: string }
 ): Promise<ReadonlyArray<Row>> => {
-  const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-idle-"))
   const restMs = part === "settled" ? settledMs : settleMs
   const [before, now]: readonly [Array<number>, Array<number>] = [[], []]
-  try {
-    const [old = "", present = ""] = await entries(folder)
-    for (let round = 1; round <= runs; round++) {
-      before.push(...await measure(old, restMs))
-      now.push(...await measure(present, restMs))
-      progress(`round ${round}: 0.1.0 ${median(before).toFixed(2)} %, this ${median(now).toFixed(2)} %`)
-    }
-    return [row("idle.one-of-five", "% of a core", now, { name: "release 0.1.0", p50: median(before) })]
-  } finally {
-    Fs.rmSync(folder, { recursive: true, force: true })
+  const [old, present] = [Builds.recorded(), Builds.current()]
+  const name = `release ${PreviousRelease.version}`
+  for (let round = 1; round <= runs; round++) {
+    before.push(...await measure(old, restMs))
+    now.push(...await measure(present, restMs))
+    progress(`round ${round}: ${name} ${median(before).toFixed(2)} %, this ${median(now).toFixed(2)} %`)
   }
+  return [row("idle.one-of-five", "% of a core", now, { name, p50: median(before) })]
 }

@@ -1,27 +1,25 @@
-/** Measures restarts and joins with a large catalog. The control is release 0.1.0.
+/** Measures restarts and joins with a large catalog. The control is the previous release.
  *
  * `--part restart` skips the join, and `SHOAL_MANY` sets the number of functions. Each function has its own bundle.
  * CPU time covers all threads, including the executor's, until a few seconds after the catalog has loaded. */
-import { execFileSync } from "node:child_process"
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
-import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Manifest from "../../src/contract/Manifest.ts"
 import { seal } from "../../src/library/cluster/Store.ts"
 import { LocalCluster, type Node } from "../system/e2e/LocalCluster.ts"
-import { bundled } from "../tools/Command.ts"
+import * as PreviousRelease from "../tools/PreviousRelease.ts"
+import * as Builds from "./Builds.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const size = Number(process.env["SHOAL_MANY"] ?? 14_000)
 const settleMs = 5000
 const pollMs = 200
-/** A joining 0.1.0 node would take many minutes to finish. */
+/** A join that takes longer reports the number of functions that it has reached. */
 const patienceMs = 20_000
-const release = Path.resolve(import.meta.dirname, "../compat/shoal-0.1.0.tgz")
 
 const sha256 = (text: string): string => Crypto.createHash("sha256").update(text).digest("hex")
 
@@ -97,39 +95,30 @@ const measure = async (entry: string, part: string | undefined): Promise<Partial
   }
 }
 
-/** Returns the entry points of release 0.1.0, unpacked into `folder`, and of this version. */
-export const entries = async (folder: string): Promise<ReadonlyArray<string>> => {
-  execFileSync("tar", ["xzf", release, "-C", folder])
-  return [Path.join(folder, "package/cli/main.js"), await bundled()]
-}
-
 export const run = async (
   progress: (line: string) => void,
   { part, runs = 3 }: { readonly runs?: number; readonly part?: string }
 ): Promise<ReadonlyArray<Row>> => {
-  const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-many-"))
-  try {
-    const contestants = await entries(folder)
-    const results = contestants.map((): Array<Partial<Result>> => [])
-    for (let round = 0; round < runs; round++) {
-      for (const [i, entry] of contestants.entries()) {
-        const result = await measure(entry, part)
-        progress(`${i === 0 ? "0.1.0" : "this"}: ${JSON.stringify(result)}`)
-        results[i]?.push(result)
-      }
+  const contestants = [Builds.recorded(), Builds.current()]
+  const results = contestants.map((): Array<Partial<Result>> => [])
+  for (let round = 0; round < runs; round++) {
+    for (const [i, entry] of contestants.entries()) {
+      const result = await measure(entry, part)
+      progress(`${i === 0 ? PreviousRelease.version : "this"}: ${JSON.stringify(result)}`)
+      results[i]?.push(result)
     }
-    const rowOf = (name: string, unit: string, value: (result: Partial<Result>) => number | undefined): Array<Row> => {
-      const [before = [], now = []] = results.map((all) => all.flatMap((result) => value(result) ?? []))
-      return now.length === 0 ? [] : [row(name, unit, now, { name: "release 0.1.0", p50: median(before) })]
-    }
-    return [
-      ...rowOf("many.restart-processor-time", "ms", ({ restart }) => restart),
-      ...rowOf("many.restart-until-all-are-known", "ms", ({ whole }) => whole),
-      ...rowOf("many.newcomer-knows", "functions", ({ newcomer }) => newcomer?.functions),
-      ...rowOf("many.newcomer-after", "ms", ({ newcomer }) => newcomer?.took),
-      ...rowOf("many.newcomer-processor-time", "ms", ({ newcomer }) => newcomer?.processor)
-    ]
-  } finally {
-    Fs.rmSync(folder, { recursive: true, force: true })
   }
+  const rowOf = (name: string, unit: string, value: (result: Partial<Result>) => number | undefined): Array<Row> => {
+    const [before = [], now = []] = results.map((all) => all.flatMap((result) => value(result) ?? []))
+    return now.length === 0
+      ? []
+      : [row(name, unit, now, { name: `release ${PreviousRelease.version}`, p50: median(before) })]
+  }
+  return [
+    ...rowOf("many.restart-processor-time", "ms", ({ restart }) => restart),
+    ...rowOf("many.restart-until-all-are-known", "ms", ({ whole }) => whole),
+    ...rowOf("many.newcomer-knows", "functions", ({ newcomer }) => newcomer?.functions),
+    ...rowOf("many.newcomer-after", "ms", ({ newcomer }) => newcomer?.took),
+    ...rowOf("many.newcomer-processor-time", "ms", ({ newcomer }) => newcomer?.processor)
+  ]
 }

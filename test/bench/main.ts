@@ -53,7 +53,10 @@ export const benchmarks: Dispatcher.Entries = {
     needs: ["unshare", "ip", "bwrap", "cc", "curl", "openssl"],
     needsRoot: true
   },
-  functions: { summary: "Function calls, against node:http and 0.1.0", file: "bench/functions/FunctionsMain.ts" },
+  functions: {
+    summary: "Function calls, against node:http and the previous release",
+    file: "bench/functions/FunctionsMain.ts"
+  },
   scale: { summary: "Throughput by number of cores and nodes", file: "bench/scale/ScaleMain.ts" },
   paths: {
     summary: "App traffic, against nginx and Caddy",

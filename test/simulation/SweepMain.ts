@@ -25,7 +25,7 @@ const usage = `npm run sim -- sweep [FLAGS]
   --releases N   seeds of releases of the platform (default 1000, or --seeds with --only releases)
   --seeds N      seeds of the membership, shared by its scenarios (default 2000)
   --from S       the first seed (default 1)
-  --mixed V      in the membership scenarios, run about half of the members on release V, 0.9.0 or later
+  --mixed V      in the membership scenarios, run about half of the members on V, the previous release
   --trace        with --only control: one seed, and everything that happened
 `
 
@@ -142,7 +142,7 @@ const sweepReleases = (): void => {
 }
 
 const mixWith = (old: Releases.Release): Step => (swim, input, out) =>
-  Releases.stepOf(swim.self.bootId % 2 === 0 ? old : Releases.current)(swim, input, out)
+  (swim.self.bootId % 2 === 0 ? old : Releases.current).Swim.step(swim, input, out)
 
 const step = values.mixed === undefined ? undefined : mixWith(await Releases.load(values.mixed))
 

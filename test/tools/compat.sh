@@ -1,45 +1,43 @@
 #!/usr/bin/env bash
-# Runs one of a release's compatibility checks against the packed package: compat.sh RELEASE CHECK
+# Runs one compatibility check against the packed package. Usage: compat.sh RELEASE CHECK[/VARIANT]
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
-release=$1
-shift
-# Only a hang reaches the scripts' timeouts.
-export SHOAL_COMPAT_PATIENCE=10
+release=$1 check=$2
+PATH=$root/node_modules/.bin:$PATH
 
-if [ "$release" = 0.11.0 ]; then
-  # A cluster only upgrades to a higher version, so the script packs 0.11.0 again under another.
-  grep -q '"version": "0\.11\.0"' package.json ||
-    export SHOAL_COMPAT_PACKAGE=${SHOAL_TEST_INSTALLATION:+$SHOAL_TEST_INSTALLATION/shoal.tgz}
-  exec bash "$root/test/compat/$release/all.sh" "$1"
+packed() { node --input-type=module --eval 'console.log((await import(process.argv[1])).get().tarball)' "$root/test/tools/Installed.ts"; }
+package=$(readlink -f "${SHOAL_COMPAT_PACKAGE:-$(packed)}")
+
+tmp=$(mktemp -d "${TMPDIR:-/tmp}/shoal.XXXXXX") running=
+finish() {
+  local code=$?
+  [ -z "$running" ] || { kill -KILL "$running"; wait "$running"; sleep 1; } 2>/dev/null || true
+  if [ "$code" != 0 ] && [ -n "${SHOAL_COMPAT_KEEP:-}" ]; then echo "kept: $tmp" >&2; else rm -rf "$tmp"; fi
+}
+trap finish EXIT
+trap 'exit 130' INT TERM HUP
+mkdir -p "$tmp/check" "$tmp/home/.cache/shoal" "$tmp/t"
+
+# A check has no network, so this installs the Wrangler that the manual names beforehand, in Shoal's own cache.
+if [ "$check" = workerd ]; then
+  tools=${XDG_CACHE_HOME:-$HOME/.cache}/shoal/tools
+  version=$(grep -rhoP 'installs Wrangler \K\d+\.\d+\.\d+' "$root/docs")
+  mkdir -p "$tools"
+  ln -s "$tools" "$tmp/home/.cache/shoal/tools"
+  if [ ! -d "$tools/wrangler-$version" ]; then
+    staged=$(mktemp -d "$tools/wrangler-$version.XXXXXX")
+    npm install "wrangler@$version" --prefix="$staged" --ignore-scripts --include=optional --no-audit --no-fund >&2 &&
+      mv -T "$staged" "$tools/wrangler-$version" || rm -rf "$staged"
+  fi
 fi
 
-if [ "$release" != 0.1.0 ]; then
-  SHOAL_COMPAT_PACKAGE=${SHOAL_TEST_INSTALLATION:+$SHOAL_TEST_INSTALLATION/shoal.tgz}
-  # The runner of 0.2.0 takes no arguments, so this calls each release's library.
-  . "$root/test/compat/$release/lib.sh"
-  try "$1"
-  exit
-fi
-
-# The scripts of 0.1.0 test the package in the current directory, so they get a project that contains no sources.
-project=$(mktemp -d "${TMPDIR:-/tmp}/shoal-project.XXXXXX")
-trap 'rm -rf "$project"' EXIT
-cd "$project"
-"$root/node_modules/.bin/node" --input-type=module --eval "
-  import { writeFileSync } from 'node:fs'
-  const Installed = await import(process.argv[1])
-  Installed.addTo(process.cwd())
-  writeFileSync('package.json', JSON.stringify({ bin: { shoal: Installed.get().bin } }))
-" "$root/test/tools/Installed.ts"
-case $1 in
-  api) bash "$root/test/compat/api.sh" node_modules/shoal ;;
-  old-node)
-    # On its own, the script would install 0.1.0 from Git.
-    mkdir -p old/shoal
-    tar -xzf "$root/test/compat/shoal-0.1.0.tgz" -C old/shoal --strip-components=1
-    ln -s "$root/node_modules" old/shoal/node_modules
-    SHOAL_COMPAT_OLD=$project/old bash "$root/test/compat/old-node.sh"
-    ;;
-  *) bash "$root/test/compat/$1.sh" ;;
-esac
+# The check has its own network, mounts, host name and process IDs, so all that it starts ends with it.
+env -i -C "$tmp/check" PATH="$PATH" HOME="$tmp/home" TMPDIR="$tmp/t" NO_COLOR=1 \
+  unshare --net --uts --pid --kill-child --mount-proc bash -c 'ip link set lo up && hostname localhost && "$@"; exit' - \
+  node "$root/test/compat/$release/${check%/*}.mjs" "$root" "$package" "${SHOAL_COMPAT_PATIENCE:-10}" "${check#*/}" &
+running=$!
+code=0
+wait "$running" || code=$?
+running=
+[ "$code" = 0 ] && echo "ok $release $check, $SECONDS s" || echo "FAILED: $release $check" >&2
+exit "$code"

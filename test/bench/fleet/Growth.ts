@@ -2,6 +2,7 @@
 import * as Fs from "node:fs"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import * as Goal from "../Goal.ts"
@@ -20,10 +21,11 @@ export const defaults = {
   failover: 1
 }
 
-const baseline = "0.5.0"
+const baseline = PreviousRelease.version
 /** A new node rebalances for 37 seconds, and the connections that it opens close after another 60. */
 const rebalancedMs = 110_000
-const goalShare = 0.35
+/** Of the baseline's idle CPU time, which leaves a tenth for noise. */
+const goalShare = 1.1
 
 type Nodes = ReadonlyMap<number, number>
 
@@ -200,7 +202,10 @@ export const run = async (options: Options): Promise<boolean> => {
   const shares = baselineCpu === undefined ? [] : rows.map(({ cpu }) => cpu / baselineCpu)
   if (shares.length > 0) {
     console.log(`idle CPU relative to ${baseline}: ${shares.map((_) => _.toFixed(2)).join(", ")}`)
-    Goal.report(`at most ${goalShare} of the idle CPU time of ${baseline}`, shares.every((share) => share <= goalShare))
+    Goal.report(
+      `at most ${goalShare} times the idle CPU time of ${baseline}`,
+      shares.every((share) => share <= goalShare)
+    )
   }
   const isFlat = older !== undefined || costs.every((key) => growth(key) <= 2)
   return cluster.isSound && isFlat

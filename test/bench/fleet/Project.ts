@@ -1,4 +1,4 @@
-/** Measures a project's deploys against deploying each function on 0.8.0, and what removed previews leave on a node. */
+/** Measures a project's deploys against deploying each function separately, and what removed previews leave on a node. */
 import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -6,13 +6,13 @@ import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
 import { write } from "../../bundler/Project.ts"
 import { shoal } from "../../system/e2e/LocalCluster.ts"
 import * as Corpus from "../../system/packages/Corpus.ts"
-import * as Builds from "../Builds.ts"
 import * as Goal from "../Goal.ts"
 import { median } from "../Row.ts"
 import * as Fleet from "./Fleet.ts"
 
 export const defaults = { functions: 200, rounds: 1, previews: 1000, settle: 20, beside: 1, isolation: "required" }
 type Options = typeof defaults
+type Way = "project" | "separately"
 
 const callIntervalMs = 50
 
@@ -23,12 +23,11 @@ export default new Hono().get("/", (c) => c.text("${name} ${edit} " + shared))`
 
 const withCluster = async <A>(
   first: number,
-  entry: string,
   { isolation }: Options,
   run: () => Promise<A>
 ): Promise<A> => {
   const nodes = [first, first + 1, first + 2]
-  for (const node of nodes) await Fleet.start(node, isolation, { entry, seed: first })
+  for (const node of nodes) await Fleet.start(node, isolation, { seed: first })
   const result = await run()
   await Promise.all(nodes.map(Fleet.stop))
   return result
@@ -40,7 +39,7 @@ const countVersions = async (node: number, names: ReadonlyArray<string>): Promis
 }
 
 /** Deploys while every function is called in turn. */
-const measureDeploys = async (first: number, entry: string, { functions, rounds }: Options) => {
+const measureDeploys = async (first: number, way: Way, { functions, rounds }: Options) => {
   const cwd = `${Fleet.scratch}/project-${first}`
   const names = Array.from({ length: functions }, (_, at) => `f${at}`)
   write(cwd, {
@@ -49,7 +48,7 @@ const measureDeploys = async (first: number, entry: string, { functions, rounds 
   })
   Corpus.addTo(cwd, ["hono"])
 
-  const args = entry === Fleet.cli ? [] : [...names.map((name) => `fns/${name}`), "--group", "shop"]
+  const args = way === "project" ? [] : [...names.map((name) => `fns/${name}`), "--group", "shop"]
   const env = {
     SHOAL_SERVER: Fleet.urlOf(first),
     SHOAL_KEY_FILE: `${Fleet.scratch}/key`,
@@ -58,7 +57,7 @@ const measureDeploys = async (first: number, entry: string, { functions, rounds 
   const deploy = async (files: Record<string, string>): Promise<number> => {
     write(cwd, files)
     const began = performance.now()
-    const { code, stderr } = await shoal(["deploy", ...args], { cwd, entry, env, timeoutMs: 600_000 })
+    const { code, stderr } = await shoal(["deploy", ...args], { cwd, entry: Fleet.cli, env, timeoutMs: 600_000 })
     if (code !== 0) throw new Error(stderr.slice(-2000))
     return Math.round(performance.now() - began)
   }
@@ -74,7 +73,7 @@ const measureDeploys = async (first: number, entry: string, { functions, rounds 
     const oneMs = await deploy({ "fns/f0/index.ts": handler("f0", round) })
     const versions = await countVersions(first, names) - before
     Fs.rmSync(env.XDG_CACHE_HOME, { recursive: true, force: true })
-    const uncachedMs = entry === Fleet.cli ? await deploy({ "fns/f1/index.ts": handler("f1", round) }) : oneMs
+    const uncachedMs = way === "project" ? await deploy({ "fns/f1/index.ts": handler("f1", round) }) : oneMs
     return { oneMs, uncachedMs, versions, sharedMs: await deploy({ "shared.ts": `export const shared = ${round}` }) }
   })
   clearInterval(timer)
@@ -85,7 +84,7 @@ const measureDeploys = async (first: number, entry: string, { functions, rounds 
     ...final.filter(({ body }) => !body.endsWith(` ${rounds}`))
   ]
   console.log(
-    entry === Fleet.cli ? "project" : "0.8.0",
+    way,
     JSON.stringify({ firstMs, runs, calls: calls.length, failed: failed.length }),
     ...new Set(failed.map(Fleet.describe))
   )
@@ -145,22 +144,21 @@ const report = (figure: string, ratio: number, goal: number): void =>
   Goal.report(`${figure}: at most ${goal.toFixed(2)} (measured ${ratio.toFixed(2)})`, ratio <= goal)
 
 const compareDeploys = async (options: Options): Promise<boolean> => {
-  const measure = (first: number, entry: string) =>
-    withCluster(first, entry, options, () => measureDeploys(first, entry, options))
-  const own = await measure(0, Fleet.cli)
+  const measure = (first: number, way: Way) => withCluster(first, options, () => measureDeploys(first, way, options))
+  const own = await measure(0, "project")
   if (options.beside === 1) {
-    const old = await measure(3, Builds.recorded("0.8.0"))
+    const old = await measure(3, "separately")
     const ratio = (key: "oneMs" | "uncachedMs" | "sharedMs") =>
       median(own.runs.map((_) => _[key])) / median(old.runs.map((_) => _[key]))
-    report("one function changed, against 0.8.0", ratio("oneMs"), 1 / 10)
+    report("one function changed, against separate deploys", ratio("oneMs"), 1 / 10)
     report("the same without the CLI's cache", ratio("uncachedMs"), 1 / 10)
-    report("the shared module changed, against 0.8.0", ratio("sharedMs"), 1 / 3)
+    report("the shared module changed, against separate deploys", ratio("sharedMs"), 1 / 3)
   }
   return own.failed === 0 && own.runs.every(({ versions }) => versions === 1)
 }
 
 export const run = async (options: Options): Promise<boolean> => {
   const hasPassed = options.functions === 0 || await compareDeploys(options)
-  if (options.previews > 0) await withCluster(6, Fleet.cli, options, () => measurePreviews(6, options))
+  if (options.previews > 0) await withCluster(6, options, () => measurePreviews(6, options))
   return hasPassed
 }

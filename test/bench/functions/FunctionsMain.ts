@@ -1,9 +1,8 @@
-/** Compares function calls with a bare `node:http` server and release 0.1.0: `npm run bench -- functions [--only
- * NAME,NAME]`.
+/** Compares function calls with a bare `node:http` server and the previous release:
+ * `npm run bench -- functions [--only NAME,NAME]`.
  *
  * All servers stay running and take turns under load, in a different order each round. Ratios are computed within a
  * round so that background noise affects them equally. CPU time covers all of a server's threads. */
-import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
 import * as Os from "node:os"
@@ -11,15 +10,13 @@ import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { parseArgs } from "node:util"
-import * as Isolation from "../../tools/Isolation.ts"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import * as Builds from "../Builds.ts"
 import { machine, median } from "../Row.ts"
 import * as Client from "./Client.ts"
 import * as Contestant from "./Contestant.ts"
 import * as ProcessTree from "./ProcessTree.ts"
 
-const root = Path.resolve(import.meta.dirname, "../../..")
-const release = Path.join(root, "test/compat/shoal-0.1.0.tgz")
 /** The pause between sequential calls. */
 const gapMs = 4
 /** V8 spends a few seconds releasing memory about 30 seconds after startup. */
@@ -125,13 +122,9 @@ const freePort = (): Promise<number> =>
     })
   })
 
-const contestants = (folder: string): ReadonlyArray<Contestant.Contestant> => {
+const contestants = (): ReadonlyArray<Contestant.Contestant> => {
   const found: Array<Contestant.Contestant> = [{ name: "node:http", main: undefined }]
-  if (Isolation.env !== undefined) note("skipping release 0.1.0: it has no isolation")
-  else if (Fs.existsSync(release)) {
-    execFileSync("tar", ["xzf", release, "-C", folder])
-    found.push({ name: "0.1.0", main: Path.join(folder, "package/cli/main.js") })
-  } else note("skipping release 0.1.0: not found")
+  found.push({ name: PreviousRelease.version, main: Builds.recorded() })
   found.push({ name: "this", main: Builds.current() })
   for (const text of values.beside) {
     const [name = "", file] = text.split("=")
@@ -189,7 +182,7 @@ const cell = ({ values }: Sample, name: string, other: string): string => {
 }
 
 const print = (names: ReadonlyArray<string>): void => {
-  const reference = names.includes("0.1.0") ? "0.1.0" : names[0] ?? ""
+  const reference = PreviousRelease.version
   process.stdout.write(
     `Medians of ${rounds} rounds. Brackets show the median and range of the ratio to ${reference}. ${machine}\n\n`
   )
@@ -203,7 +196,7 @@ const print = (names: ReadonlyArray<string>): void => {
 const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-bench-"))
 const servers: Array<Contestant.Server> = []
 try {
-  const all = contestants(folder)
+  const all = contestants()
   for (const each of all) {
     servers.push(await Contestant.start(each, Path.join(folder, `of-${each.name}`), await freePort()))
   }

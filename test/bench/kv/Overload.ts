@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { maxValueBytes } from "../../../src/contract/protocol/KvLink.ts"
 import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
@@ -12,7 +13,7 @@ import * as Store from "./Store.ts"
 
 export const defaults = {
   steps: "large,deleted,lists,writes",
-  releases: "0.8.0,current",
+  releases: `${PreviousRelease.version},current`,
   keys: 1_000_000,
   deleted: 100_000,
   seconds: 4,

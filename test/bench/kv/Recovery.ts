@@ -2,6 +2,7 @@
  * the previous one. A recorded release gets one round, because it can take minutes. */
 import { execFileSync } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
@@ -14,7 +15,7 @@ export const defaults = {
   keys: 1_000_000,
   few: 10_000,
   rounds: 3,
-  releases: "0.8.0,current",
+  releases: `${PreviousRelease.version},current`,
   faults: "pause,crash,shutdown,power,merge"
 }
 

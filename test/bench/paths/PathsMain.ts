@@ -4,7 +4,7 @@
  *     npm run bench -- paths [--only REGEXP --rounds N --seconds N --warmup SECONDS --proxies nginx,Caddy]
  *                            [--beside RELEASE|NAME=FILE] [--request-log]
  *
- * `--only` matches row names. `--beside` adds a recorded release such as 0.3.0, or another build's `cli/main.js`.
+ * `--only` matches row names. `--beside` adds the previous release by its version, or another build's `cli/main.js`.
  * `--request-log` adds a cluster that logs every request. */
 import * as Fs from "node:fs"
 import * as Os from "node:os"

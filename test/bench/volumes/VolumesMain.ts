@@ -1,9 +1,8 @@
 /** Measures snapshots and moves on three isolating nodes with 1 GB of memory each. It needs root, for cgroups.
  *
- * By default, it compares the checkout with 0.5.0, which `--alone` leaves out. `--large files` measures a
+ * By default, it compares the checkout with the previous release, which `--alone` leaves out. `--large files` measures a
  * volume with 100,000 files instead, and `--large rows` one of 5 GB. `--first MB` measures only the first snapshot of a
- * database of that size, and compares it with 0.6.0 in alternating runs, each on a new cluster. */
-import { execFileSync } from "node:child_process"
+ * database of that size, with the two releases in alternating runs, each on a new cluster. */
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -13,6 +12,7 @@ import { parseArgs } from "node:util"
 import * as Project from "../../bundler/Project.ts"
 import { LocalCluster, shoal } from "../../system/e2e/LocalCluster.ts"
 import * as Installed from "../../tools/Installed.ts"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 
 const { values: flags } = parseArgs({
   options: {
@@ -22,7 +22,7 @@ const { values: flags } = parseArgs({
     alone: { type: "boolean" }
   }
 })
-const baseline = flags.first ? "0.6.0" : "0.5.0"
+const baseline = PreviousRelease.version
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-bench-"))
 const names = ["n1", "n2", "n3"]
@@ -166,15 +166,13 @@ for (const name of names) {
   Fs.writeFileSync(`${groupOf(name, "memory")}/${isUnified ? "memory.max" : "memory.limit_in_bytes"}`, "1000000000")
 }
 try {
-  const tarball = Path.join(Installed.root, `test/compat/${baseline}/recorded/shoal-${baseline}.tgz`)
-  execFileSync("tar", ["xzf", tarball, "-C", folder])
-  Fs.symlinkSync(Path.join(Installed.root, "node_modules"), Path.join(folder, "package/node_modules"))
+  const previous = PreviousRelease.unpack(Path.join(folder, "previous"))
   const isCompared = !flags.large && !flags.alone
   const now: Results = {}
   const before: Results = {}
   const measureBoth = async () => {
     await measureRelease(Installed.get().bin, now)
-    if (isCompared) await measureRelease(Path.join(folder, "package", Installed.binInPackage), before)
+    if (isCompared) await measureRelease(previous, before)
   }
   await (flags.first ? repeat(measureBoth) : measureBoth())
   for (const [name, values] of Object.entries(now)) {

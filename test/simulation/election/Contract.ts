@@ -50,19 +50,13 @@ const confirmationSeconds = ({ strategy, trial: { names, terms } }: Run, now: nu
   return hasOneWitness && (strategy === "roles" || strategy === "nodes") ? 0.4 : 0
 }
 
-/** Two candidates on 0.9.0 can split the vote, and then need another round. */
-const splitVoteSeconds = ({ strategy, trial }: Run): number => {
-  const candidates = trial.running().filter((name) => trial.releaseOf(name).release === "0.9.0")
-  return strategy === "voters" && candidates.length > 1 ? 3 : 0
-}
-
 const within = Effect.fnUntraced(function*(
   run: Run,
   event: keyof typeof limits.gossip,
   holds: () => boolean
 ): Effect.fn.Return<void, Violation> {
   const confirmation = event === "kill" ? confirmationSeconds(run, yield* Trial.now) : 0
-  const limit = limits[run.strategy][event] + confirmation + splitVoteSeconds(run)
+  const limit = limits[run.strategy][event] + confirmation
   const seconds = yield* Trial.until(holds, limit + 60)
   run.onTime(`${run.strategy} ${event}`, seconds)
   const detail = `${event}: the leaders were [${run.trial.leaders()}] after ${

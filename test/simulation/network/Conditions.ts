@@ -128,17 +128,11 @@ const flapping: Condition = Effect.fnUntraced(function*(run, check) {
   yield* TestClock.adjust("10 seconds")
 })
 
-/** The same among members that believe every verdict, and so depend on the flapping member to withhold its own. */
-const flappingAmongOld: Condition = Effect.fnUntraced(function*(run, check) {
-  const old = yield* Effect.promise(() => Releases.load("0.10.0"))
-  yield* flapping({ ...run, releaseOf: (name) => name === "x" ? run.releaseOf(name) : old }, check)
-})
-
 /** The master and its replicas fail together. The seed picks one of the three documented ways to end the wait. */
 const lostHolders: Condition = Effect.fnUntraced(function*(run, check) {
   const remedy = (["option", "forget", "restart"] as const)[run.seed % 3]
-  // Values that are no duration must not end the wait, as they do on earlier releases.
-  const noLimit = run.releaseOf("a") === Releases.current ? [undefined, NaN, -1, undefined][run.seed % 4] : undefined
+  // Values that are no duration must not end the wait.
+  const noLimit = [undefined, NaN, -1, undefined][run.seed % 4]
   const { cluster, logged, losses, startAll } = yield* Trial.make(run, {
     membership: { minorityTimeout: "10 seconds" },
     startEmptyAfter: remedy === "option" ? 70_000 : noLimit
@@ -227,7 +221,6 @@ const conditions = {
   "scale-up": scaleUp,
   "slow-scale-up": slowScaleUp,
   flapping,
-  "flapping-among-old": flappingAmongOld,
   "zone-outage": Interruptions.zoneOutage,
   "rival-master": Interruptions.rivalMaster,
   "paused-caller": Interruptions.pausedCaller,

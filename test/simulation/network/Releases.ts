@@ -2,11 +2,9 @@
  * each machine leaves that member alone and starts another on a second port. */
 import { Effect, Layer } from "effect"
 import * as Shoal from "../../../src/index.ts"
-import type { Step } from "../../../src/testing/simulator/Simulation.ts"
 import * as Previous from "../replicated/Previous.ts"
-import * as FlatState from "./FlatState.ts"
 
-export type Release = typeof Shoal & { readonly release?: string }
+export type Release = typeof Shoal
 
 export const current: Release = Shoal
 
@@ -19,10 +17,6 @@ export const load = (version: string): Promise<Release> => {
   loaded.set(version, release)
   return release
 }
-
-/** A release's state machine, which runs on today's state. It must be 0.9.0 or later. */
-export const stepOf = ({ release, Swim }: Release): Step =>
-  release === "0.9.0" ? (swim, input, out) => Swim.step(FlatState.of(swim), input, out) : Swim.step
 
 export const member = (
   { Membership }: Release,

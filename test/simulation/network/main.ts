@@ -2,7 +2,7 @@
  *
  * Usage: npm run sim -- network [--seeds 200] [--from 1] [--only CONDITION,...] [--verbose]
  *
- * `--old VERSION` runs every member on an earlier release, and `--mixed VERSION` every other member. */
+ * `--old VERSION` runs every member on the previous release, and `--mixed VERSION` every other member. */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import * as Conditions from "./Conditions.ts"

@@ -54,7 +54,7 @@ export const run = (options: Options): ReadonlyArray<string> => {
     report(`[accurate] ${id} reported ${event.member.id} as failed`)
   }
   const step: Step = (swim, input, out) =>
-    Releases.stepOf(zoneNames.has(swim.self.id) ? minority : majority)(swim, input, out)
+    (zoneNames.has(swim.self.id) ? minority : majority).Swim.step(swim, input, out)
 
   const simulation = new Simulation({ plan, params: Params.lan, step, observers: [{ onEvent }] })
   simulation.run(plan.duration)

@@ -2,7 +2,7 @@
  *
  * Usage: npm run sim -- outage [--seeds 200] [--from 1] [--cuts 2/9,3/9,4/9,10/30,33/100] [--loss 0.1]
  *
- * `--old VERSION` runs every member on an earlier release, and `--mixed VERSION` the members that are cut off. */
+ * `--old VERSION` runs every member on the previous release, and `--mixed VERSION` the members that are cut off. */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import * as Releases from "../network/Releases.ts"

@@ -1,5 +1,4 @@
-/** Runs each checker beside earlier releases, and proves that it detects their bugs. The `sweeps` stage has the seed
- * sweeps of this release alone. */
+/** Runs each checker beside the previous release. The `sweeps` stage has the seed sweeps of this release alone. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
@@ -18,53 +17,12 @@ const holds = async (args: string) => {
   assert.match(output, /^0 violations/m, output)
 }
 
-describe.concurrent("the contract of replicated state", () => {
+describe.concurrent("with members on the previous release", () => {
   for (const release of ["upgrade", "rollback"]) {
-    it(`holds through the ${release} with 0.4.0`, () => holds(`--seeds 50 --release ${release}`))
+    it(`replicated state keeps its contract through the ${release}`, () => holds(`--seeds 50 --release ${release}`))
   }
 
-  for (const [step, violates] of [["rolling", "graceful"], ["blue-green", "graceful"], ["picky", "kept"]]) {
-    it(`fails on 0.4.0 in ${step}`, async () =>
-      assert.include(await sweep(`--seeds 20 --first --release old --only ${step}`), `[${violates}]`))
-  }
-})
+  it("a map's histories hold through a deploy, and back", () => holds("--maps --seeds 100 --release upgrade"))
 
-describe.concurrent("the histories of a replicated map", () => {
-  for (const old of ["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"]) {
-    it(`hold through a deploy from ${old}, and back`, () => holds(`--maps --seeds 100 --release upgrade --old ${old}`))
-  }
-
-  const faults = [
-    ["freeze", "kept"],
-    ["partition", "kept"],
-    ["rollback", "readable"],
-    ["blue-frozen", "kept"],
-    ["link", "stale"],
-    ["stranded", "absent"],
-    ["rolling", "own-write"]
-  ]
-  for (const [step, violates] of faults) {
-    it(`fail on 0.5.0 in ${step}`, async () =>
-      assert.include(await sweep(`--maps --seeds 20 --release old --old 0.5.0 --only ${step}`), `[${violates}]`))
-  }
-
-  const pauses = { pause: "order", "few-survivors": "recovers", "former-master": "counts", "listed-crash": "listed" }
-  for (const [step, violates] of Object.entries(pauses)) {
-    it(`fail on 0.7.0 in ${step}`, async () =>
-      assert.include(
-        await sweep(`--maps --seeds 20 --size 10 --release old --old 0.7.0 --only ${step}`),
-        `[${violates}]`
-      ))
-  }
-
-  const crashes = {
-    "busy-crash": /\[survives\]/,
-    "split-crash": /\[survives\] key \d+, removed at \d+, is back/,
-    "mass-crash": /\[copies\]/,
-    "lossy-stop": /\[certain\]/
-  }
-  for (const [step, violation] of Object.entries(crashes)) {
-    it(`fail on 0.6.0 in ${step}`, async () =>
-      assert.match(await sweep(`--maps --seeds 30 --release old --only ${step}`), violation))
-  }
+  it("a map's histories hold through faults", () => holds("--maps --seeds 100 --release mixed"))
 })

@@ -1,8 +1,6 @@
-/** A short sweep of both checkers, alone and beside older releases. `Contract.extended.test.ts` has the full sweep. */
+/** A short sweep of both checkers, alone and beside the previous release. `Contract.extended.test.ts` has the full sweep. */
 import { assert, describe, it } from "@effect/vitest"
-import { Effect, identity, Layer, Logger, Option, Schema } from "effect"
-import { TestClock } from "effect/testing"
-import { increment, Stock } from "../../library/replicated/Fixtures.ts"
+import { Effect } from "effect"
 import * as Contract from "./Contract.ts"
 import * as Schedules from "./history/Schedules.ts"
 import * as Previous from "./Previous.ts"
@@ -25,9 +23,9 @@ describe("the contract of replicated state", () => {
   it.live("reports no loss when a connection attempt to the replaced master fails after a partition has healed", () =>
     holds([1914], {}))
 
-  it.live("holds through a rolling deploy from 0.4.0, and back", () =>
+  it.live("holds through a rolling deploy from the previous release, and back", () =>
     Effect.gen(function*() {
-      const old = yield* Effect.promise(() => Previous.load("0.4.0"))
+      const old = yield* Effect.promise(() => Previous.load())
       yield* holds([1, 2, 3], { library: old, upgrade: Trial.current })
       yield* holds([4, 5], { upgrade: old, only: [] })
     }))
@@ -63,25 +61,9 @@ describe("the history of a replicated map", () => {
   it.live("ignores a write that arrives after its sender has moved to another master", () =>
     holds({ seed: 37, only: ["link"] }))
 
-  it.effect("reads and updates through a master on 0.6.0", () =>
-    Effect.gen(function*() {
-      const old = yield* Effect.promise(() => Previous.load("0.6.0"))
-      const layer = ({ name }: { readonly name: string }) => {
-        const { Handover, Roles } = name === "a" ? old : Trial.current
-        return Layer.provideMerge(Handover.layerMap(Stock, { schema: Schema.String }), Roles.layer)
-      }
-      const cluster = yield* Trial.current.TestCluster.make({ seeds: ["a"], layer })
-      yield* Effect.andThen(cluster.start("a"), TestClock.adjust("1 second"))
-      const { run } = yield* Effect.tap(cluster.start("b"), TestClock.adjust("5 seconds"))
-      const read = Stock.use(({ update }) => update("count", identity))
-      assert.deepStrictEqual(yield* run(Effect.all([read, increment, read])), [Option.none(), 1, Option.some("1")])
-    }).pipe(Effect.provide(Logger.layer([]))))
-
-  for (const release of ["0.5.0", "0.6.0", "0.7.0", "0.8.0"] as const) {
-    it.live(`holds through a rolling deploy from ${release}, and back`, () =>
-      Effect.flatMap(
-        Effect.promise(() => Previous.load(release)),
-        (library) => holds({ seed: 3, library, releases: [Trial.current, library] })
-      ))
-  }
+  it.live("holds through a rolling deploy from the previous release, and back", () =>
+    Effect.flatMap(
+      Effect.promise(() => Previous.load()),
+      (library) => holds({ seed: 3, library, releases: [Trial.current, library] })
+    ))
 })

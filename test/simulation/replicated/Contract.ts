@@ -259,8 +259,7 @@ export const run = ({ library = Trial.current, only, seed, upgrade, verbose = fa
       verbose
     })
     const names = trial.unused(2 + trial.below(4))
-    // Members of 0.4.0 take half a minute to find a returning seed, so a deploy from it needs every member as a seed.
-    const seeds = names.slice(0, upgrade === undefined ? [1, 1, 2, names.length][trial.below(4)] : names.length)
+    const seeds = names.slice(0, [1, 1, 2, names.length][trial.below(4)])
     done.push(`${isMap ? "map" : "value"} on ${names.join("")} with the seeds ${seeds.join("")}`)
     for (const name of names) {
       yield* trial.start(name, { seeds })
@@ -276,11 +275,7 @@ export const run = ({ library = Trial.current, only, seed, upgrade, verbose = fa
       master = yield* check(trial, undefined)
       if (trial.below(3) > 0) continue
       done.push("stall")
-      // A successor that runs 0.4.0 starts from its own copy, even if another is newer.
-      const copied = [...trial.record.copied]
-      const isStrict = others(trial, master).every((name) => trial.setupOf(name).library === Trial.current)
-      const kept = yield* steps.stall(trial, master)
-      master = yield* check(trial, isStrict ? kept : copied)
+      master = yield* check(trial, yield* steps.stall(trial, master))
     }
     const choices = only ?? Object.keys(steps) as Array<Name>
     for (let left = choices.length === 0 ? 0 : trial.below(4) === 0 ? 3 : 1; left > 0; left--) {

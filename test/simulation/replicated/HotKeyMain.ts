@@ -1,6 +1,6 @@
 /** Measures how many updates to one key complete per second of virtual time, from three members other than the master.
  *
- * Usage: npm run sim -- hot-key [--rate 1500] [--round-trip 20] [--seconds 5] [--seed 1] [--old 0.6.0] */
+ * Usage: npm run sim -- hot-key [--rate 1500] [--round-trip 20] [--seconds 5] [--seed 1] [--old 0.11.0] */
 import { Clock, Context, Effect, Layer, Logger, Option, Schema } from "effect"
 import { TestClock } from "effect/testing"
 import process from "node:process"
@@ -18,7 +18,7 @@ const { values } = parseArgs({
     old: { type: "string" }
   }
 })
-const library = values.old === undefined ? current : await Previous.load(values.old as "0.6.0")
+const library = values.old === undefined ? current : await Previous.load(values.old)
 const seconds = Number(values.seconds)
 const latency = Number(values["round-trip"]) / 2
 const goal = 1000

@@ -15,14 +15,13 @@ export class Violation extends Schema.TaggedError<Violation>()("Violation", {
 }) {}
 
 export interface Library {
-  readonly release: "0.4.0" | "0.5.0" | "0.6.0" | "0.7.0" | "0.8.0" | "0.9.0" | "current"
   readonly Handover: typeof Handover
   readonly Roles: typeof Roles
   readonly SharedStores: typeof SharedStores
   readonly TestCluster: typeof TestCluster
 }
 
-export const current: Library = { release: "current", Handover, Roles, SharedStores, TestCluster }
+export const current: Library = { Handover, Roles, SharedStores, TestCluster }
 
 /** How a member is configured the next time that it starts. */
 export interface Setup {
@@ -42,9 +41,8 @@ export class Log extends Context.Service<Log, {
   readonly append: (n: number) => Effect.Effect<void, Handover.NotMaster | Handover.InvalidEntry>
   readonly onMaster: Effect.Effect<Numbers, Handover.NotMaster | Handover.InvalidEntry>
   readonly copy: Effect.Effect<Option.Option<Numbers>>
-  /** 0.4.0 has neither of these. */
-  readonly read: Effect.Effect<Numbers, Handover.NoCopy> | undefined
-  readonly losses: Stream.Stream<Handover.Loss> | undefined
+  readonly read: Effect.Effect<Numbers, Handover.NoCopy>
+  readonly losses: Stream.Stream<Handover.Loss>
 }>()("Log") {}
 
 class Value extends Context.Service<Value, Handover.ReplicatedState<Numbers>>()("Value") {}

@@ -1,7 +1,7 @@
 /** Checks replicated state over many seeds: its contract, or with `--maps`, the histories of a map's clients.
  *
  * Usage: npm run sim -- replicated [--maps] [--seeds 2000] [--from 1] [--only STEP,...] [--first] [--verbose]
- * [--size MEMBERS] [--release old|upgrade|rollback|mixed] [--old VERSION]. The old release defaults to 0.4.0, or to 0.6.0 with `--maps`, where
+ * [--size MEMBERS] [--release old|upgrade|rollback|mixed]. `--release` brings in the previous release. With `--maps`,
  * `upgrade` also rolls back, and `mixed` runs the faults with members of both releases.
  * `--first` stops at the first violation. */
 import * as Effect from "effect/Effect"
@@ -20,7 +20,6 @@ const { values } = parseArgs({
     size: { type: "string" },
     only: { type: "string" },
     release: { type: "string" },
-    old: { type: "string" },
     first: { type: "boolean" },
     verbose: { type: "boolean" }
   }
@@ -29,8 +28,7 @@ const { values } = parseArgs({
 // Many calls fail, and their stack traces are costly.
 if (!values.verbose) Error.stackTraceLimit = 0
 
-const version = values.old as "0.5.0" | undefined ?? (values.maps ? "0.6.0" : "0.4.0")
-const old = values.release === undefined ? current : await Previous.load(version)
+const old = values.release === undefined ? current : await Previous.load()
 const release = values.release as "old" | "upgrade" | "rollback"
 const options = { only: values.only?.split(",") as Array<never> | undefined, verbose: values.verbose }
 

@@ -85,28 +85,25 @@ it("keeps a destination's --keep after a visit to another, and backups that were
   expect(await site.enable()).toContain("keeping 90")
 })
 
-it.each(["0.6.0", "0.7.0"] as const)(
-  "prunes and restores what %s stored, before an upgrade and after a rollback",
-  async (old) => {
-    const site = await start(old)
-    await site.enable(site.disk, "--keep=2")
-    await site.run("offsite run")
-    await site.use("current")
-    expect(await site.run(`restore ${site.disk} ${site.passphrase} --dry-run`)).not.toContain("warning")
-    for (const release of ["current", old, "current"] as const) {
-      await site.up(release)
-      const [, newest] = site.backups()
-      const restored = await site.run(`restore ${site.disk} ${site.passphrase} --dry-run`)
-      expect(restored).not.toContain("warning")
-      if (release === "current") expect(restored).toContain(newest)
-      expect(await site.run("offsite run")).not.toContain("warning")
-      expect(site.backups()).toEqual([newest, expect.any(String)])
-    }
+it("prunes and restores what the previous release stored, before an upgrade and after a rollback", async () => {
+  const site = await start("previous")
+  await site.enable(site.disk, "--keep=2")
+  await site.run("offsite run")
+  await site.use("current")
+  expect(await site.run(`restore ${site.disk} ${site.passphrase} --dry-run`)).not.toContain("warning")
+  for (const release of ["current", "previous", "current"] as const) {
+    await site.up(release)
+    const [, newest] = site.backups()
+    const restored = await site.run(`restore ${site.disk} ${site.passphrase} --dry-run`)
+    expect(restored).not.toContain("warning")
+    expect(restored).toContain(newest)
+    expect(await site.run("offsite run")).not.toContain("warning")
+    expect(site.backups()).toEqual([newest, expect.any(String)])
   }
-)
+})
 
-it.each(["0.6.0", "current"] as const)("restores a volume after a change of settings, on %s", async (release) => {
-  const site = await start(release)
+it("restores a volume after a change of settings", async () => {
+  const site = await start()
   await site.run(`backup ${site.at("b.tar")}`)
   await site.run("update shop --env LEVEL=debug")
   await site.call("/add/2")
@@ -199,7 +196,7 @@ it.runIf(Privileges.canMount())(
   }
 )
 
-it("reports a gap in the whole key-value store once, and still lists it for the 0.7.0 CLI", async () => {
+it("reports a gap in the whole key-value store once", async () => {
   const site = await start()
   await site.run("update shop --kv=A=a --kv=B=b")
   for (const namespace of ["a", "b"]) await site.run(`kv put ${namespace} key value`)
@@ -221,8 +218,4 @@ it("reports a gap in the whole key-value store once, and still lists it for the 
   expect(restored).toContain("2 namespaces")
   expect(restored.match(/the store is down/g)).toHaveLength(1)
   expect(await site.run("offsite list")).toContain("* (unusable namespace)")
-  await site.use("0.7.0")
-  for (const place of ["", ` ${site.disk} ${site.passphrase}`]) {
-    expect(await site.run(`offsite list${place}`)).toContain("incomplete")
-  }
 })

@@ -1,21 +1,22 @@
-/** One node with a SQLite app and a directory for its backups. It can be cloned, and can run a recorded release. */
+/** One node with a SQLite app and a directory for its backups. It can be cloned, and can run the previous release. */
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { expect } from "vitest"
 import * as Project from "../../bundler/Project.ts"
 import { bundled } from "../../tools/Command.ts"
-import * as Installed from "../../tools/Installed.ts"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import * as Ledger from "./Ledger.ts"
 import { adminHeaders, ended, LocalCluster, shoal, type StartOptions } from "./LocalCluster.ts"
 
 const env = { SHOAL_KEY: btoa("k".repeat(32)) }
 
-export type Release = "0.6.0" | "0.7.0" | "current"
+export type Release = "previous" | "current"
 
 export class BackupSite {
   readonly cluster: LocalCluster
   readonly #entries: Record<string, string>
+  #previous: string | undefined
 
   private constructor(cluster: LocalCluster, entries: Record<string, string>) {
     this.cluster = cluster
@@ -50,16 +51,8 @@ export class BackupSite {
 
   /** Chooses the release of the next commands, and of the node's next start. */
   async use(release: Release): Promise<void> {
-    const folder = this.at(release)
-    if (release !== "current" && !Fs.existsSync(folder)) {
-      Fs.mkdirSync(folder)
-      const tarball = `${Installed.root}/test/compat/${release}/recorded/shoal-${release}.tgz`
-      execFileSync("tar", ["-xzf", tarball, "-C", folder, "--strip-components=1"])
-      Fs.symlinkSync(`${Installed.root}/node_modules`, `${folder}/node_modules`)
-    }
-    this.#entries["n1"] = release === "current"
-      ? await bundled()
-      : Path.join(folder, JSON.parse(Fs.readFileSync(`${folder}/package.json`, "utf8")).bin.shoal)
+    if (release === "previous") this.#previous ??= PreviousRelease.unpack(this.at("previous"))
+    this.#entries["n1"] = (release === "previous" ? this.#previous : undefined) ?? await bundled()
   }
 
   async down(): Promise<void> {

@@ -1,10 +1,9 @@
 /** Tests `shoal deploy` with each runtime on a real node. */
 import { assert, describe, it } from "@effect/vitest"
-import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Project from "../../bundler/Project.ts"
-import { LocalCluster, shoal } from "./LocalCluster.ts"
+import { shoal } from "./LocalCluster.ts"
 import * as SharedCluster from "./SharedCluster.ts"
 
 const cluster = await SharedCluster.use()
@@ -110,28 +109,6 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     assert.strictEqual((await cluster.node("n1").call("/function/site/")).status, 404)
     await deploy("site", files, "--spa")
     assert.deepStrictEqual([await get("site/a/b"), await get("site/main.js")], Object.values(files))
-  })
-
-  it("falls back to a worker on a 0.2.0 node, or else names the node", async () => {
-    const [root, folder] = [Path.resolve(import.meta.dirname, "../../.."), Path.join(cluster.folder, "old")]
-    Project.write(folder, {
-      "page.txt": "page",
-      "beside.js":
-        `module.exports = () => new Response(require("fs").readFileSync(require("path").join(__dirname, "page.txt")))`,
-      "relative.js": `module.exports = () => new Response(require("fs").readFileSync("page.txt"))`
-    })
-    execFileSync("tar", ["xzf", Path.join(root, "test/compat/0.2.0/recorded/shoal-0.2.0.tgz"), "-C", folder])
-    Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(folder, "package/node_modules"))
-    const old = await LocalCluster.start(1, { entry: Path.join(folder, "package/src/cli/shoal.js") })
-    try {
-      const paths = ["beside.js", "relative.js"].map((name) => Path.join(folder, name))
-      const { stderr } = await shoal(["deploy", ...paths, "--server", old.node("n1").http])
-      assert.match(stderr, /^warning: running beside as a process .* Deploying it as a worker instead$/m)
-      assert.match(stderr, /^shoal: running relative as a process requires Shoal 0\.3\.0 .*: upgrade n1$/m)
-      assert.strictEqual((await old.node("n1").call("/function/beside")).body, "page")
-    } finally {
-      await old.stop()
-    }
   })
 
   it("keeps variables on request, and otherwise warns about losing them", async () => {

@@ -216,15 +216,15 @@ it("delivers every byte to the right call, despite slow readers and aborts", asy
   await runSpilled("n2", "forwarded")
 })
 
-it.each(
-  ["0.3.0", "0.4.0"].flatMap((release) => [["to", release, "n1"], ["from", release, "n2"]])
-)("delivers every byte of calls forwarded %s a %s node", async (_, release, old) => {
-  await start({ [old]: Builds.recorded(release) })
-  for (const kind of Bodies.kinds) {
-    expect((await nodes?.cluster.node("n2").call(`/function/${kind}`))?.headers["x-shoal-node"]).toBe("n1")
+it.each([["to", "n1"], ["from", "n2"]])(
+  "delivers every byte of calls forwarded %s the previous release",
+  async (_, old) => {
+    await start({ [old]: Builds.recorded() })
+    for (const kind of Bodies.kinds) {
+      expect((await nodes?.cluster.node("n2").call(`/function/${kind}`))?.headers["x-shoal-node"]).toBe("n1")
+    }
+    await runAll(makePlans(100).map((plan) => ({ ...plan, route: "forwarded" })))
+    if (old === "n1") await runSpilled("n2", "forwarded")
+    else await runAll(makeLargePlans().map((plan) => ({ ...plan, route: "forwarded" })))
   }
-  await runAll(makePlans(100).map((plan) => ({ ...plan, route: "forwarded" })))
-  if (release === "0.3.0") return
-  if (old === "n1") await runSpilled("n2", "forwarded")
-  else await runAll(makeLargePlans().map((plan) => ({ ...plan, route: "forwarded" })))
-})
+)

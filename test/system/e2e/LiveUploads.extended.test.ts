@@ -1,10 +1,9 @@
-/** Programs that worked with 0.4.0. Each runs on the recorded package too, which proves that. */
+/** Request bodies that stay open while their handler runs, on every path through the gateway. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import * as Path from "node:path"
-import * as Builds from "../../bench/Builds.ts"
 import * as Project from "../../bundler/Project.ts"
 import * as Nodes from "../../runtime/gateway/Nodes.ts"
 import { bundled } from "../../tools/Command.ts"
@@ -13,14 +12,13 @@ import { shoal } from "./LocalCluster.ts"
 import * as Site from "./Site.ts"
 import * as Tus from "./Tus.ts"
 
-describe.each(["0.4.0", "this release"])("%s", (release) => {
+describe("two nodes", () => {
   let nodes: Site.Site
   const routes = new Map<string, Site.Routes>()
-  const old = Builds.recorded("0.4.0")
 
   beforeAll(async () => {
     const runtimes = ["worker", "process"]
-    nodes = await Site.start(2, { entry: release === "0.4.0" ? old : await bundled() })
+    nodes = await Site.start(2, { entry: await bundled() })
     const file = Path.join(nodes.cluster.folder, "app", "index.mjs")
     Fs.cpSync(Path.join(import.meta.dirname, "servers/streams-node/index.mjs"), file)
     for (const runtime of runtimes) {
@@ -78,22 +76,8 @@ describe.each(["0.4.0", "this release"])("%s", (release) => {
       Procfile: "web: UID=1234; node server.js $UID\n",
       "server.js": `require("node:http").createServer((_, out) => out.end(process.argv[2])).listen(process.env.PORT)`
     })
-    const { code, stderr } = await shoal(["deploy", app, "--server", node.http], { entry: old, env: nodes.env })
+    const { code, stderr } = await shoal(["deploy", app, "--server", node.http], { env: nodes.env })
     expect(code, stderr).toBe(0)
     expect((await node.call("/function/uid")).body).toBe("1234")
-  })
-
-  it("lets the 0.4.0 CLI restore its own backup", async () => {
-    const { folder } = nodes.cluster
-    const [file, backup] = [Path.join(folder, "fixed.mjs"), Path.join(folder, "backup.tar")]
-    Fs.writeFileSync(file, "export default () => new Response('fixed')")
-    const steps = [["deploy", file, "--concurrency=100", "--timeout=30s"], ["backup", backup], ["restore", backup]]
-    for (const args of steps) {
-      const { code, stderr } = await shoal([...args, "--server", nodes.cluster.node("n1").http], {
-        entry: old,
-        env: nodes.env
-      })
-      expect(code, stderr).toBe(0)
-    }
   })
 })

@@ -9,25 +9,22 @@ const { lookup } = dns
 dns.lookup = (host, ...rest) =>
   /^[0-9.]+$/.test(host) ? lookup(host, ...rest) : process.nextTick(rest.at(-1), new Error("no DNS"))`
 
-it.each(["0.6.0", "current"] as const)(
-  "sends nothing to the old provider after a move to Amazon, on %s",
-  async (release) => {
-    await using site = await BackupSite.make({
-      execArgv: [`--import=data:text/javascript,${encodeURIComponent(withoutDns)}`]
-    })
-    const old = await S3Server.start(site.at("s3"), "backups", "minio")
-    onTestFinished(old.stop)
-    onTestFinished(() => void vi.unstubAllEnvs())
-    for (const name of ["NO_PROXY", "no_proxy"]) vi.stubEnv(name, "*")
-    await site.up(release)
-    await site.deploy()
-    vi.stubEnv("AWS_ACCESS_KEY_ID", S3Server.credentials.accessKeyId)
-    vi.stubEnv("AWS_SECRET_ACCESS_KEY", S3Server.credentials.secretAccessKey)
-    await site.enable("s3://backups/shop", `--endpoint=${old.endpoint}`)
-    const onRequest = old.state.isFailing = vi.fn(() => true)
-    vi.stubEnv("AWS_ACCESS_KEY_ID", "another-key")
-    expect(await site.run(`offsite enable s3://backups/shop --region=eu-central-1 ${site.passphrase}`, 1))
-      .toMatch(/s3\.eu-central-1\.amazonaws\.com[^]*no DNS/)
-    expect(onRequest).not.toHaveBeenCalled()
-  }
-)
+it("sends nothing to the old provider after a move to Amazon", async () => {
+  await using site = await BackupSite.make({
+    execArgv: [`--import=data:text/javascript,${encodeURIComponent(withoutDns)}`]
+  })
+  const old = await S3Server.start(site.at("s3"), "backups", "minio")
+  onTestFinished(old.stop)
+  onTestFinished(() => void vi.unstubAllEnvs())
+  for (const name of ["NO_PROXY", "no_proxy"]) vi.stubEnv(name, "*")
+  await site.up()
+  await site.deploy()
+  vi.stubEnv("AWS_ACCESS_KEY_ID", S3Server.credentials.accessKeyId)
+  vi.stubEnv("AWS_SECRET_ACCESS_KEY", S3Server.credentials.secretAccessKey)
+  await site.enable("s3://backups/shop", `--endpoint=${old.endpoint}`)
+  const onRequest = old.state.isFailing = vi.fn(() => true)
+  vi.stubEnv("AWS_ACCESS_KEY_ID", "another-key")
+  expect(await site.run(`offsite enable s3://backups/shop --region=eu-central-1 ${site.passphrase}`, 1))
+    .toMatch(/s3\.eu-central-1\.amazonaws\.com[^]*no DNS/)
+  expect(onRequest).not.toHaveBeenCalled()
+})

@@ -15,7 +15,6 @@ import * as Package from "./UpgradePackage.ts"
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-volumes-"))
 const releases = Path.join(folder, "releases")
-const oldRelease = Path.join(import.meta.dirname, "../../compat/0.4.0/recorded/shoal-0.4.0.tgz")
 const quick = ["--release-hold=200ms", "--release-calls=0", "--release-shares=50%"]
 
 let cluster: LocalCluster
@@ -159,27 +158,11 @@ describe("an app with a volume", () => {
     expect(await writer.verify()).toEqual([])
   })
 
-  it("is not handed to 0.4.0, which would run it without its volume", async () => {
-    Fs.copyFileSync(oldRelease, Path.join(releases, "shoal-0.4.0.tgz"))
-    await expectRefusal(["upgrade", "apply", "0.4.0"], "would run apps without their volumes")
-    Fs.rmSync(Path.join(releases, "shoal-0.4.0.tgz"))
-    expect(await writer.verify()).toEqual([])
-  })
-
   it("says why it is unavailable while its node is down, and returns with that node", async () => {
     const owner = cluster.node((await describeVolume()).node)
     await stop(owner, "SIGKILL")
     await expect.poll(() => call("ledger")).toMatchObject({ status: 503, body: expect.stringContaining(owner.name) })
     await expectRefusal(["deploy", write("ledger", Ledger.project("v4"))], `is on ${owner.name}, which is not running`)
-    // Nor does 0.4.0 start on that node's disk.
-    execFileSync("tar", ["xzf", oldRelease, "-C", write("old", { "package.json": "{}" })])
-    Fs.symlinkSync(
-      Path.join(import.meta.dirname, "../../../node_modules"),
-      Path.join(folder, "old/package/node_modules")
-    )
-    await expectRefusal(["up", `--name=${owner.name}`, `--data-dir=${owner.dataDir}`], "written by a newer release", {
-      entry: Path.join(folder, "old/package/src/cli/shoal.js")
-    })
     entries = [...entries, await cluster.again(owner)]
     await cluster.settled(3)
     await writer.verify()

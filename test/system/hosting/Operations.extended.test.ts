@@ -5,7 +5,7 @@ import * as Operator from "./Operator.ts"
 it.for(
   [
     ["settings", "changes a setting everywhere, and undoes one that fails"],
-    ["upgrade", "upgrades a cluster from 0.4.0, rolls back, and replaces a machine"],
+    ["upgrade", "upgrades a cluster from the previous release, rolls back, and replaces a machine"],
     ["single", "upgrades and moves a single machine, and rejects a release that does not start"]
   ] as const
 )("%s: %s", ([name], { signal }) => Operator.isolate("OperationsMain.ts", [name], signal))

@@ -1,10 +1,10 @@
 /** The scenarios of `Operations.extended.test.ts`: `OperationsMain.ts FOLDER SCENARIO`. */
 import * as assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import * as Installed from "../../tools/Installed.ts"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Package from "../e2e/UpgradePackage.ts"
 import type { Server } from "./Debian.ts"
@@ -103,12 +103,7 @@ const settings = async (): Promise<void> => {
   })
 }
 
-/** The package of 0.4.0 cannot isolate functions. */
-const unpackOld = (): Operator.Options => {
-  execFileSync("tar", ["-xzf", Path.join(Installed.root, "test/compat/0.4.0/recorded/shoal-0.4.0.tgz"), "-C", folder])
-  const { bin } = JSON.parse(Fs.readFileSync(Path.join(folder, "package/package.json"), "utf8"))
-  return { cli: Path.join(folder, "package", bin.shoal) }
-}
+const unpackOld = (): Operator.Options => ({ cli: PreviousRelease.unpack(Path.join(folder, "previous")) })
 
 const upgrade = async (): Promise<void> => {
   const [m1, m2, m3, m4] = await Promise.all([boot(1), boot(2), boot(3), boot(4)])
@@ -120,7 +115,7 @@ const upgrade = async (): Promise<void> => {
     underLoad(founders, async () => {
       assert.match(await shoal("machine upgrade --release-hold 1s"), /every machine runs Shoal.*\nFor an hour/)
       await shoal("upgrade abort --follow")
-      await assertReleases(["0.4.0", "0.4.0", "0.4.0"])
+      await assertReleases(founders.map(() => PreviousRelease.version))
       await shoal("machine upgrade --finalize")
       await assertReleases([version, version, version])
     }))

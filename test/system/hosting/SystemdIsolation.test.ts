@@ -4,7 +4,6 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { afterAll } from "vitest"
-import * as Installed from "../../tools/Installed.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Package from "../e2e/UpgradePackage.ts"
 import { call, freePort } from "./Calls.ts"
@@ -32,7 +31,6 @@ describe("a service with --isolation required", () => {
     Fs.writeFileSync(`${disk}/log`, "")
     onTestFailed(() => console.error(Fs.readFileSync(`${disk}/log`, "utf8")))
     await Package.pack(disk, next)
-    Fs.copyFileSync(Path.join(Installed.root, "test/compat/0.3.0/recorded/shoal-0.3.0.tgz"), `${disk}/shoal-0.3.0.tgz`)
     await using systemd = await Systemd.start(folder, {
       "etc/systemd/system/shoal.service.d/log.conf": "[Service]\nStandardOutput=append:/var/lib/private/log\n",
       "srv/key": Buffer.alloc(32, 7).toString("base64"),
@@ -62,7 +60,6 @@ describe("a service with --isolation required", () => {
     }
     await assertIsolated()
 
-    assert.include(await shoal("upgrade", "apply", "0.3.0").catch(String), "0.3.0 cannot isolate functions")
     await shoal("upgrade", "apply", next)
     await waitUntil(`the node runs ${next}`, async () => (await shoal("doctor").catch(String)).includes(`run ${next}`))
     await assertIsolated()

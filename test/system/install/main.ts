@@ -56,7 +56,6 @@ const install = async (name: string, source: string): Promise<Project> => {
 }
 
 const compile = async (project: Project): Promise<void> => {
-  Fs.copyFileSync(Path.join(root, "test/compat/api.ts"), Path.join(project.folder, "api.ts"))
   Fs.copyFileSync(Path.join(root, "test/sdk/Functions.types.ts"), Path.join(project.folder, "typed.ts"))
   await project.compile(Path.join(root, "node_modules/typescript/bin/tsc"))
 }

@@ -1,5 +1,5 @@
 /** Deploys each program with `shoal deploy DIR`, and compares its responses with those under `npm start` and under
- * the recorded releases of Shoal. */
+ * the previous release of Shoal. */
 import { execFile, execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -8,11 +8,11 @@ import process from "node:process"
 import { promisify } from "node:util"
 import { afterAll, assert, beforeAll, it } from "vitest"
 import * as Ports from "../../../src/runtime/executor/process/Ports.ts"
+import * as Builds from "../../bench/Builds.ts"
 import * as Grouping from "../../tools/Grouping.ts"
 import * as PlainNode from "../apps/PlainNode.ts"
 import { type Answer, LocalCluster, request, type Run, shoal } from "../e2e/LocalCluster.ts"
 import * as Conventions from "./differential/Conventions.ts"
-import * as Differences from "./differential/Differences.ts"
 import * as Handlers from "./differential/Handlers.ts"
 import * as Plans from "./differential/Plans.ts"
 import type { Program } from "./differential/Program.ts"
@@ -95,15 +95,6 @@ beforeAll(async () => {
 })
 afterAll(() => Fs.rmSync(root, { recursive: true }))
 
-/** Unpacks a recorded release where it finds this repository's dependencies, and returns its CLI. */
-const unpack = (release: string): string => {
-  const folder = Path.join(installed, "../releases", release)
-  const archive = Path.join(import.meta.dirname, `../../compat/${release}/recorded/shoal-${release}.tgz`)
-  Fs.mkdirSync(folder, { recursive: true })
-  execFileSync("tar", ["-xzf", archive, "-C", folder, "--strip-components=1"])
-  return Path.join(folder, "src/cli/shoal.js")
-}
-
 interface Recording {
   /** A program that could not be deployed has no responses. */
   readonly responses: ReadonlyMap<Program, ReadonlyArray<Answer>>
@@ -122,13 +113,12 @@ const deploy = async (group: ReadonlyArray<Program>, server: string, entry?: str
   return rest.length === group.length ? stderr : stderr + await deploy(rest, server, entry)
 }
 
-const record = async (release: string): Promise<Recording> => {
-  const hasDomains = release !== "0.2.0"
+const record = async (release: "previous" | "current"): Promise<Recording> => {
   for (const program of programs) {
-    const settings = { ...program.settings, ...hasDomains ? { domains: [`${program.name}.test`] } : {} }
+    const settings = { ...program.settings, domains: [`${program.name}.test`] }
     Fs.writeFileSync(Path.join(directoryOf(program), "function.json"), JSON.stringify(settings))
   }
-  const entry = release === "current" ? undefined : unpack(release)
+  const entry = release === "current" ? undefined : Builds.recorded()
   // Workers write to the node's working directory.
   const cwd = Fs.mkdtempSync(Path.join(root, "node-"))
   const place = { host: Ports.loopback, command: ["sh", "-c", `cd "$0" && exec "$@"`, cwd] } as const
@@ -146,7 +136,7 @@ const record = async (release: string): Promise<Recording> => {
     const deployed = (await node.json<Array<{ name: string }>>("/system/functions")).map(({ name }) => name)
     const responses = new Map<Program, ReadonlyArray<Answer>>()
     for (const program of programs.filter(({ name }) => deployed.includes(name))) {
-      responses.set(program, await callAll(hasDomains ? node.http : `${node.http}/function/${program.name}`, program))
+      responses.set(program, await callAll(node.http, program))
     }
     return { responses, output }
   } finally {
@@ -179,25 +169,18 @@ it.each(Conventions.all)("$name follows Shoal's conventions", async (program) =>
   assert.strictEqual((await responsesOf(program)).at(-1)?.body, program.expected)
 })
 
-it.each(Object.entries(Differences.byRelease))(
-  "differs from %s only for the listed reasons",
-  async (release, reasons) => {
-    const { responses } = await (current ??= record("current"))
-    const recorded = (await record(release)).responses
-    const outcome = (answers: ReadonlyArray<Answer> = []): string =>
-      JSON.stringify(answers.map(({ body, status }) => [status, body]))
-    const different = programs.filter((program) => outcome(recorded.get(program)) !== outcome(responses.get(program)))
-    const listed = Object.values(reasons).flatMap((names) => names.split(" "))
-    const unlisted = different.filter(({ name }) => !listed.includes(name))
-    assert.deepStrictEqual(unlisted.map((one) => `${one.name}: ${outcome(recorded.get(one)).slice(0, 150)}`), [])
-    assert.sameMembers(listed, different.map(({ name }) => name))
-  }
-)
+it("differs from the previous release in no program's responses", async () => {
+  const { responses } = await (current ??= record("current"))
+  const recorded = (await record("previous")).responses
+  const outcomes = (all: Recording["responses"]) =>
+    programs.map((program) => [program.name, all.get(program)?.map(({ body, status }) => [status, body])])
+  assert.deepStrictEqual(outcomes(responses), outcomes(recorded))
+})
 
-it("differs from 0.8.0 in no program's runtime, size or files", async () => {
+it("differs from the previous release in no program's runtime, size or files", async () => {
   await (current ??= record("current"))
   const args = ["deploy", ...programs.map(directoryOf), "--dry-run", "--json"]
-  const before = Plans.parse((await shoal(args, { entry: unpack("0.8.0") })).stdout)
+  const before = Plans.parse((await shoal(args, { entry: Builds.recorded() })).stdout)
   assert.lengthOf(before, programs.length)
   assert.deepStrictEqual(Plans.compare(before, Plans.parse((await shoal(args)).stdout)), [])
 })

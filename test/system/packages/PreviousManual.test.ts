@@ -7,14 +7,10 @@ import { expect, it } from "vitest"
 import { write } from "../../bundler/Project.ts"
 import { blocksOf } from "../../docs/CodeBlocks.ts"
 import * as Installed from "../../tools/Installed.ts"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import { LocalCluster } from "../e2e/LocalCluster.ts"
 import { Project } from "../install/Project.ts"
 import * as Plans from "./differential/Plans.ts"
-
-const previous = Path.join(Installed.root, "test/compat/0.8.0/recorded/shoal-0.8.0.tgz")
-
-/** 0.8.0 deployed a handler that imports `shoal` as an app with all of Shoal. */
-const corrected = ["functions-0: runtime, size, files", "writing-1: runtime, size, files"]
 
 const site = {
   "index.html": `<script src="a.js"></script>`,
@@ -68,7 +64,7 @@ const record = async (project: Project) => {
   }
 }
 
-it("differs from 0.8.0 only in corrected results", async () => {
+it("deploys and runs the previous manual's functions as that release does", async () => {
   using folder = Fs.mkdtempDisposableSync(Path.join(Os.tmpdir(), "shoal-previous-"))
   const run = async (name: string, tarball: string) => {
     const project = new Project(Path.join(folder.path, name))
@@ -76,10 +72,10 @@ it("differs from 0.8.0 only in corrected results", async () => {
     writeFunctions(Path.join(folder.path, "before/node_modules/shoal"), Path.join(project.folder, "fns"))
     return record(project)
   }
-  const before = await run("before", previous)
+  const before = await run("before", PreviousRelease.tarball())
   const after = await run("after", Installed.get().tarball)
 
   expect(before.plans.length).toBeGreaterThan(15)
-  expect.soft(Plans.compare(before.plans, after.plans)).toEqual(corrected)
+  expect.soft(Plans.compare(before.plans, after.plans)).toEqual([])
   expect(after.responses).toEqual(before.responses)
 })

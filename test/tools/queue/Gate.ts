@@ -46,5 +46,5 @@ export const always: ReadonlyArray<string> = [
   "test/system/e2e/Features.test.ts",
   "test/system/e2e/PausedMaster.test.ts",
   "compat-0.11.0:data/stored",
-  "upgrade-0.11.0"
+  "upgrade-0.11.0:upgrade/in-place"
 ]

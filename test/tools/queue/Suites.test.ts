@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Yaml from "yaml"
 import { simulations } from "../../simulation/main.ts"
+import * as PreviousRelease from "../PreviousRelease.ts"
 import * as Projects from "../Projects.ts"
 import * as Gate from "./Gate.ts"
 import * as Seeds from "./Seeds.ts"
@@ -66,10 +67,18 @@ describe("CI levels", () => {
 
   it("check every release's data in the gate, and the upgrade from the last release", () => {
     const releases = Fs.readdirSync(Path.join(root, "test/compat")).filter((name) => /^\d/.test(name))
-    const last = releases.toSorted(new Intl.Collator("en", { numeric: true }).compare).at(-1)
     const gate = idsOf("")
     assert.deepStrictEqual(releases.filter((each) => !gate.some((id) => id.startsWith(`compat-${each}:data`))), [])
-    assert.isNotEmpty(idsOf(`--gate upgrade-${last}`))
+    assert.isNotEmpty(idsOf(`--gate upgrade-${PreviousRelease.version}`))
+  })
+
+  it("run every compatibility check", () => {
+    // A check ends its process, and a module that checks share does not.
+    const checks = Fs.globSync("*/*.mjs", { cwd: Path.join(root, "test/compat") })
+      .filter((file) => Fs.readFileSync(Path.join(root, "test/compat", file), "utf8").endsWith("process.exit()\n"))
+    const run = idsOf("--full").filter((id) => /^(?:compat|upgrade)-/.test(id))
+      .map((id) => id.replace(/^\w+-(.*):([^/]*).*/, "$1/$2.mjs"))
+    assert.sameMembers([...new Set(run)], checks)
   })
 
   it("are each run whole by the hosted workflow", () => {

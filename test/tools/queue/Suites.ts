@@ -1,6 +1,7 @@
 /** Declares every task that CI can run, suite by suite. */
 import process from "node:process"
 import * as NodeVersions from "../../system/install/NodeVersions.ts"
+import * as PreviousRelease from "../PreviousRelease.ts"
 import type { CommandLine } from "../Privileges.ts"
 import type * as Programs from "../Programs.ts"
 import * as Projects from "../Projects.ts"
@@ -194,44 +195,25 @@ const regular = [
 ]
 
 const compatibility = [
-  compat("compat-0.1.0", "api data", gate),
-  compat("compat-0.1.0", "cli", full),
-  compat("compat-0.2.0", "api data", gate),
-  compat("compat-0.2.0", "cli", full),
-  compat("compat-0.3.0", "api data", gate),
-  compat("compat-0.3.0", "cli", { ...full, ...needing("pebble") }),
-  compat("compat-0.3.0", "jobs/embedded jobs/postgres backup", full),
-  compat("compat-0.4.0", "api data", gate),
-  compat("compat-0.4.0", "cli backup", full),
-  compat("compat-0.5.0", "api data", gate),
-  compat("compat-0.5.0", "cli backup", full),
-  compat("compat-0.6.0", "api data", gate),
-  compat("compat-0.6.0", "members cli backup", full),
-  compat("compat-0.7.0", "api data", gate),
-  compat("compat-0.7.0", "members cli backup warnings", full),
-  compat("compat-0.8.0", "api data", gate),
-  compat("compat-0.8.0", "cli backup postgres", full),
+  ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"]
+    .flatMap((release) => compat(`compat-${release}`, "data", gate)),
+  compat("compat-0.3.0", "backup jobs/embedded jobs/postgres", full),
+  compat("compat-0.4.0", "backup", full),
+  compat("compat-0.5.0", "backup projects", full),
+  compat("compat-0.6.0", "backup", full),
+  compat("compat-0.7.0", "backup", full),
+  compat("compat-0.8.0", "backup postgres", full),
   compat("compat-0.8.0", "workerd", { ...full, ...online }),
-  compat("compat-0.9.0", "api data", gate),
-  compat("compat-0.9.0", "cli functions backup", full),
-  compat("compat-0.10.0", "api data", gate),
-  compat("compat-0.10.0", "cli", full),
-  compat("compat-0.11.0", "data/stored", gate),
-  compat("compat-0.11.0", "data/redeployed data/backup programs", full),
+  compat("compat-0.9.0", "backup functions", full),
+  compat("compat-0.10.0", "unfinalized", gate),
+  compat("compat-0.11.0", "data/stored programs", gate),
+  compat("compat-0.11.0", "data/redeployed data/backup", full),
 
-  compat("upgrade-0.1.0", "old-node", extended),
-  compat("upgrade-0.2.0", "upgrade/processes upgrade/in-place", extended),
-  compat("upgrade-0.3.0", "upgrade/processes upgrade/in-place", extended),
-  compat("upgrade-0.4.0", "upgrade", extended),
-  compat("upgrade-0.5.0", "upgrade", extended),
-  compat("upgrade-0.6.0", "upgrade", extended),
-  compat("upgrade-0.7.0", "upgrade", full),
-  // Unlike the checks of later releases, this one has the cluster upgrade itself.
-  compat("upgrade-0.8.0", "upgrade", full),
-  compat("upgrade-0.9.0", "upgrade", full),
-  compat("upgrade-0.10.0", "upgrade", full),
-  compat("upgrade-0.11.0", "upgrade", gate)
+  compat("upgrade-0.11.0", "upgrade/in-place", gate),
+  compat("upgrade-0.11.0", "upgrade/processes rollback/in-place rollback/processes", full)
 ]
+
+const mixed = `--mixed=${PreviousRelease.version}`
 
 const sweep = { ...extended, needs: [] }
 
@@ -261,12 +243,10 @@ const slowest = [
   seeded("sweeps:election", "election --from="),
   seeded("sweeps:outage", "outage --from="),
   seeded("sweeps:network", "network --from="),
-  ["0.9.0", "0.10.0"].flatMap((version) => [
-    seeded(`sweeps:membership-${version}`, `sweep --control=0 --releases=0 --mixed=${version} --from=`),
-    seeded(`sweeps:election-${version}`, `election --mixed=${version} --from=`),
-    seeded(`sweeps:outage-${version}`, `outage --seeds=50 --mixed=${version} --from=`),
-    seeded(`sweeps:network-${version}`, `network --seeds=50 --mixed=${version} --from=`)
-  ]),
+  seeded("sweeps:membership-mixed", `sweep --control=0 --releases=0 ${mixed} --from=`),
+  seeded("sweeps:election-mixed", `election ${mixed} --from=`),
+  seeded("sweeps:outage-mixed", `outage --seeds=50 ${mixed} --from=`),
+  seeded("sweeps:network-mixed", `network --seeds=50 ${mixed} --from=`),
   seeded("sweeps:warm-set", "warm --from="),
   seeded("sweeps:jobs", "jobs "),
   seeded("sweeps:fuzz", "fuzz --seed="),

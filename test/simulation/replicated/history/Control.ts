@@ -51,11 +51,7 @@ export const thaw = (shop: Shop.Shop, name: string) =>
 export const split = (shop: Shop.Shop, side: ReadonlyArray<string>) =>
   shop.cluster.partition(side.map((name) => ({ name, ip: Shop.ipOf(name) })), others(shop, ...side).map(shop.member))
 
-/** A release on 0.5.0 has no readiness, so a deploy can only wait. */
-export const awaitReady = (shop: Shop.Shop, name: string) =>
-  shop.member(name).run(
-    Stock.use(({ ready }) => shop.setupOf(name).library.release === "0.5.0" ? Effect.sleep(1500) : ready)
-  )
+export const awaitReady = (shop: Shop.Shop, name: string) => shop.member(name).run(Stock.use(({ ready }) => ready))
 
 /** Waits until the members have agreed on a master for long enough to merge their copies. */
 export const settle = Effect.fnUntraced(function*(shop: Shop.Shop) {

@@ -282,10 +282,10 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
     const { beside, library = current, releases, seed, verbose = false } = options
     yield* TestClock.setTime(Date.UTC(2030, 0))
     // The election's timeout changes at 10 and 32 members.
-    const isLarge = seed % 5 === 0 && ["0.7.0", "0.8.0", "current"].includes(library.release)
+    const isLarge = seed % 5 === 0
     const size = options.size ?? (isLarge ? seed % 25 === 0 ? 32 : 10 : [2, 3, 2, 4, 3, 5, 4][seed % 7] ?? 2)
     const isMixed = releases !== undefined || beside !== undefined
-    const hasOptions = library.release !== "0.5.0" && releases === undefined
+    const hasOptions = releases === undefined
     // Only a cluster of five or more has enough workers to form a group or a zone without a replica.
     const minimums = [Math.floor(size / 2) + 1, undefined, size >= 5 ? 2 : undefined, undefined]
     const minMembers = hasOptions && size > 2 ? minimums[seed % 4] : undefined
@@ -298,10 +298,6 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
         shop.history.violate("converges", Schema.is(Violation)(error) ? error.detail : String(error))
       ))
     yield* together(all(shop), shop.kill)
-    // Members on 0.5.0 make no promises about reads.
-    for (const property of isMixed && library.release === "0.5.0" ? ["own-write", "monotonic", "stale"] as const : []) {
-      shop.history.violations.delete(property)
-    }
     if (shop.history.reads === 0) shop.history.violate("converges", "no read succeeded")
     return Array.from(shop.history.violations, ([property, detail]) =>
       `seed ${seed} (${done.join("; ")}): [${property}] ${detail}`)

@@ -60,7 +60,6 @@ interface Workload {
   readonly history: History
   readonly below: (bound: number) => number
   /** The oldest release that any member runs, which decides the calls that are available. */
-  readonly release: Library["release"]
   isRunning: boolean
   busy: Set<Client>
   last: number
@@ -144,24 +143,26 @@ const callsOf = (load: Workload, client: Client, map: Stock["Service"]) => {
     readAny,
     readAny,
     add,
-    Effect.suspend(() => remove(removable()))
+    Effect.suspend(() => remove(removable())),
+    count,
+    confirm,
+    expire,
+    lease,
+    lease
   ]
-  if (load.release !== "0.5.0") routine.push(count, confirm, expire)
-  if (["0.7.0", "0.8.0", "current"].includes(load.release)) routine.push(lease, lease)
   return { add, count, remove, removable, routine, write }
 }
 
 export class Calls extends Context.Service<Calls, ReturnType<typeof callsOf>>()("Calls") {}
 
-/** A listing on 0.6.0 includes earlier removals. */
-const follow = (history: History, client: Client, { entries }: Stock["Service"], release: Library["release"]) => {
+const follow = (history: History, client: Client, { entries }: Stock["Service"]) => {
   let all = new Map<string, number | undefined>()
   return Stream.runForEach(entries, (event) =>
     Effect.sync(() => {
       if (event._tag === "Reset") [all, client.mirror] = [new Map(), undefined]
       else if (event._tag === "Synced") client.mirror = all
       else if (event._tag === "Remove") {
-        const isOld = release === "current" && client.mirror === undefined && history.buried.has(event.key)
+        const isOld = client.mirror === undefined && history.buried.has(event.key)
         if (isOld) history.violate("stream", `${client.name} listed the earlier removal of ${event.key}`)
         all.delete(event.key)
       } else all.set(event.key, event._tag === "Set" ? event.value.n : undefined)
@@ -188,7 +189,7 @@ export const make = Effect.fnUntraced(
     const releases = Prng.make(seed)
     const below = (bound: number) => Prng.below(random, bound)
     const history = new History()
-    const load: Workload = { history, below, release: library.release, isRunning: false, busy: new Set(), last: 0 }
+    const load: Workload = { history, below, isRunning: false, busy: new Set(), last: 0 }
     const setups = new Map<string, Setup>()
     const setupOf = (name: string) => setups.get(name) as Setup
     const clients = new Map<string, Client & { readonly follows: boolean }>()
@@ -201,7 +202,7 @@ export const make = Effect.fnUntraced(
         lostAt: -Infinity,
         hasEnded: false,
         mirror: undefined,
-        follows: library.release !== "0.5.0" && below(4) === 0
+        follows: below(4) === 0
       }
       clients.set(name, client)
       const onLoss = (loss: Handover.Loss) =>
@@ -212,7 +213,6 @@ export const make = Effect.fnUntraced(
       const work = Effect.gen(function*() {
         const map = yield* Stock
         const calls = callsOf(load, client, map)
-        if (setupOf(name).library.release === "0.5.0") yield* Effect.forkScoped(Stream.runForEach(map.losses, onLoss))
         yield* (yield* Roles.Roles).changes.pipe(
           Stream.changesWith((a, b) => a.master === b.master),
           Stream.drop(1),
@@ -222,7 +222,7 @@ export const make = Effect.fnUntraced(
           ),
           Effect.forkScoped
         )
-        if (client.follows) yield* Effect.forkScoped(follow(history, client, map, setupOf(name).library.release))
+        if (client.follows) yield* Effect.forkScoped(follow(history, client, map))
         const call = Effect.suspend(() => {
           if (!load.isRunning) return Effect.void
           load.busy.add(client)
